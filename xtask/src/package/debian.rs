@@ -73,12 +73,11 @@ pub fn unit(service: &str) -> Outcome<String> {
 
 /// The packages with the libraries of the program. A static program needs none.
 fn libraries(binary: &Path) -> Outcome<String> {
-    let work = Tree(tempfile::tempdir().map_err(|error| error.to_string())?.keep());
+    let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let work = Tree(directory.path().to_path_buf());
     tree_control(&work)?;
     let mut command = Command::new("dpkg-shlibdeps");
-    let finished = process::caught(command.arg("-O").arg(binary).current_dir(&work.0), LIMIT);
-    let _ = std::fs::remove_dir_all(&work.0);
-    let finished = finished?;
+    let finished = process::caught(command.arg("-O").arg(binary).current_dir(&work.0), LIMIT)?;
     if !finished.success {
         return Err(finished.output);
     }
