@@ -1,13 +1,14 @@
 //! The cluster bus. A separate thread runs the cluster state machine, its links, and the writer of nodes.conf.
 //!
 //! ```text
-//!  executor ── ToBus, wakes the bus's poll ──▶ bus thread ── links ──▶ other nodes
+//!  executor ── BusSender, wakes the bus's poll ──▶ bus thread ── links ──▶ other nodes
 //!           ◀── ExecutorQueue, wakes the executor's poll ── ── saver thread ──▶ nodes.conf
 //! ```
 //!
 //! The executor cannot send messages while it runs commands. It sets a flag in [`Shared`], and the bus thread reports
 //! progress for it. DEBUG SLEEP stops these reports, as a real hang would.
 
+use crate::bus_queue::{BusReceiver, BusSender, ToBus, bus_queue};
 use crate::disk::SharedDisk;
 use crate::executor_queue::{BusEvent, ExecutorQueue};
 use crate::nodes_file_writer::NodesFileWriter;
@@ -28,7 +29,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -66,15 +67,6 @@ pub struct BusSettings {
     pub uses_tls: bool,
 }
 
-enum ToBus {
-    Message(NodeMessage),
-    Command(u64, ClusterCommand),
-    LinkBuffers(Sender<BTreeMap<LinkId, LinkBuffer>>),
-    /// The result of saving nodes.conf.
-    Saved(Input),
-    Stop,
-}
-
 /// The data that both threads access without messages.
 #[derive(Debug, Default)]
 struct Shared {
@@ -92,9 +84,8 @@ struct Shared {
 
 /// The executor's access to the bus.
 pub struct BusHandle {
-    to_bus: Sender<ToBus>,
+    to_bus: BusSender,
     from_bus: Arc<ExecutorQueue>,
-    bus_waker: Arc<Waker>,
     shared: Arc<Shared>,
     next_ticket: u64,
     deadline: Instant,
@@ -112,17 +103,14 @@ impl BusHandle {
         log: Arc<dyn Log>,
         executor_waker: Arc<Waker>,
     ) -> io::Result<Self> {
-        let (to_bus, receiver) = channel();
         let from_bus = Arc::new(ExecutorQueue::default());
         let poll = Poll::new()?;
-        let bus_waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
+        let (to_bus, receiver) = bus_queue(Arc::new(Waker::new(poll.registry(), WAKER)?));
         let shared = Arc::new(Shared::default());
         let report = {
-            let (to_bus, waker) = (to_bus.clone(), Arc::clone(&bus_waker));
+            let to_bus = to_bus.clone();
             move |input| {
-                if to_bus.send(ToBus::Saved(input)).is_ok() {
-                    let _ = waker.wake();
-                }
+                to_bus.send(ToBus::Saved(input));
             }
         };
         let saver = NodesFileWriter::start(settings.disk.clone(), settings.nodes_conf.clone(), report)?;
@@ -138,15 +126,7 @@ impl BusHandle {
             saver,
         )?;
         let thread = std::thread::Builder::new().name("bus".to_owned()).spawn(move || bus.run())?;
-        Ok(Self {
-            to_bus,
-            from_bus,
-            bus_waker,
-            shared,
-            next_ticket: 1,
-            deadline: Instant::now(),
-            thread: Some(thread),
-        })
+        Ok(Self { to_bus, from_bus, shared, next_ticket: 1, deadline: Instant::now(), thread: Some(thread) })
     }
 
     /// The next message for the node, if there is one.
@@ -170,9 +150,7 @@ impl BusHandle {
 
     /// Sends a message to the cluster state machine.
     pub fn notify(&self, message: NodeMessage) {
-        if self.to_bus.send(ToBus::Message(message)).is_ok() {
-            let _ = self.bus_waker.wake();
-        }
+        self.to_bus.send(ToBus::Message(message));
     }
 
     /// Sends a command to the cluster state machine. [`BusHandle::wait`] returns the answer.
@@ -180,9 +158,7 @@ impl BusHandle {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
         self.deadline = Instant::now() + COMMAND_DEADLINE;
-        if self.to_bus.send(ToBus::Command(ticket, command)).is_ok() {
-            let _ = self.bus_waker.wake();
-        }
+        self.to_bus.send(ToBus::Command(ticket, command));
         ticket
     }
 
@@ -233,10 +209,9 @@ impl BusHandle {
     pub fn link_buffers(&self) -> BTreeMap<LinkId, LinkBuffer> {
         const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
         let (sender, receiver) = channel();
-        if self.to_bus.send(ToBus::LinkBuffers(sender)).is_err() {
+        if !self.to_bus.send(ToBus::LinkBuffers(sender)) {
             return BTreeMap::new();
         }
-        let _ = self.bus_waker.wake();
         receiver.recv_timeout(ANSWER_TIMEOUT).unwrap_or_default()
     }
 }
@@ -244,9 +219,7 @@ impl BusHandle {
 impl Drop for BusHandle {
     fn drop(&mut self) {
         self.from_bus.close();
-        if self.to_bus.send(ToBus::Stop).is_ok() {
-            let _ = self.bus_waker.wake();
-        }
+        self.to_bus.send(ToBus::Stop);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -277,7 +250,7 @@ struct Bus {
     clock: Clock,
     log: Arc<dyn Log>,
     poll: Poll,
-    receiver: Receiver<ToBus>,
+    receiver: BusReceiver,
     to_executor: Arc<ExecutorQueue>,
     executor_waker: Arc<Waker>,
     shared: Arc<Shared>,
@@ -306,7 +279,7 @@ impl Bus {
         clock: Clock,
         log: Arc<dyn Log>,
         poll: Poll,
-        receiver: Receiver<ToBus>,
+        receiver: BusReceiver,
         to_executor: Arc<ExecutorQueue>,
         executor_waker: Arc<Waker>,
         shared: Arc<Shared>,
@@ -406,7 +379,14 @@ impl Bus {
     }
 
     fn take_messages(&mut self) {
-        while let Ok(message) = self.receiver.try_recv() {
+        let dropped = self.receiver.take_dropped();
+        if dropped > 0 {
+            let text = format!(
+                "{dropped} published messages were not sent to the other nodes: too many were waiting."
+            );
+            self.log.write(LogLevel::Warning, &text);
+        }
+        while let Some(message) = self.receiver.next() {
             match message {
                 ToBus::Message(message) => self.give(Input::FromNode(message)),
                 ToBus::Command(ticket, command) => self.give(Input::Command { ticket, command }),

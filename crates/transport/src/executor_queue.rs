@@ -13,6 +13,7 @@
 //! The threads cannot block each other. The executor takes messages while it waits for the reply to a command, and it never
 //! waits without a time limit.
 
+use shoal_cluster::messages::Publication;
 use shoal_cluster::{CommandResult, MachineMessage};
 use std::collections::VecDeque;
 use std::sync::mpsc::RecvTimeoutError;
@@ -20,7 +21,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The maximum size of the published messages in the queue. A single message can be larger.
-const PUBLISHED_MAX_BYTES: usize = 64 << 20;
+pub(crate) const PUBLISHED_MAX_BYTES: usize = 64 << 20;
 /// The maximum number of other messages in the queue. They report changes of this node and answer its requests, so there are
 /// only a few of them while the executor is busy.
 const REQUIRED_MAX: usize = 1000;
@@ -153,7 +154,12 @@ impl State {
 /// Returns the memory for a published message, or `None` for another message.
 fn published_bytes(event: &BusEvent) -> Option<usize> {
     let BusEvent::ToNode(MachineMessage::DeliverPublish { publication, .. }) = event else { return None };
-    Some(publication.channel.len() + publication.message.len() + size_of::<BusEvent>())
+    Some(publication_bytes(publication))
+}
+
+/// The memory for a published message in a queue.
+pub(crate) fn publication_bytes(publication: &Publication) -> usize {
+    publication.channel.len() + publication.message.len() + size_of::<BusEvent>()
 }
 
 fn is_view(event: &BusEvent) -> bool {
@@ -168,7 +174,6 @@ fn is_plain_view(event: &BusEvent) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_cluster::messages::Publication;
     use shoal_cluster::{ClusterConfig, ClusterMachine, NodeOrder, Output};
     use shoal_state_machine::{Machine, Monotonic, Now, Rng};
     use std::sync::Arc;

@@ -14,6 +14,7 @@
 mod aof;
 mod background_free;
 mod bus;
+mod bus_queue;
 mod child_report;
 pub mod disk;
 mod exchange;
