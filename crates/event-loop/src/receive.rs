@@ -296,7 +296,7 @@ fn run_requests<S: ClientService>(
     };
     let mut slice = shares.slice(host.stopwatch_us());
     let now = slice.began;
-    service.requests_begin(host, handle);
+    service.requests_begin(now, host, handle);
     connection.may_have_requests = true;
     for number in 0_usize.. {
         // For a single request, prefetching has no benefit.

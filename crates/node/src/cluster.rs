@@ -94,6 +94,15 @@ impl ClusterState {
 }
 
 impl Node {
+    /// Handles the waiting messages of the cluster state machine.
+    pub fn take_cluster_messages(&mut self, host: &mut dyn Host) {
+        while !self.has_slow_script()
+            && let Some(message) = host.cluster_bus().next_message()
+        {
+            self.cluster_message(host.now(), host, message);
+        }
+    }
+
     /// Handles a message from the cluster state machine.
     pub fn cluster_message(&mut self, now: Now, host: &mut dyn Host, message: MachineMessage) {
         match message {

@@ -398,6 +398,9 @@ pub trait ClusterBus {
     /// message that the node must handle first.
     fn wait(&mut self, ticket: u64) -> ClusterAnswer;
 
+    /// The next message of the cluster state machine, if one waits.
+    fn next_message(&mut self) -> Option<MachineMessage>;
+
     /// The data that waits on the links of the cluster bus.
     fn link_buffers(&mut self) -> BTreeMap<LinkId, LinkBuffer> {
         BTreeMap::new()

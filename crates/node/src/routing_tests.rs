@@ -5,6 +5,7 @@ use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::view::{NodeKey, SlotOwners, ViewRole};
 use shoal_cluster::{ClientAddress, ClusterView, EndpointKind, MachineMessage};
 use shoal_protocol::slot::key_slot;
+use shoal_server_core::ClientService;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -294,6 +295,21 @@ fn stale_views() {
     fixture.advance_ms(60_000);
     fixture.check_all(&[("GET {a}1", DOWN), ("PING", "+PONG")]);
     show(&mut fixture, view());
+    fixture.check("GET {a}1", "nil");
+}
+
+/// A long command of one client ends in the same turn in which the next client is served.
+#[test]
+fn the_newest_view_counts_after_a_long_command() {
+    let mut fixture = node_with(view());
+    fixture.advance_ms(60_000);
+    fixture.check("GET {a}1", DOWN);
+    let newest = ClusterView { published_at: fixture.host.clock.monotonic, ..view() };
+    let message = MachineMessage::View { view: Arc::new(newest), orders: Vec::new() };
+    fixture.host.cluster_answers.push_back(message);
+    let client = fixture.connect();
+    fixture.node.requests_begin(fixture.host.clock, &mut fixture.host, client);
+    fixture.node.requests_end(&mut fixture.host);
     fixture.check("GET {a}1", "nil");
 }
 

@@ -90,8 +90,12 @@ impl ClientService for Node {
     }
 
     #[inline]
-    fn requests_begin(&mut self, host: &mut Self::Host, handle: Handle) {
-        if self.cluster.is_some() {
+    fn requests_begin(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
+        if let Some(side) = &self.cluster {
+            // A long command of another client can have taken most of this turn.
+            if side.view.as_deref().is_some_and(|view| view.is_stale(now.monotonic)) {
+                self.take_cluster_messages(host);
+            }
             host.cluster_bus().set_working(true);
         }
         self.batch_begins(handle);

@@ -72,7 +72,7 @@ pub trait ClientService: Service<Host: CoreHost> {
 
     /// Requests of one client follow, until [`ClientService::requests_end`].
     #[inline]
-    fn requests_begin(&mut self, _host: &mut Self::Host, _handle: Handle) {}
+    fn requests_begin(&mut self, _now: Now, _host: &mut Self::Host, _handle: Handle) {}
 
     #[inline]
     fn requests_end(&mut self, _host: &mut Self::Host) {}

@@ -9,8 +9,7 @@ use crate::process_stats;
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::SnapshotWriter;
 use mio::Registry;
-use shoal_cluster::LinkId;
-use shoal_cluster::{ClusterCommand, NodeMessage};
+use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
 use shoal_config::{AppendFsync, Change, Config, SetError};
 use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
 use shoal_node::{
@@ -269,6 +268,10 @@ impl ClusterBus for ShellHost {
             Some(bus) => bus.wait(ticket),
             None => ClusterAnswer::Done(Err("ERR This instance has cluster support disabled".into())),
         }
+    }
+
+    fn next_message(&mut self) -> Option<MachineMessage> {
+        self.bus.as_mut().and_then(BusHandle::try_event)
     }
 
     fn link_buffers(&mut self) -> BTreeMap<LinkId, LinkBuffer> {

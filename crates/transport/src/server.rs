@@ -227,7 +227,7 @@ impl Io<Node> for NodeIo {
     }
 
     fn receive(&mut self, node: &mut Node) {
-        self.take_bus_messages(node);
+        node.take_cluster_messages(&mut self.host);
         let tokens = self.sockets.receive(node, &mut self.host);
         if tokens.has_signal() {
             self.take_signals(node);
@@ -296,14 +296,6 @@ impl Io<Node> for NodeIo {
 }
 
 impl NodeIo {
-    fn take_bus_messages(&mut self, node: &mut Node) {
-        while !node.has_slow_script()
-            && let Some(message) = self.host.bus.as_mut().and_then(BusHandle::try_event)
-        {
-            node.cluster_message(self.host.clock.now(), &mut self.host, message);
-        }
-    }
-
     fn take_signals(&mut self, node: &mut Node) {
         let Some(signals) = &mut self.signals else { return };
         let requests = signals.take();

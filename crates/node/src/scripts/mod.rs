@@ -90,7 +90,7 @@ pub(crate) fn is_script(command: CommandId) -> bool {
 impl Node {
     /// Whether a slow script is running. The shell must not deliver messages of the cluster until it ends, as they change the
     /// data.
-    pub fn has_slow_script(&self) -> bool {
+    pub(crate) fn has_slow_script(&self) -> bool {
         self.scripts.is_suspended()
     }
 

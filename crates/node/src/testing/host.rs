@@ -49,7 +49,7 @@ pub struct TestHost {
     pub apply_error: Option<SetError>,
     /// The CLUSTER commands that the node sent to the cluster state machine.
     pub cluster_commands: Vec<ClusterCommand>,
-    /// The messages from the cluster state machine before the result of a CLUSTER command.
+    /// The waiting messages from the cluster state machine.
     pub cluster_answers: VecDeque<MachineMessage>,
     pub cluster_result: CommandResult,
     /// The messages to the cluster state machine.
@@ -307,6 +307,10 @@ impl ClusterBus for TestHost {
             Some(message) => ClusterAnswer::First(Box::new(message)),
             None => ClusterAnswer::Done(self.cluster_result.clone()),
         }
+    }
+
+    fn next_message(&mut self) -> Option<MachineMessage> {
+        self.cluster_answers.pop_front()
     }
 
     fn notify(&mut self, message: NodeMessage) {
