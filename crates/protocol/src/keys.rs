@@ -18,6 +18,7 @@ pub fn find(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPos
     match command.id {
         CommandId::Sort | CommandId::SortRo => return find_sort(command, request, positions),
         CommandId::Migrate => return find_migrate(command, request, positions),
+        CommandId::Xread | CommandId::Xreadgroup => return find_streams(command, request, positions),
         CommandId::Georadius | CommandId::Georadiusbymember => {
             return find_store(command, request, positions);
         }
@@ -207,12 +208,35 @@ fn find_migrate(command: &Command, request: &Request<'_>, positions: &mut Vec<Ke
 /// or STOREDIST.
 fn find_store(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
     positions.push(KeyPosition { index: 1, flags: flags_of(command, 0) });
-    let store = (5..request.len().saturating_sub(1)).rev().find(|&index| {
+    let (mut store, mut index) = (None, 5);
+    while index + 1 < request.len() {
         let word = request.argument(index);
-        word.eq_ignore_ascii_case(b"store") || word.eq_ignore_ascii_case(b"storedist")
-    });
-    if let Some(store) = store {
-        positions.push(KeyPosition { index: store + 1, flags: flags_of(command, 1) });
+        if word.eq_ignore_ascii_case(b"store") || word.eq_ignore_ascii_case(b"storedist") {
+            // The destination can have the name of an option.
+            index += 1;
+            store = Some(index);
+        }
+        index += 1;
+    }
+    positions.extend(store.map(|index| KeyPosition { index, flags: flags_of(command, 1) }));
+    true
+}
+
+/// Finds the keys of XREAD and XREADGROUP, which are the first half of the arguments after STREAMS.
+fn find_streams(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
+    let mut index = 1;
+    while index < request.len() {
+        let word = request.argument(index);
+        index += 1;
+        if word.eq_ignore_ascii_case(b"streams") {
+            let (count, flags) = ((request.len() - index) / 2, flags_of(command, 0));
+            positions.extend((index..index + count).map(|index| KeyPosition { index, flags }));
+            break;
+        }
+        // A group or a consumer can be called STREAMS.
+        if word.eq_ignore_ascii_case(b"group") {
+            index += 2;
+        }
     }
     true
 }
@@ -263,6 +287,22 @@ mod tests {
             ("BITOP AND d a b", vec!["d", "a", "b"]),
             ("MEMORY USAGE a", vec!["a"]),
             ("PUBLISH c m", vec![]),
+        ] {
+            assert_eq!(keys(line), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn data_are_not_keywords() {
+        for (line, expected) in [
+            ("MIGRATE h 1  0 10 AUTH2 keys keys KEYS keys a", vec!["keys", "a"]),
+            ("SORT a BY store STORE store LIMIT 0 1", vec!["a", "store"]),
+            ("GEORADIUS g 1 1 1 m STORE storedist ASC", vec!["g", "storedist"]),
+            ("GEORADIUSBYMEMBER g store 1 m STOREDIST store COUNT 1", vec!["g", "store"]),
+            ("XREAD STREAMS streams group 0 0", vec!["streams", "group"]),
+            ("XREADGROUP COUNT 1 GROUP streams streams STREAMS a >", vec!["a"]),
+            ("XREADGROUP NOACK GROUP g streams COUNT 1 STREAMS a >", vec!["a"]),
+            ("EVAL keys 1 a keys", vec!["a"]),
         ] {
             assert_eq!(keys(line), expected, "{line}");
         }
