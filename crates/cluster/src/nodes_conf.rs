@@ -130,6 +130,19 @@ impl NodesConf {
         Ok(Some(conf))
     }
 
+    /// Whether a file ends before its last line, which has the variables. The lines before it can look valid.
+    pub fn is_cut_off(text: &str) -> bool {
+        let is_last = |line: &str| {
+            line.split_ascii_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case("vars"))
+        };
+        !text.trim().is_empty() && !text.lines().any(is_last)
+    }
+
+    /// The node that has written the file.
+    pub fn myself(&self) -> Option<&SavedNode> {
+        self.nodes.iter().find(|node| node.flags.has(NodeFlags::MYSELF))
+    }
+
     fn parse_variables(&mut self, words: &[&str]) -> Result<(), &'static str> {
         if words.len().is_multiple_of(2) {
             return Err("a variable without a value");

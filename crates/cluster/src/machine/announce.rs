@@ -68,6 +68,9 @@ const SAVED_NODES_PER_MS: u64 = 20;
 /// The delay before a failed save is repeated.
 const RETRY_DELAY_MS: u64 = 1000;
 
+/// After this number of failed saves in a row, a primary asks a replica to take over.
+const HAND_OVER_AFTER_FAILURES: u64 = 3;
+
 /// The maximum number of answers that a new node keeps until nodes.conf is on disk.
 const MAX_EARLY: usize = 256;
 
@@ -120,6 +123,8 @@ pub(super) struct Announcements {
     saved_at: Option<Monotonic>,
     /// When the last save failed. `None` after a successful one.
     failed_at: Option<Monotonic>,
+    /// The number of failed saves since the last successful one.
+    failures: u64,
     /// Whether nodes.conf has been written at least once. Before that, this node sends nothing.
     is_on_disk: bool,
     saved_epoch: u64,
@@ -337,6 +342,7 @@ impl ClusterMachine {
         self.announcements.saved_change = in_flight.ticket;
         self.announcements.saved_epoch = in_flight.current_epoch;
         self.announcements.promise = Some(in_flight.promise);
+        self.announcements.failures = 0;
         if self.announcements.failed_at.take().is_some() {
             self.log(LogLevel::Warning, "The cluster config file was written again.".to_owned());
         }
@@ -362,6 +368,14 @@ impl ClusterMachine {
                  it can. It tries again every second."
             );
             self.log(LogLevel::Warning, text);
+        }
+        self.announcements.failures += 1;
+        // This node cannot vote, so the others must be a majority. It asks only once, because each attempt pauses the writes.
+        if self.announcements.failures == HAND_OVER_AFTER_FAILURES
+            && self.table.voters().count() > self.table.quorum()
+        {
+            // Without a suitable replica, the node continues to serve.
+            let _ = self.hand_over();
         }
         let is_reply = |waiting: &mut Waiting| matches!(waiting.action, Action::Reply { .. });
         let replies: Vec<Waiting> = self.announcements.waiting.extract_if(.., is_reply).collect();

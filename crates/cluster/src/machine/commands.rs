@@ -476,7 +476,7 @@ impl ClusterMachine {
     }
 
     /// Asks the replica with the most data to take over. The replica starts a manual failover, as with CLUSTER FAILOVER.
-    fn hand_over(&mut self) -> Result<(), Failure> {
+    pub(super) fn hand_over(&mut self) -> Result<(), Failure> {
         let can_follow = |node: &Node| node.is_shoal && node.may_take_over() && !node.is_suspected();
         let me = self.myself;
         let best = self
@@ -493,7 +493,7 @@ impl ClusterMachine {
         Ok(())
     }
 
-    /// Handles the request of the primary to take over. The primary is about to shut down.
+    /// Handles the request of the primary to take over. The primary is about to shut down, or its disk has failed.
     pub(super) fn on_hand_over(&mut self, sender: NodeKey) {
         if self.my_primary() != Some(sender)
             || self.is_manual_failover_of_replica()
@@ -501,10 +501,7 @@ impl ClusterMachine {
         {
             return;
         }
-        self.log(
-            LogLevel::Notice,
-            "My master is about to end, and asks this replica to take over.".to_owned(),
-        );
+        self.log(LogLevel::Notice, "My master asks this replica to take over.".to_owned());
         self.begin_manual_failover(false);
         self.send_manual_failover_start(sender);
     }

@@ -172,12 +172,7 @@ fn prepare_bus(config: &Config, disk: &SharedDisk, seed: u64) -> Result<BusSetti
     // No other node uses the file now, because the bind would have failed.
     let nodes_conf = PathBuf::from(&config.cluster_config_file);
     let saved = match nodes_file::load(disk, &nodes_conf) {
-        Ok(Some(text)) => NodesConf::parse(&String::from_utf8_lossy(&text)).map_err(|error| {
-            format!(
-                "Unrecoverable error: corrupted cluster config file \"{}\": {error}",
-                nodes_conf.display()
-            )
-        })?,
+        Ok(Some(text)) => read_nodes_conf(&String::from_utf8_lossy(&text), config, port)?,
         Ok(None) => None,
         Err(error) => {
             return Err(format!(
@@ -201,6 +196,37 @@ fn prepare_bus(config: &Config, disk: &SharedDisk, seed: u64) -> Result<BusSetti
         send_buffer_limit_bytes: config.cluster_link_sendbuf_limit_bytes,
         uses_tls: config.tls_cluster,
     })
+}
+
+/// Parses nodes.conf. Warns if the file seems to be incomplete, or to belong to another node.
+fn read_nodes_conf(text: &str, config: &Config, bus_port: u16) -> Result<Option<NodesConf>, String> {
+    let name = &config.cluster_config_file;
+    let corrupted = |reason: &dyn std::fmt::Display| {
+        format!(
+            "Unrecoverable error: corrupted cluster config file \"{name}\": {reason}. Put a copy back, or move the file \
+             away to start as a new node."
+        )
+    };
+    let saved = NodesConf::parse(text).map_err(|error| corrupted(&error))?;
+    if NodesConf::is_cut_off(text) {
+        // Scripts write files without variables, but with whole lines.
+        if !text.ends_with('\n') {
+            return Err(corrupted(&"it ends in the middle of a line"));
+        }
+        log_line!(
+            Warning,
+            "WARNING {name} has no line with vars. If it was cut off, this node has lost peers and votes."
+        );
+    }
+    let saved_port = saved.as_ref().and_then(NodesConf::myself).map_or(0, |node| node.bus_port);
+    if ![0, bus_port, config.cluster_announce_bus_port].contains(&saved_port) {
+        log_line!(
+            Warning,
+            "WARNING {name} was written by a node with the bus port {saved_port}, and this node takes its identity. If that \
+             node still runs, stop this one and delete the copied file."
+        );
+    }
+    Ok(saved)
 }
 
 /// Warns if data are there without the identity of the node that has written them. Its cluster waits for that node, and does not
