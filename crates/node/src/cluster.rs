@@ -94,6 +94,14 @@ impl ClusterState {
 }
 
 impl Node {
+    /// Whether this node is in cluster mode, but has no slots and knows no other node.
+    pub(crate) fn is_outside_any_cluster(&self) -> bool {
+        let view = self.cluster.as_ref().and_then(|side| side.view.as_deref());
+        view.is_some_and(|view| {
+            view.nodes.iter().all(|node| node.key == view.myself && node.slots.is_empty())
+        })
+    }
+
     /// Handles the waiting messages of the cluster state machine.
     pub fn take_cluster_messages(&mut self, host: &mut dyn Host) {
         while !self.has_slow_script()

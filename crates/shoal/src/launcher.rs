@@ -14,6 +14,7 @@ mod create_cluster;
 mod directory;
 mod form;
 mod group;
+mod identity;
 mod nodes;
 mod options;
 mod plan;
@@ -155,14 +156,17 @@ fn bring_up(
     progress: &mut Progress,
     interrupt: &mut Interrupt,
 ) -> Result<Started, Failure> {
+    let mut remarks = Vec::new();
+    if is_formed && plan.is_cluster() {
+        remarks = identity::set_aside_lost(directory, plan, nodes.missing())?;
+    }
     nodes.start_missing(progress)?;
     let mut failures = nodes.wait_for_answers(progress, interrupt)?;
     if !failures.is_empty() && (!is_formed || nodes::running(directory, plan).is_empty()) {
         return Err(failures.swap_remove(0));
     }
-    let mut remarks = Vec::new();
     if is_formed && plan.is_cluster() {
-        remarks = repair::repair(plan, progress, interrupt)?;
+        remarks.extend(repair::repair(plan, progress, interrupt)?);
     }
     if !is_formed {
         if plan.is_cluster() {

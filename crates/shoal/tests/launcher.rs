@@ -238,7 +238,7 @@ fn sizes_and_a_fresh_start() {
 /// Changes the cluster by hand, and starts it again after each change. It always comes back whole, with its data.
 #[test]
 fn changes_by_hand_are_repaired() {
-    let place = Place::new(23_000, "");
+    let place = Place::new(20_250, "");
     let up = |what: &str| {
         let output = place.up("--detach").output().unwrap();
         assert_eq!(output.status.code(), Some(0), "{what}: {}", text(&output.stderr));
@@ -299,6 +299,33 @@ fn changes_by_hand_are_repaired() {
     assert_eq!((moved.status.code(), found.as_str()), (Some(0), "bar"), "{}", text(&moved.stderr));
 }
 
+/// The owner of a key loses its identity in several ways. Its replica has the only valid copy then.
+#[test]
+fn a_lost_identity_costs_no_keys() {
+    let place = Place::new(21_250, "");
+    assert!(place.up("--detach").output().unwrap().status.success());
+    // This key belongs to the slots from 0 to 5460.
+    assert_eq!(place.redis_cli(0, "set b kept"), "OK");
+    let path =
+        |index: usize| place.directory.path().join(format!("shoal-data/{}", usize::from(place.port) + index));
+    for loss in ["deleted directory", "cut off", "copied"] {
+        let status = place.status();
+        let owns_key = |node: &Value| node["slots"].to_string().contains("5460");
+        let owner = path(status["nodes"].as_array().unwrap().iter().position(owns_key).unwrap());
+        assert!(place.run("down").status.success());
+        let file = owner.join("nodes.conf");
+        match loss {
+            "deleted directory" => fs::remove_dir_all(&owner).unwrap(),
+            "cut off" => fs::write(&file, &fs::read(&file).unwrap()[..150]).unwrap(),
+            _ => fs::write(&file, fs::read(path(1).join("nodes.conf")).unwrap()).unwrap(),
+        }
+        let output = place.up("--detach").output().unwrap();
+        assert!(output.status.success(), "{loss}: {}", text(&output.stderr));
+        assert_eq!(place.redis_cli(1, "get b"), "kept", "{loss}");
+        assert_eq!(owner.join("old-1/dump.rdb").exists(), loss != "deleted directory");
+    }
+}
+
 #[test]
 fn wrong_options_get_helpful_messages() {
     let place = Place::new(21_500, REAL);
@@ -344,7 +371,7 @@ fn wrong_options_get_helpful_messages() {
 /// All connections of a cluster with `--tls` are encrypted, and those of a group with Sentinels.
 #[test]
 fn tls_protects_every_connection() {
-    for (port, options) in [(22_000, "--tls"), (22_500, "--tls --sentinel")] {
+    for (port, options) in [(22_250, "--tls"), (22_650, "--tls --sentinel")] {
         let place = Place::new(port, "");
         let up = place.up(&format!("{options} --detach")).output().unwrap();
         assert_eq!(up.status.code(), Some(0), "{}", text(&up.stderr));

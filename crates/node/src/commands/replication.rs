@@ -327,6 +327,12 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
     if !context.node.replication.is_link_up() {
         return Err(ErrorReply::new("NOMASTERLINK Can't SYNC while not connected with my master"));
     }
+    // The replica wants an earlier node at this address. An empty snapshot would delete the last copy of that node's keys.
+    if asked.is_some() && context.node.is_outside_any_cluster() {
+        return Err(ErrorReply::new(
+            "NOMASTERLINK Can't SYNC while this node has no slots and knows no other node",
+        ));
+    }
     if !context.session.output.is_empty() {
         return Err(ErrorReply::new("ERR SYNC and PSYNC are invalid with pending output"));
     }

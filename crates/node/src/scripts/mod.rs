@@ -88,8 +88,7 @@ pub(crate) fn is_script(command: CommandId) -> bool {
 }
 
 impl Node {
-    /// Whether a slow script is running. The shell must not deliver messages of the cluster until it ends, as they change the
-    /// data.
+    /// Whether a slow script is running. Messages of the cluster wait until it ends, as they change the data.
     pub(crate) fn has_slow_script(&self) -> bool {
         self.scripts.is_suspended()
     }

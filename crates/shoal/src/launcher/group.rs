@@ -59,6 +59,7 @@ fn read_server(server: &str, replication: &str) -> Option<Answer> {
         role: if is_primary { Role::Primary } else { Role::Replica },
         replica_of: address().filter(|_| !is_primary),
         is_link_up: is_primary || field("master_link_status") == Some("up"),
+        is_copying: field("master_sync_in_progress") == Some("1"),
         online_replicas: online_replicas(replication),
         ..Answer::default()
     })

@@ -1,7 +1,7 @@
 //! Brings a cluster together again after changes by hand, such as CLUSTER FORGET, CLUSTER RESET or a deleted directory.
 //!
 //! ```text
-//!   what each node says ──► strangers meet ──► replicas take over from lost nodes ──► lost nodes are forgotten
+//!   what each node says ──► replicas take over from lost nodes ──► lost nodes are forgotten ──► strangers meet
 //!                                                         new empty nodes become replicas ◄──┘
 //! ```
 //! Nothing here needs a guess about data. What is left then is for the user, and the launcher names it.
@@ -96,6 +96,8 @@ pub(super) fn repair(
     interrupt: &mut Interrupt,
 ) -> Result<Vec<String>, Failure> {
     let mut done = Vec::new();
+    // This comes first. A new node on the port of a lost one refuses its replicas only as long as it is a stranger.
+    replace_lost(plan, &mut done, interrupt)?;
     let views = views(plan);
     let strangers = strangers(&views);
     if !strangers.is_empty() {
@@ -107,7 +109,6 @@ pub(super) fn repair(
         }
         wait(interrupt, || self::strangers(&self::views(plan)).is_empty())?;
     }
-    replace_lost(plan, &mut done, interrupt)?;
     let bare: Vec<u16> = strangers.iter().filter(|view| view.is_bare()).map(|view| view.port).collect();
     if plan.replicas > 0 {
         for port in bare {
@@ -118,8 +119,11 @@ pub(super) fn repair(
 }
 
 fn views(plan: &Plan) -> Vec<View> {
-    let view = |port| View::read(port, &connect(port).ok()?.text(&["CLUSTER", "NODES"]).ok()?);
-    plan.ports().filter_map(view).collect()
+    plan.ports().filter_map(view_of).collect()
+}
+
+fn view_of(port: u16) -> Option<View> {
+    View::read(port, &connect(port).ok()?.text(&["CLUSTER", "NODES"]).ok()?)
 }
 
 /// The node that knows the most others. If several do, one with slots.
@@ -200,7 +204,7 @@ fn replace_lost(plan: &Plan, done: &mut Vec<String>, interrupt: &mut Interrupt) 
 pub(super) fn missing_slots(plan: &Plan) -> Option<String> {
     let all = views(plan);
     let hub = hub(&all)?;
-    let is_running = |node: &Known| all.iter().any(|view| view.id == node.id);
+    let is_running = |node: &Known| view_of(node.port).is_some_and(|view| view.id == node.id);
     let owned: u32 = hub.nodes.iter().flat_map(|node| &node.slots).map(|range| slots_of(range)).sum();
     let mut parts: Vec<String> = hub
         .nodes

@@ -43,6 +43,10 @@ pub(super) struct Answer {
     pub known_nodes: usize,
     /// Whether the link to the primary is up. True for a primary.
     pub is_link_up: bool,
+    /// Whether the node receives a snapshot from its primary.
+    pub is_copying: bool,
+    /// The ids of the healthy nodes with a link to this one, and the number of their slots.
+    pub peers: Vec<(String, u32)>,
     /// The ports of the replicas that receive changes from this node.
     pub online_replicas: Vec<u16>,
     /// What a Sentinel knows.
@@ -84,13 +88,23 @@ impl NodeReport {
     /// Returns an error if this replica does not receive changes. A replica that has just loaded its snapshot has a link. But
     /// it receives changes only after its primary knows that it is ready.
     pub(super) fn check_replica(&self, reports: &[Self]) -> Result<(), String> {
-        if !self.checked()?.is_link_up {
+        let answer = self.checked()?;
+        if !answer.is_link_up {
             return Err(format!("{} is not connected to its primary", self.address()));
         }
-        if !reports.iter().any(|other| other.feeds(self.port)) {
+        let has_added_primary =
+            self.added_peers(reports).any(|(id, _)| answer.primary_id.as_ref() == Some(id));
+        if !has_added_primary && !reports.iter().any(|other| other.feeds(self.port)) {
             return Err(format!("{} is not fed by its primary yet", self.address()));
         }
         Ok(())
+    }
+
+    /// The peers that the user has added to the cluster. They have no report.
+    fn added_peers(&self, reports: &[Self]) -> impl Iterator<Item = &(String, u32)> {
+        let peers = self.answer.iter().flat_map(|answer| &answer.peers);
+        peers
+            .filter(|(id, _)| reports.iter().flat_map(|report| &report.answer).all(|answer| answer.id != *id))
     }
 
     fn feeds(&self, port: u16) -> bool {
@@ -120,7 +134,8 @@ pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> 
 }
 
 fn cluster_health(reports: &[NodeReport]) -> Result<(), String> {
-    let mut covered = 0;
+    let added = reports.iter().take(1).flat_map(|first| first.added_peers(reports));
+    let mut covered: u32 = added.map(|(_, slots)| slots).sum();
     for report in reports {
         let (node, answer) = (report.address(), report.checked()?);
         if answer.known_nodes < reports.len() {
@@ -174,10 +189,10 @@ pub(super) fn wait_until_healthy(
     }
 }
 
-/// Whether a replica is still without data.
+/// Whether a replica is copying the data of its primary.
 fn is_copying(reports: &[NodeReport]) -> bool {
     let answers = reports.iter().filter_map(|report| report.answer.as_ref().ok());
-    answers.into_iter().any(|answer| answer.role == Role::Replica && !answer.is_link_up)
+    answers.into_iter().any(|answer| answer.is_copying)
 }
 
 /// The value of a `name:value` line of INFO or CLUSTER INFO.
@@ -210,7 +225,14 @@ fn read(nodes: &str, cluster: &str, replication: &str) -> Option<Answer> {
     let primary = lines.iter().find(|fields| fields.first().copied() == primary_id.as_deref());
     let is_primary = myself.get(2)?.split(',').any(|flag| flag == "master");
     let slots = myself.get(8..).unwrap_or_default().iter();
+    let peer = |fields: &Vec<&str>| {
+        let is_healthy = *fields.get(7)? == "connected" && !fields.get(2)?.contains("fail");
+        Some(((*fields.first()?).to_owned(), fields.iter().skip(8).map(|range| slots_of(range)).sum()))
+            .filter(|_| is_healthy)
+    };
     Some(Answer {
+        peers: lines.iter().filter_map(peer).collect(),
+        is_copying: info_field(replication, "master_sync_in_progress") == Some("1"),
         id: (*myself.first()?).into(),
         role: if is_primary { Role::Primary } else { Role::Replica },
         replica_of: primary.and_then(address),
@@ -294,6 +316,12 @@ cc 127.0.0.1:30002@40002 master - 0 1 2 connected 5461-16383 [5461->-aa]
         let report = |port, answer| NodeReport { port, process: Some(1), answer };
         let well = [report(1, Ok(answer(&["0-16382"]))), report(2, Ok(answer(&["16383"])))];
         assert_eq!(cluster_health(&well), Ok(()));
+        let with_added = Answer {
+            peers: vec![("own".into(), 16380), ("added".into(), 3)],
+            id: "own".into(),
+            ..answer(&["3-16382"])
+        };
+        assert_eq!(cluster_health(&[report(1, Ok(with_added)), well[1].clone()]), Ok(()));
         let cases: [(Result<Answer, String>, &str); 6] = [
             (Err("not running".into()), "127.0.0.1:2: not running"),
             (Ok(answer(&[])), "16383 of 16384 slots have an owner"),
