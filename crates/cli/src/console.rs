@@ -73,11 +73,19 @@ pub(crate) fn is_input_terminal() -> bool {
     stdin().is_terminal()
 }
 
-/// Whether the output goes to a terminal with colours, and the user has not turned them off (<https://no-color.org>).
+/// Whether the output goes to a terminal, and the user has not turned colours off (<https://no-color.org>).
+pub(crate) fn allows_colors() -> bool {
+    is_output_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+}
+
+/// Returns the text in a style of terminals, such as `1` for bold, if colours are allowed.
+pub(crate) fn styled(style: &str, text: &str) -> String {
+    if allows_colors() { format!("\x1b[{style}m{text}\x1b[0m") } else { text.to_owned() }
+}
+
+/// Whether colours are allowed, and the terminal is one for which `redis-cli --cluster` uses them.
 pub(crate) fn has_colors() -> bool {
-    is_output_terminal()
-        && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
-        && std::env::var("TERM").is_ok_and(|terminal| terminal.contains("xterm"))
+    allows_colors() && std::env::var("TERM").is_ok_and(|terminal| terminal.contains("xterm"))
 }
 
 /// Ends the program when the reader of the output has closed the pipe, as in `shoal cli … | head`. SIGPIPE does the same for

@@ -3,7 +3,6 @@
 //! | module | concern |
 //! |---|---|
 //! | `options` | the command line: one table, from which parsing and `--help` derive |
-//! | `connection` | one blocking connection |
 //! | `session` | connect, AUTH, SELECT, HELLO, redirections, printing |
 //! | `format` | replies as text |
 //! | `repl` | the prompt: history, completion, hints, help |
@@ -73,7 +72,8 @@ fn version() -> String {
 fn run(arguments: &[Vec<u8>]) -> Step<i32> {
     let (mut options, command) = options::parse(arguments)?;
     if options.ask_password {
-        options.password = Some(repl::ask_password("Please input password: ")?);
+        options.password =
+            Some(repl::ask_password("Please input password: ")?).filter(|text| !text.is_empty());
     }
     if options.cluster.command.is_some() {
         return cluster::run(&options);
@@ -126,6 +126,7 @@ fn evaluate(options: Options, arguments: Vec<Vec<u8>>) -> Step<i32> {
     words.extend(
         arguments.into_iter().enumerate().filter(|(index, _)| Some(*index) != comma).map(|(_, word)| word),
     );
+    options::insert_standard_input(&session.options.standard_input, &mut words)?;
     Ok(i32::from(session.issue(&words, repeat)?.is_err()))
 }
 

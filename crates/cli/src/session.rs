@@ -8,18 +8,20 @@
 //!            └──────────── -MOVED and -ASK with -c ◄────────────┘
 //! ```
 
+mod hints;
 mod replies;
+mod state;
 
 use crate::console::{self, err, out};
-use crate::exit::{Exit, Step};
+use crate::exit::{Exit, Step, fail};
 use crate::format::{OutputFormat, format_reply, raw, tty};
 use crate::options::{Options, ProtocolChoice};
-use crate::text::{leading_integer, lossy};
+use crate::text::lossy;
+use hints::Hints;
 use replies::Replies;
 use shoal_client::{Address, Client, ClientError, io_error_text};
-use shoal_protocol::Command;
-use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::value::Value;
+use state::Transaction;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -50,8 +52,9 @@ pub(crate) struct Session {
     pub connection: Option<Client>,
     /// The database in use on this connection.
     pub database: i64,
-    /// Between MULTI and EXEC.
-    pub in_transaction: bool,
+    /// A server has accepted a connection in this run.
+    pub has_reached_server: bool,
+    pub hints: Hints,
     /// Commands come from the prompt, or from a pipe.
     pub interactive: bool,
     /// Commands come from a pipe.
@@ -62,7 +65,11 @@ pub(crate) struct Session {
     pub interrupted: Arc<AtomicBool>,
     /// While set, Ctrl-C ends the program.
     pub interrupt_ends: Arc<AtomicBool>,
-    database_before_transaction: i64,
+    /// Between MULTI and EXEC.
+    transaction: Option<Transaction>,
+    /// After WATCH, until the transaction ends.
+    is_watching: bool,
+
     /// After READONLY, until READWRITE.
     reads_from_replicas: bool,
     /// The server has refused the wanted database, and not because of a missing login.
@@ -72,20 +79,11 @@ pub(crate) struct Session {
     shutting_down: bool,
     /// The number of times that the current command still has to run. Negative values mean no limit.
     left: i64,
-    last_reply: ReplyKind,
     replies: Replies,
 }
 
-/// The kind of a reply, as far as later decisions need it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ReplyKind {
-    Error,
-    Null,
-    Other,
-}
-
 enum Read {
-    Printed,
+    Printed(Value),
     /// Ctrl-C ended the wait.
     Interrupted,
     /// The server has closed the connection, as expected after SHUTDOWN.
@@ -99,22 +97,32 @@ impl Session {
             options,
             connection: None,
             database: 0,
-            in_transaction: false,
+            has_reached_server: false,
+            hints: Hints::default(),
             interactive: false,
             is_piped: false,
             failures: 0,
             interrupted: Arc::default(),
             interrupt_ends: Arc::new(AtomicBool::new(true)),
-            database_before_transaction: 0,
+            transaction: None,
+            is_watching: false,
             reads_from_replicas: false,
             is_database_refused: false,
             redirected: false,
             send_asking: false,
             shutting_down: false,
             left: 0,
-            last_reply: ReplyKind::Other,
             replies: Replies::All,
         }
+    }
+
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// Prints a line that is not a reply. Output in JSON has only replies, so the line goes to standard error then.
+    pub(crate) fn remark(&self, text: &str) {
+        if self.options.format.is_json() { err!("{text}") } else { out!("{text}\n") }
     }
 
     /// The prompt with the address, the database and the transaction state.
@@ -127,10 +135,11 @@ impl Session {
             Address::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
             Address::Tcp { host, port } => format!("{host}:{port}"),
         };
-        if self.database != 0 {
-            prompt.push_str(&format!("[{}]", self.database));
+        let database = self.transaction.as_ref().and_then(Transaction::database).unwrap_or(self.database);
+        if database != 0 {
+            prompt.push_str(&format!("[{database}]"));
         }
-        if self.in_transaction {
+        if self.is_in_transaction() {
             prompt.push_str("(TX)");
         }
         prompt.push_str("> ");
@@ -142,7 +151,8 @@ impl Session {
     pub(crate) fn connect(&mut self, complaints: Complaints) -> Result<(), Failed> {
         self.connection = None;
         self.database = 0;
-        self.in_transaction = false;
+        self.is_database_refused = self.options.database != 0;
+        self.end_transaction();
         if self.options.group.is_used() {
             self.find_primary(complaints)?;
         }
@@ -161,6 +171,7 @@ impl Session {
                 return Err(Failed);
             }
         }
+        self.has_reached_server = true;
         self.authenticate()?;
         self.select_database()?;
         self.select_protocol()?;
@@ -269,13 +280,14 @@ impl Session {
         loop {
             if (self.redirected || self.connection.is_none()) && self.connect(Complaints::Print).is_err() {
                 self.redirected = false;
+                if self.is_piped && self.connection.is_some() {
+                    fail!("The new connection does not have the state of the last one.");
+                }
+                self.require_restorable_state(words)?;
                 return Ok(Err(Failed));
             }
             self.redirected = false;
-            if !self.has_wanted_database(words) {
-                err!("Not sent, because database {} is not selected.", self.options.database);
-                return Ok(Err(Failed));
-            }
+            self.require_wanted_database(words)?;
             if std::mem::take(&mut self.send_asking) {
                 let Ok(reply) = self.ask(&[b"ASKING"]) else { return Ok(Err(Failed)) };
                 if let Some(error) = reply.as_error() {
@@ -285,6 +297,7 @@ impl Session {
             }
             if self.send(words)?.is_err() {
                 self.connection = None;
+                self.require_restorable_state(words)?;
                 if self.options.group.is_used() && !self.interactive && self.left != 0 {
                     continue;
                 }
@@ -292,6 +305,9 @@ impl Session {
             }
             if !self.redirected {
                 return Ok(Ok(()));
+            }
+            if self.is_watching && !self.is_in_transaction() {
+                self.require_restorable_state(words)?;
             }
             redirections += 1;
             if redirections >= REDIRECTIONS_MAX {
@@ -306,7 +322,7 @@ impl Session {
 
     /// Carries out CLIENT REPLY.
     fn change_replies(&mut self, wanted: Replies) -> Result<(), Failed> {
-        if self.in_transaction {
+        if self.is_in_transaction() {
             err!("Not sent, because CLIENT REPLY in a transaction would hide a part of its reply.");
             return Err(Failed);
         }
@@ -324,18 +340,6 @@ impl Session {
         if reply.is_error() { Err(Failed) } else { Ok(()) }
     }
 
-    /// Whether a command uses the database that the user wants. At the prompt, the user sees the one in use.
-    fn has_wanted_database(&self, words: &[Vec<u8>]) -> bool {
-        let is_at_prompt = self.interactive && !self.is_piped;
-        let uses_data = |command: &Command| {
-            command.flags.intersects(Flags(Flags::WRITE.0 | Flags::READONLY.0))
-                || command.categories.0 & Categories::SCRIPTING.0 != 0
-        };
-        is_at_prompt
-            || !self.is_database_refused
-            || !words.first().and_then(|name| Command::lookup(name)).is_some_and(uses_data)
-    }
-
     /// Reports that the nodes redirect the command in a circle.
     fn give_up_redirections(&mut self) {
         (self.redirected, self.send_asking) = (false, false);
@@ -349,7 +353,7 @@ impl Session {
     }
 
     fn send(&mut self, words: &[Vec<u8>]) -> Step<Result<(), Failed>> {
-        let verbatim = is_shown_raw(words);
+        let verbatim = is_shown_raw(words) && !self.options.format.is_json();
         let command = words.first().map(|word| word.to_ascii_lowercase()).unwrap_or_default();
         self.shutting_down = command == b"shutdown";
         if command == b"reset" {
@@ -363,7 +367,7 @@ impl Session {
                 b"monitor" => return self.read_messages(verbatim, false),
                 b"subscribe" | b"psubscribe" | b"ssubscribe" => {
                     if self.options.format != OutputFormat::Raw {
-                        out!("Reading messages... (press Ctrl-C to quit)\n");
+                        self.remark("Reading messages... (press Ctrl-C to quit)");
                     }
                     if self.read_messages(verbatim, true)?.is_err() {
                         return Ok(Err(Failed));
@@ -378,7 +382,7 @@ impl Session {
                 _ => {}
             }
             match self.read_reply(verbatim)? {
-                Ok(Read::Printed) => self.record_effect(&command, words),
+                Ok(Read::Printed(reply)) => self.record_effect(words, &reply),
                 Ok(_) => return Ok(Ok(())),
                 Err(Failed) => return Ok(Err(Failed)),
             }
@@ -400,8 +404,8 @@ impl Session {
         let result = loop {
             match self.read(verbatim, pushes_are_replies)? {
                 Err(Failed) => break Err(Failed),
-                Ok(Read::Printed) if self.last_reply == ReplyKind::Error => break Ok(()),
-                Ok(Read::Printed) => console::flush(),
+                Ok(Read::Printed(Value::Error(_))) => break Ok(()),
+                Ok(Read::Printed(_)) => console::flush(),
                 Ok(Read::Interrupted) => break self.connect(Complaints::Print),
                 Ok(Read::Gone) => break Ok(()),
             }
@@ -435,28 +439,26 @@ impl Session {
                 Err(error) => return self.lost(&error),
             }
         };
-        self.last_reply = match &value {
-            Value::Error(_) => ReplyKind::Error,
-            Value::Null(_) => ReplyKind::Null,
-            _ => ReplyKind::Other,
-        };
-        if let Value::Error(text) = &value {
-            if self.options.cluster_mode
-                && let Some(redirection) = Redirection::parse(text)
-            {
-                self.redirect(redirection);
-                return Ok(Ok(Read::Printed));
-            }
-            self.failures += 1;
-            if !self.interactive && self.options.error_code {
-                err!("{}", lossy(text));
-                return Err(Exit(1));
-            }
+        if let Value::Error(text) = &value
+            && self.options.cluster_mode
+            && let Some(redirection) = Redirection::parse(text)
+        {
+            self.redirect(redirection);
+            return Ok(Ok(Read::Printed(value)));
         }
-        if self.replies.take() {
-            self.print(&value, verbatim);
+        // EXEC succeeds although some of its commands fail.
+        let has_failed_part = self.is_in_transaction()
+            && value.as_elements().is_some_and(|replies| replies.iter().any(Value::is_error));
+        self.failures += u64::from(value.is_error() || has_failed_part);
+        let is_fatal = value.is_error() && !self.interactive && self.options.error_code;
+        match &value {
+            Value::Error(text) if is_fatal => err!("{}", lossy(text)),
+            _ if self.replies.take() => self.print(&value, verbatim),
+            _ => {}
         }
-        Ok(Ok(Read::Printed))
+        self.hints.note(&value);
+        self.hints.print();
+        if is_fatal { Err(Exit(1)) } else { Ok(Ok(Read::Printed(value))) }
     }
 
     /// Returns the next value. Returns `None` if Ctrl-C was pressed at the prompt during a wait for messages.
@@ -486,11 +488,6 @@ impl Session {
             return Ok(Ok(Read::Gone));
         }
         err!("Error: {error}");
-        if self.in_transaction && self.is_piped {
-            // The next commands would run without the transaction.
-            err!("The transaction is lost.");
-            return Err(Exit(1));
-        }
         let can_continue = self.interactive || self.options.group.is_used();
         if can_continue && error.is_disconnect() { Ok(Err(Failed)) } else { Err(Exit(1)) }
     }
@@ -503,7 +500,7 @@ impl Session {
         self.options.port = redirection.port;
         if self.interactive {
             let (host, port) = (&self.options.host, self.options.port);
-            out!("-> Redirected to slot [{}] located at {host}:{port}\n", redirection.slot);
+            self.remark(&format!("-> Redirected to slot [{}] located at {host}:{port}", redirection.slot));
         }
         self.redirected = true;
         self.send_asking = redirection.ask;
@@ -519,6 +516,13 @@ impl Session {
         } else {
             format_reply(value, self.options.format, &self.options.delimiters)
         };
+        // An empty line would count as one element in `keys x | wc -l`. Among several replies, it marks the place of this one.
+        let is_only_reply = !self.interactive && self.options.repeat == 1;
+        let is_empty_list = value.as_elements().is_some_and(<[Value]>::is_empty)
+            || matches!(value, Value::Map(pairs) if pairs.is_empty());
+        if is_only_reply && is_empty_list && text == b"\n" {
+            return;
+        }
         console::write_out_bytes(&text);
         console::flush();
     }
@@ -538,66 +542,6 @@ impl Session {
             return;
         }
         self.print(&push, false);
-    }
-
-    /// The next connection logs in as the user of this one.
-    fn remember_login(&mut self, user: Option<&Vec<u8>>, password: &[u8]) {
-        self.options.user = user.cloned();
-        self.options.password = Some(password.to_vec());
-    }
-
-    /// Updates the state of the session after a command.
-    fn record_effect(&mut self, command: &[u8], words: &[Vec<u8>]) {
-        let failed = self.last_reply == ReplyKind::Error;
-        match (command, words.len()) {
-            (b"select", 2) if !failed => {
-                self.options.database = leading_integer(&words[1]);
-                self.database = self.options.database;
-                self.is_database_refused = false;
-            }
-            (b"auth", 2 | 3) if !self.in_transaction => {
-                if let ([_, between @ .., password], false) = (words, failed) {
-                    self.remember_login(between.first(), password);
-                }
-                // The server may have refused the database before the authentication.
-                let _ = self.select_database();
-            }
-            (b"hello", 2..) if !failed && !self.in_transaction => {
-                let is_new = leading_integer(&words[1]) >= 3;
-                self.options.protocol = if is_new { ProtocolChoice::Resp3 } else { ProtocolChoice::Default };
-                self.options.resp2 &= !is_new;
-                let login = words.windows(3).find(|words| words[0].eq_ignore_ascii_case(b"auth"));
-                if let Some([_, user, password]) = login {
-                    self.remember_login(Some(user), password);
-                }
-            }
-            (b"readonly", 1) if !failed => self.reads_from_replicas = true,
-            (b"readwrite", 1) if !failed => self.reads_from_replicas = false,
-            (b"multi", 1) if !failed => {
-                self.in_transaction = true;
-                self.database_before_transaction = self.database;
-            }
-            (b"exec", 1) if self.in_transaction => {
-                self.in_transaction = false;
-                if failed || self.last_reply == ReplyKind::Null {
-                    self.database = self.database_before_transaction;
-                    self.options.database = self.database;
-                }
-            }
-            (b"discard", 1) if !failed => {
-                self.in_transaction = false;
-                self.database = self.database_before_transaction;
-                self.options.database = self.database;
-            }
-            (b"reset", 1) if !failed => {
-                self.in_transaction = false;
-                self.database = 0;
-                self.reads_from_replicas = false;
-                self.options.database = 0;
-                self.options.protocol = ProtocolChoice::Default;
-            }
-            _ => {}
-        }
     }
 }
 
@@ -625,7 +569,7 @@ impl Redirection {
     }
 }
 
-/// Commands whose replies are texts for people. They are printed without quotes in every format. A row has the command, the
+/// Commands whose replies are texts for people. They are printed without quotes in every format but JSON. A row has the command, the
 /// subcommand, and the minimum and maximum number of words.
 const SHOWN_RAW: &[(&str, Option<&str>, usize, usize)] = &[
     ("info", None, 1, usize::MAX),

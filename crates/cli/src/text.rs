@@ -1,7 +1,7 @@
 //! Parses numbers like C. Text that is not a number gives 0, and text after a number is ignored.
 
 use crate::console::err;
-use crate::exit::{Exit, Step};
+use crate::exit::{Exit, Step, fail};
 use shoal_client::io_error_text;
 use std::ffi::OsString;
 use std::io::Read;
@@ -33,6 +33,32 @@ pub(crate) fn leading_number(text: &[u8]) -> f64 {
         })
         .count();
     std::str::from_utf8(&text[..end]).ok().and_then(|number| number.parse().ok()).unwrap_or(0.0)
+}
+
+/// Reads the whole number of an option. See [`option_number`].
+pub(crate) fn option_integer(name: &str, value: &[u8]) -> Step<i64> {
+    checked(name, value, leading_integer(value))
+}
+
+/// Reads the number of an option. An empty value and text after the number work as in `redis-cli`, with a warning.
+///
+/// # Errors
+/// The value does not begin with a number. The error has been printed.
+pub(crate) fn option_number(name: &str, value: &[u8]) -> Step<f64> {
+    checked(name, value, leading_number(value))
+}
+
+fn checked<T: std::str::FromStr + std::fmt::Display>(name: &str, value: &[u8], leading: T) -> Step<T> {
+    let text = lossy(value.trim_ascii());
+    if !text.is_empty()
+        && !text.trim_start_matches(['+', '-', '.']).starts_with(|first: char| first.is_ascii_digit())
+    {
+        fail!("{name} needs a number, not '{text}'.");
+    }
+    Ok(text.parse().unwrap_or_else(|_| {
+        err!("WARNING: {name} '{text}' is read as {leading}.");
+        leading
+    }))
 }
 
 pub(crate) fn argument_bytes(arguments: Vec<OsString>) -> Vec<Vec<u8>> {

@@ -1,6 +1,7 @@
 //! The options for TLS of the client and the benchmark.
 
 use crate::exit::{Step, fail};
+use crate::repeated::Given;
 use crate::text::lossy;
 use shoal_tls::{Identity, Settings, Tls, Trust};
 use std::sync::Arc;
@@ -28,7 +29,7 @@ impl TlsOptions {
                             --tls-ciphersuites <list> are as in redis-cli.";
 
     /// Applies the option at the beginning of these words. Returns how many words it has, or `None` if it is not about TLS.
-    pub fn take(&mut self, words: &[Vec<u8>]) -> Option<usize> {
+    pub fn take<'a>(&mut self, words: &'a [Vec<u8>], given: &mut Given<'a>) -> Option<usize> {
         let name = words.first()?.as_slice();
         match name {
             b"--tls" => self.is_on = true,
@@ -44,7 +45,9 @@ impl TlsOptions {
                     b"--tls-ciphersuites" => &mut self.ciphersuites,
                     _ => return None,
                 };
-                *place = lossy(words.get(1)?).into_owned();
+                let value = words.get(1)?;
+                given.replace(name, value);
+                *place = lossy(value).into_owned();
                 return Some(2);
             }
         }

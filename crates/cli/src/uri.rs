@@ -1,4 +1,4 @@
-//! `redis://[[user:]password@][host[:port]][/database]`, the provisional scheme registered with IANA.
+//! `redis://[[user:]password@][host[:port]][/database]`, the provisional scheme registered with IANA. `valkey://` is the same.
 
 use crate::text::leading_integer;
 use std::fmt;
@@ -21,6 +21,7 @@ pub(crate) enum UriError {
     Scheme,
     Incomplete,
     Character,
+    Database,
 }
 
 impl fmt::Display for UriError {
@@ -28,6 +29,7 @@ impl fmt::Display for UriError {
         formatter.write_str(match self {
             Self::Scheme => "Invalid URI scheme",
             Self::Incomplete => "Incomplete URI encoding",
+            Self::Database => "The database in the URI is not a number",
             Self::Character => "Illegal character in URI encoding",
         })
     }
@@ -35,11 +37,11 @@ impl fmt::Display for UriError {
 
 pub(crate) fn parse(uri: &[u8]) -> Result<ServerUri, UriError> {
     let mut server = ServerUri::default();
-    let mut rest = if let Some(rest) = strip_scheme(uri, b"rediss://") {
+    let mut rest = if let Some(rest) = strip_scheme(uri, b"rediss://").or(strip_scheme(uri, b"valkeys://")) {
         server.tls = true;
         rest
     } else {
-        strip_scheme(uri, b"redis://").ok_or(UriError::Scheme)?
+        strip_scheme(uri, b"redis://").or(strip_scheme(uri, b"valkey://")).ok_or(UriError::Scheme)?
     };
     if let Some(end) = find(rest, b'@') {
         let mut userinfo = &rest[..end];
@@ -64,6 +66,9 @@ pub(crate) fn parse(uri: &[u8]) -> Result<ServerUri, UriError> {
         };
         let host = host.strip_prefix(b"[").and_then(|host| host.strip_suffix(b"]")).unwrap_or(host);
         server.host = Some(String::from_utf8_lossy(host).into_owned());
+    }
+    if path.first().is_some_and(u8::is_ascii_alphabetic) {
+        return Err(UriError::Database);
     }
     if !path.is_empty() {
         server.database = Some(leading_integer(path));

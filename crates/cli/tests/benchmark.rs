@@ -184,3 +184,15 @@ fn options_of_valkey_limit_time_and_pace() {
     );
     assert!(doubled.out.contains("\"GET\"") && doubled.out.contains("\"SET\""), "{}", doubled.out);
 }
+
+#[test]
+fn a_sequence_of_commands_shares_its_numbers() {
+    let server = Server::start(&[]);
+    let line = "-q -c 1 -n 60 -P 2 -d 4 -r 100 --sequential -- set k__rand_1st__ <__data__> ; 2 append k__rand_1st__ x";
+    let result = benchmark(&server, &line.split(' ').collect::<Vec<_>>(), b"");
+    assert_eq!(result.code, Some(0), "{}", result.error);
+    assert_eq!((calls(&server, "set"), calls(&server, "append")), (20, 40));
+    assert_eq!(server.real(&["STRLEN", "k000000000019"]).trim(), "8");
+    assert_eq!(benchmark(&server, &["-q", "-n", "50", "-t", "xadd,mget"], b"").code, Some(0));
+    assert_eq!((calls(&server, "xadd"), calls(&server, "mget")), (50, 50));
+}

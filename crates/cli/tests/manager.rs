@@ -136,7 +136,12 @@ fn redirections_are_followed(servers: &[Server]) {
         (vec!["-p", &port, "-c", "--no-raw"], b"SET foo 1\nSET bar 2\nMULTI\nSET bar 3\nSET foo 4\nEXEC\n"),
         (vec!["-p", &port, "-c", "-3", "--json"], b"GET foo\nGET bar\nCLUSTER KEYSLOT foo\n"),
     ] {
-        let [real, ours] = run_both(&line, input);
+        let [mut real, ours] = run_both(&line, input);
+        if line.contains(&"--json") {
+            // Lines that are not JSON belong to standard error.
+            (real.1, real.0) =
+                real.0.split_inclusive('\n').partition::<String, _>(|line| line.starts_with("->"));
+        }
         assert_eq!(real, ours, "{line:?}");
     }
 }

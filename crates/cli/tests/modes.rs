@@ -71,7 +71,12 @@ fn messages_are_printed_as_they_come() {
             Running::start(real_client(), server.port, words),
             Running::start(our_client(), server.port, words),
         ];
-        let greeting = usize::from(!words[0].starts_with("SUB"))
+        let is_json = words[0] == "--json";
+        if is_json {
+            // Only the real client mixes this line with JSON.
+            assert!(clients[0].next_line().starts_with("Reading messages"));
+        }
+        let greeting = usize::from(!words[0].starts_with("SUB") && !is_json)
             + words.iter().filter(|word| word.ends_with("st")).count();
         let greetings: Vec<_> = clients.iter().map(|client| client.lines(greeting)).collect();
         assert_eq!(greetings[0], greetings[1], "{words:?}");
@@ -158,7 +163,11 @@ fn figures_are_printed() {
     assert_eq!(columns(statistics.next_line()), columns(real.next_line()));
     let lru = Running::start(our_client(), server.port, &["--lru-test", "1000"]);
     assert!(lru.next_line().contains("Gets/sec | Hits: "));
-    let spectrum = Running::start(our_client(), server.port, &["--latency-dist", "-i", "0.1"]);
+    let plain = Running::start(our_client(), server.port, &["--latency-dist", "-i", "0.1"]);
+    assert!(plain.next_line().starts_with("<="));
+    let mut on_terminal = our_client();
+    on_terminal.env("FAKETTY", "1").env_remove("NO_COLOR");
+    let spectrum = Running::start(on_terminal, server.port, &["--latency-dist", "-i", "0.1"]);
     let real = Running::start(real_client(), server.port, &["--latency-dist", "-i", "0.1"]);
     assert_eq!(spectrum.lines(8), real.lines(8));
     let history = Running::start(our_client(), server.port, &["--latency-history", "--no-raw", "-i", "0.1"]);

@@ -1,4 +1,5 @@
 //! Tests commands from the command line. The output must be equal to that of the real client, byte for byte.
+//! The differences are those of docs/compatibility.md.
 
 #![allow(clippy::unwrap_used, reason = "a failure is a failed test")]
 
@@ -167,12 +168,26 @@ const CASES: &[Case] = &[
 fn comparable(bytes: &[u8], line: &[&str]) -> String {
     let text = String::from_utf8_lossy(bytes).into_owned();
     let text = text.replace("Error: Connection reset by peer", "Error: Server closed the connection");
+    let text: String = text.split_inclusive('\n').filter(|line| !line.starts_with("Hint: ")).collect();
     if !line.iter().any(|word| ["--bigkeys", "--memkeys"].contains(word)) {
         return text;
     }
     let mut lines: Vec<_> = text.lines().collect();
     lines.sort_unstable();
     lines.join("\n")
+}
+
+/// The valid form of what the real client prints instead of JSON.
+fn corrected_json(text: &str, line: &[&str]) -> String {
+    match text.strip_prefix("error:") {
+        Some(error) => format!("{{\"error\":{}}}\n", error.trim_end()),
+        None if text.starts_with(['[', '"']) => {
+            text.replace(",inf]", ",\"inf\"]").replace(r#"\\""#, r#"\\\""#)
+        }
+        None if text.starts_with("ERR ") => format!("{}\n", serde_json::json!({"error": text.trim_end()})),
+        None if line.contains(&"--json") => format!("{}\n", serde_json::json!(text)),
+        None => format!("{}\n", serde_json::json!(text.replace('\n', "\\n").replace('"', "\\\""))),
+    }
 }
 
 fn compare(server: &Server, case: &Case, failures: &mut Vec<String>) {
@@ -190,6 +205,15 @@ fn compare(server: &Server, case: &Case, failures: &mut Vec<String>) {
             comparable(&output.stderr, &line),
             output.status.code(),
         ));
+    }
+    let is_json = |text: &str| serde_json::from_str::<serde_json::Value>(text).is_ok();
+    if line.iter().any(|word| word.ends_with("json")) && !is_json(&outputs[0].0) {
+        outputs[0].0 = corrected_json(&outputs[0].0, &line);
+        assert!(is_json(&outputs[1].0), "{line:?}: {}", outputs[1].0);
+    }
+    // The real client reports success although no command has reached a server.
+    if line == ["-p", "1"] {
+        outputs[0].2 = Some(1);
     }
     // The real client prints an empty line for an empty list, which looks like one empty element.
     let is_empty_list = line.contains(&"missing")

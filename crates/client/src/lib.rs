@@ -11,6 +11,6 @@ mod wait;
 pub use address::{Address, Timeouts};
 pub use client::Client;
 pub use error::{ClientError, io_error_text};
-pub use stream::{Preferences, prefer, sort_addresses};
+pub use stream::{Preferences, begin_connecting, prefer, sort_addresses};
 pub use tls::{secure, use_tls};
 pub use wait::{Probe, TimedOut, wait_for};

@@ -29,6 +29,19 @@ pub fn prefer(preferences: Preferences) {
     let _ = PREFERENCES.set(preferences);
 }
 
+/// Opens a socket that does not block, and begins to connect it. A refusal shows when the socket is used.
+///
+/// # Errors
+/// Returns the system's error.
+pub fn begin_connecting(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = socket_for(address)?;
+    socket.set_nonblocking(true)?;
+    match socket.connect(&address.into()) {
+        Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => Err(error),
+        _ => Ok(socket.into()),
+    }
+}
+
 /// Puts the preferred addresses first.
 pub fn sort_addresses(addresses: &mut [SocketAddr]) {
     let prefers_ipv6 = PREFERENCES.get().is_some_and(|preferences| preferences.ipv6);
@@ -120,11 +133,15 @@ fn connect_tcp(host: &str, port: i64, limit: Option<Duration>) -> io::Result<Tcp
     Ok(stream)
 }
 
-fn connect_to_one(addresses: &[SocketAddr], limit: Option<Duration>) -> io::Result<TcpStream> {
+fn socket_for(address: SocketAddr) -> io::Result<Socket> {
     let is_multipath = PREFERENCES.get().is_some_and(|preferences| preferences.multipath);
     let protocol = if is_multipath { Protocol::MPTCP } else { Protocol::TCP };
+    Socket::new(Domain::for_address(address), Type::STREAM, Some(protocol))
+}
+
+fn connect_to_one(addresses: &[SocketAddr], limit: Option<Duration>) -> io::Result<TcpStream> {
     let connect = |address: SocketAddr| {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(protocol))?;
+        let socket = socket_for(address)?;
         match limit {
             None => socket.connect(&address.into())?,
             Some(limit) => socket.connect_timeout(&address.into(), limit)?,

@@ -11,7 +11,7 @@ use super::cluster::Member;
 use super::follower::Follower;
 use super::histogram::Histogram;
 use super::pace::{Pace, Pause};
-use super::request::Template;
+use super::request::{RANDOM_PLACEHOLDERS, Template};
 use super::scanner::{Reply, Scanner};
 use crate::text::lossy;
 use mio::event::{Event, Source};
@@ -46,14 +46,14 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// Resolves an address. Prefers IPv4.
+    /// Resolves an address.
     pub(super) fn resolve(address: &Address) -> io::Result<Self> {
         match address {
             Address::Unix(path) => Ok(Self::Unix(path.clone())),
             Address::Tcp { host, port } => {
                 let port = u16::try_from(*port).map_err(|_| io::Error::other("no such port"))?;
                 let mut addresses: Vec<_> = (host.as_str(), port).to_socket_addrs()?.collect();
-                addresses.sort_by_key(SocketAddr::is_ipv6);
+                shoal_client::sort_addresses(&mut addresses);
                 addresses.first().copied().map(Self::Tcp).ok_or_else(|| io::Error::other("no such host"))
             }
         }
@@ -74,8 +74,8 @@ pub(super) struct Shared<'a> {
     pub warmup: Duration,
     pub pause: Pause,
     pub seed: Option<u64>,
-    /// The next key, if keys are not random.
-    pub next_number: Option<AtomicU64>,
+    /// The next number for each placeholder, if keys are not random.
+    pub next_numbers: Option<[AtomicU64; RANDOM_PLACEHOLDERS.len()]>,
     /// The time of the first request.
     pub began: OnceLock<Instant>,
     pub pipeline: u32,
@@ -162,12 +162,16 @@ impl<'a> Worker<'a> {
         shared: &'a Shared<'a>,
         client_indexes: impl Iterator<Item = usize>,
     ) -> Result<Self, LoadError> {
+        let mut client_indexes = client_indexes.peekable();
+        // With the same seed, all threads would use the same keys.
+        let seed =
+            shared.seed.zip(client_indexes.peek()).map(|(seed, first)| seed.wrapping_add(*first as u64));
         let mut worker = Self {
             shared,
             poll: Poll::new()?,
             clients: Vec::new(),
             histogram: Histogram::new(shared.precision),
-            random: shared.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed),
+            random: seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed),
             pace: Pace::default(),
             chunk: vec![0; READ_LENGTH],
         };
@@ -264,9 +268,9 @@ impl<'a> Worker<'a> {
         }
         client.is_measured = is_warm;
         let body = &mut client.buffer[client.prefix_length..];
-        shared.template.randomize(body, || match &shared.next_number {
+        shared.template.randomize(body, |placeholder| match &shared.next_numbers {
             _ if shared.key_count == 0 => 0,
-            Some(next) => next.fetch_add(1, Ordering::Relaxed) % shared.key_count,
+            Some(next) => next[placeholder].fetch_add(1, Ordering::Relaxed) % shared.key_count,
             None => self.random.u64(..shared.key_count),
         });
         if let Some(member) = shared.members.get(client.target)
@@ -393,7 +397,7 @@ impl Client {
     fn open(shared: &Shared<'_>, address: &Target, target: usize) -> Result<Self, LoadError> {
         let stream = match address {
             Target::Tcp(address) => {
-                let stream = TcpStream::connect(*address)?;
+                let stream = TcpStream::from_std(shoal_client::begin_connecting(*address)?);
                 stream.set_nodelay(true)?;
                 match shoal_client::secure(stream, &address.ip().to_string())? {
                     Ok(stream) => Stream::Tls(Box::new(stream)),

@@ -13,6 +13,7 @@ mod pace;
 mod report;
 mod request;
 mod scanner;
+mod sequence;
 mod server;
 
 use crate::console::{self, err, out};
@@ -28,7 +29,6 @@ use report::Outcome;
 use request::{SUITE, Template, test_names, unknown_test};
 use server::{ServerConfiguration, authentication};
 use shoal_client::{Address, io_error_text};
-use shoal_protocol::value::encode_request;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Barrier, Mutex, OnceLock, mpsc};
 use std::time::{Duration, Instant};
@@ -77,12 +77,12 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step {
             "Creating {} idle connections and waiting forever (Ctrl+C when done)\n",
             benchmark.options.clients
         );
-        return benchmark.run_test("", b"", 0);
+        return benchmark.run_test("", (b"", 1), 0);
     }
     if benchmark.options.output == Output::Csv {
         out!("{}", report::CSV_HEADING);
     }
-    if command.is_empty() { benchmark.run_suite() } else { benchmark.run_command(command) }
+    if command.is_empty() { benchmark.run_suite() } else { benchmark.run_command(&command) }
 }
 
 struct Benchmark {
@@ -92,15 +92,18 @@ struct Benchmark {
 }
 
 impl Benchmark {
+    /// The value for SET and similar commands.
+    fn data(&self) -> Vec<u8> {
+        let mut random = self.options.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed);
+        std::iter::repeat_with(|| random.alphanumeric() as u8).take(self.options.data_length).collect()
+    }
+
     fn run_suite(&self) -> Step {
-        let options = &self.options;
-        let mut random = options.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed);
-        let data: Vec<u8> =
-            std::iter::repeat_with(|| random.alphanumeric() as u8).take(options.data_length).collect();
+        let (options, data) = (&self.options, self.data());
         loop {
             for test in SUITE.iter().filter(|test| test.is_selected(options.tests.as_deref())) {
                 let request = test.request(&data, options.cluster, options.key_count.is_some());
-                self.run_test(test.title, &request, options.data_length)?;
+                self.run_test(test.title, (&request, 1), options.data_length)?;
             }
             self.run_function_tests()?;
             if !matches!(options.output, Output::Csv | Output::Json) {
@@ -112,15 +115,12 @@ impl Benchmark {
         }
     }
 
-    fn run_command(&self, mut words: Vec<Vec<u8>>) -> Step {
+    fn run_command(&self, words: &[Vec<u8>]) -> Step {
         let title = words.iter().map(|word| lossy(word)).collect::<Vec<_>>().join(" ");
-        if self.options.standard_input {
-            words.push(read_standard_input()?);
-        }
-        let mut request = Vec::new();
-        encode_request(&words, &mut request);
+        let last = self.options.standard_input.then(read_standard_input).transpose()?;
+        let (request, count) = sequence::encode(words, &self.data(), last)?;
         loop {
-            self.run_test(&title, &request, request.len())?;
+            self.run_test(&title, (&request, count), request.len())?;
             if !self.options.repeat {
                 return Ok(());
             }
@@ -140,7 +140,7 @@ impl Benchmark {
         if options.tracking {
             template.push_prefix(&[b"CLIENT", b"TRACKING", b"on"]);
         }
-        if options.database != 0 && !options.cluster {
+        if options.database != 0 {
             template.push_prefix(&[b"SELECT", options.database.to_string().as_bytes()]);
         }
         if options.resp3 {
@@ -171,7 +171,8 @@ impl Benchmark {
         Ok(targets)
     }
 
-    fn run_test(&self, title: &str, request: &[u8], data_length: usize) -> Step {
+    /// Measures a request, which consists of `count` commands.
+    fn run_test(&self, title: &str, (request, count): (&[u8], u32), data_length: usize) -> Step {
         let options = &self.options;
         let (template, targets) = (self.template(request), self.targets()?);
         // Only one thread at a time loads the slots again. The other threads wait and use its result.
@@ -193,9 +194,9 @@ impl Benchmark {
             warmup: options.warmup,
             pause: Pause::new(options),
             seed: options.seed,
-            next_number: options.sequential.then(AtomicU64::default),
+            next_numbers: options.sequential.then(Default::default),
             began: OnceLock::new(),
-            pipeline: options.pipeline,
+            pipeline: options.pipeline.saturating_mul(count),
             key_count: options.key_count.unwrap_or(0),
             keep_alive: options.keep_alive,
             idle: options.idle,

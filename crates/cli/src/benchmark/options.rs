@@ -5,10 +5,10 @@ use crate::exit::{Exit, Step, fail};
 use crate::options::seconds;
 use crate::repeated::Given;
 use crate::sentinel::{Group, Login};
-use crate::text::{leading_integer, lossy};
+use crate::text::{lossy, option_integer, option_number};
 use crate::tls::TlsOptions;
 use crate::{uri, version};
-use shoal_client::Address;
+use shoal_client::{Address, Preferences};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const PRECISION_DEFAULT: i64 = 3;
 /// The column in which the explanations of `--help` begin.
 const HELP_COLUMN: usize = 20;
 
-const READING_TESTS: [&str; 4] = ["get", "ping", "ping_inline", "ping_mbulk"];
+const READING_TESTS: [&str; 5] = ["get", "mget", "ping", "ping_inline", "ping_mbulk"];
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +73,7 @@ pub(super) struct Options {
     pub tracking: bool,
     pub resp3: bool,
     pub tls: TlsOptions,
+    pub preferences: Preferences,
     /// The time of each test, instead of a number of requests.
     pub duration: Option<Duration>,
     /// The time at the beginning of each test that is not measured.
@@ -117,6 +118,7 @@ impl Default for Options {
             tracking: false,
             resp3: false,
             tls: TlsOptions::default(),
+            preferences: Preferences::default(),
             duration: None,
             warmup: Duration::ZERO,
             rate: 0,
@@ -145,6 +147,8 @@ impl Options {
 enum Action {
     Flag(fn(&mut Options)),
     Value(fn(&mut Options, &[u8]) -> Step),
+    Integer(fn(&mut Options, i64)),
+    Number(fn(&mut Options, f64)),
     Help,
     Version,
 }
@@ -159,18 +163,7 @@ const fn row(usage: &'static str, explanation: &'static str, action: Action) -> 
     Row { usage, explanation, action }
 }
 
-use Action::{Flag, Value};
-
-/// An option that takes a number.
-macro_rules! number {
-    ($options:ident, $number:ident => $body:expr) => {
-        Value(|$options, value| {
-            let $number = leading_integer(value);
-            $body;
-            Ok(())
-        })
-    };
-}
+use Action::{Flag, Integer, Number, Value};
 
 const ROWS: &[Row] = &[
     row(
@@ -181,7 +174,7 @@ const ROWS: &[Row] = &[
             Ok(())
         }),
     ),
-    row("-p <port>", "Port of the server (default: 6379)", number!(options, port => options.port = port)),
+    row("-p <port>", "Port of the server (default: 6379)", Integer(|options, port| options.port = port)),
     row(
         "-s <socket>",
         "Unix socket of the server, instead of host and port",
@@ -226,55 +219,49 @@ const ROWS: &[Row] = &[
     row(
         "-c <clients>",
         "Parallel connections (default: 50)",
-        number!(options, count => {
+        Integer(|options, count| {
             options.clients = count.max(1).unsigned_abs();
         }),
     ),
     row(
         "-n <requests>",
         "Requests in all (default: 100000)",
-        number!(options, count => {
+        Integer(|options, count| {
             options.requests = count.max(0).unsigned_abs();
         }),
     ),
     row(
         "--duration <sec>",
         "Seconds of each test, instead of -n",
-        Value(|options, value| {
-            options.duration = Some(seconds(value));
-            Ok(())
-        }),
+        Number(|options, number| options.duration = Some(seconds(number))),
     ),
     row(
         "--warmup <sec>",
         "Seconds before the measurement begins",
-        Value(|options, value| {
-            options.warmup = seconds(value);
-            Ok(())
-        }),
+        Number(|options, number| options.warmup = seconds(number)),
     ),
     row(
         "--rps <requests>",
         "Most requests per second (default: no limit)",
-        number!(options, rate => options.rate = rate.max(0).unsigned_abs()),
+        Integer(|options, rate| options.rate = rate.max(0).unsigned_abs()),
     ),
     row(
         "-d <size>",
         "Bytes of a value of SET and the like (default: 3)",
-        number!(options, length => {
+        Integer(|options, length| {
             options.data_length = length.clamp(1, DATA_LENGTH_MAX) as usize;
         }),
     ),
     row(
         "--dbnum <db>",
         "Number of the database (default: 0)",
-        number!(options, number => options.database = number),
+        Integer(|options, number| options.database = number),
     ),
     row("-3", "Speak RESP3", Flag(|options| options.resp3 = true)),
     row(
         "--threads <num>",
         "Threads (default: 1; with --cluster one per primary)",
-        number!(options, count => {
+        Integer(|options, count| {
             if count > THREADS_MAX {
                 err!("WARNING: Too many threads, limiting threads to {THREADS_MAX}.");
             }
@@ -303,7 +290,7 @@ const ROWS: &[Row] = &[
     row(
         "-k <boolean>",
         "1: keep connections, 0: a new one for each request (default: 1)",
-        number!(options, keep => {
+        Integer(|options, keep| {
             options.keep_alive = keep != 0;
         }),
     ),
@@ -320,12 +307,12 @@ const ROWS: &[Row] = &[
     row(
         "--seed <num>",
         "Seed of the random numbers (default: another one each time)",
-        number!(options, seed => options.seed = Some(seed.cast_unsigned())),
+        Integer(|options, seed| options.seed = Some(seed.cast_unsigned())),
     ),
     row(
         "-P <numreq>",
         "Requests sent at once (default: 1)",
-        number!(options, count => {
+        Integer(|options, count| {
             options.pipeline = u32::try_from(count.max(1)).unwrap_or(1);
         }),
     ),
@@ -333,7 +320,7 @@ const ROWS: &[Row] = &[
     row(
         "--precision",
         "Significant digits of latencies, 1 to 4 (default: 3)",
-        number!(options, digits => {
+        Integer(|options, digits| {
             let digits = if digits < 0 { PRECISION_DEFAULT } else { digits };
             options.precision = digits.clamp(1, PRECISION_MAX) as u32;
         }),
@@ -353,12 +340,12 @@ const ROWS: &[Row] = &[
     row(
         "--num-functions <num>",
         "Functions that the test function_load loads (default: 10)",
-        number!(options, count => options.function_count = count.clamp(1, FUNCTIONS_MAX).unsigned_abs()),
+        Integer(|options, count| options.function_count = count.clamp(1, FUNCTIONS_MAX).unsigned_abs()),
     ),
     row(
         "--num-keys-in-fcall <num>",
         "Keys of the test fcall (default: 1)",
-        number!(options, count => options.function_keys = count.clamp(0, FUNCTIONS_MAX).unsigned_abs()),
+        Integer(|options, count| options.function_keys = count.clamp(0, FUNCTIONS_MAX).unsigned_abs()),
     ),
     row("-I", "Open the connections and do nothing with them", Flag(|options| options.idle = true)),
     row("-x", "Take the last argument from standard input", Flag(|options| options.standard_input = true)),
@@ -372,6 +359,13 @@ const ROWS: &[Row] = &[
         }),
     ),
     row("--tls", TlsOptions::HELP, Flag(|options| options.tls.is_on = true)),
+    row(
+        "-4",
+        "Prefer IPv4 addresses of a host name (default)",
+        Flag(|options| options.preferences.ipv6 = false),
+    ),
+    row("-6", "Prefer IPv6 addresses of a host name", Flag(|options| options.preferences.ipv6 = true)),
+    row("--mptcp", "Use Multipath TCP", Flag(|options| options.preferences.multipath = true)),
     row("--help", "This text", Action::Help),
     row("--version", "The version", Action::Version),
     row("-v", "The same", Action::Version),
@@ -383,7 +377,11 @@ pub(super) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
     let mut index = 0;
     let mut given = Given::default();
     while let Some(argument) = arguments.get(index).filter(|argument| argument.starts_with(b"-")) {
-        if let Some(count) = options.tls.take(&arguments[index..]) {
+        if argument == b"--" {
+            index += 1;
+            break;
+        }
+        if let Some(count) = options.tls.take(&arguments[index..], &mut given) {
             index += count;
             continue;
         }
@@ -400,19 +398,38 @@ pub(super) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
                 return Err(Exit(0));
             }
             (Some(Flag(apply)), _) => apply(&mut options),
-            (Some(Value(apply)), Some(value)) => {
-                if apply(&mut options, value).is_err() {
-                    return Err(invalid(argument));
+            (Some(action), Some(value)) => {
+                match action {
+                    Integer(apply) => apply(&mut options, option_integer(&lossy(argument), value)?),
+                    Number(apply) => apply(&mut options, option_number(&lossy(argument), value)?),
+                    Value(apply) if apply(&mut options, value).is_ok() => {}
+                    _ => return Err(invalid(argument)),
                 }
                 // The tests add up.
                 if argument != b"-t" {
-                    given.add(argument, value);
+                    given.replace(argument, value);
                 }
                 index += 1;
             }
             _ => return Err(invalid(argument)),
         }
         index += 1;
+    }
+    let (words, command) = arguments.split_at(index);
+    check(&options, words, command)?;
+    // An empty name or password means that there is none.
+    for text in [&mut options.user, &mut options.password] {
+        text.take_if(|text| text.is_empty());
+    }
+    options.tls.apply()?;
+    shoal_client::prefer(options.preferences);
+    Ok((options, command.to_vec()))
+}
+
+/// Refuses options that contradict each other. `words` are the options as they were given.
+fn check(options: &Options, words: &[Vec<u8>], command: &[Vec<u8>]) -> Step {
+    if options.requests == 0 && !options.idle {
+        fail!("Option -n needs at least one request.");
     }
     if options.group.is_used() && (options.socket.is_some() || options.cluster) {
         fail!("Option --sentinel cannot be used with --cluster or -s.");
@@ -424,16 +441,14 @@ pub(super) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
         if !options.cluster {
             fail!("Option --rfr needs --cluster.");
         }
-        if index >= arguments.len() && !options.tests.as_ref().is_some_and(only_reads) {
+        if command.is_empty() && !options.tests.as_ref().is_some_and(only_reads) {
             fail!("Option --rfr needs -t with tests that only read: {}.", READING_TESTS.join(", "));
         }
     }
-    if options.duration.is_some() && arguments[..index.min(arguments.len())].iter().any(|word| word == b"-n")
-    {
+    if options.duration.is_some() && words.iter().any(|word| word == b"-n") {
         fail!("Option --duration cannot be used with -n.");
     }
-    options.tls.apply()?;
-    Ok((options, arguments[index.min(arguments.len())..].to_vec()))
+    Ok(())
 }
 
 fn invalid(argument: &[u8]) -> Exit {
@@ -442,16 +457,19 @@ fn invalid(argument: &[u8]) -> Exit {
 }
 
 fn help_text() -> String {
-    let mut text = "Usage: redis-benchmark [OPTIONS] [COMMAND ARGS...]\n\nOptions:\n".to_owned();
+    let mut text = "Usage: redis-benchmark [OPTIONS] [--] [COMMAND ARGS...]\n\nOptions:\n".to_owned();
     for row in ROWS {
         let mut line = format!(" {}", row.usage);
         for part in row.explanation.split('\n') {
-            text.push_str(&format!("{line:HELP_COLUMN$}{part}\n"));
+            text.push_str(&format!("{line:width$} {part}\n", width = HELP_COLUMN - 1));
             line.clear();
         }
     }
     text.push_str(
-        "\nExamples:\n\n\
+        "\nA ';' separates several commands, and a number before a command repeats it.\n\
+         __data__ becomes a value of -d bytes. With -r, __rand_1st__ to __rand_9th__ become\n\
+         random numbers that are the same in all of these commands.\n\
+         \nExamples:\n\n\
          \x20  redis-benchmark -t set,get -P 16 -q\n\
          \x20  redis-benchmark -t set -n 1000000 -r 100000000\n\
          \x20  redis-benchmark -r 10000 -n 10000 lpush mylist __rand_int__\n\n",
@@ -480,7 +498,7 @@ fn set_key_count(options: &mut Options, value: &[u8]) -> Step {
     if value.strip_prefix(b"-").is_some_and(|rest| !rest.first().is_some_and(u8::is_ascii_digit)) {
         return Err(Exit(1));
     }
-    options.key_count = Some(leading_integer(value).max(0).unsigned_abs());
+    options.key_count = Some(option_integer("-r", value)?.max(0).unsigned_abs());
     Ok(())
 }
 
@@ -504,8 +522,15 @@ mod tests {
     }
 
     #[test]
+    fn empty_names_and_passwords_mean_none() {
+        let (options, _) = parsed("-u redis://:secret@h").unwrap();
+        assert_eq!((options.user, options.password), (None, Some(b"secret".to_vec())));
+        assert_eq!(parsed("-a  -q").unwrap().0.password, None);
+    }
+
+    #[test]
     fn wrong_command_lines_are_refused() {
-        for line in ["--nosuch", "-c", "-r -q", "-u http://h"] {
+        for line in ["--nosuch", "-c", "-r -q", "-u http://h", "-n many", "-n 0", "--dbnum cache"] {
             assert_eq!(parsed(line).unwrap_err(), Exit(1), "{line}");
         }
     }

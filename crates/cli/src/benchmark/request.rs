@@ -5,6 +5,21 @@ use shoal_protocol::value::encode_request;
 
 /// A random number with the same length replaces this text.
 const RANDOM_PLACEHOLDER: &[u8] = b"__rand_int__";
+/// All texts that random numbers replace. Except for the first one, each text gets one number for a whole request.
+pub(super) const RANDOM_PLACEHOLDERS: [&[u8]; 10] = [
+    RANDOM_PLACEHOLDER,
+    b"__rand_1st__",
+    b"__rand_2nd__",
+    b"__rand_3rd__",
+    b"__rand_4th__",
+    b"__rand_5th__",
+    b"__rand_6th__",
+    b"__rand_7th__",
+    b"__rand_8th__",
+    b"__rand_9th__",
+];
+/// The tests that Redis 7.0 does not have. They run only if `-t` names them.
+const OPTIONAL: [&str; 2] = ["mget", "xadd"];
 /// In cluster mode, the hash tag of one of the node's slots replaces this text.
 const TAG_PLACEHOLDER: &[u8] = b"{tag}";
 
@@ -53,6 +68,14 @@ pub(super) const SUITE: &[Test] = &[
          keyTAG:__rand_int__ DATA keyTAG:__rand_int__ DATA keyTAG:__rand_int__ DATA keyTAG:__rand_int__ DATA \
          keyTAG:__rand_int__ DATA keyTAG:__rand_int__ DATA",
     ),
+    test(
+        "MGET (10 keys)",
+        &["mget"],
+        "MGET keyTAG:__rand_int__ keyTAG:__rand_int__ keyTAG:__rand_int__ keyTAG:__rand_int__ \
+         keyTAG:__rand_int__ keyTAG:__rand_int__ keyTAG:__rand_int__ keyTAG:__rand_int__ \
+         keyTAG:__rand_int__ keyTAG:__rand_int__",
+    ),
+    test("XADD", &["xadd"], "XADD mystreamTAG * myfield DATA"),
 ];
 
 /// The names that `-t` accepts.
@@ -71,9 +94,11 @@ pub(super) fn unknown_test(chosen: Option<&[String]>) -> Option<&str> {
 }
 
 impl Test {
-    /// Whether the names of `-t` include this test. `None` selects all tests. The names are in lower case.
+    /// Whether the names of `-t` include this test. `None` selects the default suite. The names are in lower case.
     pub(super) fn is_selected(&self, names: Option<&[String]>) -> bool {
-        names.is_none_or(|names| self.names.iter().any(|name| names.iter().any(|other| other == name)))
+        self.names.iter().any(|name| {
+            names.map_or(!OPTIONAL.contains(name), |names| names.iter().any(|other| other == name))
+        })
     }
 
     /// The request in bytes.
@@ -105,7 +130,8 @@ pub(super) struct Template {
     pub prefix_replies: u32,
     /// The requests of the batch.
     pub body: Vec<u8>,
-    random_offsets: Vec<usize>,
+    /// The offsets of the random numbers. With the index of its placeholder, a number is new. Otherwise it repeats the last one.
+    random_offsets: Vec<(usize, Option<usize>)>,
     /// The offsets of the three-byte hash tags in the body.
     tag_offsets: Vec<usize>,
 }
@@ -114,10 +140,18 @@ impl Template {
     /// Creates a batch with `pipeline` copies of the request.
     pub(super) fn new(request: &[u8], pipeline: u32, random_keys: bool, in_cluster: bool) -> Self {
         let body = request.repeat(pipeline as usize);
-        let find = |wanted: bool, placeholder: &[u8]| {
+        let find = |wanted: bool, placeholder: &[u8]| -> Vec<usize> {
             if wanted { memchr::memmem::find_iter(&body, placeholder).collect() } else { Vec::new() }
         };
-        let random_offsets = find(random_keys, RANDOM_PLACEHOLDER);
+        let mut random_offsets = Vec::new();
+        for (index, placeholder) in RANDOM_PLACEHOLDERS.into_iter().enumerate() {
+            let mut last_copy = None;
+            for offset in find(random_keys, placeholder) {
+                let copy = offset / request.len();
+                let is_new = last_copy.replace(copy) != Some(copy) || placeholder == RANDOM_PLACEHOLDER;
+                random_offsets.push((offset, is_new.then_some(index)));
+            }
+        }
         let tag_offsets: Vec<usize> =
             find(in_cluster, TAG_PLACEHOLDER).iter().map(|offset| offset + 1).collect();
         Self { prefix: Vec::new(), prefix_replies: 0, body, random_offsets, tag_offsets }
@@ -135,9 +169,11 @@ impl Template {
     }
 
     /// Puts the next numbers into a copy of the body.
-    pub(super) fn randomize(&self, body: &mut [u8], mut next: impl FnMut() -> u64) {
-        for &offset in &self.random_offsets {
-            let mut number = next();
+    pub(super) fn randomize(&self, body: &mut [u8], mut next: impl FnMut(usize) -> u64) {
+        let mut last = 0;
+        for &(offset, placeholder) in &self.random_offsets {
+            last = placeholder.map_or(last, &mut next);
+            let mut number = last;
             for digit in body[offset..offset + RANDOM_PLACEHOLDER.len()].iter_mut().rev() {
                 *digit = b'0' + (number % 10) as u8;
                 number /= 10;
@@ -175,7 +211,8 @@ mod tests {
                 "LRANGE_300 (first 300 elements)"
             ]
         );
-        assert!(SUITE.iter().all(|test| test.is_selected(None)));
+        let left_out = SUITE.iter().filter(|test| !test.is_selected(None));
+        assert_eq!(left_out.map(|test| test.title).collect::<Vec<_>>(), ["MGET (10 keys)", "XADD"]);
         assert_eq!(unknown_test(Some(&names)), None);
         assert_eq!(unknown_test(Some(&["get".to_owned(), "gett".to_owned()])), Some("gett"));
     }
@@ -185,14 +222,14 @@ mod tests {
         let request = find("SET").request(b"xyz", true, true);
         let template = Template::new(&request, 2, true, true);
         let mut body = template.body.clone();
-        template.randomize(&mut body, || 0);
+        template.randomize(&mut body, |_| 0);
         template.set_tag(&mut body, *b"abc");
         let one = b"*3\r\n$3\r\nSET\r\n$22\r\nkey:{abc}:000000000000\r\n$3\r\nxyz\r\n";
         assert_eq!(body, one.repeat(2));
         let mut body = template.body.clone();
         let mut random = fastrand::Rng::with_seed(1);
-        template.randomize(&mut body, || random.u64(..1_000_000));
-        let digits = &body[template.random_offsets[0]..][..12];
+        template.randomize(&mut body, |_| random.u64(..1_000_000));
+        let digits = &body[template.random_offsets[0].0..][..12];
         assert!(digits.starts_with(b"000000") && digits.iter().all(u8::is_ascii_digit));
     }
 

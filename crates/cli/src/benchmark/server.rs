@@ -73,4 +73,7 @@ pub(super) fn authentication(options: &Options) -> Option<Vec<&[u8]>> {
 
 fn complain(address: &Address, error: &str) {
     err!("Node {address} replied with error:\n{error}");
+    if error.starts_with("NOAUTH") {
+        err!("Hint: Give the password with -a; with ACLs also --user.");
+    }
 }

@@ -54,6 +54,13 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         );
     }
     report::record("directory", json!(directory));
+    if let Some(node) = cluster.unreachable.iter().find(|node| !node.slots.is_empty()) {
+        log(
+            Level::Error,
+            &format!("[ERR] The backup lacks the keys of {}, which cannot be reached.\n", node.address()),
+        );
+        return Ok(1);
+    }
     log(Level::Success, &format!("[OK] Backup created into: {}\n", directory.display()));
     Ok(0)
 }

@@ -5,12 +5,15 @@ use super::log::{Level, hint, log};
 use super::node::{Node, parse_nodes};
 use super::timeouts::{Deadline, milliseconds, reply_limit, shown};
 use crate::console::err;
-use crate::exit::{Exit, Step};
+use crate::exit::{Exit, Step, fail};
 use crate::modes::statistics::info_number;
 use crate::options::{ManagerStyle, Options};
 use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
 use shoal_protocol::value::Value;
 use std::time::Duration;
+
+/// The time for a reply of a node that the cluster suspects of a failure.
+const SUSPECT_REPLY_LIMIT: Duration = Duration::from_secs(1);
 
 /// A node and the connection to it.
 pub(super) struct Member {
@@ -30,6 +33,8 @@ pub(super) struct Cluster {
     pub style: ManagerStyle,
     /// The number of primaries with slots that could not be reached.
     pub unreachable_primaries: usize,
+    /// The other nodes that the first member knows. They refuse connections, hang, have failed or have no address.
+    pub unreachable: Vec<Node>,
 }
 
 /// The reason why a call to a member failed.
@@ -229,6 +234,42 @@ impl Member {
         }
         Ok(others)
     }
+
+    /// Connects to a node that this one knows, and loads it. Prints the reason of a failure.
+    fn reach(&mut self, node: &Node, options: &Options) -> Option<Self> {
+        let mut options = options.clone();
+        if self.sees_hang_of(node, &options) {
+            let limit_ms = &mut options.cluster.reply_timeout_ms;
+            *limit_ms = (*limit_ms).min(SUSPECT_REPLY_LIMIT.as_millis() as i64);
+        }
+        let mut member = Self::connect(node.clone(), &options).ok()?;
+        if member.load().is_err() {
+            log(Level::Error, &format!("[ERR] Unable to load info for node {}\n", node.address()));
+            return None;
+        }
+        member.limits = self.limits;
+        member.limit_waiting(self.limits.0);
+        Some(member)
+    }
+
+    /// Whether a node accepts a connection, but gives no reply. The wait ends early when this node suspects it of a failure.
+    fn sees_hang_of(&mut self, node: &Node, options: &Options) -> bool {
+        let address = Address::Tcp { host: node.host.clone(), port: node.port };
+        let limit = reply_limit(None, options);
+        let Ok(mut probe) = Client::connect(&address, Timeouts::all(limit.min(SUSPECT_REPLY_LIMIT))) else {
+            return false;
+        };
+        probe.queue(&["PING"]);
+        let deadline = Deadline::of_answer(limit);
+        let is_suspected =
+            |other: &Node| other.id == node.id && (other.has_flag("fail") || other.has_flag("fail?"));
+        while probe.receive().is_err_and(|error| error.is_timeout()) {
+            if deadline.has_passed() || self.known_nodes().is_ok_and(|known| known.iter().any(is_suspected)) {
+                return true;
+            }
+        }
+        false
+    }
 }
 
 impl Cluster {
@@ -252,29 +293,38 @@ impl Cluster {
         first.require_cluster_mode()?;
         let others = first.load()?;
         let mut members = vec![first];
-        let mut unreachable_primaries = 0;
+        let (mut unreachable, mut unreachable_primaries) = (Vec::new(), 0);
         for other in others {
             if other.host.is_empty() || other.port == 0 {
+                unreachable.push(other);
                 continue;
             }
-            let unusable = ["noaddr", "fail"].iter().any(|flag| other.has_flag(flag));
-            let counts = other.has_flag("master") && !other.slots.is_empty();
-            let Ok(mut member) = Member::connect(other, options) else {
-                unreachable_primaries += usize::from(counts);
-                continue;
-            };
-            if member.load().is_err() {
-                log(Level::Error, &format!("[ERR] Unable to load info for node {}\n", member.node.address()));
-                unreachable_primaries += usize::from(counts);
-                continue;
-            }
-            if !unusable {
-                members.push(member);
+            match members[0].reach(&other, options) {
+                Some(member) if !other.has_flag("noaddr") && !other.has_flag("fail") => members.push(member),
+                reached => {
+                    unreachable_primaries +=
+                        usize::from(reached.is_none() && other.has_flag("master") && !other.slots.is_empty());
+                    unreachable.push(other);
+                }
             }
         }
-        let mut cluster = Self { members, style: options.cluster.style, unreachable_primaries };
+        let mut cluster = Self { members, style: options.cluster.style, unreachable_primaries, unreachable };
         cluster.count_replicas();
         Ok(cluster)
+    }
+
+    /// The node with this id, if it cannot be reached.
+    pub(super) fn find_unreachable(&self, id: &str) -> Option<&Node> {
+        self.unreachable.iter().find(|node| node.id.eq_ignore_ascii_case(id))
+    }
+
+    /// Refuses the id of a node that cannot be reached.
+    pub(super) fn refuse_unreachable(&self, id: &str) -> Step {
+        let Some(node) = self.find_unreachable(id) else { return Ok(()) };
+        fail!(
+            "[ERR] Node {id} at {} cannot be reached. Start it again, or remove it with `--cluster del-node`.",
+            node.address()
+        )
     }
 
     fn count_replicas(&mut self) {

@@ -68,6 +68,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 
 /// Finds the primary with this id, and plans the transfer of its slots to the other primaries.
 pub(super) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfer>)> {
+    cluster.refuse_unreachable(id)?;
     let found = cluster.members.iter().position(|member| member.node.id.eq_ignore_ascii_case(id));
     let Some(source) = found.filter(|&index| !cluster.members[index].node.is_replica()) else {
         fail!("*** The specified node ({id}) is not known or not a master. CLUSTER NODES shows the ids.");

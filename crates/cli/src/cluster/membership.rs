@@ -41,6 +41,9 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     require_own_id(&mut cluster, &mut member)?;
     let place = place_of(&cluster, &mut member, &known, primary, options)?;
     if place == Place::Done {
+        if primary.is_some() && !links::wait(std::iter::once(&mut member), options) {
+            return Ok(1);
+        }
         log(Level::Success, "[OK] The node belongs to the cluster already.\n");
         return Ok(0);
     }
@@ -155,7 +158,10 @@ pub(super) fn place_of(
 /// The primary for a new replica. This is the one named by the options, or one with the fewest replicas.
 pub(super) fn primary_for(cluster: &Cluster, options: &Options) -> Step<usize> {
     if let Some(id) = &options.cluster.primary_id {
-        let found = cluster.members.iter().position(|member| member.node.id.eq_ignore_ascii_case(id));
+        cluster.refuse_unreachable(id)?;
+        let is_wanted =
+            |member: &Member| member.node.id.eq_ignore_ascii_case(id) && !member.node.is_replica();
+        let found = cluster.members.iter().position(is_wanted);
         return found.ok_or_else(|| {
             log(Level::Error, &format!("[ERR] No such master ID {id}\n"));
             Exit(1)
@@ -230,6 +236,9 @@ pub(super) fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     report::record("node", json!(id));
     report::record("primary", json!(node.id));
     if cluster.members[replica].node.primary_id.as_ref() == Some(&node.id) {
+        if !links::wait(std::iter::once(&mut cluster.members[replica]), options) {
+            return Ok(1);
+        }
         log(Level::Success, "[OK] The node is a replica of that master already.\n");
         return Ok(0);
     }
@@ -256,6 +265,8 @@ pub(super) fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 
 /// Finds a member and its new primary by their ids, and checks that the member can become a replica.
 pub(super) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usize, usize)> {
+    cluster.refuse_unreachable(replica)?;
+    cluster.refuse_unreachable(primary)?;
     let find = |id: &str| cluster.members.iter().position(|member| member.node.id.eq_ignore_ascii_case(id));
     let (Some(at), Some(to)) = (find(replica), find(primary)) else {
         let unknown = if find(replica).is_none() { replica } else { primary };
@@ -280,9 +291,8 @@ pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let found = cluster.members.iter().position(|member| member.node.id.eq_ignore_ascii_case(&id));
     report::record("node", json!(id));
     let Some(removed) = found else {
-        let known = cluster.members[0].known_nodes()?;
-        if let Some(node) = known.iter().find(|node| node.id.eq_ignore_ascii_case(&id)) {
-            return remove_unreachable(&mut cluster, node, &known);
+        if let Some(node) = cluster.find_unreachable(&id).cloned() {
+            return remove_unreachable(&mut cluster, &node);
         }
         if options.cluster.if_needed {
             log(Level::Success, "[OK] The cluster does not know the node.\n");
@@ -301,8 +311,8 @@ pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     remove(&mut cluster, removed, false)
 }
 
-/// Takes a node out that cannot be reached. `known` has all nodes that the first member knows.
-fn remove_unreachable(cluster: &mut Cluster, node: &Node, known: &[Node]) -> Step<i32> {
+/// Takes a node out that cannot be reached.
+fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Step<i32> {
     let address = node.address();
     log(Level::Warning, &format!("*** Node {address} cannot be reached\n"));
     if !node.slots.is_empty() {
@@ -315,19 +325,10 @@ fn remove_unreachable(cluster: &mut Cluster, node: &Node, known: &[Node]) -> Ste
         return Ok(1);
     }
     forget(cluster, &node.id, None, &|text| log(Level::Information, text))?;
-    let is_asked = |other: &&Node| cluster.members.iter().any(|member| member.node.id == other.id);
-    let mut others = known.iter().filter(|other| other.id != node.id && !is_asked(other)).peekable();
-    if others.peek().is_some() {
-        let list = others.map(Node::address).collect::<Vec<_>>().join(", ");
-        log(
-            Level::Error,
-            &format!("[ERR] These nodes cannot be reached either, and still know it: {list}\n"),
-        );
-        return Ok(1);
-    }
+    let who = if cluster.unreachable.len() > 1 { "No running node" } else { "No node" };
     log(
         Level::Success,
-        &format!("[OK] No node knows {address} any more. If it comes back, give it CLUSTER RESET.\n"),
+        &format!("[OK] {who} knows {address} any more. If it comes back, give it CLUSTER RESET.\n"),
     );
     Ok(0)
 }
@@ -345,6 +346,12 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, say: &dyn Fn(&str
             Err(error) => return Err(cluster.members[index].complain(&error)),
             Ok(_) => {}
         }
+    }
+    for node in cluster.unreachable.iter().filter(|node| node.id != id) {
+        hint(&format!(
+            "Node {} cannot be reached. If it comes back, give it CLUSTER FORGET {id}.",
+            node.address()
+        ));
     }
     Ok(())
 }
@@ -402,7 +409,13 @@ pub(super) fn set_timeout(arguments: &[Vec<u8>], options: &Options) -> Step<i32>
     }
     let mut cluster = super::load(&arguments[..1], options)?;
     log(Level::Information, ">>> Reconfiguring node timeout in every cluster node...\n");
-    let (mut done, mut failed) = (0, 0);
+    let (mut done, mut failed) = (0, cluster.unreachable.len());
+    for node in &cluster.unreachable {
+        log(
+            Level::Error,
+            &format!("ERR setting node-timeout for {}: it cannot be reached\n", node.address()),
+        );
+    }
     for member in &mut cluster.members {
         let set = ["CONFIG", "SET", "cluster-node-timeout", &timeout_ms.to_string()];
         let outcome: Result<Value, _> = member.call(&set).and_then(|_| member.call(&["CONFIG", "REWRITE"]));

@@ -11,6 +11,7 @@ mod client;
 mod costs;
 mod create;
 mod drain;
+mod fingerprint;
 mod fix;
 mod fix_ambiguous;
 mod hints;
@@ -36,7 +37,6 @@ pub(crate) mod trib;
 
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
-use crate::format::OutputFormat;
 use crate::options::{ManagerStyle, Options, insert_standard_input};
 use crate::text::{leading_integer, lossy};
 use client::Cluster;
@@ -260,7 +260,7 @@ fn load(arguments: &[Vec<u8>], options: &Options) -> Step<Cluster> {
 }
 
 fn wants_json(options: &Options) -> bool {
-    matches!(options.format, OutputFormat::Json | OutputFormat::QuotedJson)
+    options.format.is_json()
 }
 
 fn run_check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {

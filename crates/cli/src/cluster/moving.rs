@@ -13,8 +13,6 @@ use shoal_protocol::value::Value;
 /// The error of a source that became a replica when it lost its last slot.
 const SOURCE_IS_A_REPLICA: &str = "ERR Please use SETSLOT only with masters.";
 const NO_KEY_DIGEST: &[u8] = b"0000000000000000000000000000000000000000";
-/// The version and the checksum at the end of each payload of DUMP. They depend on the server.
-const DUMP_FOOTER_BYTES: usize = 10;
 
 /// Bytes that are equal for equal values. `None` for a missing key.
 type Fingerprint = Option<Vec<u8>>;
@@ -231,14 +229,13 @@ impl Member {
         is_complete.then_some(digests).ok_or_else(|| CallError::Refused("wrong number of digests".to_owned()))
     }
 
-    /// The values as DUMP writes them. The same set can have another order on another node, and then seems to be different.
+    /// The fingerprints of values from DUMP.
     fn dumps(&mut self, keys: &[Vec<u8>]) -> Step<Vec<Fingerprint>> {
         let dump = |key: &Vec<u8>| {
             let reply = self.read_held(b"DUMP", key).inspect_err(|_| {
                 log(Level::Error, "*** Value check failed!\n");
             })?;
-            let value = |bytes: &[u8]| bytes[..bytes.len().saturating_sub(DUMP_FOOTER_BYTES)].to_vec();
-            Ok(reply.as_bytes().map(value))
+            Ok(reply.as_bytes().map(super::fingerprint::of_payload))
         };
         keys.iter().map(dump).collect()
     }

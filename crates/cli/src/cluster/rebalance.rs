@@ -82,7 +82,11 @@ fn shares(cluster: &Cluster, options: &Options) -> Step<Vec<Share>> {
         .filter(|(_, member)| !member.node.is_replica())
         .filter(|(_, member)| options.cluster.use_empty_primaries || !member.node.slots.is_empty())
         .map(|(node, member)| Share { node, slots: member.node.slots.clone(), weight: weights[node] });
-    Ok(shares.collect())
+    let shares: Vec<Share> = shares.collect();
+    if !shares.is_empty() && shares.iter().all(|share| share.weight == 0.0) {
+        fail!("*** At least one master needs a weight above 0.");
+    }
+    Ok(shares)
 }
 
 /// Plans by the number of slots, or by the cost that `--cluster-by` names. Returns `None` if all nodes have their shares.
@@ -115,7 +119,7 @@ fn shown(number: f32, is_whole: bool, options: &Options) -> String {
 
 /// The weight of every node. The default is 1. The options name a node by the beginning of its id.
 fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
-    let mut weights = vec![1.0; cluster.members.len()];
+    let mut weights = vec![None; cluster.members.len()];
     for word in given {
         let Some((name, weight)) = word.split_once('=') else {
             log(Level::Error, &format!("*** invalid input {word}\n"));
@@ -129,9 +133,19 @@ fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
             log(Level::Error, &format!("*** No such master node {name}\n"));
             return Err(Exit(1));
         };
-        weights[index] = weight.trim().parse().unwrap_or(0.0);
+        if cluster.members.iter().filter(|member| is_named(&member.node.id)).count() > 1 {
+            fail!("*** The ids of several nodes begin with '{name}'. --cluster-weight needs more of the id.");
+        }
+        let Some(weight) =
+            weight.trim().parse().ok().filter(|weight: &f32| weight.is_finite() && *weight >= 0.0)
+        else {
+            fail!("*** The weight in {word} must be a number of at least 0.");
+        };
+        if weights[index].replace(weight).is_some_and(|earlier| earlier != weight) {
+            fail!("*** Node {name} has more than one weight in --cluster-weight.");
+        }
     }
-    Ok(weights)
+    Ok(weights.into_iter().map(|weight| weight.unwrap_or(1.0)).collect())
 }
 
 fn carry_out_quietly(cluster: &mut Cluster, plan: Option<Balance>, options: &Options) -> Step<i32> {

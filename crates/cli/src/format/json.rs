@@ -1,5 +1,4 @@
-//! JSON output. Errors are written as `error:"…"`, which is not valid JSON. `redis-cli` 7.0 does the same, and some scripts
-//! look for it.
+//! JSON output. Each reply becomes valid JSON: an error is `{"error":"…"}`, and infinite numbers are strings.
 
 use super::OutputFormat;
 use shoal_protocol::quoting::quote;
@@ -8,7 +7,7 @@ use shoal_protocol::value::Value;
 /// How strings are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strings {
-    /// Strings are escaped as JSON requires. Bytes that are not ASCII stay.
+    /// Strings are escaped as JSON requires. A byte that is not part of UTF-8 becomes the character with its number.
     Plain,
     /// Quoted as for people, with the backslashes doubled, so that any bytes fit into ASCII.
     Quoted,
@@ -24,13 +23,17 @@ impl Strings {
 pub(crate) fn write(value: &Value, strings: Strings, out: &mut Vec<u8>) {
     match value {
         Value::Error(text) => {
-            out.extend_from_slice(b"error:");
+            out.extend_from_slice(b"{\"error\":");
             write_string(text, strings, out);
+            out.push(b'}');
         }
         Value::Simple(text) | Value::Bulk(text) | Value::Verbatim { text, .. } => {
             write_string(text, strings, out);
         }
         Value::Integer(number) => out.extend_from_slice(number.to_string().as_bytes()),
+        Value::Double(text) if !text.parse().is_ok_and(f64::is_finite) => {
+            write_string(text.as_bytes(), strings, out);
+        }
         Value::Double(text) | Value::BigNumber(text) => out.extend_from_slice(text.as_bytes()),
         Value::Null(_) => out.extend_from_slice(b"null"),
         Value::Boolean(truth) => out.extend_from_slice(if *truth { b"true" } else { b"false" }),
@@ -63,23 +66,29 @@ pub(crate) fn write(value: &Value, strings: Strings, out: &mut Vec<u8>) {
 fn write_key(key: &Value, strings: Strings, out: &mut Vec<u8>) {
     let start = out.len();
     write(key, strings, out);
-    if out.get(start) != Some(&b'"') && !key.is_error() {
-        out.insert(start, b'"');
-        out.push(b'"');
+    if out.get(start) != Some(&b'"') {
+        let text = out.split_off(start);
+        write_string(&text, Strings::Plain, out);
     }
 }
 
 fn write_string(text: &[u8], strings: Strings, out: &mut Vec<u8>) {
+    out.push(b'"');
     if strings == Strings::Quoted {
-        for byte in quote(text).bytes() {
-            if byte == b'\\' {
-                out.push(b'\\');
+        let quoted = quote(text);
+        write_escaped(&quoted.as_bytes()[1..quoted.len() - 1], out);
+    } else {
+        for chunk in text.utf8_chunks() {
+            write_escaped(chunk.valid().as_bytes(), out);
+            for byte in chunk.invalid() {
+                out.extend_from_slice(format!("\\u{byte:04x}").as_bytes());
             }
-            out.push(byte);
         }
-        return;
     }
     out.push(b'"');
+}
+
+fn write_escaped(text: &[u8], out: &mut Vec<u8>) {
     for &byte in text {
         match byte {
             b'\\' | b'"' => out.extend_from_slice(&[b'\\', byte]),
@@ -92,7 +101,6 @@ fn write_string(text: &[u8], strings: Strings, out: &mut Vec<u8>) {
             _ => out.push(byte),
         }
     }
-    out.push(b'"');
 }
 
 #[cfg(test)]
@@ -109,7 +117,7 @@ mod tests {
     fn strings_are_escaped_in_two_ways() {
         let value = Value::Bulk("ü\"\\\n\u{1}".as_bytes().to_vec());
         assert_eq!(shown(&value, Strings::Plain), "\"ü\\\"\\\\\\n\\u0001\"");
-        assert_eq!(shown(&value, Strings::Quoted), r#""\\xc3\\xbc\\"\\\\\\n\\x01""#);
+        assert_eq!(shown(&value, Strings::Quoted), r#""\\xc3\\xbc\\\"\\\\\\n\\x01""#);
     }
 
     #[test]
@@ -119,6 +127,21 @@ mod tests {
             (Value::Bulk(b"k".to_vec()), Value::Map(vec![])),
         ]);
         assert_eq!(shown(&map, Strings::Plain), r#"{"1":[true,2],"k":{}}"#);
-        assert_eq!(shown(&Value::Error(b"ERR".to_vec()), Strings::Plain), "error:\"ERR\"");
+    }
+
+    #[test]
+    fn every_reply_is_valid_json() {
+        let bulk = |bytes: &[u8]| Value::Bulk(bytes.to_vec());
+        for (value, expected) in [
+            (Value::Array(vec![Value::Error(b"ERR".to_vec())]), r#"[{"error":"ERR"}]"#),
+            (Value::Double("-inf".to_owned()), r#""-inf""#),
+            (Value::Double("nan".to_owned()), r#""nan""#),
+            (bulk(b"a\xf0\""), r#""a\u00f0\"""#),
+            (Value::Map(vec![(Value::Array(vec![bulk(b"a")]), Value::Integer(1))]), r#"{"[\"a\"]":1}"#),
+        ] {
+            assert_eq!(shown(&value, Strings::Plain), expected);
+            let quoted = shown(&value, Strings::Quoted);
+            assert!(serde_json::from_str::<serde_json::Value>(&quoted).is_ok(), "{quoted}");
+        }
     }
 }

@@ -16,10 +16,16 @@ pub(crate) enum OutputFormat {
     Raw,
     /// Comma-separated values.
     Csv,
-    /// JSON. Bytes that are not ASCII stay.
+    /// JSON in UTF-8.
     Json,
     /// JSON in ASCII. Other bytes are escaped as in [`OutputFormat::Tty`].
     QuotedJson,
+}
+
+impl OutputFormat {
+    pub(crate) fn is_json(self) -> bool {
+        matches!(self, Self::Json | Self::QuotedJson)
+    }
 }
 
 /// The separators of raw output.
@@ -44,12 +50,7 @@ pub(crate) fn format_reply(value: &Value, format: OutputFormat, delimiters: &Del
         OutputFormat::Tty => tty::write(value, "", &mut out),
         OutputFormat::Raw => {
             raw::write(value, &delimiters.element, &mut out);
-            // A list without elements has no lines. Otherwise `keys x | wc -l` would count one key.
-            let is_empty_list = value.as_elements().is_some_and(<[Value]>::is_empty)
-                || matches!(value, Value::Map(pairs) if pairs.is_empty());
-            if !(is_empty_list && delimiters.reply == b"\n") {
-                out.extend_from_slice(&delimiters.reply);
-            }
+            out.extend_from_slice(&delimiters.reply);
         }
         OutputFormat::Csv => {
             csv::write(value, &mut out);
@@ -61,24 +62,4 @@ pub(crate) fn format_reply(value: &Value, format: OutputFormat, delimiters: &Del
         }
     }
     out
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_empty_list_has_no_lines() {
-        let shown = |value: &Value, reply: &[u8]| {
-            let delimiters = Delimiters { reply: reply.to_vec(), ..Delimiters::default() };
-            String::from_utf8(format_reply(value, OutputFormat::Raw, &delimiters)).unwrap()
-        };
-        let list = |words: &[&str]| {
-            Value::Array(words.iter().map(|word| Value::Bulk(word.as_bytes().to_vec())).collect())
-        };
-        assert_eq!(shown(&list(&[]), b"\n"), "");
-        assert_eq!(shown(&list(&[]), b";"), ";");
-        assert_eq!(shown(&list(&["a", "b"]), b"\n"), "a\nb\n");
-        assert_eq!(shown(&Value::Null(shoal_protocol::value::NullKind::Bulk), b"\n"), "\n");
-    }
 }

@@ -23,30 +23,36 @@ struct Samples {
     count: u64,
 }
 
-/// Measures until interrupted if the output is for people or `--latency-history` is given. Otherwise prints one result and ends.
+/// Measures until interrupted if the output goes to a terminal or `--latency-history` is given. Otherwise prints one result and ends.
 pub(super) fn run(session: &mut Session) -> Step {
     let interval = session.options.interval;
     let or = |default: Duration| if interval.is_zero() { default } else { interval };
     let (history, format) = (session.options.latency_history, session.options.format);
+    let is_live = format == OutputFormat::Tty && console::is_output_terminal();
     let mut samples = Samples::default();
     let mut start = Instant::now();
     loop {
         let sent = Instant::now();
         call_reconnecting(session, &["PING"])?;
         samples.add(sent.elapsed().as_millis());
-        if format == OutputFormat::Tty {
+        if is_live {
             out!("\x1b[0G\x1b[2K");
             samples.print(format);
             console::flush();
         } else if !history && start.elapsed() > or(SINGLE_INTERVAL_DEFAULT) {
             samples.print(format);
+            if format == OutputFormat::Tty {
+                out!("\n");
+            }
             return Ok(());
         }
         if history && start.elapsed() > or(HISTORY_INTERVAL_DEFAULT) {
-            match format {
-                OutputFormat::Tty => out!(" -- {:.2} seconds range\n", start.elapsed().as_secs_f64()),
-                // Programs get one line for each period.
-                _ => samples.print(format),
+            // Programs get one line for each period.
+            if !is_live {
+                samples.print(format);
+            }
+            if format == OutputFormat::Tty {
+                out!(" -- {:.2} seconds range\n", start.elapsed().as_secs_f64());
             }
             console::flush();
             start = Instant::now();

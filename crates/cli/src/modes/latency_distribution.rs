@@ -65,11 +65,15 @@ pub(super) fn run(session: &mut Session) -> Step {
         call_reconnecting(session, &["PING"])?;
         counts[bucket(sent.elapsed().as_micros())] += 1;
         if start.elapsed() > interval {
-            if lines % LEGEND_EVERY == 0 {
-                print_legend(palette);
+            if console::allows_colors() {
+                if lines % LEGEND_EVERY == 0 {
+                    print_legend(palette);
+                }
+                out!("{}", spectrum(&counts, palette));
+            } else {
+                out!("{}\n", listed(&counts));
             }
             lines += 1;
-            out!("{}", spectrum(&counts, palette));
             console::flush();
             counts = [0; BUCKETS.len()];
             start = Instant::now();
@@ -93,6 +97,16 @@ fn spectrum(counts: &[u64; BUCKETS.len()], palette: &[u8]) -> String {
     }
     line.push_str("\x1b[0m\n");
     line
+}
+
+/// A line without colours. It has the longest time and the count of each bucket with samples.
+fn listed(counts: &[u64; BUCKETS.len()]) -> String {
+    let used = counts.iter().zip(BUCKETS).filter(|(count, _)| **count > 0);
+    let shown = used.map(|(count, &(longest_us, _))| match longest_us {
+        u128::MAX => format!("longer:{count}"),
+        _ => format!("<={}ms:{count}", longest_us as f64 / 1000.0),
+    });
+    shown.collect::<Vec<_>>().join(" ")
 }
 
 fn print_legend(palette: &[u8]) {
@@ -128,5 +142,7 @@ mod tests {
         counts[0] = 7;
         let line = spectrum(&counts, COLORS);
         assert!(line.starts_with("\x1b[38;5;0m\x1b[48;5;196m.\x1b[48;5;0m-"), "{line:?}");
+        counts[5] = 2;
+        assert_eq!(listed(&counts), "<=0.01ms:7 <=2ms:2");
     }
 }

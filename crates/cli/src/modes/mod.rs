@@ -14,7 +14,7 @@ mod scan;
 pub(crate) mod statistics;
 mod sync;
 
-use crate::console::{self, out};
+use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
 use crate::options::{Mode, Options};
 use crate::session::{Complaints, Session};
@@ -35,21 +35,30 @@ pub(crate) fn run(mode: Mode, options: Options) -> Step {
     if session.connect(Complaints::Print).is_err() {
         return Err(Exit(1));
     }
+    let result = run_connected(mode, &mut session);
+    session.hints.print();
+    result
+}
+
+fn run_connected(mode: Mode, session: &mut Session) -> Step {
+    if session.options.cluster_mode {
+        session.options.cluster_mode = primaries::is_cluster(session)?;
+    }
     match mode {
-        Mode::Latency => latency::run(&mut session),
-        Mode::LatencyDistribution => latency_distribution::run(&mut session),
-        Mode::Replica => replica::run(&mut session),
-        Mode::Rdb => rdb::run(&mut session),
-        Mode::Pipe => pipe::run(&mut session),
-        Mode::BigKeys => keys::run(&mut session, keys::Measure::Elements),
+        Mode::Latency => latency::run(session),
+        Mode::LatencyDistribution => latency_distribution::run(session),
+        Mode::Replica => replica::run(session),
+        Mode::Rdb => rdb::run(session),
+        Mode::Pipe => pipe::run(session),
+        Mode::BigKeys => keys::run(session, keys::Measure::Elements),
         Mode::MemoryKeys => {
             let samples = session.options.memory_samples;
-            keys::run(&mut session, keys::Measure::Memory { samples })
+            keys::run(session, keys::Measure::Memory { samples })
         }
-        Mode::HotKeys => hot_keys::run(&mut session),
-        Mode::Statistics => statistics::run(&mut session),
-        Mode::Scan => scan::run(&mut session),
-        Mode::LruTest => lru_test::run(&mut session),
+        Mode::HotKeys => hot_keys::run(session),
+        Mode::Statistics => statistics::run(session),
+        Mode::Scan => scan::run(session),
+        Mode::LruTest => lru_test::run(session),
         Mode::IntrinsicLatency => Ok(()),
     }
 }
@@ -70,7 +79,10 @@ fn connection(session: &mut Session) -> Step<&mut Client> {
 /// Sends a command and returns its reply. A broken connection ends the program.
 fn call(session: &mut Session, words: &[&[u8]]) -> Step<Value> {
     match connection(session)?.call(words) {
-        Ok(value) => Ok(value),
+        Ok(value) => {
+            session.hints.note(&value);
+            Ok(value)
+        }
         Err(_) => fail!("\nI/O error"),
     }
 }
@@ -85,15 +97,20 @@ fn call_reconnecting(session: &mut Session, words: &[&str]) -> Step<Value> {
         };
         match result {
             Ok(value) => {
-                if attempts > 0 {
+                if attempts > 0 && console::is_output_terminal() {
                     out!("\r\x1b[0K");
                 }
+                session.hints.note(&value);
                 return Ok(value);
             }
             Err(error @ ClientError::Protocol(_)) => fail!("Error: {error}"),
             Err(_) => {
                 attempts += 1;
-                out!("\r\x1b[0KReconnecting... {attempts}\r");
+                if console::is_output_terminal() {
+                    out!("\r\x1b[0KReconnecting... {attempts}\r");
+                } else {
+                    err!("Reconnecting... {attempts}");
+                }
                 console::flush();
                 // A failure shows in the next attempt.
                 let _ = session.connect(Complaints::Keep);

@@ -5,7 +5,6 @@
 
 mod cluster;
 
-use super::connection;
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
 use crate::session::Session;
@@ -33,7 +32,7 @@ pub(super) fn run(session: &mut Session) -> Step {
     }
     let limit_s = session.options.pipe_timeout_s.max(0).unsigned_abs();
     let limit = (limit_s > 0).then(|| Duration::from_secs(limit_s));
-    let connection = connection(session)?;
+    let connection = session.connection.as_mut().ok_or(Exit(1))?;
     let magic: Vec<u8> = std::iter::repeat_with(|| fastrand::u8(..)).take(MAGIC_LENGTH).collect();
     let finished = Arc::new(AtomicBool::new(false));
     let writer = match connection.clone_stream().and_then(|writer| {
@@ -66,6 +65,7 @@ pub(super) fn run(session: &mut Session) -> Step {
             Ok(value) => {
                 last_reply = Instant::now();
                 replies += 1;
+                session.hints.note(&value);
                 if let Value::Error(text) = value {
                     err!("{}", lossy(&text));
                     errors += 1;

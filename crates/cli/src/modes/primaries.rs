@@ -5,11 +5,17 @@ use crate::cluster::node::{Node, parse_nodes};
 use crate::exit::{Step, fail};
 use crate::session::{Complaints, Session};
 
+/// Whether the connected server belongs to a cluster. Scripts give `-c` to single servers, too.
+pub(super) fn is_cluster(session: &mut Session) -> Step<bool> {
+    let reply = call(session, &[b"CLUSTER", b"NODES"])?;
+    Ok(!reply.as_error().is_some_and(|error| error.starts_with("ERR ")))
+}
+
 /// Asks the connected node for the primaries with slots.
 pub(super) fn find(session: &mut Session) -> Step<Vec<Node>> {
     let reply = call(session, &[b"CLUSTER", b"NODES"])?;
     if let Some(error) = reply.as_error() {
-        fail!("Error: -c needs a cluster: {error}");
+        fail!("Error: -c needs CLUSTER NODES: {error}");
     }
     let Some(mut nodes) = parse_nodes(&reply.as_text().unwrap_or_default()) else {
         fail!("Error: invalid CLUSTER NODES reply");

@@ -1,6 +1,8 @@
 //! The modes `--rdb` and `--functions-rdb`. They fetch an RDB file through replication.
 
-use super::{connection, sync};
+mod merge;
+
+use super::{connection, primaries, sync};
 use crate::console::{self, err};
 use crate::exit::{Exit, Step, fail};
 use crate::session::Session;
@@ -12,15 +14,55 @@ use std::path::Path;
 /// Fetches the file.
 pub(super) fn run(session: &mut Session) -> Step {
     let Some(path) = session.options.rdb_file.clone() else { return Err(Exit(1)) };
-    if session.options.cluster_mode {
-        err!("-c has no effect here: the file gets the data of one node. --cluster backup saves all nodes.");
+    if session.options.cluster_mode { fetch_cluster(session, &path) } else { fetch_server(session, &path) }
+}
+
+/// Fetches a snapshot of each primary, and makes one file of them.
+fn fetch_cluster(session: &mut Session, path: &Path) -> Step {
+    let to_output = path == Path::new("-");
+    let beside = path.parent().filter(|_| !to_output && (path.is_file() || !path.exists()));
+    let directory = match beside.map_or_else(tempfile::tempdir, tempfile::tempdir_in) {
+        Ok(directory) => directory,
+        Err(error) => fail!("Error opening '{}': {}", path.display(), io_error_text(&error)),
+    };
+    let nodes = primaries::find(session)?;
+    let mut parts = Vec::new();
+    for node in &nodes {
+        let part = directory.path().join(format!("{}.rdb", parts.len()));
+        primaries::go_to(session, node)?;
+        fetch_server(session, &part)?;
+        parts.push(part);
     }
+    // Keys that move between two snapshots would be in both, or in none.
+    for node in &nodes {
+        primaries::go_to(session, node)?;
+        let own = primaries::find(session)?.into_iter().find(|other| other.id == node.id);
+        if !own.is_some_and(|own| own.slots == node.slots && own.migrating.is_empty()) {
+            fail!(
+                "Error: slots of {} are moving. Try again when `--cluster check` finds no open slots.",
+                node.address()
+            );
+        }
+    }
+    let merged = if to_output {
+        merge::merge(&parts, std::io::stdout().lock())
+    } else {
+        File::create(path).and_then(|file| merge::merge(&parts, &file).and_then(|()| file.sync_all()))
+    };
+    if let Err(error) = merged {
+        fail!("Error writing '{}': {}", path.display(), io_error_text(&error));
+    }
+    err!("'{}' has the data of all {} primaries.", path.display(), nodes.len());
+    Ok(())
+}
+
+fn fetch_server(session: &mut Session, path: &Path) -> Step {
     sync::configure(session, "capa", "eof")?;
     sync::configure(session, "rdb-only", "1")?;
     if session.options.functions_only && !sync::configure(session, "rdb-filter-only", "functions")? {
         fail!("Failed requesting functions only RDB from server, aborting");
     }
-    fetch(connection(session)?, &path, &mut |_, _| ())?;
+    fetch(connection(session)?, path, &mut |_, _| ())?;
     session.connection = None;
     Ok(())
 }

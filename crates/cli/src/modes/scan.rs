@@ -4,7 +4,7 @@ use super::{call, interrupt_flag, primaries};
 use crate::cluster::node::Node;
 use crate::console::{self, out};
 use crate::exit::{Step, fail};
-use crate::format::OutputFormat;
+use crate::format::{OutputFormat, json};
 use crate::session::Session;
 use crate::text::leading_integer;
 use shoal_protocol::quoting::quote;
@@ -20,6 +20,9 @@ pub(super) fn run(session: &mut Session) -> Step {
         for key in keys {
             match session.options.format {
                 OutputFormat::Tty => text.extend_from_slice(quote(&key).as_bytes()),
+                format if format.is_json() => {
+                    json::write(&Value::Bulk(key), json::Strings::of(format), &mut text);
+                }
                 _ => text.extend_from_slice(&key),
             }
             text.push(b'\n');

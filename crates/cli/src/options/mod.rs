@@ -9,7 +9,7 @@ use crate::exit::{Exit, Step, fail};
 use crate::format::{Delimiters, OutputFormat};
 use crate::repeated::Given;
 use crate::sentinel::{Group, Login};
-use crate::text::{leading_integer, lossy, read_standard_input};
+use crate::text::{lossy, option_integer, option_number, read_standard_input};
 use crate::tls::TlsOptions;
 use crate::{uri, version};
 use shoal_client::{Address, Preferences, Timeouts};
@@ -24,6 +24,20 @@ const HELP_COLUMN: usize = 21;
 const PORT_DEFAULT: i64 = 6379;
 /// Seconds without a reply after which `--pipe` gives up.
 const PIPE_TIMEOUT_S_DEFAULT: i64 = 30;
+/// The options that say what to work on. They can have only one value.
+const SINGLE: [&str; 11] = [
+    "-X",
+    "--pattern",
+    "--eval",
+    "--rdb",
+    "--functions-rdb",
+    "--cluster-to",
+    "--cluster-slots",
+    "--cluster-replicas",
+    "--cluster-master-id",
+    "--cluster-fix-owner",
+    "--cluster-by",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProtocolChoice {
@@ -35,8 +49,8 @@ pub(crate) enum ProtocolChoice {
     PreferResp3,
 }
 
-/// The modes that replace the normal execution of commands. If several are given, the first one in this order is used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The modes that replace the normal execution of commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Latency,
     LatencyDistribution,
@@ -268,7 +282,7 @@ impl Options {
     }
 
     pub(crate) fn mode(&self) -> Option<Mode> {
-        self.modes.iter().min().copied()
+        self.modes.first().copied()
     }
 
     pub(crate) fn address(&self) -> Address {
@@ -299,6 +313,10 @@ impl Options {
     }
 
     fn check(&self) -> Step {
+        let others = usize::from(self.eval.is_some()) + usize::from(self.cluster.command.is_some());
+        if self.modes.chunk_by(PartialEq::eq).count() + others > 1 {
+            fail!("Modes such as --scan, --bigkeys, --pipe, --eval and --cluster are mutually exclusive.");
+        }
         if self.socket.is_some() && self.cluster_mode {
             fail!("Options -c and -s are mutually exclusive.");
         }
@@ -331,11 +349,16 @@ impl Options {
 
     fn apply_environment(&mut self) {
         use std::os::unix::ffi::OsStringExt;
+        let variable = |name: &str| {
+            let values =
+                ["REDISCLI", "VALKEYCLI"].map(|program| std::env::var_os(format!("{program}_{name}")));
+            values.into_iter().flatten().find(|value| !value.is_empty())
+        };
         if self.password.is_none() {
-            self.password = std::env::var_os("REDISCLI_AUTH").map(OsStringExt::into_vec);
+            self.password = variable("AUTH").map(OsStringExt::into_vec);
         }
         self.drop_empty_logins();
-        self.cluster.yes |= std::env::var_os("REDISCLI_CLUSTER_YES").is_some_and(|value| value == "1");
+        self.cluster.yes |= variable("CLUSTER_YES").is_some_and(|value| value == "1");
     }
 }
 
@@ -348,7 +371,7 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
     let mut index = 0;
     let mut given = Given::default();
     while let Some(argument) = arguments.get(index) {
-        if let Some(count) = options.tls.take(&arguments[index..]) {
+        if let Some(count) = options.tls.take(&arguments[index..], &mut given) {
             index += count;
             continue;
         }
@@ -361,45 +384,70 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
                 break;
             }
             // The manager's arguments may also follow its options.
-            let count = arguments[index..].iter().take_while(|word| !word.starts_with(b"-")).count();
-            if options.cluster.arguments.is_empty() {
-                options.cluster.arguments = arguments[index..index + count].to_vec();
-                index += count;
-            } else {
-                index += 1;
-            }
+            options.cluster.arguments.push(argument.clone());
+            index += 1;
             continue;
         };
-        if let (Action::Value(_), Some(value)) = (&row.action, rest.first())
-            && !ADDING_UP.contains(&row.name())
-        {
-            given.add(argument, value);
-        }
+        check_repetition(row, rest, &mut given)?;
         index += 1 + apply(row, rest, &mut options)?;
     }
     options.check()?;
     options.apply_environment();
     shoal_client::prefer(options.preferences);
     let command = arguments[index.min(arguments.len())..].to_vec();
+    if let (Some(_), Some(word)) = (options.mode(), command.first()) {
+        err!("WARNING: '{}' and all words after it have no effect in this mode.", lossy(word));
+    }
     Ok((options, command))
 }
 
-/// Options whose values add up.
-const ADDING_UP: [&str; 1] = ["--cluster-from"];
+/// Refuses a second value for an option that says what to work on. Warns of a second value for other options.
+fn check_repetition<'a>(row: &Row, rest: &'a [Vec<u8>], given: &mut Given<'a>) -> Step {
+    let has_value = matches!(row.action, Action::Value(_) | Action::Integer(_) | Action::Number(_));
+    let name = match row.name() {
+        "--pass" => "-a",
+        "--quoted-pattern" => "--pattern",
+        "--cluster-primaries-id" => "--cluster-master-id",
+        name => name,
+    };
+    if matches!(name, "-x" | "-X") && given.changes(b"-x", name.as_bytes()) {
+        fail!("Options -x and -X are mutually exclusive.");
+    }
+    match (name, rest.first().filter(|_| has_value)) {
+        ("--raw" | "--no-raw" | "--csv" | "--json" | "--quoted-json", _) => {
+            given.replace(b"The output format", name.as_bytes());
+        }
+        // The sources add up.
+        ("--cluster-from", _) | (_, None) => {}
+        (_, Some(value)) if !SINGLE.contains(&name) => given.replace(name.as_bytes(), value),
+        (_, Some(value)) if given.changes(name.as_bytes(), value) => {
+            fail!("Option {name} cannot be given more than once.");
+        }
+        _ => {}
+    }
+    Ok(())
+}
 
 /// Carries one option out. Returns how many of the following arguments it took.
 fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Step<usize> {
+    let value = || rest.first().ok_or_else(|| unrecognized(row.name().as_bytes()));
     match row.action {
         Action::Flag(apply) => {
             apply(options);
             Ok(0)
         }
-        Action::Value(apply) => match rest.first() {
-            Some(value) => apply(options, value).map(|()| 1),
-            // `-h` without a host prints the help.
-            None if row.name() == "-h" => Err(show_help()),
-            None => Err(unrecognized(row.name().as_bytes())),
-        },
+        // `-h` without a host prints the help.
+        Action::Value(_) if rest.is_empty() && row.name() == "-h" => Err(show_help()),
+        Action::Value(apply) => apply(options, value()?).map(|()| 1),
+        Action::Integer(apply) => {
+            apply(options, option_integer(row.name(), value()?)?);
+            Ok(1)
+        }
+        Action::Number(apply) => {
+            apply(options, option_number(row.name(), value()?)?);
+            Ok(1)
+        }
+        Action::Refused(reason) => fail!("{reason}"),
         Action::Help => Err(show_help()),
         Action::Version => {
             out!("redis-cli {}\n", version());
@@ -480,8 +528,8 @@ pub(crate) fn unquote(text: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// A time given in seconds, perhaps with a fraction.
-pub(crate) fn seconds(text: &[u8]) -> Duration {
-    Duration::try_from_secs_f64(crate::text::leading_number(text)).unwrap_or_default()
+pub(crate) fn seconds(number: f64) -> Duration {
+    Duration::try_from_secs_f64(number).unwrap_or_default()
 }
 
 /// Parses `yes` and `no`. Only the first letter matters.
@@ -508,11 +556,6 @@ fn set_quoted_pattern(options: &mut Options, value: &[u8]) -> Step {
     Ok(())
 }
 
-fn set_memory_samples(options: &mut Options, value: &[u8]) {
-    options.modes.push(Mode::MemoryKeys);
-    options.memory_samples = leading_integer(value);
-}
-
 fn set_rdb(options: &mut Options, value: &[u8], functions_only: bool) -> Step {
     if options.rdb_file.is_some() && options.functions_only != functions_only {
         fail!("Option --functions-rdb and --rdb are mutually exclusive.");
@@ -524,9 +567,6 @@ fn set_rdb(options: &mut Options, value: &[u8], functions_only: bool) -> Step {
 }
 
 fn set_tag(options: &mut Options, value: &[u8]) -> Step {
-    if options.standard_input == StandardInput::LastArgument {
-        fail!("Options -x and -X are mutually exclusive.");
-    }
     options.standard_input = StandardInput::Tag(value.to_vec());
     Ok(())
 }
@@ -565,6 +605,7 @@ mod tests {
     fn manager_arguments_may_precede_or_follow_options() {
         for line in [
             "--cluster create a:1 b:2 --cluster-replicas 1 --cluster-yes",
+            "--cluster create a:1 --cluster-replicas 1 b:2 --cluster-yes",
             "--cluster create --cluster-replicas 1 a:1 b:2 --cluster-yes",
         ] {
             let (options, command) = parsed(line);
@@ -577,18 +618,34 @@ mod tests {
 
     #[test]
     fn contradictions_and_unknown_options_are_refused() {
-        for line in
-            ["-2 -3", "-c -s /s", "--nosuch", "-p", "-x -X t", "-u http://h", "--rdb a --functions-rdb b"]
-        {
+        for line in [
+            "-2 -3",
+            "-c -s /s",
+            "--nosuch",
+            "-p",
+            "-x -X t",
+            "-u http://h",
+            "--rdb a --functions-rdb b",
+            "-X t -x",
+            "--scan --pipe",
+            "--scan --eval a",
+            "--pattern a --quoted-pattern b",
+            "--cluster-to a --cluster-to b",
+            "-n cache",
+            "-i soon",
+            "-u redis://h/cache",
+            "--ldb",
+        ] {
             let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
             assert_eq!(parse(&words).unwrap_err(), Exit(1), "{line}");
         }
     }
 
     #[test]
-    fn the_first_mode_in_order_wins() {
-        let (options, _) = parsed("--scan --pipe --bigkeys");
-        assert_eq!(options.mode(), Some(Mode::Pipe));
+    fn a_later_address_replaces_an_earlier_one() {
+        let (options, _) = parsed("-p 1 -p 7000@17000 -u valkey://h/2 --memkeys --memkeys-samples 3");
+        assert_eq!((options.host.as_str(), options.port, options.database), ("h", 7000, 2));
+        assert_eq!(options.mode(), Some(Mode::MemoryKeys));
     }
 
     #[test]

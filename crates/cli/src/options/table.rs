@@ -1,12 +1,9 @@
 //! The table of options, with one row for each.
 
 use super::{Mode, Options, OutputFormat, ProtocolChoice};
-use super::{
-    seconds, set_json, set_last_argument, set_memory_samples, set_quoted_pattern, set_rdb, set_show_pushes,
-    set_tag,
-};
+use super::{seconds, set_json, set_last_argument, set_quoted_pattern, set_rdb, set_show_pushes, set_tag};
 use crate::exit::Step;
-use crate::text::{leading_integer, lossy};
+use crate::text::lossy;
 use crate::tls::TlsOptions;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -18,6 +15,12 @@ pub(crate) enum Action {
     Flag(fn(&mut Options)),
     /// The next argument is the value.
     Value(fn(&mut Options, &[u8]) -> Step),
+    /// The next argument is a whole number.
+    Integer(fn(&mut Options, i64)),
+    /// The next argument is a number, perhaps with a fraction.
+    Number(fn(&mut Options, f64)),
+    /// The option of `redis-cli` is refused, for this reason.
+    Refused(&'static str),
     Help,
     Version,
     /// The option `--cluster`. A command follows with its arguments, up to the next option.
@@ -68,6 +71,9 @@ Without a command the prompt opens; \"help\" explains it.
 /// The longest list of `--hotkeys-count`.
 const HOT_KEYS_MAX: i64 = 100_000;
 
+const NO_DEBUGGER: Action =
+    Action::Refused("Shoal has no script debugger. --eval alone runs the script, and keeps its changes.");
+
 const fn row(usage: &'static str, explanation: &'static str, action: Action) -> Row {
     Row { usage, explanation: Some(explanation), action }
 }
@@ -80,7 +86,7 @@ pub(crate) fn path(value: &[u8]) -> PathBuf {
     PathBuf::from(std::ffi::OsString::from_vec(value.to_vec()))
 }
 
-use Action::{Flag, Value};
+use Action::{Flag, Integer, Number, Value};
 
 /// All options, in the order of `--help`.
 pub(crate) const ROWS: &[Row] = &[
@@ -92,14 +98,7 @@ pub(crate) const ROWS: &[Row] = &[
             Ok(())
         }),
     ),
-    row(
-        "-p <port>",
-        "Port of the server (default: 6379).",
-        Value(|options, value| {
-            options.port = leading_integer(value);
-            Ok(())
-        }),
-    ),
+    row("-p <port>", "Port of the server (default: 6379).", Integer(|options, number| options.port = number)),
     row(
         "-s <socket>",
         "Unix socket of the server, instead of host and port.",
@@ -111,9 +110,8 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "-t <timeout>",
         "Seconds for connecting, e.g. 0.5 (default: no limit).",
-        Value(|options, value| {
-            options.connect_timeout = Some(seconds(value)).filter(|limit| !limit.is_zero());
-            Ok(())
+        Number(|options, number| {
+            options.connect_timeout = Some(seconds(number)).filter(|limit| !limit.is_zero());
         }),
     ),
     row(
@@ -164,27 +162,14 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "-r <repeat>",
         "Run the command this many times; below 0: for ever.",
-        Value(|options, value| {
-            options.repeat = leading_integer(value);
-            Ok(())
-        }),
+        Integer(|options, number| options.repeat = number),
     ),
     row(
         "-i <interval>",
         "Seconds to wait between runs of -r, e.g. 0.1; also per cycle\nof --scan and --stat, and per 100 cycles of --bigkeys,\n--memkeys and --hotkeys.",
-        Value(|options, value| {
-            options.interval = seconds(value);
-            Ok(())
-        }),
+        Number(|options, number| options.interval = seconds(number)),
     ),
-    row(
-        "-n <db>",
-        "Number of the database.",
-        Value(|options, value| {
-            options.database = leading_integer(value);
-            Ok(())
-        }),
-    ),
+    row("-n <db>", "Number of the database.", Integer(|options, number| options.database = number)),
     row("-2", "Speak RESP2.", Flag(|options| options.resp2 = true)),
     row("-3", "Speak RESP3.", Flag(|options| options.protocol = ProtocolChoice::Resp3)),
     row("-x", "Take the last argument from standard input.", Flag(set_last_argument)),
@@ -205,7 +190,11 @@ pub(crate) const ROWS: &[Row] = &[
             Ok(())
         }),
     ),
-    row("-c", "Cluster mode: follow -MOVED and -ASK.", Flag(|options| options.cluster_mode = true)),
+    row(
+        "-c",
+        "Cluster mode: follow -MOVED and -ASK. --pipe, --scan, --bigkeys,\n--memkeys, --hotkeys and --rdb use all primaries.",
+        Flag(|options| options.cluster_mode = true),
+    ),
     row("-e", "End with code 1 when a command fails.", Flag(|options| options.error_code = true)),
     row("--tls", TlsOptions::HELP, Flag(|options| options.tls.is_on = true)),
     row(
@@ -269,10 +258,9 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--lru-test <keys>",
         "Play a cache: 20 % of the keys get 80 % of the requests.",
-        Value(|options, value| {
+        Integer(|options, number| {
             options.modes.push(Mode::LruTest);
-            options.lru_keys = leading_integer(value);
-            Ok(())
+            options.lru_keys = number;
         }),
     ),
     row(
@@ -299,10 +287,7 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--pipe-timeout <n>",
         "With --pipe: give up after this many seconds without a reply\n(default: 30; 0: never).",
-        Value(|options, value| {
-            options.pipe_timeout_s = leading_integer(value);
-            Ok(())
-        }),
+        Integer(|options, number| options.pipe_timeout_s = number),
     ),
     row("--bigkeys", "Look for keys with many elements.", Flag(|options| options.modes.push(Mode::BigKeys))),
     row(
@@ -313,9 +298,9 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--memkeys-samples <n>",
         "The same, with this number of sampled elements per key.",
-        Value(|options, value| {
-            set_memory_samples(options, value);
-            Ok(())
+        Integer(|options, number| {
+            options.modes.push(Mode::MemoryKeys);
+            options.memory_samples = number;
         }),
     ),
     row(
@@ -328,10 +313,9 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--hotkeys-count <n>",
         "The same, and list this number of keys (default: 16).",
-        Value(|options, value| {
-            options.hot_keys = leading_integer(value).clamp(1, HOT_KEYS_MAX) as usize;
+        Integer(|options, number| {
+            options.hot_keys = number.clamp(1, HOT_KEYS_MAX) as usize;
             options.modes.push(Mode::HotKeys);
-            Ok(())
         }),
     ),
     row("--scan", "List the keys by SCAN.", Flag(|options| options.modes.push(Mode::Scan))),
@@ -347,10 +331,7 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--count <count>",
         "COUNT of each SCAN of these modes (default: 10).",
-        Value(|options, value| {
-            options.scan_count = Some(leading_integer(value));
-            Ok(())
-        }),
+        Integer(|options, number| options.scan_count = Some(number)),
     ),
     row(
         "--cursor <n>",
@@ -363,10 +344,9 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--intrinsic-latency <sec>",
         "Measure for this many seconds how long the system\nkeeps a process waiting; needs no server.",
-        Value(|options, value| {
+        Integer(|options, number| {
             options.modes.push(Mode::IntrinsicLatency);
-            options.intrinsic_latency_s = leading_integer(value);
-            Ok(())
+            options.intrinsic_latency_s = number;
         }),
     ),
     row(
@@ -382,13 +362,9 @@ pub(crate) const ROWS: &[Row] = &[
         "\nThe cluster manager, see --cluster help.",
         Action::ClusterCommand,
     ),
-    hidden(
-        "--cluster-replicas <n>",
-        Value(|options, value| {
-            options.cluster.replicas = leading_integer(value);
-            Ok(())
-        }),
-    ),
+    hidden("--cluster-replicas <n>", Integer(|options, number| options.cluster.replicas = number)),
+    hidden("--ldb", NO_DEBUGGER),
+    hidden("--ldb-sync-mode", NO_DEBUGGER),
     hidden("--cluster-yes", Flag(|options| options.cluster.yes = true)),
     hidden("--cluster-only-masters", Flag(|options| options.cluster.only_primaries = true)),
     hidden("--cluster-only-primaries", Flag(|options| options.cluster.only_primaries = true)),
@@ -439,40 +415,19 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     hidden("--cluster-from-askpass", Flag(|options| options.cluster.from_ask_password = true)),
     hidden("--cluster-weight <node=weight>", Action::Weights),
-    hidden(
-        "--cluster-slots <n>",
-        Value(|options, value| {
-            options.cluster.slots = leading_integer(value);
-            Ok(())
-        }),
-    ),
-    hidden(
-        "--cluster-timeout <ms>",
-        Value(|options, value| {
-            options.cluster.timeout_ms = leading_integer(value);
-            Ok(())
-        }),
-    ),
+    hidden("--cluster-slots <n>", Integer(|options, number| options.cluster.slots = number)),
+    hidden("--cluster-timeout <ms>", Integer(|options, number| options.cluster.timeout_ms = number)),
     hidden(
         "--cluster-connect-timeout <ms>",
-        Value(|options, value| {
-            options.cluster.connect_timeout_ms = leading_integer(value).max(1);
-            Ok(())
-        }),
+        Integer(|options, number| options.cluster.connect_timeout_ms = number.max(1)),
     ),
     hidden(
         "--cluster-reply-timeout <ms>",
-        Value(|options, value| {
-            options.cluster.reply_timeout_ms = leading_integer(value).max(1);
-            Ok(())
-        }),
+        Integer(|options, number| options.cluster.reply_timeout_ms = number.max(1)),
     ),
     hidden(
         "--cluster-wait-timeout <ms>",
-        Value(|options, value| {
-            options.cluster.wait_timeout_ms = leading_integer(value).max(1);
-            Ok(())
-        }),
+        Integer(|options, number| options.cluster.wait_timeout_ms = number.max(1)),
     ),
     hidden(
         "--cluster-fix-owner <most-keys|highest-epoch|node id>",
@@ -481,19 +436,10 @@ pub(crate) const ROWS: &[Row] = &[
             Ok(())
         }),
     ),
-    hidden(
-        "--cluster-pipeline <n>",
-        Value(|options, value| {
-            options.cluster.pipeline = leading_integer(value).max(1);
-            Ok(())
-        }),
-    ),
+    hidden("--cluster-pipeline <n>", Integer(|options, number| options.cluster.pipeline = number.max(1))),
     hidden(
         "--cluster-threshold <percent>",
-        Value(|options, value| {
-            options.cluster.threshold = lossy(value).trim().parse().unwrap_or(0.0);
-            Ok(())
-        }),
+        Number(|options, number| options.cluster.threshold = number as f32),
     ),
     hidden("--cluster-simulate", Flag(|options| options.cluster.simulate = true)),
     hidden("--cluster-if-needed", Flag(|options| options.cluster.if_needed = true)),

@@ -92,7 +92,7 @@ impl Highlighter for Assistant {
     }
 
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
-        Cow::Owned(format!("\x1b[90m{hint}\x1b[0m"))
+        Cow::Owned(crate::console::styled("90", hint))
     }
 
     fn highlight_char(&self, _line: &str, _position: usize, _kind: CmdKind) -> bool {

@@ -1,7 +1,7 @@
 //! The help of the prompt. Names, syntax and groups come from the command table. The summaries come from the server, if it
 //! has them.
 
-use crate::console::out;
+use crate::console::{out, styled};
 use crate::text::lossy;
 use shoal_client::Client;
 use shoal_protocol::command::{Argument, ArgumentKind, COMMANDS, Command};
@@ -95,13 +95,13 @@ fn print_overview() {
 }
 
 fn print_topic(topic: &Topic, with_group: bool, summaries: Option<&Value>) {
-    out!("\r\n  \x1b[1m{}\x1b[0m \x1b[90m{}\x1b[0m\r\n", topic.name, topic.syntax);
+    out!("\r\n  {} {}\r\n", styled("1", &topic.name), styled("90", &topic.syntax));
     if let Some(summary) = summaries.and_then(|docs| summary_of(topic.command, docs)) {
-        out!("  \x1b[33msummary:\x1b[0m {summary}\r\n");
+        out!("  {} {summary}\r\n", styled("33", "summary:"));
     }
-    out!("  \x1b[33msince:\x1b[0m {}\r\n", topic.command.since);
+    out!("  {} {}\r\n", styled("33", "since:"), topic.command.since);
     if with_group {
-        out!("  \x1b[33mgroup:\x1b[0m {}\r\n", topic.command.group);
+        out!("  {} {}\r\n", styled("33", "group:"), topic.command.group);
     }
 }
 

@@ -5,7 +5,7 @@ pub(crate) mod help;
 mod history;
 
 use crate::console::{self, out};
-use crate::exit::{Exit, Step};
+use crate::exit::{Exit, Step, fail};
 use crate::format::OutputFormat;
 use crate::session::{Complaints, Session};
 use crate::text::{leading_integer, lossy};
@@ -20,6 +20,9 @@ use std::time::{Duration, Instant};
 
 /// The duration from which the time of a command is printed.
 const SLOW_COMMAND: Duration = Duration::from_millis(500);
+
+/// Some editors write these bytes at the beginning of a file.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The source of the input lines.
 enum Lines {
@@ -46,10 +49,17 @@ pub(crate) fn run(mut session: Session) -> Step<i32> {
     // A failure is harmless here, because the next command connects again.
     let _ = session.connect(Complaints::Print);
     let mut number = 0_u64;
-    while let Some(line) = lines.next(&session.prompt())? {
+    while let Some(mut line) = lines.next(&session.prompt())? {
         number += 1;
+        if number == 1 && line.starts_with(BYTE_ORDER_MARK) {
+            line.drain(..BYTE_ORDER_MARK.len());
+        }
         let failures = session.failures;
-        let next = carry_out(&line, &mut session, &mut lines)?;
+        let next = carry_out(&line, &mut session, &mut lines).inspect_err(|_| {
+            if session.is_piped {
+                console::err!("The script stops at line {number}.");
+            }
+        })?;
         if session.is_piped && session.options.error_code && session.failures > failures {
             let shown =
                 if holds_password(&line) { "(it holds a password)".to_owned() } else { shortened(&line) };
@@ -59,7 +69,11 @@ pub(crate) fn run(mut session: Session) -> Step<i32> {
             break;
         }
     }
-    Ok(i32::from(session.is_piped && session.options.error_code && session.failures > 0))
+    let is_strict = session.is_piped && (session.options.error_code || !session.has_reached_server);
+    if is_strict && session.is_in_transaction() {
+        fail!("The input ends without EXEC, so the commands after MULTI have not run.");
+    }
+    Ok(i32::from(is_strict && session.failures > 0))
 }
 
 /// The beginning of a line, for errors.
@@ -194,7 +208,7 @@ fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Step<Next
         return Ok(Next::Read);
     }
     let Ok(words) = split_arguments(line) else {
-        out!("Invalid argument(s)\n");
+        session.remark("Invalid argument(s)");
         session.failures += 1;
         if !holds_password(line) {
             lines.remember(line);
@@ -206,7 +220,7 @@ fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Step<Next
         None => (1, words.as_slice()),
         Some(repeat) if repeat > 0 => (repeat, &words[1..]),
         Some(_) => {
-            out!("Invalid redis-cli repeat command option value.\n");
+            session.remark("Invalid redis-cli repeat command option value.");
             session.failures += 1;
             return Ok(Next::Read);
         }
@@ -225,7 +239,8 @@ fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Step<Next
             // A failure is harmless here, because the next command connects again.
             let _ = session.connect(Complaints::Print);
         }
-        (b"clear", 1) => out!("\x1b[H\x1b[2J"),
+        (b"clear", 1) if console::is_output_terminal() => out!("\x1b[H\x1b[2J"),
+        (b"clear", 1) => {}
         _ => {
             let start = Instant::now();
             // A failure has been printed, and the next prompt shows it too.

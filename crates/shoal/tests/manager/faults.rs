@@ -20,6 +20,10 @@ fn a_dead_node_is_removed() {
     cluster.join(3);
     let (first, dead) = (cluster.nodes[0].address(), cluster.id(3));
     cluster.nodes[3].kill();
+    assert!(OURS.manage("plan", &["del-node", &first, &dead]).contains("which cannot be reached"));
+    let (refused, code) = OURS.run(&["--cluster", "replicate", &first, &dead, &cluster.id(1)], "");
+    assert!(code == 1 && refused.contains("cannot be reached. Start it again"), "{refused}");
+    assert_eq!(OURS.run(&["-e", "--cluster", "call", &first, "ping"], "").1, 1);
     let removed = OURS.manage("del-node", &[&first, &dead]);
     assert!(removed.contains("[OK] No node knows 127.0.0.1:"), "{removed}");
     always(Duration::from_secs(2), "all have forgotten it", || {
@@ -32,6 +36,71 @@ fn a_dead_node_is_removed() {
     let (refused, code) = OURS.run(&["--cluster", "del-node", &first, &dead], "");
     assert!(code == 1 && refused.contains("[ERR] It has 5461 slots."), "{refused}");
     assert_eq!(cluster.table(0).len(), 3);
+    let directory = tempfile::tempdir().unwrap();
+    let (saved, code) = OURS.run(&["--cluster", "backup", &first, directory.path().to_str().unwrap()], "");
+    assert!(code == 1 && saved.contains("The backup lacks the keys of"), "{saved}");
+}
+
+/// The manager would wait ten minutes for a reply, but the cluster knows much earlier that the node hangs.
+#[test]
+fn a_hanging_node_is_removed_while_another_is_dead() {
+    let mut cluster = cluster(5, "");
+    cluster.join(3);
+    let (first, hanging) = (cluster.nodes[0].address(), cluster.id(3));
+    cluster.nodes[3].signal("STOP");
+    cluster.nodes[4].kill();
+    let (removed, code) =
+        OURS.run(&["--cluster", "del-node", &first, &hanging, "--cluster-reply-timeout", "600000"], "");
+    cluster.nodes[3].kill();
+    assert!(code == 0 && removed.contains(&format!("give it CLUSTER FORGET {hanging}")), "{removed}");
+    assert_eq!(cluster.table(0).len(), 4);
+}
+
+#[test]
+fn unclear_weights_move_nothing() {
+    let cluster = cluster(2, "");
+    cluster.join(2);
+    let (address, one, two) = (cluster.nodes[0].address(), cluster.id(0), cluster.id(1));
+    for weights in
+        [format!("{one}=1,5"), format!("{one}=2 {one}=3"), format!("{one}=0 {two}=0"), "=0".to_owned()]
+    {
+        let line = format!("--cluster rebalance {address} --cluster-weight {weights}");
+        let (refused, code) = OURS.run(&line.split(' ').collect::<Vec<_>>(), "");
+        assert!(
+            code == 1 && refused.contains("weight") && !refused.contains("Moving"),
+            "{weights}: {refused}"
+        );
+    }
+}
+
+#[test]
+fn a_primary_that_cannot_save_its_state_hands_over() {
+    let cluster = cluster(4, "");
+    cluster.join(3);
+    let (primary, key) = (&cluster.nodes[0], key_of(0, 3, 0));
+    assert_eq!(primary.call(&["SET", &key, "kept"]), "OK");
+    wait_for("the directory is deleted", LATER, || std::fs::remove_dir_all(primary.directory()).is_ok());
+    // An open journal takes saves for a moment longer.
+    wait_for("the journal is closed", LATER, || {
+        let mut files = std::fs::read_dir(format!("/proc/{}/fd", primary.pid())).unwrap().flatten();
+        !files
+            .any(|file| file.path().read_link().is_ok_and(|path| path.to_string_lossy().contains("journal")))
+    });
+    assert!(primary.call(&["CLUSTER", "SAVECONFIG"]).starts_with("ERR"));
+    wait_for("the replica serves the key", LATER, || cluster.nodes[3].call(&["GET", &key]) == "kept");
+    wait_for("the old primary redirects", LATER, || primary.call(&["GET", &key]).starts_with("MOVED"));
+}
+
+#[test]
+fn a_file_that_ends_within_its_slots_is_refused() {
+    let mut node = OURS.setup().conf("cluster-enabled yes").start();
+    assert_eq!(node.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]), "OK");
+    node.stop();
+    let text = std::fs::read_to_string(node.path("nodes.conf")).unwrap();
+    std::fs::write(node.path("nodes.conf"), text.split("83\n").next().unwrap()).unwrap();
+    node.spawn();
+    assert!(!node.wait_for_end().success());
+    assert!(node.log().contains("it ends in the middle of a line"), "{}", node.log());
 }
 
 /// The nodes have a password, but no replica can log in to its primary.
@@ -121,11 +190,13 @@ fn an_interrupted_move_is_repaired_without_debug() {
         let slot = key_slot(tag.as_bytes()).to_string();
         let (one, two) = (format!("{{{tag}}}1"), format!("{{{tag}}}2"));
         first.call(&["SET", &one, "1"]);
-        first.call(&["SADD", &two, "a", "b"]);
+        first.call(&["EVAL", "for i = 1, 1000 do redis.call('sadd', KEYS[1], 'm' .. i) end", "1", &two]);
         assert_eq!(second.call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &cluster.id(0)]), "OK");
         assert_eq!(first.call(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &cluster.id(1)]), "OK");
         let port = second.port().to_string();
-        assert_eq!(first.call(&["MIGRATE", second.host(), &port, &one, "0", "5000", "COPY"]), "OK");
+        for key in [&one, &two] {
+            assert_eq!(first.call(&["MIGRATE", second.host(), &port, key, "0", "5000", "COPY"]), "OK");
+        }
         if !is_equal {
             first.call(&["SET", &one, "newer"]);
         }
@@ -136,7 +207,7 @@ fn an_interrupted_move_is_repaired_without_debug() {
         assert_eq!(code, expected, "{fixed}");
         if is_equal {
             let owner = &cluster.nodes[cluster.owner(&tag)];
-            assert_eq!([owner.call(&["GET", &one]), owner.call(&["SCARD", &two])], ["1", "2"]);
+            assert_eq!([owner.call(&["GET", &one]), owner.call(&["SCARD", &two])], ["1", "1000"]);
         } else {
             assert!(fixed.contains("--cluster-replace"), "{fixed}");
             assert_eq!(first.call(&["GET", &one]), "newer");
@@ -181,6 +252,25 @@ fn modes_use_the_whole_cluster() {
     assert_eq!(keys.lines().count(), 300);
     let (biggest, _) = OURS.run(&["-c", "-p", &port, "--bigkeys"], "");
     assert!(biggest.contains("Sampled 301 keys"), "{biggest}");
+    let (moved, _) = OURS.run(&["-p", &port, "get", &key_of(0, 3, 0)], "");
+    assert!(moved.contains("MOVED") && moved.contains("With -c"), "{moved}");
+    let (refused, code) = OURS.run(&["-c", "-p", &port, "--pipe"], "SELECT 1\r\nSET other 1\r\n");
+    assert!(code == 1 && refused.contains("would reach one node only"), "{refused}");
+
+    let library =
+        r##"FUNCTION LOAD "#!lua name=one\nredis.register_function('one', function() return 1 end)""##;
+    let input = format!("{library}\r\nHSET h f {}\r\nHEXPIREAT h 4000000000 FIELDS 1 f\r\n", "v".repeat(100));
+    assert_eq!(OURS.run(&["-c", "-p", &port, "--pipe"], &input).1, 0);
+    let mut single = Setup::shoal().prepare();
+    let (saved, code) =
+        OURS.run(&["-c", "-p", &port, "--rdb", single.path("dump.rdb").to_str().unwrap()], "");
+    assert_eq!(code, 0, "{saved}");
+    single.start();
+    wait_for("the keys of all nodes", LATER, || single.call(&["DBSIZE"]) == "302");
+    assert_eq!(single.call(&["FCALL", "one", "0"]), "1");
+    let port = single.port().to_string();
+    assert_eq!(OURS.run(&["-p", &port, "HEXPIRETIME", "h", "FIELDS", "1", "f"], "").0, "4000000000\n");
+    assert_eq!(OURS.run(&["-c", "-p", &port, "--scan"], "").0.lines().count(), 302, "-c without a cluster");
 }
 
 /// Slots move to other nodes while a file is loaded.

@@ -37,7 +37,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     };
     let mut cluster = super::load(std::slice::from_ref(address), options)?;
     let findings = check::check_quietly(&mut cluster, false)?;
-    if kind != "fix" && !findings.is_clean() {
+    if !matches!(kind.as_str(), "fix" | "del-node" | "replicate") && !findings.is_clean() {
         fail!("*** Please fix your cluster problems first: `plan fix` shows what there is to do.");
     }
     let argument = |index: usize| rest.get(index).map(|word| lossy(word).into_owned());
@@ -55,15 +55,16 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             let (source, transfers) = drain::transfers(&cluster, &id)?;
             let mut steps = moves(&mut cluster, &transfers)?;
             if options.cluster.delete {
-                steps.extend(removal(&cluster, source));
+                steps.extend(removal(&cluster, &cluster.members[source].node));
             }
             steps
         }
         "add-node" => addition(&mut cluster, &argument(0).unwrap_or_default(), options)?,
         "del-node" => {
             let Some(id) = argument(1) else { fail!("[ERR] Wrong number of arguments for plan del-node") };
-            match cluster.members.iter().position(|member| member.node.id.eq_ignore_ascii_case(&id)) {
-                Some(removed) if !cluster.members[removed].node.slots.is_empty() => {
+            let mut nodes = cluster.members.iter().map(|member| &member.node).chain(&cluster.unreachable);
+            match nodes.find(|node| node.id.eq_ignore_ascii_case(&id)) {
+                Some(removed) if !removed.slots.is_empty() => {
                     fail!("[ERR] The node has slots: plan drain shows how they would go.");
                 }
                 Some(removed) => removal(&cluster, removed),
@@ -150,8 +151,7 @@ fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>
 }
 
 /// The steps that remove a node without slots.
-fn removal(cluster: &Cluster, removed: usize) -> Vec<PlannedStep> {
-    let node = &cluster.members[removed].node;
+fn removal(cluster: &Cluster, node: &Node) -> Vec<PlannedStep> {
     let mut steps = Vec::new();
     let followers = cluster.members.iter().filter(|member| member.node.primary_id.as_ref() == Some(&node.id));
     for follower in followers {
@@ -167,7 +167,9 @@ fn removal(cluster: &Cluster, removed: usize) -> Vec<PlannedStep> {
     } else {
         (Risk::Low, "it has no slots")
     };
-    let text = format!("let all nodes forget {}, and reset it", node.address());
+    let rest =
+        if cluster.find_unreachable(&node.id).is_some() { "which cannot be reached" } else { "and reset it" };
+    let text = format!("let all nodes forget {}, {rest}", node.address());
     steps.push(PlannedStep { from: Some(node.id.clone()), ..PlannedStep::new("forget", text, why.0, why.1) });
     steps
 }

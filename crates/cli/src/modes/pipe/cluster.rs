@@ -29,6 +29,9 @@ const AGREEMENT_PAUSE: Duration = Duration::from_millis(100);
 /// Errors after which a command is sent again.
 const PASSING: [&str; 5] = ["MOVED ", "ASK ", "TRYAGAIN ", "CLUSTERDOWN ", "LOADING "];
 
+/// The tips of commands that go to all primaries.
+const FOR_ALL: [&str; 2] = ["request_policy:all_shards", "request_policy:all_nodes"];
+
 type Words = Vec<Vec<u8>>;
 
 /// What must go to one node: a command, or a transaction from MULTI to EXEC.
@@ -76,7 +79,11 @@ pub(super) fn run(session: &mut Session) -> Step {
         }
         let complaint = loop {
             match reader.next(&Limits::default()) {
-                Ok(Some(request)) => add(&request, &mut open, &mut batch)?,
+                Ok(Some(request)) => {
+                    if let Err(complaint) = add(&request, session.database, &mut open, &mut batch) {
+                        break Some(complaint);
+                    }
+                }
                 Ok(None) => break None,
                 Err(error) => break Some(error.to_string()),
             }
@@ -103,7 +110,15 @@ pub(super) fn run(session: &mut Session) -> Step {
 }
 
 /// Adds a command to the open transaction, or to what is sent next.
-fn add(request: &Request<'_>, open: &mut Option<Unit>, batch: &mut Vec<Unit>) -> Step {
+///
+/// # Errors
+/// The command cannot be used with several connections, which all use `database`.
+fn add(
+    request: &Request<'_>,
+    database: i64,
+    open: &mut Option<Unit>,
+    batch: &mut Vec<Unit>,
+) -> Result<(), String> {
     let words: Words = request.iter().map(<[u8]>::to_vec).collect();
     let Some(name) = words.first() else { return Ok(()) };
     let container = Command::lookup(name);
@@ -119,19 +134,27 @@ fn add(request: &Request<'_>, open: &mut Option<Unit>, batch: &mut Vec<Unit>) ->
             | CommandId::Monitor
             | CommandId::Sync
             | CommandId::Psync,
-        ) => fail!("Error: {} does not end, so it cannot be used with --pipe", lossy(name)),
-        Some(CommandId::Multi) => *open = Some(Unit::default()),
+        ) => return Err(format!("{} does not end, so it cannot be used with --pipe", lossy(name))),
+        Some(CommandId::Select) if request.argument(1) == database.to_string().as_bytes() => {}
+        Some(CommandId::Select | CommandId::Auth | CommandId::Hello | CommandId::Reset) => {
+            return Err(format!(
+                "{} would reach one node only: with -c, use the options -n, -a and --user",
+                lossy(name)
+            ));
+        }
+        Some(CommandId::Multi) if open.is_none() => *open = Some(Unit::default()),
         _ => {}
     }
     let mut slot = None;
     if let Some(command) = command {
         keys::for_each(command, request, |key| slot = slot.or(Some(key_slot(key))));
     }
-    let ends = open.is_none() || command.is_some_and(|command| command.id == CommandId::Exec);
+    let ends = open.is_none()
+        || command.is_some_and(|command| matches!(command.id, CommandId::Exec | CommandId::Discard));
     let mut unit = open.take().unwrap_or_default();
     unit.slot = unit.slot.or(slot);
     unit.is_for_all = unit.commands.is_empty()
-        && command.is_some_and(|command| command.tips.contains(&"request_policy:all_shards"));
+        && command.is_some_and(|command| FOR_ALL.iter().any(|tip| command.tips.contains(tip)));
     unit.commands.push(words);
     if ends {
         batch.push(unit);
@@ -276,7 +299,7 @@ mod tests {
         let mut reader = RequestReader::new();
         reader.feed(input.replace('\n', "\r\n").as_bytes());
         while let Some(request) = reader.next(&Limits::default()).unwrap() {
-            add(&request, &mut open, &mut batch).unwrap();
+            add(&request, 0, &mut open, &mut batch).unwrap();
         }
         assert!(open.is_none());
         batch
@@ -290,6 +313,13 @@ mod tests {
         let slots: Vec<Option<u16>> = units.iter().map(|unit| unit.slot).collect();
         assert_eq!(slots, [Some(key_slot(b"a")), Some(key_slot(b"b")), None, None]);
         assert_eq!(units.iter().map(|unit| unit.is_for_all).collect::<Vec<_>>(), [false, false, true, true]);
+    }
+
+    #[test]
+    fn discard_ends_a_transaction_and_scripts_reach_all_nodes() {
+        let units = units("MULTI\nINCR b\nDISCARD\nSCRIPT LOAD x\nSELECT 0\n");
+        let shapes: Vec<_> = units.iter().map(|unit| (unit.commands.len(), unit.is_for_all)).collect();
+        assert_eq!(shapes, [(3, false), (1, true), (1, false)]);
     }
 
     #[test]

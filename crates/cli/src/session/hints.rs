@@ -1,0 +1,44 @@
+//! Advice for errors that an option of the client avoids. It goes to standard error, once in a run.
+
+use crate::console::err;
+use shoal_protocol::value::Value;
+
+/// The beginnings of errors, and the advice for them.
+const HINTS: [(&[&str], &str); 2] = [
+    (
+        &["MOVED ", "ASK "],
+        "Another node of the cluster has the key. With -c, each command goes to the right node.",
+    ),
+    (&["NOAUTH "], "Give the password with -a, or in REDISCLI_AUTH; with ACLs also --user."),
+];
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Unused,
+    Due,
+    Printed,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Hints([Stage; HINTS.len()]);
+
+impl Hints {
+    /// Makes the advice for a reply due, if there is any.
+    pub(crate) fn note(&mut self, reply: &Value) {
+        let Value::Error(error) = reply else { return };
+        for (stage, (beginnings, _)) in self.0.iter_mut().zip(HINTS) {
+            if *stage == Stage::Unused && beginnings.iter().any(|text| error.starts_with(text.as_bytes())) {
+                *stage = Stage::Due;
+            }
+        }
+    }
+
+    /// Prints the advice that is due.
+    pub(crate) fn print(&mut self) {
+        for (stage, (_, text)) in self.0.iter_mut().zip(HINTS).filter(|(stage, _)| **stage == Stage::Due) {
+            *stage = Stage::Printed;
+            err!("Hint: {text}");
+        }
+    }
+}
