@@ -43,6 +43,11 @@ pub fn start(config: &Config, asker: &Asker) -> Result<(), String> {
     Ok(())
 }
 
+/// Converts the fields of INFO to metrics with the names of redis_exporter.
+pub fn of_info(info: &str) -> String {
+    convert::metrics(info, SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64())
+}
+
 /// The pages of a server or Sentinel.
 struct ServerPages(Asker);
 
@@ -62,11 +67,10 @@ impl ServerPages {
 
 impl Pages for ServerPages {
     fn metrics(&mut self, client: IpAddr) -> Answer {
-        let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         let state = self.state(client);
         state.map_or_else(
             |refusal| refusal,
-            |info| (OK, info.map_or_else(convert::down, |info| convert::metrics(&info, now_s))),
+            |info| (OK, info.map_or_else(convert::down, |info| of_info(&info))),
         )
     }
 

@@ -125,7 +125,7 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
     let (signals, wakes) =
         Signals::install().map_err(|error| format!("Can't take over the signals: {error}"))?;
     let pid_file = options.pid_file.as_ref().map(PidFile::create);
-    let metrics = config.metrics.clone();
+    let metrics = options.metrics().or_else(|| config.metrics.clone());
     let pools = Pools::start(config)?;
     if let Some(address) = &options.statistics {
         log_line!(Notice, "{}", statistics::start(address, pools.orders())?);

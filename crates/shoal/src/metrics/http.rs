@@ -3,7 +3,7 @@
 use shoal_event_loop::error_text;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The time limit for a request, and for a client that does not read.
 const LIMIT: Duration = Duration::from_secs(1);
@@ -38,11 +38,13 @@ pub fn serve(listener: TcpListener, mut pages: impl Pages) -> Result<(), String>
 }
 
 fn answer(stream: &mut TcpStream, pages: &mut impl Pages) -> io::Result<()> {
-    stream.set_read_timeout(Some(LIMIT))?;
+    let began = Instant::now();
     stream.set_write_timeout(Some(LIMIT))?;
     let mut request = Vec::new();
     let mut part = [0; 1024];
     while !request.windows(4).any(|end| end == b"\r\n\r\n") && request.len() < REQUEST_MAX_BYTES {
+        // After the limit, the socket refuses the timeout of zero.
+        stream.set_read_timeout(Some(LIMIT.saturating_sub(began.elapsed())))?;
         match stream.read(&mut part)? {
             0 => break,
             count => request.extend_from_slice(&part[..count]),

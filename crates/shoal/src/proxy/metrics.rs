@@ -4,14 +4,16 @@ use super::pools::SharedOrders;
 use super::statistics::reports;
 use crate::log_line;
 use crate::metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
-use crate::metrics::label;
+use crate::metrics::{label, of_info};
 use shoal_event_loop::error_text;
 use shoal_proxy::config::Listen;
 use shoal_proxy::server::{PoolReport, ServerReport};
 use shoal_server_core::Histogram;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::net::{IpAddr, TcpListener};
+use std::time::{Duration, Instant};
 
 /// The ends of the steps of all histograms, in microseconds.
 const STEPS_US: [u64; 12] =
@@ -22,21 +24,25 @@ pub fn start(address: &Listen, pools: SharedOrders) -> Result<(), String> {
     let failed = |error: &io::Error| format!("Cannot open {address} for the metrics: {}", error_text(error));
     let Listen::Tcp { host, port } = address else { return Ok(()) };
     let listener = TcpListener::bind((host.as_str(), *port)).map_err(|error| failed(&error))?;
-    http::serve(listener, ProxyPages(pools))?;
+    http::serve(listener, ProxyPages { pools, started: Instant::now() })?;
     log_line!(Notice, "The metrics are at http://{address}/metrics");
     Ok(())
 }
 
 /// The pages of the proxy. Who may see them is a matter of the address.
-struct ProxyPages(SharedOrders);
+struct ProxyPages {
+    pools: SharedOrders,
+    started: Instant,
+}
 
 impl Pages for ProxyPages {
     fn metrics(&mut self, _: IpAddr) -> Answer {
-        (OK, metrics(&reports(&self.0)))
+        let pools = reports(&self.pools);
+        (OK, metrics(&pools) + &of_info(&totals(&pools, self.started.elapsed())))
     }
 
     fn health(&mut self, _: IpAddr) -> Answer {
-        health(&reports(&self.0))
+        health(&reports(&self.pools))
     }
 }
 
@@ -50,6 +56,32 @@ fn health(pools: &[PoolReport]) -> Answer {
         let _ = writeln!(text, "{}: {working} of {} servers work", pool.name, pool.servers.len());
     }
     (if is_healthy { OK } else { UNAVAILABLE }, text)
+}
+
+/// The sums over all pools, as the fields of a server's INFO.
+fn totals(pools: &[PoolReport], uptime: Duration) -> String {
+    let sum = |value: fn(&PoolReport) -> u64| pools.iter().map(value).sum::<u64>();
+    let mut info = String::new();
+    for (name, value) in [
+        ("uptime_in_seconds", uptime.as_secs()),
+        ("connected_clients", sum(|pool| pool.clients)),
+        ("total_connections_received", sum(|pool| pool.accepted)),
+        ("total_commands_processed", sum(|pool| pool.requests)),
+        ("total_net_input_bytes", sum(|pool| pool.received_bytes)),
+        ("total_net_output_bytes", sum(|pool| pool.sent_bytes)),
+    ] {
+        let _ = writeln!(info, "{name}:{value}");
+    }
+    let mut commands = BTreeMap::<&str, (u64, u64)>::new();
+    for command in pools.iter().flat_map(|pool| &pool.commands) {
+        let (calls, duration_us) = commands.entry(command.name).or_default();
+        *calls += command.latencies.total();
+        *duration_us += command.duration_us;
+    }
+    for (name, (calls, duration_us)) in commands {
+        let _ = writeln!(info, "cmdstat_{name}:calls={calls},usec={duration_us}");
+    }
+    info
 }
 
 /// The metrics of a family: its name, its kind, and a line for each set of labels.

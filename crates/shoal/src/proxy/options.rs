@@ -1,7 +1,7 @@
 //! The command line, which is that of twemproxy. The configuration file may also be a plain word.
 
 use shoal_config::LogLevel;
-use shoal_proxy::config::Override;
+use shoal_proxy::config::{Listen, Override};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -50,6 +50,14 @@ pub struct Options {
     pub pid_file: Option<PathBuf>,
     /// `None` for a proxy without the statistics port of twemproxy.
     pub statistics: Option<StatisticsAddress>,
+    pub metrics_port: Option<u16>,
+}
+
+impl Options {
+    /// The address for Prometheus. It has the host of the statistics.
+    pub fn metrics(&self) -> Option<Listen> {
+        Some(Listen::Tcp { host: self.statistics.as_ref()?.host.clone(), port: self.metrics_port? })
+    }
 }
 
 impl Default for Options {
@@ -62,6 +70,7 @@ impl Default for Options {
             log_file: None,
             log_level: LogLevel::Notice,
             pid_file: None,
+            metrics_port: None,
             statistics: Some(StatisticsAddress { host: "0.0.0.0".to_owned(), port: STATISTICS_PORT }),
         }
     }
@@ -81,7 +90,7 @@ pub enum Invocation {
 }
 
 /// An option with its long name, its letter, and whether it has a value.
-const OPTIONS: [(&str, char, bool); 13] = [
+const OPTIONS: [(&str, char, bool); 14] = [
     ("help", 'h', false),
     ("version", 'V', false),
     ("test-conf", 't', false),
@@ -93,6 +102,7 @@ const OPTIONS: [(&str, char, bool); 13] = [
     ("stats-port", 's', true),
     ("stats-addr", 'a', true),
     ("stats-interval", 'i', true),
+    ("metrics-port", 'M', true),
     ("pid-file", 'p', true),
     ("mbuf-size", 'm', true),
 ];
@@ -115,6 +125,7 @@ Options:
   -s, --stats-port=N     : set stats monitoring port (default: {STATISTICS_PORT})
   -a, --stats-addr=S     : set stats monitoring ip (default: 0.0.0.0)
   -i, --stats-interval=N : accepted without effect, the stats are always current
+  -M, --metrics-port=N   : serve /metrics and /health on the stats ip (default: off)
   -p, --pid-file=S       : set pid file (default: off)
   -m, --mbuf-size=N      : accepted without effect, keys may have any length
 "
@@ -200,6 +211,10 @@ fn apply(
         let is_number = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
         value.parse::<u64>().ok().filter(|_| is_number).ok_or_else(|| missing(letter))
     };
+    let port = || {
+        let port = u16::try_from(number()?).ok().filter(|&port| port > 0);
+        port.ok_or_else(|| format!("option -{letter} value {value} is not a valid port"))
+    };
     match letter {
         'h' => return Ok(Some(usage(program))),
         'V' => {
@@ -223,11 +238,8 @@ fn apply(
         'c' => options.config = Some(value.into()),
         'p' => options.pid_file = Some(value.into()),
         'a' => options.statistics.get_or_insert_default().host = value,
-        's' => {
-            let port = u16::try_from(number()?).ok().filter(|&port| port > 0);
-            options.statistics.get_or_insert_default().port =
-                port.ok_or_else(|| format!("option -s value {value} is not a valid port"))?;
-        }
+        's' => options.statistics.get_or_insert_default().port = port()?,
+        'M' => options.metrics_port = Some(port()?),
         'i' => drop(number()?),
         _ => {
             if !BUFFER_BYTES.contains(&number()?) {
@@ -266,6 +278,12 @@ mod tests {
             };
             assert_eq!(options, expected, "{line}");
         }
+    }
+
+    #[test]
+    fn metrics_have_the_host_of_the_statistics() {
+        let Ok(Invocation::Run(options)) = read("--metrics-port 9121 -a ::1") else { panic!("refused") };
+        assert_eq!(options.metrics(), Some(Listen::Tcp { host: "::1".to_owned(), port: 9121 }));
     }
 
     #[test]

@@ -41,6 +41,8 @@ fn metrics_and_health() {
     let requests = "shoal_proxy_command_latency_seconds_count{pool=\"alpha\",command=\"mset\"} ";
     let count = text.lines().find_map(|line| line.strip_prefix(requests)).unwrap();
     assert!(count.parse::<u32>().unwrap() >= 4, "{text}");
+    assert!(text.contains(&format!("\nredis_commands_total{{cmd=\"mset\"}} {count}\n")), "{text}");
+    assert!(text.contains("\nredis_up 1\n") && text.contains("\nredis_connected_clients "), "{text}");
     assert!(http(port.number(), "/health").ends_with("alpha: 2 of 2 servers work\n"));
     assert!(http(port.number(), "/").starts_with("HTTP/1.1 404"));
     // Both threads count together.
