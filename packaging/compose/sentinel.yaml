@@ -8,7 +8,7 @@ x-sentinel: &sentinel
   image: shoal
   depends_on: [primary]
   restart: on-failure
-  command: ["sentinel", "/data/sentinel.conf", "--bind", "*", "--protected-mode", "no", "--sentinel", "resolve-hostnames", "yes", "--sentinel", "monitor", "mymaster", "primary", "6379", "2", "--sentinel", "auth-pass", "mymaster", "${SHOAL_PASSWORD}"]
+  command: ["sentinel", "/data/sentinel.conf", "--requirepass", "${SHOAL_PASSWORD}", "--sentinel", "resolve-hostnames", "yes", "--sentinel", "monitor", "mymaster", "primary", "6379", "2", "--sentinel", "auth-pass", "mymaster", "${SHOAL_PASSWORD}"]
 services:
   primary:
     image: shoal
