@@ -91,6 +91,13 @@ const GROUPS: &[Group] = &[
             "unit/tracking",
             "unit/scripting",
             "unit/functions",
+            "unit/wait",
+            "unit/pause",
+            "unit/shutdown",
+            "unit/info-command",
+            "unit/oom-score-adj",
+            "unit/replybufsize",
+            "unit/memefficiency",
         ],
     },
     Group {
