@@ -10,6 +10,7 @@ use crate::Outcome;
 use crate::process::{Finished, caught};
 use serde_json::Value as Json;
 use shoal_client::{Address, Client, Timeouts, wait_for};
+use shoal_protocol::slot::SLOT_COUNT;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -20,6 +21,8 @@ const LIMIT: Duration = Duration::from_secs(150);
 const AGREEMENT: Duration = Duration::from_secs(8);
 const REPLY: Duration = Duration::from_secs(3);
 const COMMANDS_PER_SEED: usize = 4;
+/// The default threshold of `rebalance`, with room for rounding.
+const IMBALANCE_MAX_PERCENT: u32 = 3;
 const KEYS: usize = 50;
 const NODES: u16 = 6;
 /// The ports of the first seed. Each further seed of a run uses the same ones.
@@ -183,7 +186,7 @@ impl Operator {
                 ],
                 Effect::HasSlots(primary.id.clone(), primary.slots + 1),
             ),
-            2 => (vec!["rebalance", &address, "--cluster-use-empty-masters"], Effect::Nothing),
+            2 => (vec!["rebalance", &address, "--cluster-use-empty-masters"], Effect::IsBalanced),
             3 => (vec!["drain", &address, &primary.id], Effect::HasNoSlots(primary.id.clone())),
             4 => (vec!["del-node", &address, &one.id], Effect::IsForgotten(one.id.clone())),
             5 => (
@@ -229,7 +232,11 @@ impl Operator {
     fn is_there(&self, effect: &Effect, asked: u16, known: &[Node]) -> bool {
         let find = |id: &str| known.iter().find(|node| node.id == id);
         match effect {
-            Effect::Nothing => true,
+            Effect::IsBalanced => {
+                let counts = known.iter().map(|node| node.slots).filter(|slots| *slots > 0);
+                let share = u32::from(SLOT_COUNT) / counts.clone().count().max(1) as u32;
+                counts.into_iter().all(|slots| slots.abs_diff(share) * 100 <= share * IMBALANCE_MAX_PERCENT)
+            }
             // A failover can give the slots to another node.
             Effect::HasSlots(id, count) => {
                 find(id).is_some_and(|node| node.slots >= *count || !node.is_primary)
@@ -253,7 +260,7 @@ impl Operator {
 /// What the nodes must show after a command has reported success.
 #[derive(Debug)]
 enum Effect {
-    Nothing,
+    IsBalanced,
     HasSlots(String, u32),
     HasNoSlots(String),
     IsForgotten(String),
