@@ -2,10 +2,9 @@
 //! live, keep its keys and answer another client quickly. The installed `redis-server` gets the same treatment for comparison.
 
 use crate::bench::loader::load;
-use crate::bench::server::{Core, Kind, Server, free_ports};
+use crate::bench::server::{Core, Kind, Server, TlsPort};
 use crate::{Outcome, process, workspace};
 use shoal_client::{Address, Client, ClientError, Timeouts};
-use shoal_tls::make_certificates;
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -157,22 +156,11 @@ pub fn run(options: Options) -> Outcome<()> {
 }
 
 fn attack(kind: Kind, binary: &str, duration: Duration) -> Outcome<Findings> {
-    let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let files = make_certificates(directory.path(), "test", &[]).map_err(|error| error.to_string())?;
-    let path = |path: &PathBuf| path.to_string_lossy().into_owned();
-    let (authority, certificate, key) = (path(&files.authority), path(&files.certificate), path(&files.key));
-    let (tls_port, _) = free_ports()?;
-    let tls_text = tls_port.to_string();
-    let arguments = [
-        ["--maxmemory", MAXMEMORY],
-        ["--tls-port", &tls_text],
-        ["--tls-ca-cert-file", &authority],
-        ["--tls-cert-file", &certificate],
-        ["--tls-key-file", &key],
-    ];
-    let server = Server::start_with(kind, binary, Core::Server, arguments.as_flattened())?;
+    let tls = TlsPort::new()?;
+    let arguments = [&["--maxmemory", MAXMEMORY][..], &tls.server_options()].concat();
+    let server = Server::start_with(kind, binary, Core::Server, &arguments)?;
     fill(server.port)?;
-    let mut hostile = start_hostile_clients(server.port, tls_port, duration)?;
+    let mut hostile = start_hostile_clients(server.port, tls.port, duration)?;
     let (times, end) = measure(&server, duration);
     let _ = hostile.kill();
     let _ = hostile.wait();

@@ -20,6 +20,7 @@ mod proxy;
 mod report;
 mod scale;
 mod scripts;
+mod security;
 pub mod server;
 mod speed;
 mod tails;
@@ -83,7 +84,7 @@ const QUICK: Size = Size {
 
 type Part = (&'static str, fn(&str, Size) -> Outcome<Vec<Row>>);
 
-const PARTS: [Part; 17] = [
+const PARTS: [Part; 18] = [
     ("speed", speed::measure),
     ("types", types::measure),
     ("single", types::measure_single),
@@ -93,6 +94,7 @@ const PARTS: [Part; 17] = [
     ("latency", latency::measure),
     ("tails", tails::measure),
     ("modes", modes::measure),
+    ("security", security::measure),
     ("scale", scale::measure),
     ("persistence", persistence::measure),
     ("everysec", everysec::measure),

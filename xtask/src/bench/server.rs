@@ -69,6 +69,45 @@ impl Kind {
     }
 }
 
+/// A free port for TLS, with new certificates.
+pub struct TlsPort {
+    pub port: u16,
+    /// The port, and the files of the authority, the certificate and the key.
+    values: [String; 4],
+    _directory: TempDir,
+}
+
+impl TlsPort {
+    pub fn new() -> Outcome<Self> {
+        let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
+        let files =
+            shoal_tls::make_certificates(directory.path(), "test", &[]).map_err(|error| error.to_string())?;
+        let [authority, certificate, key] =
+            [files.authority, files.certificate, files.key].map(|path| path.to_string_lossy().into_owned());
+        let (port, _) = free_ports()?;
+        Ok(Self { port, values: [port.to_string(), authority, certificate, key], _directory: directory })
+    }
+
+    pub fn server_options(&self) -> [&str; 8] {
+        let [port, authority, certificate, key] = &self.values;
+        [
+            "--tls-port",
+            port,
+            "--tls-ca-cert-file",
+            authority,
+            "--tls-cert-file",
+            certificate,
+            "--tls-key-file",
+            key,
+        ]
+    }
+
+    pub fn client_options(&self) -> [&str; 9] {
+        let [port, authority, certificate, key] = &self.values;
+        ["--tls", "-p", port, "--cacert", authority, "--cert", certificate, "--key", key]
+    }
+}
+
 /// CPU time so far.
 #[derive(Clone, Copy, Debug)]
 pub struct Cpu {

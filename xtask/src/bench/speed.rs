@@ -55,7 +55,7 @@ pub fn compare(
     for _ in 0..rounds {
         for (server, samples) in servers.iter().zip(&mut samples) {
             prepare(server)?;
-            let (cpu_us, rate) = run(server, test)?;
+            let (cpu_us, rate) = run(server, &["-p", &server.port.to_string()], test)?;
             samples.cpu_us.push(cpu_us);
             samples.rate.push(rate);
         }
@@ -65,12 +65,17 @@ pub fn compare(
 
 /// Runs a test on one server. Returns the CPU time per request in µs.
 pub fn cpu_us(server: &Server, test: &Test<'_>) -> Outcome<f64> {
-    run(server, test).map(|(cpu_us, _)| cpu_us)
+    cpu_us_with(server, &["-p", &server.port.to_string()], test)
 }
 
-fn run(server: &Server, test: &Test<'_>) -> Outcome<(f64, f64)> {
+/// Like [`cpu_us`]. `options` tell the load generator how to connect.
+pub fn cpu_us_with(server: &Server, options: &[&str], test: &Test<'_>) -> Outcome<f64> {
+    run(server, options, test).map(|(cpu_us, _)| cpu_us)
+}
+
+fn run(server: &Server, options: &[&str], test: &Test<'_>) -> Outcome<(f64, f64)> {
     let before = server.cpu();
-    let rate = load(server.port, test)?;
+    let rate = load(options, test)?;
     let spent = server.cpu().saturating_sub(before);
     Ok((spent.as_secs_f64() * 1e6 / test.requests as f64, rate))
 }
@@ -92,7 +97,7 @@ impl Samples {
 /// With pipelines, `redis-benchmark` uses its whole core before Shoal does. Then Shoal waits for nearly every client
 /// separately, while Redis waits for thirty at once. The figures would compare only the waiting. `shoal benchmark` keeps
 /// both servers busy.
-fn load(port: u16, test: &Test<'_>) -> Outcome<f64> {
+fn load(options: &[&str], test: &Test<'_>) -> Outcome<f64> {
     let mut command = match test.pipeline {
         1 => Command::new("redis-benchmark"),
         _ => {
@@ -101,14 +106,7 @@ fn load(port: u16, test: &Test<'_>) -> Outcome<f64> {
             command
         }
     };
-    command.args([
-        "-p",
-        &port.to_string(),
-        "-n",
-        &test.requests.to_string(),
-        "-P",
-        &test.pipeline.to_string(),
-    ]);
+    command.args(options).args(["-n", &test.requests.to_string(), "-P", &test.pipeline.to_string()]);
     command.args(["-r", &test.keys.to_string(), "-c", "50", "--csv"]).args(test.words);
     let text = process::output(&mut command)?;
     // The name of the test comes before the figures and may contain any text.
