@@ -223,6 +223,13 @@ impl Handshake {
             } else {
                 warn(outputs, format!("Unexpected reply to PSYNC from master: {}", show(line)));
             }
+            if line.starts_with(b"-NOAUTH") {
+                warn(
+                    outputs,
+                    "The master needs a password. Set masterauth on this replica; with ACLs also masteruser."
+                        .to_owned(),
+                );
+            }
             if self.settings.is_failover {
                 return self.fail(Failure::Refused, outputs);
             }

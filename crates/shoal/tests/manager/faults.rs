@@ -116,6 +116,7 @@ fn a_replica_without_password_is_reported() {
     assert_eq!(code, 0, "{created}");
     let (added, code) = run(&["add-node", &addresses[3], &addresses[0], "--cluster-slave"]);
     assert!(code == 1 && added.contains("It has no masterauth"), "{added}");
+    cluster.nodes[3].wait_for_log("Set masterauth on this replica");
     let (checked, code) = run(&["check", &addresses[0]]);
     assert!(code == 0 && checked.contains("[WARNING] Node ") && checked.contains("masterauth"), "{checked}");
     assert_eq!(cluster.nodes[3].call(&["CONFIG", "SET", "masterauth", "secret"]), "OK");
