@@ -239,6 +239,7 @@ impl Member {
     fn reach(&mut self, node: &Node, options: &Options) -> Option<Self> {
         let mut options = options.clone();
         if self.sees_hang_of(node, &options) {
+            hint(&format!("Node {} seems to hang, so it gets little more time.", node.address()));
             let limit_ms = &mut options.cluster.reply_timeout_ms;
             *limit_ms = (*limit_ms).min(SUSPECT_REPLY_LIMIT.as_millis() as i64);
         }

@@ -383,9 +383,14 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
             if options.cluster.command.is_none() {
                 break;
             }
-            // The manager's arguments may also follow its options.
-            options.cluster.arguments.push(argument.clone());
-            index += 1;
+            // The manager's arguments, and further addresses, may also follow its options.
+            let count = arguments[index..].iter().take_while(|word| !word.starts_with(b"-")).count();
+            if options.cluster.arguments.is_empty() || argument.contains(&b':') {
+                options.cluster.arguments.extend_from_slice(&arguments[index..index + count]);
+            } else {
+                err!("WARNING: '{}' belongs to no option, and has no effect.", lossy(argument));
+            }
+            index += count;
             continue;
         };
         check_repetition(row, rest, &mut given)?;
@@ -605,7 +610,7 @@ mod tests {
     fn manager_arguments_may_precede_or_follow_options() {
         for line in [
             "--cluster create a:1 b:2 --cluster-replicas 1 --cluster-yes",
-            "--cluster create a:1 --cluster-replicas 1 b:2 --cluster-yes",
+            "--cluster create a:1 --cluster-replicas 1 b:2 --cluster-yes yes",
             "--cluster create --cluster-replicas 1 a:1 b:2 --cluster-yes",
         ] {
             let (options, command) = parsed(line);
