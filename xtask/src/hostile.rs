@@ -166,7 +166,7 @@ fn attack(kind: Kind, binary: &str, duration: Duration) -> Outcome<Findings> {
     let _ = hostile.wait();
     let mut sorted = times;
     sorted.sort_unstable();
-    let lost_keys = if end.is_some() { KEYS } else { count_lost(server.port) };
+    let lost_keys = count_lost(server.port);
     Ok(Findings {
         end,
         lost_keys,
