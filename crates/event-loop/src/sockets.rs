@@ -214,6 +214,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
                 Some(Ok(stream)) => self.welcome(service, stream),
                 Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Some(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+                // New clients and files need the descriptors more than connections that have their last reply.
+                Some(Err(_)) if !self.farewells.is_empty() => self.farewells = Farewells::default(),
                 Some(Err(error)) => {
                     // The process has no free descriptor, so one of its connections must end first.
                     host.log(LogLevel::Warning, &format!("Accepting client connection: {error}"));

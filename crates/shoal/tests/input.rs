@@ -7,7 +7,7 @@ mod support;
 use shoal_protocol::value::{Value, encode_request};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
-use support::{Connection, Server};
+use support::{Connection, Server, Setup};
 
 /// The number of requests in the pipeline.
 const FLOOD: usize = 60_000;
@@ -102,6 +102,21 @@ fn a_client_that_leaves_makes_room_for_the_next() {
         server.signal("CONT");
         assert_eq!(next.text(&["PING"]), "PONG");
     }
+}
+
+/// Refused clients keep their connections open. The server still has a descriptor for the next one.
+#[test]
+fn refused_clients_do_not_use_up_the_descriptors() {
+    let server = Setup::shoal().conf("save ''").through(&["prlimit", "--nofile=100"]).start();
+    let mut clients = Vec::new();
+    let refused = (0..130).filter(|_| {
+        let mut client = server.connect();
+        let reply = client.text(&["PING"]);
+        clients.push(client);
+        reply == "ERR max number of clients reached"
+    });
+    assert!(refused.count() > 30);
+    assert!(!server.log().contains("Accepting client connection"), "{}", server.log());
 }
 
 /// A client sends more than the server runs in one turn, and then ends its side. The server still answers everything.
