@@ -569,8 +569,8 @@ impl Redirection {
     }
 }
 
-/// Commands whose replies are texts for people. They are printed without quotes in every format but JSON. A row has the command, the
-/// subcommand, and the minimum and maximum number of words.
+/// Commands whose replies are texts for people. They are printed without quotes in every format but JSON. A row has the
+/// command, the subcommand, and the minimum and maximum number of words.
 const SHOWN_RAW: &[(&str, Option<&str>, usize, usize)] = &[
     ("info", None, 1, usize::MAX),
     ("lolwut", None, 1, usize::MAX),

@@ -137,7 +137,15 @@ fn replicas_are_read_and_functions_called() {
     let run =
         |words: &[&str]| benchmark(&servers[0], &[&["--cluster", "-n", "600", "-q"], words].concat(), b"");
     let counts = || servers.iter().map(|server| calls(server, "get")).collect::<Vec<_>>();
-    let read = run(&["--rfr", "yes", "-t", "get"]);
+    let knows_replicas = || servers[0].real(&["CLUSTER", "NODES"]).matches(" slave ").count() == 3;
+    shoal_client::wait_for(
+        "the first node knows all replicas",
+        std::time::Duration::from_secs(60),
+        knows_replicas,
+    )
+    .unwrap();
+    // One thread begins with a request on each connection, so a slow replica gets its part too.
+    let read = run(&["--rfr", "yes", "-t", "get", "--threads", "1", "-c", "90"]);
     assert_eq!(read.code, Some(0), "{}", read.error);
     let (primaries, replicas) = (counts()[..3].to_vec(), counts()[3..].to_vec());
     assert_eq!(primaries, [0; 3]);
