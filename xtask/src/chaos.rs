@@ -1,7 +1,7 @@
 //! The command `cargo xtask chaos`. It runs a cluster of real processes in network namespaces, under faults and a recorded
 //! load.
 
-use crate::{Outcome, process, workspace};
+use shoal_harness::{Outcome, process, workspace};
 use std::path::PathBuf;
 
 #[derive(clap::Args)]

@@ -1,6 +1,6 @@
 //! The command `cargo xtask crash`. It kills servers under load and then checks their data.
 
-use crate::{Outcome, process, workspace};
+use shoal_harness::{Outcome, process, workspace};
 
 #[derive(clap::Args)]
 pub struct Options {

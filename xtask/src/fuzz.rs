@@ -3,7 +3,7 @@
 //! On stable Rust the changes are random. With `--coverage`, libFuzzer follows the code paths of the inputs. This needs a
 //! nightly toolchain and a C++ compiler. Inputs that fail are kept in `fuzz/crashes`.
 
-use crate::{Outcome, process, workspace};
+use shoal_harness::{Outcome, process, workspace};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -1,30 +1,23 @@
 //! The project's own tools, called as `cargo xtask VERB`.
 //!
-//! Every verb has a module with its name. [`workspace`] finds files and crates, and [`process`] runs programs.
+//! Every verb has a module with its name, or a crate in `testing/`.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
-mod bench;
 mod chaos;
-mod conda;
-mod conformance;
 mod crash;
-mod diff;
 mod documents;
 mod fuzz;
-mod hostile;
 mod package;
-mod process;
 mod sim;
 mod test;
 mod tidy;
-mod workspace;
 
 use clap::Parser;
+use shoal_bench::{self as bench, hostile};
+use shoal_conformance as conformance;
+use shoal_diff as diff;
 use std::process::ExitCode;
-
-/// The result of a tool. The error is a text for the user.
-type Outcome<T> = Result<T, String>;
 
 /// The tools of the project
 #[derive(Parser)]

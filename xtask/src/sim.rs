@@ -2,7 +2,7 @@
 
 mod operator;
 
-use crate::{Outcome, process, workspace};
+use shoal_harness::{Outcome, process, workspace};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

@@ -6,7 +6,6 @@ mod client;
 mod error;
 mod stream;
 mod tls;
-pub mod trial;
 mod wait;
 
 pub use address::{Address, Timeouts};

@@ -4,10 +4,11 @@ use crate::Outcome;
 use crate::client::{PORT, ask};
 use crate::disk::Disk;
 use crate::network::{Network, address};
-use shoal_client::{trial, wait_for};
+use shoal_client::wait_for;
+use shoal_harness::{Daemon, process, trial};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 /// The node timeout of the cluster, in milliseconds.
@@ -25,7 +26,7 @@ pub struct Cluster {
     program: PathBuf,
     directory: PathBuf,
     prefix: String,
-    nodes: Vec<Option<Child>>,
+    nodes: Vec<Option<Daemon>>,
     disks: Vec<Disk>,
 }
 
@@ -133,19 +134,14 @@ impl Cluster {
         // The data that a killed process has written stay in the page cache. Replicas must keep their primary.
         command.args(["--appendonly", "yes", "--appendfsync", "everysec"]);
         command.args(["--cluster-allow-replica-migration", "no", "--cluster-announce-ip", &address]);
-        command.arg("--logfile").arg(log).arg("--dir").arg(self.disks[index].directory());
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let child = command.spawn().map_err(|error| format!("starting node {index}: {error}"))?;
-        self.nodes[index] = Some(child);
+        command.arg("--dir").arg(self.disks[index].directory());
+        self.nodes[index] = Some(Daemon::spawn(&mut command, &log)?);
         Ok(())
     }
 
     /// Kills a node with SIGKILL.
     pub fn kill(&mut self, index: usize) {
-        if let Some(mut child) = self.nodes[index].take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.nodes[index] = None;
     }
 
     /// Stops a node with SIGTERM.
@@ -155,7 +151,7 @@ impl Cluster {
     pub fn stop(&mut self, index: usize) -> Outcome<()> {
         self.signal(index, "TERM")?;
         let Some(child) = &mut self.nodes[index] else { return Ok(()) };
-        let status = wait_for("a node ends after SIGTERM", STOP_LIMIT, || child.try_wait().ok().flatten())?;
+        let status = wait_for("a node ends after SIGTERM", STOP_LIMIT, || child.status())?;
         self.nodes[index] = None;
         if status.success() { Ok(()) } else { Err(format!("node {index} ended with {status}")) }
     }
@@ -178,12 +174,7 @@ impl Cluster {
     /// # Errors
     /// The signal cannot be sent.
     pub fn signal(&self, index: usize, name: &str) -> Outcome<()> {
-        let Some(child) = &self.nodes[index] else { return Ok(()) };
-        let status = Command::new("kill").args([&format!("-{name}"), &child.id().to_string()]).status();
-        match status {
-            Ok(status) if status.success() => Ok(()),
-            other => Err(format!("kill -{name}: {other:?}")),
-        }
+        self.nodes[index].as_ref().map_or(Ok(()), |node| process::signal(node.id(), name))
     }
 
     /// Runs the cluster manager with the arguments `words`.
@@ -192,22 +183,11 @@ impl Cluster {
     /// Returns the output of the manager if it fails or times out.
     pub fn manage(&self, words: &[&str]) -> Outcome<String> {
         let mut command = Command::new(&self.program);
-        command.arg("cli").args(trial::client_options()).arg("--cluster").args(words).stdin(Stdio::null());
-        let output = self.directory.join("manager.out");
-        let file = std::fs::File::create(&output).map_err(|error| error.to_string())?;
-        let copy = file.try_clone().map_err(|error| error.to_string())?;
-        let mut child =
-            command.stdout(file).stderr(copy).spawn().map_err(|error| format!("the manager: {error}"))?;
-        let status = wait_for("the manager ends", MANAGER_LIMIT, || child.try_wait().ok().flatten());
-        if status.is_err() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-        let text = std::fs::read_to_string(&output).unwrap_or_default();
-        match status {
-            Ok(status) if status.success() => Ok(text),
-            Ok(status) => Err(format!("--cluster {}: {status}\n{text}", words.join(" "))),
-            Err(error) => Err(format!("--cluster {}: {error}\n{text}", words.join(" "))),
+        command.arg("cli").args(trial::client_options()).arg("--cluster").args(words);
+        let finished = process::caught(&mut command, MANAGER_LIMIT)?;
+        match finished.success {
+            true => Ok(finished.output),
+            false => Err(format!("--cluster {} failed:\n{}", words.join(" "), finished.output)),
         }
     }
 
@@ -268,14 +248,6 @@ impl Cluster {
 /// The directory of a node's log. Its data are on a [`Disk`] below it.
 fn node_directory(directory: &Path, index: usize) -> PathBuf {
     directory.join(format!("node{index}"))
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for index in 0..self.nodes.len() {
-            self.kill(index);
-        }
-    }
 }
 
 /// Parses the reply of CLUSTER NODES. A node that is not healthy is an error.

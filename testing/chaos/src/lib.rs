@@ -24,5 +24,4 @@ pub mod network;
 pub mod proxy;
 pub mod run;
 
-/// A result with an error text for the user.
-pub type Outcome<T> = Result<T, String>;
+pub use shoal_harness::Outcome;

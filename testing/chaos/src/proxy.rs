@@ -4,10 +4,9 @@ use crate::Outcome;
 use crate::client::{PORT, PROXY_LIMIT, PROXY_PORT, ProxyClient};
 use crate::load::History;
 use crate::network::address;
-use shoal_client::{trial, wait_for};
-use std::fs::File;
+use shoal_harness::{Daemon, trial};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 const START_LIMIT: Duration = Duration::from_secs(20);
@@ -16,7 +15,7 @@ const LATE_MAX: Duration = Duration::from_millis(100);
 
 /// A running proxy. Dropping it ends the process.
 #[derive(Debug)]
-pub struct Proxy(Child);
+pub struct Proxy(Daemon);
 
 impl Proxy {
     /// Starts the proxy on a local port.
@@ -33,15 +32,13 @@ impl Proxy {
         let file = directory.join("proxy.toml");
         let failed = |error: std::io::Error| format!("the proxy: {error}");
         std::fs::write(&file, text + &trial::pool_lines()).map_err(failed)?;
-        let log = File::create(directory.join("proxy.log")).map_err(failed)?;
         let mut command = Command::new(program);
         command.arg("proxy").arg(&file).args(["-a", "127.0.0.1"]);
-        command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
-        let proxy = Self(command.spawn().map_err(failed)?);
-        wait_for("the proxy answers", START_LIMIT, || {
+        let mut process = Daemon::spawn(&mut command, &directory.join("proxy.log"))?;
+        process.wait_until("the proxy answers", START_LIMIT, || {
             matches!(ProxyClient::default().call(&["PING"]), crate::client::Answer::Reply(_))
         })?;
-        Ok(proxy)
+        Ok(Self(process))
     }
 
     /// Checks that the process still runs, and that no reply came too late.
@@ -49,7 +46,7 @@ impl Proxy {
     /// # Errors
     /// A text that names the problem.
     pub fn check(mut self, histories: &[History], say: &mut impl FnMut(&str)) -> Outcome<()> {
-        if let Ok(Some(status)) = self.0.try_wait() {
+        if let Some(status) = self.0.status() {
             return Err(format!("the proxy has ended with {status}"));
         }
         let longest = histories.iter().map(|history| history.longest).max().unwrap_or_default();
@@ -60,12 +57,5 @@ impl Proxy {
             return Err(format!("a reply came after {longest:?}"));
         }
         Ok(())
-    }
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }

@@ -44,7 +44,7 @@ pub struct Settings {
 /// Returns a text about lost or duplicate writes, or about a cluster that did not recover.
 pub fn run(settings: &Settings, prefix: &str, directory: &Path, mut say: impl FnMut(&str)) -> Outcome<()> {
     if settings.uses_tls {
-        shoal_client::trial::encrypt(directory)?;
+        shoal_harness::trial::encrypt(directory)?;
     }
     let network = Network::existing(prefix, settings.nodes);
     let mut rng = Rng::new(settings.seed);

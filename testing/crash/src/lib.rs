@@ -21,5 +21,4 @@ pub mod recording;
 pub mod run;
 pub mod server;
 
-/// The result of a run. The error text describes the missing data or the failure.
-pub type Outcome<T> = Result<T, String>;
+pub use shoal_harness::Outcome;

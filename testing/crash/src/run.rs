@@ -155,7 +155,7 @@ impl Run<'_> {
         let mut primary = self.start("primary", cycle, &[])?;
         let mut replica = None;
         let stop = AtomicBool::new(false);
-        let port = primary.server.port;
+        let port = primary.server.port();
         let mut histories = std::mem::take(&mut self.histories);
         let (killed, saved) = std::thread::scope(|scope| {
             let threads: Vec<_> =
@@ -222,7 +222,7 @@ impl Run<'_> {
                 _ => {}
             }
             if self.plan.has_replica && replica.is_none() && self.rng.chance(1, 2) {
-                let port = primary.server.port.to_string();
+                let port = primary.server.port().to_string();
                 let words = ["--replicaof".to_owned(), format!("127.0.0.1 {port}")];
                 *replica = Some(self.start("replica", cycle, &words)?);
             }

@@ -9,8 +9,8 @@
 mod script;
 mod terminal;
 
-use crate::{Outcome, process, workspace};
 use script::{Part, Script, Step};
+use shoal_harness::{Outcome, process, workspace};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use terminal::Terminal;

@@ -13,8 +13,8 @@
 //! $ id=$(redis-cli cluster myid)     from now on, $id means the value everywhere
 //! ```
 
-use crate::{Outcome, workspace};
 use regex::Regex;
+use shoal_harness::{Outcome, workspace};
 
 pub struct Script {
     pub name: String,

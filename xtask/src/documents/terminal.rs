@@ -1,7 +1,7 @@
 //! A terminal with a shell on a machine of its own.
 
 use super::script::{Step, Variables, replaced};
-use crate::{Outcome, workspace};
+use shoal_harness::{Outcome, workspace};
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};

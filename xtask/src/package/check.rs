@@ -1,9 +1,9 @@
 //! Installs the Debian package into an empty directory, upgrades it, and removes it again.
 
 use super::{debian, licences, make};
-use crate::Outcome;
-use crate::process::{caught, output};
 use shoal_client::wait_for;
+use shoal_harness::Outcome;
+use shoal_harness::process::{caught, output};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -54,7 +54,7 @@ pub fn check(binary: &Path) -> Outcome<String> {
 }
 
 fn check_units(work: &Path) -> Outcome<()> {
-    if !crate::process::succeeds("systemd-analyze", &["--version"]) {
+    if !shoal_harness::process::succeeds("systemd-analyze", &["--version"]) {
         return Ok(());
     }
     for service in ["shoal-server", "shoal-sentinel", "shoal-proxy"] {

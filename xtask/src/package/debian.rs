@@ -1,7 +1,7 @@
 //! The Debian package.
 
 use super::{Contents, Tree, licences};
-use crate::{Outcome, process, workspace};
+use shoal_harness::{Outcome, process, workspace};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The programs in the binary with their options, as `--help` shows them.
 
-use crate::Outcome;
-use crate::process::caught;
+use shoal_harness::Outcome;
+use shoal_harness::process::caught;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;

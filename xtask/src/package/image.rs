@@ -1,8 +1,8 @@
 //! A container image with nothing but the program and its licences. `docker load` and `podman load` read it.
 
 use super::{Contents, Tree, licences, tar};
-use crate::{Outcome, process};
 use serde_json::json;
+use shoal_harness::{Outcome, process};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -1,8 +1,8 @@
 //! The licences of all that the program contains: crates, the C libraries in them, and the libraries of the compiler.
 
 use super::Tree;
-use crate::{Outcome, process, workspace};
 use serde_json::Value;
+use shoal_harness::{Outcome, process, workspace};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

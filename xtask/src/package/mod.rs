@@ -16,7 +16,7 @@ mod manual;
 
 pub use check::check;
 
-use crate::{Outcome, process, workspace};
+use shoal_harness::{Outcome, process, workspace};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -6,10 +6,10 @@
 //! The nodes are processes on this machine. A command may fail. But if it reports success, the nodes must show its effect. At the end,
 //! the cluster must come back with all keys.
 
-use crate::Outcome;
-use crate::process::{Finished, caught};
 use serde_json::Value as Json;
 use shoal_client::{Address, Client, Timeouts, wait_for};
+use shoal_harness::process::{Finished, caught};
+use shoal_harness::{Outcome, Port};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -25,8 +25,6 @@ const COMMANDS_PER_SEED: usize = 4;
 const IMBALANCE_MAX_PERCENT: u32 = 3;
 const KEYS: usize = 50;
 const NODES: u16 = 6;
-/// The ports of the first seed. Each further seed of a run uses the same ones.
-const FIRST_PORT: u16 = 21_950;
 
 /// Runs these seeds one after the other.
 pub fn run(binary: &Path, seeds: std::ops::Range<u64>) -> Outcome<()> {
@@ -68,6 +66,7 @@ struct Node {
 struct Operator {
     binary: PathBuf,
     directory: tempfile::TempDir,
+    ports: Vec<Port>,
     random: fastrand::Rng,
     story: Vec<String>,
 }
@@ -78,15 +77,20 @@ impl Operator {
         Ok(Self {
             binary: binary.to_owned(),
             directory: directory.map_err(|error| error.to_string())?,
+            ports: Port::reserve_row(NODES)?,
             random: fastrand::Rng::with_seed(seed),
             story: Vec::new(),
         })
     }
 
+    fn first_port(&self) -> u16 {
+        self.ports[0].number()
+    }
+
     fn work(&mut self) -> Outcome<()> {
         self.up()?;
         // A killed node must still have its keys.
-        for port in FIRST_PORT..FIRST_PORT + NODES {
+        for port in self.first_port()..self.first_port() + NODES {
             self.cli(&["-p", &port.to_string(), "config", "set", "appendonly", "yes"])?;
             self.cli(&["-p", &port.to_string(), "config", "rewrite"])?;
         }
@@ -94,7 +98,7 @@ impl Operator {
             self.cli(&[
                 "-c",
                 "-p",
-                &FIRST_PORT.to_string(),
+                &self.first_port().to_string(),
                 "set",
                 &format!("key:{number}"),
                 &number.to_string(),
@@ -108,7 +112,7 @@ impl Operator {
         }
         self.shoal("down", &[])?;
         self.up()?;
-        let port = FIRST_PORT.to_string();
+        let port = self.first_port().to_string();
         for number in 0..KEYS {
             let answer = self.cli(&["-c", "-p", &port, "get", &format!("key:{number}")])?;
             if answer.output.trim() != number.to_string() {
@@ -119,7 +123,7 @@ impl Operator {
     }
 
     fn up(&mut self) -> Outcome<()> {
-        let port = FIRST_PORT.to_string();
+        let port = self.first_port().to_string();
         let up = self.shoal("up", &["--detach", "--port", &port])?;
         if up.success { Ok(()) } else { Err(format!("shoal up: {}", up.output)) }
     }
@@ -147,12 +151,12 @@ impl Operator {
         let Some(node) = self.random.choice(&nodes) else { return Ok(()) };
         self.story.push(format!("kill {} ({})", node["address"], node["role"]));
         let process = node["pid"].to_string();
-        crate::process::output(Command::new("kill").args(["-9", &process])).map(drop)
+        shoal_harness::process::output(Command::new("kill").args(["-9", &process])).map(drop)
     }
 
     /// The nodes in the view of a running node. The first one that answers is asked.
     fn view(&self) -> Outcome<(u16, Vec<Node>)> {
-        let ports = FIRST_PORT..FIRST_PORT + NODES;
+        let ports = self.first_port()..self.first_port() + NODES;
         let view = |port| Some((port, nodes(port)?));
         let seen = ports.filter_map(view).max_by_key(|(_, nodes)| nodes.len());
         seen.ok_or_else(|| "no node answers".to_owned())
@@ -195,7 +199,7 @@ impl Operator {
             ),
             6 => (vec!["fix", &address], Effect::IsClean),
             _ => {
-                let outside = (FIRST_PORT..FIRST_PORT + NODES)
+                let outside = (self.first_port()..self.first_port() + NODES)
                     .find(|port| !known.iter().any(|node| node.port == *port));
                 let Some(port) = outside else { return Ok(()) };
                 return self.add(port, &address);
@@ -242,7 +246,7 @@ impl Operator {
                 find(id).is_some_and(|node| node.slots >= *count || !node.is_primary)
             }
             Effect::HasNoSlots(id) => find(id).is_none_or(|node| node.slots == 0),
-            Effect::IsForgotten(id) => (FIRST_PORT..FIRST_PORT + NODES)
+            Effect::IsForgotten(id) => (self.first_port()..self.first_port() + NODES)
                 .filter_map(nodes)
                 .all(|nodes| nodes.len() == 1 || !nodes.iter().any(|node| node.id == *id)),
             Effect::Follows(id, primary) => {

@@ -1,12 +1,12 @@
 //! Checks the dependencies with cargo-deny: their licences, their origins and their known faults.
 
-use crate::process::{caught, output, run};
-use crate::{Outcome, conda, workspace};
-use std::path::{Path, PathBuf};
+use shoal_harness::process::{caught, output, run};
+use shoal_harness::{Outcome, conda, workspace};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-const VERSION: &str = "0.19.0";
+pub const DENY: conda::Package = conda::Package { name: "cargo-deny", version: "0.19.0" };
 const LIMIT: Duration = Duration::from_secs(300);
 /// The advisories that are used when the present ones cannot be fetched. See the README beside them.
 const SAVED: &str = "xtask/advisories";
@@ -14,41 +14,12 @@ const SAVED_ON: &str = "2025-02-24";
 /// The name that cargo-deny gives to its copy of the database. It contains a hash of the address.
 const COPY: &str = "advisory-db-3157b0e258782691";
 
-/// The directory for cargo-deny, if the machine does not have it.
-fn own_directory() -> Outcome<PathBuf> {
-    Ok(workspace::target_directory()?.join("tools"))
-}
-
-/// Returns the program, if it is installed.
-fn program() -> Outcome<Option<PathBuf>> {
-    let places = [PathBuf::from("cargo-deny"), own_directory()?.join("bin/cargo-deny")];
-    let is_there = |place: &PathBuf| Command::new(place).arg("--version").output().is_ok();
-    Ok(places.into_iter().find(is_there))
-}
-
-/// Installs cargo-deny if it is missing.
-///
-/// # Errors
-/// It is missing, and may or can not be installed.
-pub fn install(may_install: bool) -> Outcome<()> {
-    if program()?.is_some() {
-        return Ok(());
-    }
-    if !may_install {
-        return Err(
-            "cargo-deny is missing. `cargo xtask test --install --only tools` installs it.".to_owned()
-        );
-    }
-    println!("Installing cargo-deny {VERSION}");
-    conda::install(&format!("cargo-deny={VERSION}"), &own_directory()?)
-}
-
 /// Checks everything.
 ///
 /// # Errors
 /// What cargo-deny has found.
 pub fn check() -> Outcome<String> {
-    let program = program()?.ok_or("cargo-deny is missing")?;
+    let program = DENY.program()?;
     deny(&program, &["check", "licenses", "bans", "sources"])?;
     let Err(error) = deny(&program, &["check", "advisories"]) else { return Ok(String::new()) };
     if !error.contains("failed to fetch advisory database") {

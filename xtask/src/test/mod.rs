@@ -11,10 +11,11 @@
 
 mod dependencies;
 mod programs;
-pub mod tools;
 
-use crate::{Outcome, conformance, diff, documents, package, process, tidy, workspace};
+use crate::{conformance, diff, documents, package, tidy};
 use programs::{Kind, Programs};
+use shoal_harness::tools;
+use shoal_harness::{Outcome, process, workspace};
 use std::time::{Duration, Instant};
 
 /// The number of random commands that are compared with a real server.
@@ -43,7 +44,7 @@ const STEPS: [Step; 15] = [
         repeat: "cargo xtask test --install --only tools",
         run: |context| {
             let installed = tools::install(context.may_install)?;
-            dependencies::install(context.may_install)?;
+            dependencies::DENY.program()?;
             Ok(installed)
         },
     },

@@ -1,7 +1,7 @@
 //! Builds the programs of all tests and runs them.
 
-use crate::{Outcome, process, workspace};
 use serde_json::Value;
+use shoal_harness::{Outcome, process, workspace};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};

@@ -1,8 +1,8 @@
 //! Checks that each directive is used, or is in the list of directives without effect.
 
 use super::{File, Finding};
-use crate::Outcome;
 use regex::Regex;
+use shoal_harness::Outcome;
 use std::collections::BTreeSet;
 
 const TABLE: &str = "crates/config/src/directives.rs";

@@ -1,8 +1,8 @@
 //! Checks which crates use which. Pure crates may use only pure crates and a few small libraries, see ARCHITECTURE.md.
 
 use super::Finding;
-use crate::workspace;
 use serde_json::Value;
+use shoal_harness::workspace;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A crate of this project. `may_use` lists the other crates of this project that it may use.
@@ -19,6 +19,9 @@ const fn pure(name: &'static str, may_use: &'static [&'static str]) -> Layer {
 const fn shell(name: &'static str, may_use: &'static [&'static str]) -> Layer {
     Layer { name, is_pure: false, may_use }
 }
+
+/// The crates for tools that run the server as a process. They link none of its own crates.
+const TOOLS: &[&str] = &["state-machine", "protocol", "client", "tls", "harness"];
 
 /// All crates of this project. A new crate needs a line here.
 const LAYERS: &[Layer] = &[
@@ -131,9 +134,12 @@ const LAYERS: &[Layer] = &[
             "cli",
         ],
     ),
-    // Its nodes are separate processes of the binary, so it links none of their crates.
-    shell("chaos", &["state-machine", "protocol", "client", "tls"]),
     shell("client", &["protocol", "tls"]),
+    shell("harness", TOOLS),
+    shell("bench", TOOLS),
+    shell("chaos", TOOLS),
+    shell("conformance", TOOLS),
+    shell("diff", TOOLS),
     // It runs the server on a simulated disk, so it links the same crates as the server.
     shell(
         "crash",
@@ -157,6 +163,7 @@ const LAYERS: &[Layer] = &[
             "transport",
             "cli",
             "shoal",
+            "harness",
         ],
     ),
 ];
@@ -190,8 +197,7 @@ pub fn check(metadata: &Value) -> Vec<Finding> {
     let mut findings = Vec::new();
     let graph = Graph::new(metadata);
     for name in graph.ours() {
-        let place =
-            if name == "fuzz" { "fuzz/Cargo.toml".to_owned() } else { format!("crates/{name}/Cargo.toml") };
+        let place = format!("Cargo.toml of {name}");
         let Some(layer) = LAYERS.iter().find(|layer| layer.name == name) else {
             findings.push(Finding::new(place, "not in the list of layers of xtask/src/tidy/edges.rs"));
             continue;

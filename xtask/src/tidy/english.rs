@@ -1,8 +1,8 @@
 //! Checks that comments, messages and documents use plain words. `xtask/english.toml` lists the words to avoid.
 
 use super::{File, Finding};
-use crate::{Outcome, workspace};
 use regex::{Regex, RegexSet};
+use shoal_harness::{Outcome, workspace};
 use toml::{Table, Value};
 
 const PATH: &str = "xtask/english.toml";

@@ -1,7 +1,7 @@
 //! Checks that the links in the documents have a target.
 
 use super::{File, Finding};
-use crate::workspace;
+use shoal_harness::workspace;
 use std::path::{Component, Path, PathBuf};
 
 /// Links of Markdown files to files or headings that are not there.

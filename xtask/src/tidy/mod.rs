@@ -10,7 +10,7 @@ mod links;
 mod sizes;
 mod words;
 
-use crate::{Outcome, workspace};
+use shoal_harness::{Outcome, workspace};
 
 /// A violation of a rule.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Checks that files contain no leftovers and no paths of one machine, and that every module begins with a comment.
 
 use super::{File, Finding};
-use crate::Outcome;
 use regex::Regex;
+use shoal_harness::Outcome;
 
 /// Marks of unfinished work, and beginnings of paths that exist on one machine only. The brackets keep this file from
 /// matching.

@@ -1,0 +1,11 @@
+//! The cluster scenarios. Each test has the name of its scenario.
+
+mod basics;
+mod bus;
+mod create;
+mod failover;
+mod newer_servers;
+mod resharding;
+mod restarts;
+mod slot_migration;
+mod tools;

@@ -1,0 +1,14 @@
+//! Clusters of both kinds of nodes, and clients from outside on a cluster of ours.
+
+mod applications;
+mod clients;
+mod encrypted;
+mod exchange;
+mod files;
+mod migrate;
+mod mixed;
+mod moving;
+mod newer;
+mod rolling;
+mod tls;
+mod users;

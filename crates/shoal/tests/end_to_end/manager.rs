@@ -1,0 +1,12 @@
+//! The scenarios of the cluster manager. Each scenario is written once and runs with three combinations: `redis-cli` 7.0 on
+//! Shoal nodes, our manager on Shoal nodes, and our manager on Redis nodes.
+
+mod again;
+mod contents;
+mod create;
+mod faults;
+mod interrupted;
+mod membership;
+mod own;
+mod resharding;
+mod schema;

@@ -1,0 +1,14 @@
+//! Tests with a single server: configuration, supervisor, normal and abnormal ends, and output for other programs.
+
+mod check_tools;
+mod configuration;
+mod existing_data;
+mod garbage;
+mod metrics;
+mod persistence;
+mod pipelines;
+mod scripts;
+mod service;
+mod suite;
+mod tls;
+mod tls_pieces;

@@ -1,0 +1,256 @@
+//! Data that earlier versions have stored open whole. `stored/format-N` was written by the commit that
+//! `docs/compatibility.md` names for format version N, with `stored/write`.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+use crate::support::{LATER, Port, SHOAL, Server, Setup, wait_for};
+use shoal_protocol::value::Value;
+use tempfile::TempDir;
+
+const FORMATS: [&str; 3] = ["stored/format-1", "stored/format-2", "stored/format-3"];
+
+/// The first port of the nodes that `stored/write` has started with `shoal up`.
+const LAUNCHED_PORT: u16 = 20_500;
+
+fn source(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(name)
+}
+
+/// Prepares a server with a copy of stored files.
+fn server(files: &Path, lines: &str) -> Server {
+    let own = fs::read_to_string(source("stored/shoal.conf")).unwrap();
+    let server = Setup::shoal().conf(&own).conf(lines).prepare();
+    copy(files, server.directory());
+    server
+}
+
+fn copy(from: &Path, to: &Path) {
+    let output = Command::new("cp").arg("-r").arg(from.join(".")).arg(to).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Sends the commands in a file. Returns the replies, as the client prints them.
+fn send(server: &Server, commands: &Path) -> String {
+    let output = Command::new("timeout")
+        .args(["60", SHOAL, "cli", "-p", &server.port().to_string()])
+        .stdin(Stdio::from(File::open(commands).unwrap()))
+        .output()
+        .unwrap();
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[track_caller]
+fn assert_whole(server: &Server, format: &Path, what: &str) {
+    let expected = fs::read(format.join("answers.txt")).unwrap();
+    let answers = send(server, &source("stored/questions.txt"));
+    assert_eq!(answers, String::from_utf8_lossy(&expected), "{}: {what}", format.display());
+}
+
+#[test]
+fn snapshots_and_append_only_files_open() {
+    for format in FORMATS.map(source) {
+        for (files, lines) in
+            [("snapshot", ""), ("snapshot", "appendonly yes"), ("append-only", "appendonly yes")]
+        {
+            let mut server = server(&format.join(files), lines);
+            server.start();
+            assert_whole(&server, &format, files);
+            // The files that this version writes open, too.
+            assert_eq!(server.call(&["DEBUG", "RELOAD"]), "OK");
+            assert_whole(&server, &format, "after a reload");
+            server.stop();
+        }
+    }
+}
+
+/// The append-only file was switched off before the data were written. They are only in the snapshot.
+#[test]
+fn snapshots_replace_older_append_only_files() {
+    let format = source("stored/format-3");
+    let mut server = server(&format.join("switched-off"), "appendonly yes");
+    server.start();
+    assert_whole(&server, &format, "switched off");
+}
+
+#[test]
+fn payloads_are_restored() {
+    for format in FORMATS.map(source) {
+        let own = fs::read_to_string(source("stored/shoal.conf")).unwrap();
+        let server = Setup::shoal().conf(&own).start();
+        let replies = send(&server, &format.join("payloads.txt"));
+        assert!(replies.lines().all(|line| line == "OK"), "{replies}");
+        assert_whole(&server, &format, "payloads");
+    }
+}
+
+#[test]
+fn cluster_nodes_continue() {
+    for format in FORMATS.map(source) {
+        let mut server = server(&format.join("cluster"), "appendonly yes\ncluster-enabled yes");
+        server.start();
+        server.wait_for_info("cluster", "cluster_enabled", "1");
+        wait_for("the state ok", LATER, || server.call(&["CLUSTER", "INFO"]).contains("cluster_state:ok"));
+        assert_whole(&server, &format, "cluster");
+        let before = fs::read_to_string(format.join("nodes.txt")).unwrap();
+        let id = before.split(' ').next().unwrap();
+        assert_eq!(server.call(&["CLUSTER", "MYID"]), id);
+        assert!(server.call(&["CLUSTER", "NODES"]).contains("0-16383"));
+    }
+}
+
+#[test]
+fn the_journal_of_a_killed_node_is_read() {
+    let files = source("stored/format-4/journal");
+    assert!(!fs::read_to_string(files.join("nodes.conf")).unwrap().contains(" 0-99"));
+    let mut server = server(&files, "cluster-enabled yes");
+    server.start();
+    assert!(server.call(&["CLUSTER", "NODES"]).contains(" 0-99"));
+}
+
+#[test]
+fn users_and_functions_are_loaded() {
+    for lines in ["aclfile users.acl", "aclfile users.acl\nappendonly yes"] {
+        let mut server = server(&source("stored/format-4/users-and-functions"), lines);
+        server.start();
+        let mut client = server.connect();
+        assert_eq!(client.text(&["AUTH", "anna", "secret"]), "OK");
+        assert_eq!(client.text(&["FCALL", "price", "0"]), "7");
+        assert_eq!(client.text(&["SET", "log:1", "x"]), "OK");
+        assert!(client.text(&["SET", "shop:1", "x"]).starts_with("NOPERM"));
+    }
+}
+
+#[test]
+fn saved_keys_of_the_cluster_manager_are_restored() {
+    let line = fs::read(source("stored/format-4/replaced-keys.jsonl")).unwrap();
+    let saved: serde_json::Value = serde_json::from_slice(&line).unwrap();
+    let [key, payload] = ["key", "dump"].map(|field| {
+        let pairs = saved[field].as_str().unwrap().as_bytes().chunks(2);
+        pairs.map(|pair| format!("\\x{}", pair.escape_ascii())).collect::<Vec<_>>().concat()
+    });
+    let server = Setup::shoal().start();
+    fs::write(server.path("commands"), format!("RESTORE \"{key}\" 0 \"{payload}\"\nGET b\n")).unwrap();
+    assert_eq!(send(&server, &server.path("commands")), "OK\nreplaced\n");
+}
+
+#[test]
+fn launched_clusters_with_tls_start_again() {
+    let launched = Launched::start(&source("stored/format-4/up-tls"), 3);
+    let authority = launched.directory.path().join("shoal.tls/ca.crt");
+    assert_eq!(launched.ask(0, &["--tls", "--cacert", authority.to_str().unwrap(), "get", "b"]), "2");
+}
+
+#[test]
+fn backups_of_the_cluster_manager_are_restored() {
+    for format in FORMATS.map(source) {
+        let server = Setup::shoal().conf("cluster-enabled yes").start();
+        assert_eq!(server.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]), "OK");
+        wait_for("the state ok", LATER, || server.call(&["CLUSTER", "INFO"]).contains("cluster_state:ok"));
+        let directory = format.join("backup");
+        let output = Command::new(SHOAL)
+            .args(["cli", "--cluster", "restore", &server.address(), directory.to_str().unwrap()])
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(server.call(&["ZSCORE", "zset:small", "a"]), "1.1");
+        let expiries = server.connect().call(&["HPEXPIRETIME", "hash:expiring", "FIELDS", "1", "a"]);
+        assert_eq!(expiries, Value::Array(vec![Value::Integer(4_102_444_800_000)]));
+    }
+}
+
+#[test]
+fn launched_clusters_start_again() {
+    for format in FORMATS.map(source) {
+        let launched = Launched::start(&format.join("up"), 3);
+        assert_eq!(["a", "b", "c"].map(|key| launched.get(0, key)), ["1", "2", "3"]);
+    }
+}
+
+/// The Sentinels continue with the primary that they have named last.
+#[test]
+fn launched_sentinels_start_again() {
+    for files in ["stored/format-4/group", "stored/format-5/group"].map(source) {
+        let saved = fs::read_to_string(files.join("20503/redis.conf")).unwrap();
+        let monitor =
+            saved.lines().find_map(|line| line.strip_prefix("sentinel monitor mymaster 127.0.0.1 ")).unwrap();
+        let primary: u16 = monitor.split(' ').next().unwrap().parse().unwrap();
+        assert_ne!(primary, LAUNCHED_PORT, "the fixture has the state after a failover");
+        let launched = Launched::start(&files, 6);
+        assert_eq!(launched.get(primary - LAUNCHED_PORT, "a"), "1");
+        let named = launched.ask(3, &["sentinel", "get-master-addr-by-name", "mymaster"]);
+        assert_eq!(named, format!("127.0.0.1\n{}", launched.port(primary - LAUNCHED_PORT)));
+    }
+}
+
+/// Nodes of `shoal up` in a copy of their directory, with reserved ports. Dropping the value stops them.
+struct Launched {
+    directory: TempDir,
+    ports: Vec<Port>,
+}
+
+impl Launched {
+    fn start(files: &Path, nodes: u16) -> Self {
+        let launched = Self { directory: TempDir::new().unwrap(), ports: Port::take_row(nodes) };
+        let directory = launched.directory.path();
+        copy(files, directory);
+        launched.adapt(&directory.join("shoal.json"));
+        for index in 0..nodes {
+            let node = directory.join(launched.port(index).to_string());
+            fs::rename(directory.join((LAUNCHED_PORT + index).to_string()), &node).unwrap();
+            let texts = ["redis.conf", "nodes.conf"].map(|name| node.join(name));
+            texts.iter().filter(|path| path.exists()).for_each(|path| launched.adapt(path));
+        }
+        let output = launched.run(&["up", "--detach"]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        launched
+    }
+
+    /// Puts the directory and the ports of this copy into a text file.
+    fn adapt(&self, path: &Path) {
+        let present = |word: &str| {
+            self.ports.iter().zip(LAUNCHED_PORT..).find_map(|(port, stored)| {
+                match word.parse::<u16>().ok()? {
+                    number if number == stored => Some(port.number()),
+                    number => (number == stored + 10_000).then(|| port.bus()),
+                }
+            })
+        };
+        let is_separator = |letter: char| !letter.is_ascii_alphanumeric();
+        let mut text = String::new();
+        for piece in fs::read_to_string(path).unwrap().split_inclusive(is_separator) {
+            let word = piece.trim_end_matches(is_separator);
+            text += &present(word).map_or(piece.to_owned(), |port| piece.replace(word, &port.to_string()));
+        }
+        fs::write(path, text.replace("@DIRECTORY@", self.directory.path().to_str().unwrap())).unwrap();
+    }
+
+    fn port(&self, index: u16) -> u16 {
+        self.ports[usize::from(index)].number()
+    }
+
+    fn run(&self, words: &[&str]) -> Output {
+        Command::new(SHOAL).args(words).arg("--dir").arg(self.directory.path()).output().unwrap()
+    }
+
+    fn ask(&self, index: u16, words: &[&str]) -> String {
+        let port = self.port(index).to_string();
+        let output =
+            Command::new("timeout").args(["60", SHOAL, "cli", "-c", "-p", &port]).args(words).output();
+        String::from_utf8_lossy(&output.unwrap().stdout).trim().to_owned()
+    }
+
+    fn get(&self, index: u16, key: &str) -> String {
+        self.ask(index, &["get", key])
+    }
+}
+
+impl Drop for Launched {
+    fn drop(&mut self) {
+        let output = self.run(&["down"]);
+        if !std::thread::panicking() {
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        }
+    }
+}

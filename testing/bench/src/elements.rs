@@ -1,0 +1,137 @@
+//! Resident bytes per element of each data type.
+
+use super::loader::load;
+use super::report::Row;
+use super::server::{Kind, Server};
+use super::{Size, best_peer};
+use shoal_client::wait_for;
+use shoal_harness::Outcome;
+use std::time::{Duration, Instant};
+
+/// Elements that are added, and left, before the measurement begins.
+const WARM: u64 = 1000;
+
+/// The memory has settled if it has not become smaller for this time. Allocators return unused pages in steps.
+const SETTLED_AFTER: Duration = Duration::from_millis(2500);
+const SETTLING_LIMIT: Duration = Duration::from_secs(60);
+
+/// A kind of element, with the request that adds one.
+struct Case {
+    name: &'static str,
+    unit: &'static str,
+    /// The limit in bytes. In addition, the figure must not exceed that of Redis.
+    limit: Option<f64>,
+    /// The number of elements in a round is divided by this. Large elements need fewer.
+    divisor: u64,
+    request: fn(u64) -> Vec<String>,
+}
+
+const CASES: &[Case] = &[
+    Case {
+        name: "sorted-set member of 16 bytes",
+        unit: "bytes/member",
+        limit: Some(65.0),
+        divisor: 1,
+        request: |number| words(&["ZADD", "scores", &number.to_string(), &format!("member:{number:09}")]),
+    },
+    Case {
+        name: "set member of 16 bytes",
+        unit: "bytes/member",
+        limit: Some(40.0),
+        divisor: 1,
+        request: |number| words(&["SADD", "members", &format!("member:{number:09}")]),
+    },
+    Case {
+        name: "set member, an integer",
+        unit: "bytes/member",
+        limit: None,
+        divisor: 1,
+        request: |number| words(&["SADD", "numbers", &(number * 7919).to_string()]),
+    },
+    Case {
+        name: "field of 15 and value of 12 bytes in one hash",
+        unit: "bytes/field",
+        limit: Some(65.0),
+        divisor: 1,
+        request: |number| {
+            words(&[
+                "HSET",
+                "table",
+                &format!("field:{number:09}"),
+                &format!("value:{:06}", number % 1_000_000),
+            ])
+        },
+    },
+    Case {
+        name: "hash of 10 fields (6 and 10 bytes), 16-byte key",
+        unit: "bytes/hash",
+        limit: Some(300.0),
+        divisor: 5,
+        request: |number| {
+            let mut request = words(&["HSET", &format!("hash:{number:011}")]);
+            for field in 0..10 {
+                request.extend([format!("field{field}"), format!("value{:05}", (number + field) % 100_000)]);
+            }
+            request
+        },
+    },
+    Case {
+        name: "list element of 32 bytes",
+        unit: "bytes/element",
+        limit: Some(36.0),
+        divisor: 1,
+        request: |number| words(&["RPUSH", "elements", &format!("element:{number:024}")]),
+    },
+    Case {
+        name: "stream entry, 5-byte field and 12-byte value",
+        unit: "bytes/entry",
+        limit: None,
+        divisor: 1,
+        request: |number| {
+            words(&["XADD", "entries", "*", "field", &format!("value:{:06}", number % 1_000_000)])
+        },
+    },
+];
+
+/// Measures all kinds of elements.
+pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
+    let row = |case: &Case| {
+        let count = size.elements / case.divisor;
+        let ours = bytes_per_element(Kind::Shoal, binary, case, count)?;
+        let theirs = best_peer(|kind| bytes_per_element(kind, binary, case, count))?;
+        let name = format!("resident, {}, {:.1} M", case.name, count as f64 / 1e6);
+        Ok(Row::below_both(name, case.unit, ours, theirs, case.limit))
+    };
+    CASES.iter().map(row).collect()
+}
+
+fn bytes_per_element(kind: Kind, binary: &str, case: &Case, count: u64) -> Outcome<f64> {
+    let server = Server::start(kind, binary)?;
+    let add = |numbers| {
+        load(server.port, numbers, case.request).map_err(|error| format!("{}, {kind:?}: {error}", case.name))
+    };
+    // The first elements also load code, buffers and data of the allocator into memory. This memory must not count.
+    add(0..WARM)?;
+    let before = server.resident_bytes();
+    add(WARM..count)?;
+    let after = settled_bytes(&server)?;
+    Ok(after.saturating_sub(before) as f64 / (count - WARM) as f64)
+}
+
+/// The resident memory after the allocator has returned unused pages to the system.
+fn settled_bytes(server: &Server) -> Outcome<u64> {
+    let (mut lowest, mut since) = (u64::MAX, Instant::now());
+    wait_for("the memory has settled", SETTLING_LIMIT, || {
+        let bytes = server.resident_bytes();
+        if bytes < lowest {
+            (lowest, since) = (bytes, Instant::now());
+        }
+        since.elapsed() >= SETTLED_AFTER
+    })?;
+    Ok(server.resident_bytes())
+}
+
+/// A request as the loader takes it.
+pub(super) fn words(words: &[&str]) -> Vec<String> {
+    words.iter().map(|&word| word.to_owned()).collect()
+}

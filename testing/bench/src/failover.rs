@@ -1,0 +1,65 @@
+//! The time from the death of a primary to the first write at its successor, with three Sentinels.
+
+use super::launched::Launched;
+use super::report::Row;
+use super::{Size, median};
+use shoal_client::{Address, Client, ClientError, Timeouts, wait_for};
+use shoal_harness::{Outcome, process};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// The value of `down-after-milliseconds`.
+const DOWN_AFTER_MS: &str = "1000";
+const NAME: &str = "mymaster";
+/// Most times the median of Redis.
+const RATIO: f64 = 0.7;
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Kills the primaries of groups of both programs in turn.
+pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
+    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    for _ in 0..size.failovers {
+        ours.push(failover_ms(binary, &[])?);
+        theirs.push(failover_ms(binary, &["--server-binary", "redis-server"])?);
+    }
+    let slowest = |times: &[f64]| times.iter().copied().fold(0.0, f64::max);
+    let (our_slowest, their_slowest) = (slowest(&ours), slowest(&theirs));
+    let title = |what: &str| format!("primary killed to writable, {what}");
+    Ok(vec![
+        Row::against(title("median"), "ms", median(ours), median(theirs), RATIO),
+        Row::below_both(title("slowest"), "ms", our_slowest, their_slowest, None),
+    ])
+}
+
+fn connect(port: u16) -> Result<Client, ClientError> {
+    Ok(Client::connect(&Address::local(port), Timeouts::all(Duration::from_secs(1)))?)
+}
+
+fn failover_ms(binary: &str, options: &[&str]) -> Outcome<f64> {
+    let nodes = Launched::start(binary, &[&["--sentinel"], options].concat())?;
+    let failed = |error: ClientError| error.to_string();
+    for port in nodes.ports().skip(3) {
+        let words = ["SENTINEL", "SET", NAME, "down-after-milliseconds", DOWN_AFTER_MS];
+        connect(port).and_then(|mut client| client.run(&words)).map_err(failed)?;
+    }
+    let process = nodes.process(nodes.port)?.to_string();
+    process::run(Command::new("kill").args(["-9", &process]))?;
+    let began = Instant::now();
+    let mut replicas: Vec<(u16, Option<Client>)> =
+        nodes.ports().skip(1).take(2).map(|port| (port, connect(port).ok())).collect();
+    wait_for("a write at the new primary", TIMEOUT, || {
+        replicas.iter_mut().any(|(port, client)| {
+            let reply = client.as_mut().map(|client| client.run(&["SET", "key", "value"]));
+            match reply {
+                Some(Ok(_)) => return true,
+                // A replica refuses writes.
+                Some(Err(ClientError::Refused(_))) => {}
+                // Sentinel closes the connections of clients.
+                _ => *client = connect(*port).ok(),
+            }
+            false
+        })
+    })
+    .map_err(|error| error.to_string())?;
+    Ok(began.elapsed().as_secs_f64() * 1000.0)
+}

@@ -1,0 +1,243 @@
+//! Measures snapshots with millions of keys of every type. It measures the background save, the latency during the save,
+//! loading at the start, and the full synchronisation of a replica.
+
+use super::loader::{connect, load};
+use super::report::Row;
+use super::server::{Core, KINDS, Server};
+use super::{Size, median, slowest_thousandth_us};
+use shoal_client::{Client, ClientError, wait_for};
+use shoal_harness::Outcome;
+use std::time::{Duration, Instant};
+
+/// The number of measurements of each kind. The servers alternate.
+const ROUNDS: usize = 3;
+/// The number of snapshots per round during which requests are timed. One snapshot covers only about ten thousand requests,
+/// so the slowest thousandth has very few.
+const PROBED_SAVES: usize = 2;
+/// Between two requests of the probe.
+const PROBE_INTERVAL: Duration = Duration::from_micros(200);
+/// The time limit for every measured operation.
+const LIMIT: Duration = Duration::from_secs(300);
+/// The limit for the time of a snapshot, of loading it and of a full synchronisation, relative to Redis.
+const RATIO: f64 = 0.8;
+/// Elements of a large collection, and how many of each type there are.
+const LARGE_ELEMENTS: u64 = 5000;
+const LARGE_KEYS: u64 = 20;
+/// Elements that one request adds to a large collection.
+const LARGE_STEP: u64 = 100;
+
+#[derive(Default)]
+struct Figures {
+    save_s: Vec<f64>,
+    fork_us: Vec<f64>,
+    waits: Vec<Duration>,
+    load_s: Vec<f64>,
+    sync_s: Vec<f64>,
+    rewrite_s: Vec<f64>,
+    /// The resident memory after loading, and its highest value until then.
+    loaded_bytes: Vec<f64>,
+    peak_bytes: Vec<f64>,
+    file_bytes: f64,
+}
+
+/// Runs all measurements of this module.
+pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
+    let mut servers = Vec::new();
+    for kind in KINDS {
+        let server = Server::start(kind, binary)?;
+        fill(server.port, size.persisted).map_err(|error| format!("filling {kind:?}: {error}"))?;
+        servers.push(server);
+    }
+    let mut figures = KINDS.map(|_| Figures::default());
+    for _ in 0..ROUNDS {
+        for (server, figures) in servers.iter_mut().zip(&mut figures) {
+            let mut client = connect(server.port)?;
+            figures.save_s.push(seconds(|| background_save(&mut client))?);
+            figures
+                .fork_us
+                .push(client.info("latest_fork_usec")?.parse().map_err(|_| "INFO has no latest_fork_usec")?);
+            for _ in 0..PROBED_SAVES {
+                probe_while_saving(server.port, &mut client, &mut figures.waits)?;
+            }
+            figures.sync_s.push(full_sync(server, binary)?);
+            figures.rewrite_s.push(seconds(|| {
+                client.run(&["BGREWRITEAOF"])?;
+                wait_for_info(&mut client, "aof_rewrite_in_progress", "0")
+            })?);
+        }
+        for (server, figures) in servers.iter_mut().zip(&mut figures) {
+            connect(server.port)?.run(&["SAVE"])?;
+            figures.file_bytes = server.file_bytes("dump.rdb");
+            figures.load_s.push(seconds(|| server.restart(binary))?);
+            figures.loaded_bytes.push(server.resident_bytes() as f64);
+            figures.peak_bytes.push(server.peak_bytes() as f64);
+        }
+    }
+    Ok(rows(size, &figures))
+}
+
+fn rows(size: Size, [ours, peers @ ..]: &[Figures; KINDS.len()]) -> Vec<Row> {
+    let what = format!("{:.1} M keys of all types", size.persisted as f64 / 1e6);
+    let best = |figure: &dyn Fn(&Figures) -> f64| peers.iter().map(figure).fold(f64::INFINITY, f64::min);
+    let against = |name: &str, unit, figure: &dyn Fn(&Figures) -> f64, ratio| {
+        Row::against(format!("{name}, {what}"), unit, figure(ours), best(figure), ratio)
+    };
+    let shown = |name: &str, unit, figure: &dyn Fn(&Figures) -> f64| {
+        Row::shown(name.to_owned(), unit, figure(ours), best(figure))
+    };
+    vec![
+        against("BGSAVE", "s", &|figures| median(figures.save_s.clone()), RATIO),
+        against("loading a snapshot", "s", &|figures| median(figures.load_s.clone()), RATIO),
+        against("full synchronisation", "s", &|figures| median(figures.sync_s.clone()), RATIO),
+        against("BGREWRITEAOF", "s", &|figures| median(figures.rewrite_s.clone()), RATIO),
+        against(
+            "memory at the peak of loading",
+            "MB",
+            &|figures| median(figures.peak_bytes.clone()) / 1e6,
+            1.0,
+        ),
+        against("memory after loading", "MB", &|figures| median(figures.loaded_bytes.clone()) / 1e6, 1.0),
+        against(
+            "p99.9 of SET during BGSAVE",
+            "µs",
+            &|figures| slowest_thousandth_us(figures.waits.clone()),
+            1.0,
+        ),
+        shown("the fork", "µs", &|figures| median(figures.fork_us.clone())),
+        shown("the file", "MB", &|figures| figures.file_bytes / 1e6),
+    ]
+}
+
+fn seconds(action: impl FnOnce() -> Outcome<()>) -> Outcome<f64> {
+    let began = Instant::now();
+    action()?;
+    Ok(began.elapsed().as_secs_f64())
+}
+
+pub fn wait_for_info(client: &mut Client, field: &str, value: &str) -> Outcome<()> {
+    let is_reached = || client.info(field).is_ok_and(|found| found == value);
+    Ok(wait_for(&format!("{field}:{value}"), LIMIT, is_reached)?)
+}
+
+fn background_save(client: &mut Client) -> Outcome<()> {
+    client.run(&["BGSAVE"])?;
+    wait_for_info(client, "rdb_bgsave_in_progress", "0")
+}
+
+/// Times one request. A pause follows, so that the next one meets another moment of the server's work.
+pub fn probe(client: &mut Client, words: &[&str]) -> Outcome<Duration> {
+    let began = Instant::now();
+    client.run(words)?;
+    let wait = began.elapsed();
+    std::thread::sleep(PROBE_INTERVAL);
+    Ok(wait)
+}
+
+/// Measures the time of each SET while a snapshot is written.
+fn probe_while_saving(port: u16, client: &mut Client, waits: &mut Vec<Duration>) -> Outcome<()> {
+    let mut prober = connect(port)?;
+    client.run(&["BGSAVE"])?;
+    for number in 0u64.. {
+        // The keys are spread over all the memory.
+        let key = format!("string:{:09}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % 15_000 * 20 + 3);
+        waits.push(probe(&mut prober, &["SET", &key, "value:0123456789"])?);
+        let is_time_to_look = number % 64 == 63;
+        if is_time_to_look && client.info("rdb_bgsave_in_progress")? == "0" {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// The time in seconds that a new replica of the same kind needs for a full synchronisation.
+fn full_sync(primary: &Server, binary: &str) -> Outcome<f64> {
+    // The replica runs on the other core. No load generator runs there at this time.
+    let replica = Server::start_on(primary.kind, binary, Core::Load)?;
+    let mut client = connect(replica.port)?;
+    seconds(|| {
+        client.run(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
+        wait_for_info(&mut client, "master_link_status", "up")
+    })
+}
+
+/// Creates this number of keys. Half of them are strings, and the rest are small collections of all types. Also creates a
+/// few large collections.
+pub fn fill(port: u16, keys: u64) -> Result<(), ClientError> {
+    load(port, 0..keys, small)?;
+    let steps = LARGE_ELEMENTS / LARGE_STEP;
+    load(port, 0..5 * LARGE_KEYS * steps, |number| large(number / steps, number % steps))
+}
+
+fn small(number: u64) -> Vec<String> {
+    let noise = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    let mut words = Vec::with_capacity(16);
+    let mut start =
+        |command: &str, name: &str| words.extend([command.to_owned(), format!("{name}:{number:09}")]);
+    match number % 20 {
+        0..2 => {
+            start("SET", "number");
+            words.push(noise.to_string());
+        }
+        kind @ 2..10 => {
+            start("SET", "string");
+            words.push(format!("{noise:x}-").repeat(7));
+            if kind == 2 {
+                words.extend(["EX".to_owned(), "1000000".to_owned()]);
+            }
+        }
+        10..13 => {
+            start("HSET", "hash");
+            for field in 0..5 {
+                words.extend([format!("field{field}"), format!("value:{}", noise + field)]);
+            }
+        }
+        13..15 => {
+            start("RPUSH", "list");
+            words.extend((0..8).map(|element| format!("element:{:08}", noise % 1000 + element)));
+        }
+        15..17 => {
+            start("SADD", "set");
+            let members = (0..6).map(|member| noise % 10_000 + member * 7);
+            words.extend(members.map(|member| match number % 2 {
+                0 => member.to_string(),
+                _ => format!("member:{member}"),
+            }));
+        }
+        17..19 => {
+            start("ZADD", "scores");
+            for member in 0..6 {
+                words.extend([(noise % 1000 + member).to_string(), format!("member:{member}")]);
+            }
+        }
+        _ => {
+            start("XADD", "stream");
+            words.extend(["*", "field", "value", "number"].map(str::to_owned));
+            words.push(noise.to_string());
+        }
+    }
+    words
+}
+
+fn large(key: u64, step: u64) -> Vec<String> {
+    let elements = step * LARGE_STEP..(step + 1) * LARGE_STEP;
+    let (command, name) = match key % 5 {
+        0 => ("HSET", "hash"),
+        1 => ("RPUSH", "list"),
+        2 => ("SADD", "set"),
+        3 => ("ZADD", "scores"),
+        _ => {
+            return ["XADD", &format!("large:stream:{key}"), "*", "field", &step.to_string()]
+                .map(str::to_owned)
+                .into();
+        }
+    };
+    let mut words = vec![command.to_owned(), format!("large:{name}:{key}")];
+    for element in elements {
+        match key % 5 {
+            0 => words.extend([format!("field:{element}"), format!("value:{element:012}")]),
+            3 => words.extend([(element * 7919 % 100_000).to_string(), format!("member:{element}")]),
+            _ => words.push(format!("element:{element:012}")),
+        }
+    }
+    words
+}
