@@ -449,16 +449,17 @@ impl Node {
             if let Some(at) = heard_at {
                 job.machine.heard(at);
             }
-            let mut outputs = Vec::new();
-            job.machine.tick(now.monotonic, &mut outputs);
-            let wanted = job.wanted_offset;
-            self.carry_out_import(now, host, name, outputs, &mut None);
-            if let Some(offset) = wanted {
+            // The replicas count before their time limit, because this node may have been late itself.
+            if let Some(offset) = job.wanted_offset {
                 let replicas = &self.replication.replicas;
                 if replicas.acknowledged(offset) >= replicas.online().len() {
                     self.import_input(now, host, name, ImportInput::ReplicasInStep, &mut None);
                 }
             }
+            let Some(job) = self.import_mut(name) else { continue };
+            let mut outputs = Vec::new();
+            job.machine.tick(now.monotonic, &mut outputs);
+            self.carry_out_import(now, host, name, outputs, &mut None);
         }
     }
 

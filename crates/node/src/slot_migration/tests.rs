@@ -7,7 +7,7 @@ use shoal_cluster::view::{NodeKey, SlotOwners, ViewRole};
 use shoal_cluster::{
     ClusterCommand, ClusterView, CommandReply, MachineMessage, NodeId, NodeMessage, NodeOrder, SlotRanges,
 };
-use shoal_protocol::request::{Limits, RequestReader};
+use shoal_protocol::request::{Limits, OwnedRequest, RequestReader};
 use shoal_protocol::slot::key_slot;
 use shoal_server_core::{Handle, Identity};
 use std::sync::Arc;
@@ -361,6 +361,19 @@ fn a_pause_without_an_answer_ends() {
     pair.source.advance_ms(shoal_cluster::slot_migration::PAUSE_MAX_MS + 1);
     assert_eq!(state(&mut pair.source), "failed");
     assert_eq!(pair.source.received(writer), ["+OK"]);
+}
+
+/// The time limit is for the replicas of the target. A target that was itself delayed must not blame them.
+#[test]
+fn a_delayed_target_continues_if_its_replicas_have_all_data() {
+    let mut pair = Pair::new();
+    pair.go_to_the_pause();
+    assert_eq!(state(&mut pair.target), "waiting-for-paused");
+    let (_, link) = pair.ends.unwrap();
+    let Fixture { node, host, .. } = &mut pair.target;
+    node.execute(host.clock, host, link, OwnedRequest::new(&["CLUSTER", "SYNCSLOTS", "PAUSED"]).as_request());
+    pair.target.advance_ms(1000);
+    assert_eq!(state(&mut pair.target), "failover-requested");
 }
 
 /// The link is lost after the grant. The source asks the target, which has either given up or taken the slots.
