@@ -102,7 +102,7 @@ fn transfers(shares: &mut [Share], mut balances: Vec<(usize, i32)>) -> Vec<Trans
         {
             let taken = share_out(&[(source, &share.slots)], count as usize);
             let slots: Vec<u16> = taken.into_iter().map(|one| one.slot).collect();
-            share.slots.retain(|slot| !slots.contains(slot));
+            share.slots.drain(..slots.len());
             transfers.push(Transfer { source, target, slots });
         }
         balances[poor].1 += count as i32;
