@@ -40,8 +40,7 @@ struct Bench<'a> {
 
 impl<'a> Bench<'a> {
     fn start(settings: &'a Settings, words: &[&str], disk: &str) -> Outcome<Self> {
-        let directory = tempfile::Builder::new().prefix("shoal-crash-").tempdir();
-        let directory = directory.map_err(|error| error.to_string())?;
+        let directory = shoal_harness::directory()?;
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
         let (control, journal) = (directory.path().join("faults"), directory.path().join("journal"));
         let disk = match disk {

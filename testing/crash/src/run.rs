@@ -97,8 +97,7 @@ impl Plan {
 pub fn run(seed: u64, disk: DiskKind, settings: &Settings) -> Outcome<String> {
     let mut rng = Rng::new(seed);
     let plan = Plan::draw(&mut rng);
-    let directory = tempfile::Builder::new().prefix("shoal-crash-").tempdir();
-    let directory = directory.map_err(|error| error.to_string())?;
+    let directory = shoal_harness::directory()?;
     let mut run = Run {
         rng,
         plan,

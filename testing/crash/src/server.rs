@@ -62,8 +62,7 @@ impl Server {
         }
         self.process.kill();
         if with_children {
-            // The init process adopts the children of a killed server and waits for them.
-            let _ = wait_for("the end of the children", SOON, || !process::kill_group(self.process.id()));
+            let _ = wait_for("the end of the children", SOON, || !process::group_runs(self.process.id()));
         }
     }
 

@@ -5,9 +5,12 @@
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use std::collections::BTreeMap;
+
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 
+use crate::connection::{text_of, words};
 use crate::{Kind, LATER, Server, Setup, field, wait_for};
 
 /// The default `cluster-node-timeout` of the tests, in milliseconds.
@@ -224,6 +227,51 @@ impl Cluster {
                 line.is_some_and(|line| line.has("master") && !line.slots.is_empty())
             })
         });
+    }
+
+    /// Sends writes to all primaries. Exactly one must accept each, and the others must redirect it.
+    pub fn write(&self, requests: &[Vec<String>]) {
+        let replies: Vec<_> =
+            self.running_primaries().map(|node| node.connect().pipeline(requests)).collect();
+        for (index, request) in requests.iter().enumerate() {
+            let own: Vec<_> = replies
+                .iter()
+                .map(|replies| &replies[index])
+                .filter(|reply| !reply.starts_with("MOVED"))
+                .collect();
+            let is_done =
+                |reply: &str| reply == "OK" || reply.starts_with(|letter: char| letter.is_ascii_digit());
+            assert!(matches!(own[..], [reply] if is_done(reply)), "{request:?}: {own:?}");
+        }
+    }
+
+    /// Returns the keys of all primaries with the reply of a command for each, and whether the key expires. The test fails if
+    /// two nodes have the same key.
+    pub fn contents(&self, command: &[&str]) -> BTreeMap<String, (String, bool)> {
+        let mut found = BTreeMap::new();
+        for node in self.running_primaries() {
+            let mut connection = node.connect();
+            let keys: Vec<String> =
+                connection.call(&["KEYS", "*"]).as_elements().unwrap().iter().map(text_of).collect();
+            assert_eq!(connection.text(&["DBSIZE"]), keys.len().to_string());
+            let mut ask = |command: &[&str]| {
+                connection
+                    .pipeline(&keys.iter().map(|key| words(&[command, &[key]].concat())).collect::<Vec<_>>())
+            };
+            let (values, lifetimes) = (ask(command), ask(&["TTL"]));
+            for ((key, value), lifetime) in keys.iter().zip(values).zip(lifetimes) {
+                assert!(
+                    found.insert(key.clone(), (value, lifetime != "-1")).is_none(),
+                    "{key} is at two nodes"
+                );
+            }
+        }
+        found
+    }
+
+    fn running_primaries(&self) -> impl Iterator<Item = &Server> {
+        let primaries = self.running().filter(|index| self.role(*index).as_deref() == Some("master"));
+        primaries.map(|index| &self.nodes[index])
     }
 
     /// Runs `redis-cli --cluster WORDS… ADDRESSES… OPTIONS…` with the addresses of all nodes.

@@ -8,6 +8,8 @@ use std::io::{Read, Write};
 use std::time::Duration;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The number of requests that are sent before their replies are read.
+const BATCH_REQUESTS: usize = 500;
 
 /// A client that sends requests and waits for replies.
 pub struct Connection(Client);
@@ -34,12 +36,19 @@ impl Connection {
         self.try_read()
     }
 
-    /// Sends a request and returns its reply as text. Errors are also text, and a null reply is an empty text.
+    /// Sends a request and returns its reply as [text](text_of).
     pub fn text(&mut self, words: &[&str]) -> String {
-        match self.call(words) {
-            Value::Integer(number) => number.to_string(),
-            value => value.as_text().unwrap_or_default().into_owned(),
+        text_of(&self.call(words))
+    }
+
+    /// Sends requests without waiting for each reply, which would take long on a busy machine. Returns the replies as text.
+    pub fn pipeline(&mut self, requests: &[Vec<String>]) -> Vec<String> {
+        let mut replies = Vec::new();
+        for batch in requests.chunks(BATCH_REQUESTS) {
+            batch.iter().for_each(|words| self.0.queue(words));
+            replies.extend(batch.iter().map(|_| text_of(&self.read())));
         }
+        replies
     }
 
     /// Sends a request without waiting for the reply.
@@ -82,4 +91,18 @@ impl Connection {
     pub fn clone_stream(&self) -> impl Read + Write + Send + use<> {
         self.0.clone_stream().unwrap()
     }
+}
+
+/// Returns a reply as text. Errors are also text, a null reply is an empty text, and each element of an array has a line.
+pub fn text_of(value: &Value) -> String {
+    match (value, value.as_elements()) {
+        (Value::Integer(number), _) => number.to_string(),
+        (_, Some(elements)) => elements.iter().map(text_of).collect::<Vec<_>>().join("\n"),
+        _ => value.as_text().unwrap_or_default().into_owned(),
+    }
+}
+
+/// Returns a request for [`Connection::pipeline`].
+pub fn words(words: &[&str]) -> Vec<String> {
+    words.iter().map(ToString::to_string).collect()
 }

@@ -37,6 +37,7 @@ pub mod workspace;
 
 use shoal_client::Probe;
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 
 pub use certificates::Certificates;
 pub use cluster::{Cluster, FAILOVER};
@@ -57,6 +58,9 @@ pub const SOON: Duration = Duration::from_secs(20);
 pub const LATER: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A file system in memory, and the room that it needs for the tests.
+const MEMORY: &str = "/dev/shm";
+const MEMORY_MIN_BYTES: u64 = 1 << 30;
 
 /// Polls until `probe` returns `true` or a value. The test fails if this takes longer than `limit`.
 #[track_caller]
@@ -83,6 +87,18 @@ pub fn signal(process: u32, name: &str) {
 /// Returns the value of the line `name:` in a text such as INFO or CLUSTER INFO.
 pub fn field(text: &str, name: &str) -> Option<String> {
     text.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().to_string()))
+}
+
+/// Creates a directory for the files of servers. It is in memory if the machine has room there, because the syncs of a busy
+/// disk can take longer than the timeouts of a cluster.
+///
+/// # Errors
+/// The directory cannot be created.
+pub fn directory() -> Outcome<TempDir> {
+    let has_room =
+        rustix::fs::statvfs(MEMORY).is_ok_and(|room| room.f_bavail * room.f_frsize > MEMORY_MIN_BYTES);
+    let parent = if has_room { MEMORY.into() } else { std::env::temp_dir() };
+    TempDir::with_prefix_in("shoal-test-", &parent).map_err(|error| format!("{}: {error}", parent.display()))
 }
 
 /// Returns the name of a program that Shoal does not bring, such as `redis-cli`. The test fails unless it has the

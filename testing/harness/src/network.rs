@@ -1,4 +1,4 @@
-//! A network namespace for one test. It needs the rights of root.
+//! A network namespace for one test. It needs the rights of root, so the name of the test ends with `_as_root`.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -112,9 +112,21 @@ pub fn signal(process: u32, name: &str) -> Outcome<()> {
     sent.map_err(|error| format!("SIG{name} to process {process}: {error}"))
 }
 
-/// Sends SIGKILL to the process group that this process leads. Returns whether the group still had a member.
-pub fn kill_group(leader: u32) -> bool {
-    pid(leader).is_some_and(|pid| kill_process_group(pid, Signal::KILL).is_ok())
+/// Sends SIGKILL to the process group that this process leads. The group may be empty.
+pub fn kill_group(leader: u32) {
+    let _ = pid(leader).map(|pid| kill_process_group(pid, Signal::KILL));
+}
+
+/// Whether a process of this group still runs. Ended ones do not count, because the first process of a container may never
+/// collect them.
+pub fn group_runs(leader: u32) -> bool {
+    let is_running_member = |status: String| {
+        // The name of the program can contain anything. Behind it are the state, the parent and the group.
+        let fields: Vec<&str> = status.rsplit(") ").next().unwrap_or_default().split(' ').take(3).collect();
+        matches!(fields[..], [state, _, group] if state != "Z" && group == leader.to_string())
+    };
+    let mut processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    processes.any(|entry| std::fs::read_to_string(entry.path().join("stat")).is_ok_and(is_running_member))
 }
 
 /// Whether this process has the rights of root.

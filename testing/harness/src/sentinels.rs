@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+use crate::connection::text_of;
 use crate::{Connection, Kind, LATER, Server, Setup, wait_for};
 use shoal_protocol::value::Value;
 
@@ -111,10 +112,6 @@ pub fn field_of(sentinel: &Server, name: &str, field: &str) -> Option<String> {
     let reply = sentinel.try_connect()?.try_call(&["SENTINEL", "MASTER", name])?;
     let elements: Vec<String> = reply.as_elements()?.iter().map(text_of).collect();
     elements.chunks(2).find(|pair| pair[0] == field).map(|pair| pair[1].clone())
-}
-
-fn text_of(value: &Value) -> String {
-    value.as_text().unwrap_or_default().into_owned()
 }
 
 /// Subscribes to all events of a Sentinel.

@@ -115,7 +115,7 @@ impl Setup {
 
     /// Creates the directory and the configuration, but does not start the server.
     pub fn prepare(self) -> Server {
-        let directory = TempDir::with_prefix("shoal-test-").unwrap();
+        let directory = succeed(crate::directory());
         let tls_port = self.configuration.contains(TLS_PORT).then(Port::take);
         Server { setup: self, port: Port::take(), tls_port, directory, process: None }
     }

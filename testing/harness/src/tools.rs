@@ -3,8 +3,8 @@
 //! Existing tools are not installed again. A `policy-rc.d` prevents the start of installed servers, and is removed after the
 //! installation.
 
-use crate::Outcome;
 use crate::process::{is_root, run, succeeds};
+use crate::{Outcome, conda};
 use std::path::Path;
 use std::process::Command;
 
@@ -36,6 +36,9 @@ const TOOLS: &[Tool] = &[
     Tool { probe: &["sh", "-c", "echo exit | tclsh"], package: "tcl" },
     Tool { probe: &["sh", "-c", "echo 'exit [catch {package require tls}]' | tclsh"], package: "tcl-tls" },
     Tool { probe: &["openssl", "version"], package: "openssl" },
+    Tool { probe: &["script", "--version"], package: "bsdutils" },
+    Tool { probe: &["unshare", "--version"], package: "util-linux" },
+    Tool { probe: &["systemd-analyze", "--version"], package: "systemd" },
     Tool { probe: &["dpkg-source", "--version"], package: "dpkg-dev" },
 ];
 
@@ -48,7 +51,7 @@ const POLICY: &str = "/usr/sbin/policy-rc.d";
 /// Installs the missing tools if `may_install` allows it. Returns their names as text.
 ///
 /// # Errors
-/// Names the missing tools if they may not be installed.
+/// Names the missing tools if they may or can not be installed. This happens before anything is installed.
 pub fn install(may_install: bool) -> Outcome<String> {
     let all: Vec<&str> = TOOLS.iter().map(|tool| tool.package).collect();
     let components: Vec<&str> = COMPONENTS
@@ -57,6 +60,13 @@ pub fn install(may_install: bool) -> Outcome<String> {
         .map(|(_, component)| *component)
         .collect();
     let packages = missing(&all);
+    let obstacles = obstacles(&packages);
+    if !obstacles.is_empty() {
+        return Err(format!(
+            "this machine lacks what the tests cannot install:\n  {}",
+            obstacles.join("\n  ")
+        ));
+    }
     if packages.is_empty() && components.is_empty() {
         return Ok("everything is there".to_owned());
     }
@@ -85,6 +95,31 @@ pub fn install(may_install: bool) -> Outcome<String> {
 pub fn require(wanted: &[&str]) -> Outcome<()> {
     let packages = missing(wanted);
     if packages.is_empty() { Ok(()) } else { Err(refusal(&packages, &[])) }
+}
+
+/// Names everything that only the user can supply, if these Debian packages are missing.
+fn obstacles(packages: &[&str]) -> Vec<String> {
+    let mut obstacles = Vec::new();
+    if !conda::is_available() {
+        obstacles.push(conda::MISSING.to_owned());
+    }
+    let list = packages.join(" ");
+    if !packages.is_empty() && !succeeds("apt-get", &["--version"]) {
+        obstacles.push(format!("apt-get, or the programs of these Debian packages: {list}"));
+    } else if !packages.is_empty() && !is_root() && !succeeds("sudo", &["--version"]) {
+        obstacles.push(format!("the rights of root or sudo, for `apt-get install {list}`"));
+    }
+    let has_other_redis = match packages.contains(&"redis-server") {
+        true => succeeds(
+            "sh",
+            &["-c", "apt-cache policy redis-server | grep 'Candidate: [0-9]' | grep -v ':7[.]0[.]'"],
+        ),
+        false => !succeeds("sh", &["-c", "redis-server --version | grep 'v=7[.]0[.]'"]),
+    };
+    if has_other_redis {
+        obstacles.push("Redis 7.0 as `redis-server`, as in Debian 12".to_owned());
+    }
+    obstacles
 }
 
 /// Explains what is missing and how to install it.
@@ -116,9 +151,6 @@ fn is_there(tool: &Tool) -> bool {
 
 fn install_packages(packages: &[&str]) -> Outcome<()> {
     let list = packages.join(" ");
-    if !succeeds("apt-get", &["--version"]) {
-        return Err(format!("this machine has no apt-get; install what these Debian packages hold: {list}"));
-    }
     let by_hand =
         |error| format!("{error}\ninstall by hand: sudo apt-get install --no-install-recommends {list}");
     let forbids_start = !Path::new(POLICY).exists() && forbid_start().is_ok();

@@ -25,7 +25,7 @@ struct Place {
 impl Place {
     fn new(options: &'static str) -> Self {
         let ports = Port::take_row(6);
-        Self { directory: tempfile::tempdir().unwrap(), port: ports[0].number(), ports, options }
+        Self { directory: crate::support::directory().unwrap(), port: ports[0].number(), ports, options }
     }
 
     fn command(&self, words: &str) -> Command {

@@ -192,7 +192,7 @@ struct Launched {
 
 impl Launched {
     fn start(files: &Path, nodes: u16) -> Self {
-        let launched = Self { directory: TempDir::new().unwrap(), ports: Port::take_row(nodes) };
+        let launched = Self { directory: crate::support::directory().unwrap(), ports: Port::take_row(nodes) };
         let directory = launched.directory.path();
         copy(files, directory);
         launched.adapt(&directory.join("shoal.json"));

@@ -12,11 +12,18 @@ fn settings() -> Settings {
     Settings::new(PathBuf::from(env!("CARGO_BIN_EXE_shoal-crash")))
 }
 
+/// Most of a run is a load of a given duration, so two run side by side.
 fn run_seeds(disk: DiskKind) {
-    for seed in 1..=RUNS {
-        if let Err(error) = run(seed, disk, &settings()) {
-            panic!("cargo xtask crash --runs 1 --seed {seed} --disk {disk}\n{error}");
+    std::thread::scope(|scope| {
+        for first in [1, 2] {
+            scope.spawn(move || (first..=RUNS).step_by(2).for_each(|seed| run_seed(disk, seed)));
         }
+    });
+}
+
+fn run_seed(disk: DiskKind, seed: u64) {
+    if let Err(error) = run(seed, disk, &settings()) {
+        panic!("cargo xtask crash --runs 1 --seed {seed} --disk {disk}\n{error}");
     }
 }
 

@@ -76,7 +76,7 @@ fn reported_saves_survive_power_cuts() {
     let mut from_journal = 0;
     for seed in 0..HISTORIES {
         let mut rng = Rng::new(seed);
-        let place = tempfile::tempdir().unwrap();
+        let place = shoal_harness::directory().unwrap();
         let (root, notes) = (place.path().join("node"), place.path().join("notes"));
         let before = place.path().join("before");
         fs::create_dir(&root).unwrap();
@@ -122,7 +122,7 @@ fn disk_faults() {
         ("rename-error nodes.conf", true),
         (both, false),
     ] {
-        let place = tempfile::tempdir().unwrap();
+        let place = shoal_harness::directory().unwrap();
         let (root, control) = (place.path().join("node"), place.path().join("faults"));
         fs::create_dir(&root).unwrap();
         let (path, faulty) = (root.join("nodes.conf"), FaultyDisk::new(control.clone()));

@@ -114,7 +114,7 @@ fn election_rules() {
 cases!(jitter_no_failover {
     stopped_process(None),
     #[ignore = "needs the rights of root"]
-    dropped_packets(Some(crate::support::Network::create())),
+    dropped_packets_as_root(Some(crate::support::Network::create())),
 });
 
 /// Packet loss causes a failover only if it lasts longer than the node timeout.

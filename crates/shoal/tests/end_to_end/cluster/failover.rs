@@ -248,13 +248,13 @@ fn busy_command_no_failover() {
     assert_eq!(worker.text(&["SET", &first, &"abcdefgh".repeat(250)]), "OK");
     assert_eq!(worker.text(&["SET", &second, &"hgfedcba".repeat(250)]), "OK");
     // One EXEC must take longer than the node timeout. The necessary number of commands depends on the load of the machine.
-    let mut count = 100;
+    let mut count = 1;
     let mut took = work(&mut worker, &first, &second, count);
-    for _ in 0..3 {
+    for _ in 0..10 {
         if took > BUSY_MIN {
             break;
         }
-        count = (BUSY_WANTED.as_secs_f64() / took.as_secs_f64() * f64::from(count)).ceil() as u32;
+        count = (BUSY_WANTED.div_duration_f64(took).min(20.0) * f64::from(count)).ceil() as u32;
         took = std::thread::scope(|scope| {
             let busy = scope.spawn(|| work(&mut worker, &first, &second, count));
             while !busy.is_finished() {

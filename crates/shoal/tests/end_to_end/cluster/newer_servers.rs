@@ -1,4 +1,4 @@
-//! Clusters of Shoal with Redis 8 and Valkey 9.
+//! Clusters of Shoal with Redis 7.2, Redis 8 and Valkey 9.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const NEWER: [Kind; 2] = [Kind::Redis8, Kind::Valkey];
 #[test]
 #[ignore = "needs Redis and Valkey"]
 fn a_cluster_with_newer_servers() {
-    for newer in NEWER {
+    for newer in Kind::OF_CONDA {
         let kinds = [newer, Kind::Shoal, newer, Kind::Shoal, newer, Kind::Shoal];
         let mut cluster = Cluster::start(kinds.into_iter().map(Cluster::setup).collect());
         cluster.join(3);

@@ -7,9 +7,8 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use shoal_protocol::value::Value;
-
 use crate::support::cluster::NODE_TIMEOUT_MS;
+use crate::support::connection::words;
 use crate::support::{Cluster, Kind, SOON, always, outside, wait_for};
 
 /// The number of keys before the slots move.
@@ -27,32 +26,16 @@ fn manage(cluster: &Cluster, verb: &str, options: &[&str]) -> String {
 
 /// Fills the nodes. `key:N` has the value N, and every tenth key expires in an hour.
 fn fill(cluster: &Cluster) {
-    let mut connections: Vec<_> = cluster.nodes.iter().map(|node| node.connect()).collect();
-    for number in 0..KEYS {
-        let (key, value) = (format!("key:{number}"), number.to_string());
-        let mut words = vec!["SET", &key, &value];
-        if number % 10 == 0 {
-            words.extend(["EX", "3600"]);
-        }
-        let is_set = connections.iter_mut().any(|connection| connection.text(&words) == "OK");
-        assert!(is_set, "{key} is set somewhere");
-    }
+    let request = |number: usize| {
+        let expiry: &[&str] = if number.is_multiple_of(10) { &["EX", "3600"] } else { &[] };
+        words(&[&["SET", &format!("key:{number}"), &number.to_string()], expiry].concat())
+    };
+    cluster.write(&(0..KEYS).map(request).collect::<Vec<_>>());
 }
 
-/// Returns all keys of all nodes with their values, and whether they expire.
+/// Returns all keys with their values, and whether they expire.
 fn contents(cluster: &Cluster) -> BTreeMap<String, (String, bool)> {
-    let mut found = BTreeMap::new();
-    for node in &cluster.nodes {
-        let mut connection = node.connect();
-        let keys = connection.call(&["KEYS", "*"]);
-        for key in keys.as_elements().unwrap().iter().filter_map(Value::as_text) {
-            let value = connection.text(&["GET", &key]);
-            let expires = connection.text(&["TTL", &key]) != "-1";
-            let earlier = found.insert(key.to_string(), (value, expires));
-            assert!(earlier.is_none(), "{key} is at two nodes");
-        }
-    }
-    found
+    cluster.contents(&["GET"])
 }
 
 fn expected() -> BTreeMap<String, (String, bool)> {
@@ -241,6 +224,5 @@ fn loading_nodes_are_alive() {
     assert_eq!(cluster.role(0).as_deref(), Some("master"));
     cluster.wait_until_settled();
     cluster.nodes[3].wait_for_info("replication", "master_link_status", "up");
-    cluster.nodes.truncate(3);
     assert_eq!(contents(&cluster), expected());
 }

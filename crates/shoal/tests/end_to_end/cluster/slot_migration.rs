@@ -8,6 +8,7 @@ use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 
 use crate::support::cluster::share;
+use crate::support::connection::words;
 use crate::support::{Cluster, Connection, Kind, LATER, wait_for};
 
 /// The number of keys before the slots move.
@@ -20,8 +21,9 @@ const SLOW: &str = "30000";
 const CONFIRMED_KEYS: usize = 200;
 /// The write load, in writes per second.
 const WRITES_PER_SECOND: u32 = 2000;
-/// The maximum latency of a write on a busy machine. `cargo xtask bench` measures the latency on an idle machine.
-const LATENCY_MAX: Duration = Duration::from_millis(1000);
+/// The time after which a source ends a pause without a grant. No write must wait for it. `cargo xtask bench` measures the
+/// latency.
+const PAUSE_LIMIT: Duration = Duration::from_secs(5);
 
 fn migrate(cluster: &Cluster, from: usize, to: usize, (first, last): (u16, u16)) -> String {
     let (first, last, target) = (first.to_string(), last.to_string(), cluster.id(to));
@@ -66,11 +68,8 @@ fn migrate_until_done(cluster: &Cluster, from: usize, to: usize, slots: (u16, u1
 
 /// Writes many strings, and keys of all types in a slot that moves and in one that stays.
 fn fill(cluster: &Cluster) {
-    let mut nodes: Vec<Connection> = cluster.nodes.iter().map(|node| node.connect()).collect();
-    let mut run = |words: &[&str]| {
-        let mut replies = nodes.iter_mut().map(|node| node.text(words));
-        assert!(replies.any(|reply| !reply.starts_with("MOVED") && !reply.starts_with("ERR")), "{words:?}");
-    };
+    let mut requests = Vec::new();
+    let mut run = |request: &[&str]| requests.push(words(request));
     for number in 0..KEYS {
         let (key, value) = (format!("key:{number}"), number.to_string().repeat(20));
         let expiry: &[&str] = if number % 10 == 0 { &["EX", "3600"] } else { &[] };
@@ -88,9 +87,10 @@ fn fill(cluster: &Cluster) {
         let members: Vec<String> = (0..20_000).map(|number| format!("member:{number}")).collect();
         for part in members.chunks(1000) {
             let part = part.iter().map(String::as_str);
-            run(&["SADD".to_owned().as_str(), &key("big")].into_iter().chain(part).collect::<Vec<_>>());
+            run(&["SADD", &key("big")].into_iter().chain(part).collect::<Vec<_>>());
         }
     }
+    cluster.write(&requests);
 }
 
 /// Returns a hash tag whose slot moves.
@@ -100,20 +100,7 @@ fn moving_tag() -> String {
 
 /// Returns the keys of all primaries with the digest of each value, and whether the key expires.
 fn contents(cluster: &Cluster) -> BTreeMap<String, (String, bool)> {
-    let mut found = BTreeMap::new();
-    let primaries = cluster.running().filter(|&index| cluster.role(index).as_deref() == Some("master"));
-    for index in primaries {
-        let mut node = cluster.nodes[index].connect();
-        let keys = node.call(&["KEYS", "*"]);
-        assert_eq!(node.text(&["DBSIZE"]), keys.as_elements().unwrap().len().to_string());
-        for key in keys.as_elements().unwrap().iter().filter_map(Value::as_text) {
-            let digest = node.text(&["DEBUG", "DIGEST-VALUE", &key]);
-            let expires = node.text(&["TTL", &key]) != "-1";
-            let earlier = found.insert(key.to_string(), (digest, expires));
-            assert!(earlier.is_none(), "{key} is at two nodes");
-        }
-    }
-    found
+    cluster.contents(&["DEBUG", "DIGEST-VALUE"])
 }
 
 /// Checks that every key exists exactly once, even while old copies are being deleted.
@@ -216,12 +203,13 @@ fn slots_move_under_writes() {
             assert_eq!(migrate(&cluster, from, to, (0, LAST_SLOT)), "OK");
             wait_for("a new migration", LATER, || count() != before);
             wait_for_state(&cluster, from, "success");
+            wait_for_state(&cluster, to, "success");
         }
         is_done.store(true, Ordering::Relaxed);
         writer.join().unwrap()
     });
     assert_eq!(errors, Vec::<String>::new());
-    assert!(slowest < LATENCY_MAX, "{slowest:?}");
+    assert!(slowest < PAUSE_LIMIT, "{slowest:?}");
     assert!(written.len() > 100, "{}", written.len());
     let digest = {
         let mut node = cluster.nodes[0].connect();
@@ -278,11 +266,14 @@ fn write_confirmed(cluster: &Cluster, prefix: &str) -> Vec<String> {
         let keys = (0..).map(|number| format!("{prefix}:{index}:{number}"));
         let (first, last) = share(index, 3);
         let slots = first.parse().unwrap()..=last.parse().unwrap();
-        for key in keys.filter(|key| slots.contains(&key_slot(key.as_bytes()))).take(CONFIRMED_KEYS) {
-            // On a busy machine, a node may briefly report that the cluster is down.
-            wait_for(&format!("SET {key} at node {index}"), LATER, || node.text(&["SET", &key, "x"]) == "OK");
-            written.push(key);
-        }
+        let keys: Vec<String> =
+            keys.filter(|key| slots.contains(&key_slot(key.as_bytes()))).take(CONFIRMED_KEYS).collect();
+        let requests: Vec<_> = keys.iter().map(|key| words(&["SET", key, "x"])).collect();
+        // After a fault, a node may briefly report that the cluster is down.
+        wait_for(&format!("writes at node {index}"), LATER, || {
+            node.pipeline(&requests).iter().all(|reply| reply == "OK")
+        });
+        written.extend(keys);
         wait_for(&format!("node {index}: the replica confirms"), LATER, || {
             node.text(&["WAIT", "1", "1000"]) == "1"
         });

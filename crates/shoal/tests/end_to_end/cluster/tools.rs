@@ -6,6 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
 
+use crate::support::connection::words;
 use crate::support::driver::{run, text};
 use crate::support::{Cluster, Connection, Kind, LATER, Port, SHOAL, wait_for};
 
@@ -237,10 +238,7 @@ fn drain_node() {
     });
     cluster.wait_until_settled();
     let keys = 3000;
-    for key in 0..keys {
-        let owner = cluster.owner(&format!("key:{key}"));
-        assert_eq!(cluster.nodes[owner].call(&["SET", &format!("key:{key}"), "value"]), "OK");
-    }
+    cluster.write(&(0..keys).map(|key| words(&["SET", &format!("key:{key}"), "value"])).collect::<Vec<_>>());
     let id = cluster.id(2);
     let drain = |options: &[&str], input: &str| {
         let address = cluster.nodes[0].address();

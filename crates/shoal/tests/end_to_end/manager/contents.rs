@@ -18,6 +18,7 @@ fn manage(cluster: &Cluster, command: &str, words: &[&str]) -> (String, bool) {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn missing_users_are_named_and_functions_move_with_slots() {
     let cluster = pair(Kind::Redis);
     let code = "#!lua name=shop\nredis.register_function('one', function() return 1 end)";
@@ -31,6 +32,7 @@ fn missing_users_are_named_and_functions_move_with_slots() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn values_that_shoal_cannot_hold_leave_no_slot_open() {
     let cluster = pair(Kind::Redis8);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);

@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use crate::manager::schema::assert_valid;
 use crate::support::cluster::key_of;
+use crate::support::connection::words;
 use crate::support::driver::Driver;
 use crate::support::{Cluster, Kind, LATER, Server, wait_for};
 
@@ -218,45 +219,30 @@ fn restore_into_another_size(from: Driver, to: Driver) {
 
 /// Writes strings, and one small and one large value of each type for each primary.
 fn fill(cluster: &Cluster) {
-    for (index, node) in cluster.nodes.iter().enumerate() {
-        let mut connection = node.connect();
+    let mut requests = Vec::new();
+    for index in 0..3 {
         for number in 0..100 {
-            let key = key_of(index, 3, number);
-            let words = ["SET", &key, &number.to_string(), "EX", "5000"];
-            let words = if number % 3 == 0 { &words[..] } else { &words[..3] };
-            assert_eq!(connection.text(words), "OK");
+            let request = ["SET", &key_of(index, 3, number), &number.to_string(), "EX", "5000"];
+            requests.push(words(if number % 3 == 0 { &request } else { &request[..3] }));
         }
         let key = |kind: &str| format!("{{{}}}{kind}", key_of(index, 3, 0));
         for number in 0..600 {
             let (field, value) = (format!("field {number}"), format!("value {number}"));
-            let score = number.to_string();
-            for words in [
-                &["HSET", &key("hash"), &field, &value][..],
-                &["RPUSH", &key("list"), &value],
-                &["SADD", &key("set"), &field],
-                &["ZADD", &key("sorted"), &score, &field],
-            ] {
-                assert!(connection.call(words).as_integer().is_some(), "{words:?}");
-            }
+            requests.extend([
+                words(&["HSET", &key("hash"), &field, &value]),
+                words(&["RPUSH", &key("list"), &value]),
+                words(&["SADD", &key("set"), &field]),
+                words(&["ZADD", &key("sorted"), &number.to_string(), &field]),
+            ]);
         }
-        assert!(!connection.text(&["XADD", &key("stream"), "1-1", "field", "value"]).starts_with("ERR"));
+        requests.push(words(&["XADD", &key("stream"), "1-1", "field", "value"]));
     }
+    cluster.write(&requests);
 }
 
 /// Returns every key with the digest of its value, and whether it expires.
 fn contents(cluster: &Cluster) -> BTreeMap<String, (String, bool)> {
-    let mut found = BTreeMap::new();
-    for node in &cluster.nodes {
-        let mut connection = node.connect();
-        let keys = connection.call(&["KEYS", "*"]);
-        for key in keys.as_elements().unwrap().iter().filter_map(|key| key.as_text()) {
-            let digest = connection.call(&["DEBUG", "DIGEST-VALUE", &key]);
-            let digest = digest.as_elements().unwrap()[0].as_text().unwrap().into_owned();
-            let expires = connection.text(&["TTL", &key]) != "-1";
-            assert!(found.insert(key.to_string(), (digest, expires)).is_none(), "{key} is at two nodes");
-        }
-    }
-    found
+    cluster.contents(&["DEBUG", "DIGEST-VALUE"])
 }
 
 /// The plans of a restoration and an import list the new and the existing keys of each primary. They change nothing.

@@ -53,7 +53,8 @@ fn metrics_and_health() {
     let info = proxy.connect().text(&["INFO", "stats"]);
     let commands = crate::support::field(&info, "total_commands_processed").unwrap();
     assert!(commands.parse::<u32>().unwrap() >= 4, "{info}");
-    let slow = "redis.call('SET', KEYS[1], 1) local i = 0 while i < 3e7 do i = i + 1 end";
+    let slow = "redis.call('SET', KEYS[1], 1) local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end \
+                local began = now() while now() < began + 0.1 do end";
     proxy.connect().call(&["EVAL", slow, "1", "a"]);
     proxy.wait_for_log("ms for 'EVAL redis.call", 1);
 }

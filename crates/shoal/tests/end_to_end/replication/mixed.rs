@@ -63,6 +63,8 @@ fn a_small_backlog_forces_a_full_synchronisation(first: Kind, second: Kind) {
 }
 
 cases!(chains_of_replicas {
+    #[ignore = "needs Redis"]
+    with_redis_7_2([Kind::Redis72, Kind::Shoal, Kind::Redis72]),
     shoal([Kind::Shoal; 3]),
     #[ignore = "needs Redis"]
     between_redis([Kind::Redis, Kind::Shoal, Kind::Redis]),

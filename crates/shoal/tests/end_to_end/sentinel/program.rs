@@ -236,7 +236,7 @@ fn own_clients_follow_a_failover() {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     };
     let client = start(&["cli", "-r", "60", "-i", "0.05", "incr", "counter"]);
-    let load = start(&["benchmark", "-n", "400000", "-c", "20", "-t", "set", "-q"]);
+    let load = start(&["benchmark", "-n", "8000", "--rps", "2000", "-c", "20", "-t", "set", "-q"]);
     let primary = &group.servers[0];
     wait_for("both are at work", LATER, || {
         primary.call(&["GET", "counter"]).parse::<u32>().is_ok_and(|count| count > 5)

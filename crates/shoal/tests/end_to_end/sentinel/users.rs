@@ -4,6 +4,10 @@ use crate::support::sentinels::NAME;
 use crate::support::{Kind, LATER, Server, Setup, Watched, wait_for};
 use std::fs;
 
+for_each_kind! {
+    users_survive_a_restart,
+}
+
 /// The rights that Redis documents for the user of Sentinels on a server.
 const ON_SERVERS: &str = "allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info \
                           +client|setname +client|kill +script|kill";
@@ -21,8 +25,7 @@ fn set_user(server: &Server, name: &str, rules: &str) {
 }
 
 /// Redis saves the users of a Sentinel with the next change of its state. Shoal does it at once.
-#[test]
-fn users_survive_a_restart() {
+fn users_survive_a_restart(successor: Kind) {
     let mut sentinel = Setup::sentinel(Kind::Shoal, "sentinel monitor m 127.0.0.1 1 1").start();
     set_user(&sentinel, "anna", "on >secret %R~a* &news* +@all -shutdown (+info ~*)");
     let is_saved = |sentinel: &Server| {
@@ -43,11 +46,11 @@ fn users_survive_a_restart() {
     );
     assert_eq!(sentinel.call(&["ACL", "DELUSER", "anna"]), "1");
     wait_for("the user is removed from the file", LATER, || !is_saved(&sentinel));
-    // Redis reads the same file.
+    // Both programs read the same file.
     set_user(&sentinel, "anna", "on >secret +ping");
     wait_for("the user is saved again", LATER, || is_saved(&sentinel));
     sentinel.kill();
-    sentinel.hand_over(Kind::Redis);
+    sentinel.hand_over(successor);
     sentinel.start();
     assert_eq!(sentinel.connect().text(&["AUTH", "anna", "secret"]), "OK");
 }
@@ -99,6 +102,7 @@ fn few_rights_are_enough_on_shoal() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn few_rights_are_enough_on_redis() {
     check_failover(Kind::Redis);
 }

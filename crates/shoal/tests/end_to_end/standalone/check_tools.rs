@@ -112,6 +112,7 @@ fn both_check_aof(files: &[(&str, Vec<u8>)], words: &[&str], answer: &str) {
 const SET: &str = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
 
 #[test]
+#[ignore = "needs Redis"]
 fn check_aof_prints_the_same_as_redis() {
     let stamped = format!("#TS:1000\r\n{SET}#TS:2000\r\n{SET}#TS:3000\r\n{SET}");
     // The test does not use files that end inside a line with a number. For them, the tool of Redis prints uninitialised
@@ -183,6 +184,7 @@ fn check_aof_prints_the_same_as_redis() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn check_aof_reads_snapshots_and_gives_json() {
     let (_server, snapshot) = snapshot(Kind::Shoal);
     for end in ["", SET, "*3\r\n$3\r\nSET", "x"] {

@@ -193,7 +193,7 @@ fn unix_socket_alone_with_permissions() {
 /// Without a password, the server accepts only loopback connections. Other connections get an explanation.
 #[test]
 #[ignore = "needs the rights of root"]
-fn protected_mode_refuses_remote_clients() {
+fn protected_mode_refuses_remote_clients_as_root() {
     let network = crate::support::Network::create();
     let address = network.outside.clone();
     let server = Setup::shoal().conf(&format!("bind 127.0.0.1 {address}")).start();

@@ -188,6 +188,7 @@ fn a_killed_server_has_what_bgsave_wrote() {
 
 /// Redis loads a snapshot of Shoal, and Shoal loads a snapshot of Redis.
 #[test]
+#[ignore = "needs Redis"]
 fn snapshot_files_are_exchanged_with_a_real_server() {
     let ours = Setup::shoal().conf("rdb-version-compat 10").start();
     let digest = populate(&ours);
@@ -206,6 +207,7 @@ fn snapshot_files_are_exchanged_with_a_real_server() {
 /// Function libraries from Redis pass through Shoal and return to Redis. The ways are a file, a reload, a replica, and the
 /// base of an append-only file.
 #[test]
+#[ignore = "needs Redis"]
 fn function_libraries_come_back_to_a_real_server() {
     let code = "#!lua name=lib\nredis.register_function('f', function() return 'from f' end)";
     let real = Setup::redis().start();
@@ -236,6 +238,7 @@ fn function_libraries_come_back_to_a_real_server() {
 /// Loads a file from an old server. It has version 3, no checksum, expiries in seconds, and the collection formats of Redis
 /// 2.4.
 #[test]
+#[ignore = "needs Redis"]
 fn a_file_of_an_old_server_is_loaded() {
     let mut file = b"REDIS0003\xfe\x00".to_vec();
     // A string that expires in 2100.
