@@ -1,4 +1,4 @@
-//! Writes the results to the terminal, as JSON, and to `docs/conformance.md`.
+//! Writes the results to the terminal, as JSON, and to `docs/conformance.md` and `conformance/results`.
 
 use super::Group;
 use super::outcome::{End, Results, Test};
@@ -8,27 +8,23 @@ use shoal_harness::{Outcome, process, workspace};
 use std::process::Command;
 
 const PATH: &str = "docs/conformance.md";
-/// A section of the document between two marker lines. The tool writes this section, and people write the rest.
+
+/// The destination of the figures of one suite. Its groups also have one row each in the table of the document.
 pub struct Place {
-    begin: &'static str,
-    end: &'static str,
+    /// The file with the figures of each file of the suite.
+    path: &'static str,
+    /// The name of the row with the sum of all groups. A suite with one group has none.
+    total: Option<&'static str>,
 }
 
-/// The section with the results of most files.
-pub const PLACE: Place =
-    Place { begin: "<!-- figures: written by cargo xtask conformance -->", end: "<!-- end of figures -->" };
+/// The place for the results of most files.
+pub const PLACE: Place = Place { path: "conformance/results/server.txt", total: Some("all above") };
 
-/// The section with the results of the suite for clusters.
-pub const CLUSTER_PLACE: Place = Place {
-    begin: "<!-- figures: written by cargo xtask conformance --cluster -->",
-    end: "<!-- end of figures of clusters -->",
-};
+/// The place for the results of the suite for clusters.
+pub const CLUSTER_PLACE: Place = Place { path: "conformance/results/cluster.txt", total: None };
 
-/// The section with the results of the suite for Sentinel.
-pub const SENTINEL_PLACE: Place = Place {
-    begin: "<!-- figures: written by cargo xtask conformance --sentinel -->",
-    end: "<!-- end of figures of Sentinel -->",
-};
+/// The place for the results of the suite for Sentinel.
+pub const SENTINEL_PLACE: Place = Place { path: "conformance/results/sentinel.txt", total: None };
 
 /// The result of one file.
 pub struct Score {
@@ -169,45 +165,42 @@ impl Report {
         json!({"version": self.version, "files": files, "groups": groups}).to_string()
     }
 
-    /// Replaces the figures in the document.
+    /// Replaces the figures of this suite in the document and in its file of results.
     pub fn write(&self, place: Place) -> Outcome<()> {
-        let text = workspace::text(PATH)?.unwrap_or_default();
-        let (Some(begin), Some(end)) = (text.find(place.begin), text.find(place.end)) else {
-            return Err(format!("{PATH} has no place for figures"));
+        let save = |path: &str, text: String| {
+            std::fs::write(workspace::root().join(path), text).map_err(|error| format!("{path}: {error}"))
         };
-        let head = text.get(..begin + place.begin.len()).unwrap_or_default();
-        let tail = text.get(end..).unwrap_or_default();
-        let day = process::output(Command::new("date").args(["-u", "+%Y-%m-%d"]))?;
-        let about = format!("{}, the suite of Redis {}.", day.trim(), self.version);
-        std::fs::write(
-            workspace::root().join(PATH),
-            format!("{head}\n\n{about}\n\n{}\n{tail}", self.tables()),
-        )
-        .map_err(|error| format!("{PATH}: {error}"))
+        let date = process::output(Command::new("date").args(["-u", "+%Y-%m-%d"]))?;
+        let day = date.trim();
+        save(place.path, format!("{day}, the suite of Redis {}.\n\n{}", self.version, self.text(false)))?;
+        let page = workspace::text(PATH)?.unwrap_or_default();
+        save(PATH, self.renewed(&page, place.total, day)?)
     }
 
-    fn tables(&self) -> String {
-        let head = "| real server passes | Shoal passes | fails | not run | excepted | ratio |";
-        let rule = "|---:|---:|---:|---:|---:|---:|";
-        let mut text = format!("| group {head}\n|---{rule}\n");
-        for (name, sum) in self.sums() {
-            text.push_str(&sum.row(name));
+    /// Returns the page with new rows for the groups and their sum. The rows of other suites stay.
+    fn renewed(&self, page: &str, total: Option<&'static str>, day: &str) -> Outcome<String> {
+        let total = total.map(|name| (name, Sum::of(&self.scores)));
+        let mut lines: Vec<String> = page.lines().map(str::to_owned).collect();
+        for (name, sum) in self.group_sums().chain(total) {
+            let beginning = format!("| {name} |");
+            let Some(line) = lines.iter_mut().find(|line| line.starts_with(&beginning)) else {
+                return Err(format!("{PATH} has no row \"{name}\". Add it to the table."));
+            };
+            *line = sum.row(name, day);
         }
-        text.push_str(&format!("\n| file {head}\n|---{rule}\n"));
-        for score in &self.scores {
-            text.push_str(&Sum::of([score]).row(&format!("`{}`", score.file)));
-        }
-        text
+        Ok(lines.join("\n") + "\n")
     }
 
     /// Each group that has files here, and all.
     fn sums(&self) -> impl Iterator<Item = (&'static str, Sum)> {
-        let groups = self
-            .groups
+        self.group_sums().chain([("all", Sum::of(&self.scores))])
+    }
+
+    fn group_sums(&self) -> impl Iterator<Item = (&'static str, Sum)> {
+        self.groups
             .iter()
-            .map(|group| (group.name, Sum::of(self.scores.iter().filter(|score| group.holds(&score.file)))));
-        let all = ("all", Sum::of(&self.scores));
-        groups.filter(|(_, sum)| sum.expected > 0).chain([all])
+            .map(|group| (group.name, Sum::of(self.scores.iter().filter(|score| group.holds(&score.file)))))
+            .filter(|(_, sum)| sum.expected > 0)
     }
 }
 
@@ -230,9 +223,10 @@ impl Sum {
         }
     }
 
-    fn row(&self, name: &str) -> String {
+    fn row(&self, name: &str, day: &str) -> String {
         let Self { expected, passed, failed, not_run, excepted } = self;
-        format!("| {name} | {expected} | {passed} | {failed} | {not_run} | {excepted} | {} |\n", self.ratio())
+        let ratio = self.ratio();
+        format!("| {name} | {expected} | {passed} | {failed} | {not_run} | {excepted} | {ratio} | {day} |")
     }
 }
 
@@ -249,18 +243,48 @@ fn indented(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Report, Results, Score, Skiplist, Test};
+    use super::{Group, PATH, PLACE, Report, Results, Score, Skiplist, Test, workspace};
+    use crate::{CLUSTER_GROUPS, GROUPS, SENTINEL_GROUPS};
     use std::time::Duration;
 
-    #[test]
-    fn scores_compare_with_the_real_server() {
+    /// One test passes, one fails, and one does not run.
+    fn score() -> Score {
         let output = "[ok]: a (1 ms)\n[err]: b in tests/unit/x.tcl\nwhy\n[ok]: only ours (1 ms)\n";
         let results = Results::parse("unit/quit", output, Duration::ZERO);
         let passes = ["a", "b", "c"].map(|name| Test { name: name.to_owned(), number: 1 });
-        let score = Score::new("unit/x", passes.to_vec(), &Skiplist::default(), &results);
+        Score::new("unit/x", passes.to_vec(), &Skiplist::default(), &results)
+    }
+
+    #[test]
+    fn scores_compare_with_the_real_server() {
+        let score = score();
         assert_eq!((score.expected, score.passed, score.failed(), score.not_run()), (3, 1, 1, 1));
         assert_eq!(score.failures_text(), "unit/x: b\n    why\nunit/x: c\n    did not run\n");
-        let report = Report::new(vec![score], &[], "7");
-        assert!(report.tables().contains("| `unit/x` | 3 | 1 | 1 | 1 | 0 | 33.3 % |"), "{}", report.tables());
+    }
+
+    #[test]
+    fn a_suite_renews_only_its_own_rows() {
+        const UNITS: &[Group] = &[Group { name: "units", files: &["unit/*"] }];
+        let report = Report::new(vec![score()], UNITS, "7");
+        let page = "Text.\n\n| units | old |\n| sum | old |\n| other | old |\n";
+        let new = "3 | 1 | 1 | 1 | 0 | 33.3 % | today";
+        assert_eq!(
+            report.renewed(page, Some("sum"), "today").unwrap(),
+            format!("Text.\n\n| units | {new} |\n| sum | {new} |\n| other | old |\n")
+        );
+        assert_eq!(
+            report.renewed(page, None, "today").unwrap(),
+            format!("Text.\n\n| units | {new} |\n| sum | old |\n| other | old |\n")
+        );
+        assert!(report.renewed("| other | old |\n", None, "today").is_err());
+    }
+
+    #[test]
+    fn the_document_has_a_row_for_each_group() {
+        let page = workspace::text(PATH).unwrap().unwrap();
+        let groups = GROUPS.iter().chain(CLUSTER_GROUPS).chain(SENTINEL_GROUPS);
+        for name in groups.map(|group| group.name).chain(PLACE.total) {
+            assert!(page.contains(&format!("\n| {name} |")), "{name}");
+        }
     }
 }
