@@ -13,8 +13,8 @@
 //!   [`STATUS_INTERVAL_MS`], or every eighth of node-timeout if that is shorter. Every message counts as progress. A long
 //!   command, a script or loading can keep the executor from sending. Then the shell sends [`NodeMessage::Progress`] in its
 //!   place, from its `Interrupt`, or from a watcher that sees the executor marked as *in a command*. `DEBUG SLEEP` is the
-//!   exception. The shell sends nothing, and after a quarter of node-timeout the state machine sends nothing either. So
-//!   other nodes replace a hung node.
+//!   exception. The shell sends nothing, and after a quarter of node-timeout, at least 0.5 s, the state machine sends
+//!   nothing either. So other nodes replace a hung node.
 //! - It answers CLUSTERDOWN when the newest view is older than half of node-timeout ([`crate::ClusterView::is_stale`]). The
 //!   state machine publishes a view at least every quarter of node-timeout.
 

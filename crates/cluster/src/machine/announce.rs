@@ -6,6 +6,8 @@
 //!   change --> View to the executor --> Applied  \
 //!          \-> Persist to the shell --> Persisted -+--> SelfImage in message headers, waiting actions
 //! ```
+//!
+//! Changes of the address, name or flags, and CLUSTER FORGET, are announced without waiting for the next ping.
 
 use super::ClusterMachine;
 use crate::command::NOT_SAVED;

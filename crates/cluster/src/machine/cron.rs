@@ -1,4 +1,7 @@
 //! The regular work, ten times a second.
+//!
+//! Any message from a Shoal node counts as a pong, so only one node of a pair pings. Each node still tests its own link once per
+//! node-timeout. A handshake gets at least five seconds, where Redis allows one.
 
 use super::CRON_INTERVAL_MS;
 use super::ClusterMachine;

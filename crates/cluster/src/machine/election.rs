@@ -1,4 +1,13 @@
 //! Elections. A replica asks for votes when its primary has failed.
+//!
+//! Not every replica starts an election at once:
+//!
+//! - A replica whose link was down before the crash of its primary waits for node-timeout.
+//! - A replica without data, or with those of another node (`neverInStep`), starts none unless
+//!   `cluster-replica-validity-factor` is 0, as in Redis.
+//! - A replica with `replica-priority 0` has the flag `nofailover` and starts none. CLUSTER FAILOVER still promotes it.
+//!
+//! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
 
 use super::announce::Action;
 use super::{ClusterMachine, Timer};

@@ -1,4 +1,8 @@
 //! Failure detection: suspicion (PFAIL), agreement (FAIL) and recovery.
+//!
+//! The timeout of a peer starts when its link breaks. A report is valid for 1.5 to 2 node-timeouts, in Redis for 2. A primary
+//! whose crash was detected early (`process_death.rs`) loses the flag `fail` after 2 s if it answers again. Other primaries lose
+//! it after two node-timeouts.
 
 use super::gossip::Extent;
 use super::state::WRITABLE_DELAY_MS;

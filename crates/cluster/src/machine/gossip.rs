@@ -1,4 +1,7 @@
 //! Gossip, the exchange of information about other nodes.
+//!
+//! Messages to Redis always describe a tenth of the nodes. A new node receives many more with the first PONG that it accepts. So
+//! it can follow any primary one second after `redis-cli --cluster add-node`.
 
 use super::ClusterMachine;
 use crate::NodeFlags;

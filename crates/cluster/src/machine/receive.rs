@@ -1,4 +1,7 @@
 //! Handles incoming messages.
+//!
+//! If a stranger answers on the link to a known node, that node gets the flag `noaddr` and fails like a silent one. Its last
+//! address is tried once a second. PONG announces the address of its sender as PING does.
 
 use super::ClusterMachine;
 use super::gossip::{Extent, MAX_NODES};

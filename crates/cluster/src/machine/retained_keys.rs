@@ -4,8 +4,9 @@
 //! slot with a greater epoch than the new owner has. The voters allow this if they do not know the new owner either, for
 //! example because it was disconnected during its claim. In this case the replica needs the keys. Therefore this node hides
 //! the keys, but keeps them until the messages of its replicas show that they know the new owner. Before that, it deletes
-//! them neither on this node nor, through the replication stream, on the replicas. It does not wait for a failed replica.
-//! When such a replica returns, this node answers its first message with the new owner.
+//! them neither on this node nor, through the replication stream, on the replicas. It asks the replicas ten times a
+//! second, and does not wait for a failed one. When such a replica returns, this node answers its first message with the new
+//! owner.
 
 use super::ClusterMachine;
 use crate::messages::Header;

@@ -15,6 +15,21 @@
 //! Redis votes only for replicas. If the Shoal primaries are not a majority, the node increases the current epoch by two
 //! instead, and waits until a majority has saved it. Then later elections have greater epochs, but the other guarantees do
 //! not hold.
+//!
+//! The vote of the claimant itself follows the same rules as the others. A primary denies its vote in these cases:
+//!
+//! - It has already voted in this epoch or a later one.
+//! - Another node owns slots of the claimant, or the moving slots, with a greater epoch than the claimant or the source.
+//! - The claimant has given away slots that it still claims.
+//! - The source has taken the slots back, or is a replica.
+//! - It has voted for a replica of the claimant or of the source, and does not know the result. It knows the result with the
+//!   first message of that replica after two node-timeouts, or when the replica is forgotten. `votedAgainst` in nodes.conf keeps
+//!   such votes.
+//! - It started less than two node-timeouts ago, and its last vote has a greater epoch than all known config epochs. That vote
+//!   may have been for such a replica.
+//!
+//! So a voter that knows the claim of the target, or an election against the source, does not let the source take a grant back.
+//! It sends the new owner with UPDATE.
 
 use super::announce::Action;
 use super::{ClusterMachine, Timer};

@@ -1,4 +1,15 @@
 //! Handles the roles and slots that other nodes claim.
+//!
+//! A replica whose primary became a replica follows the new primary, even if it missed the change of slots.
+//!
+//! These rules keep stale claims from undoing a slot migration:
+//!
+//! - The source omits granted slots from its messages. So the claim of the target wins, even if the epoch of the source rises.
+//! - A config epoch applies only together with the slots in the same message. So an overtaken message restores no claim.
+//! - Nodes remember the epoch of the last claim for slots that their owner no longer claims. A claim up to that epoch is stale,
+//!   and the source corrects its sender. `unclaimedSlots` in nodes.conf keeps these slots over a restart.
+//! - A replica may have missed that its primary gave a slot away. If it asks for votes, a primary denies its vote and sends the
+//!   owner of that slot.
 
 use super::ClusterMachine;
 use super::announce::Action;

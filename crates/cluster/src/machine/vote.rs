@@ -1,4 +1,8 @@
 //! The votes that this node gives.
+//!
+//! A voter repeats its vote if the replica asks again, and may vote for the same replica in another epoch. It never votes for two
+//! replicas in one epoch. A vote against a primary is forgotten when that node is promoted again. So a shard can fail over twice
+//! within two node-timeouts.
 
 use super::ClusterMachine;
 use super::announce::Action;

@@ -24,6 +24,14 @@
 //! take the slots. Third, a majority says that the target has failed, and no replica will replace it. Then the source takes
 //! an epoch above the greatest one that the grant allowed for the claim. If the target has made a claim that no node has
 //! received, this claim loses when the target returns.
+//!
+//! **Refused grants and claims.**
+//!
+//! - A primary grants nothing while a replica is about to replace it (CLUSTER FAILOVER, shutdown), or after it voted for such a
+//!   replica. A manual failover starts only when earlier grants have ended.
+//! - A primary grants nothing to a lost target. Such a target is a replica, or has failed and has no replica that can replace it.
+//! - A primary with an open grant takes no new config epoch. A restart would forget the grant, and the node would claim the
+//!   granted slots with the greater epoch. An import that needs a new epoch fails and can be retried.
 
 mod export;
 mod import;

@@ -1,4 +1,14 @@
 //! Rewrites the append-only file. A forked child writes the dataset as a new base, while new commands go to a new file.
+//!
+//! BGREWRITEAOF, growth, `CONFIG SET appendonly yes` and a failed sync start a rewrite:
+//!
+//! 1. The node adds a new file of commands to the manifest. Without a valid base, it uses the temporary file.
+//! 2. The child writes and syncs the dataset.
+//! 3. The node renames the child's file. The manifest then lists only the new base and commands.
+//! 4. The node deletes the old files.
+//!
+//! After a failure, the old base and all files of commands stay valid. From the third failure in a row on, automatic rewrites
+//! wait 1, 2, 4 … 60 minutes.
 
 use super::{AofState, Rewrite};
 use crate::host::{Host, LogLevel, SnapshotReport, SnapshotStart, SnapshotTarget};

@@ -1,4 +1,17 @@
 //! Changes of the replication role and of the primary.
+//!
+//! A change of role is one of the events that change the replication IDs:
+//!
+//! | event | ID | second ID |
+//! |---|---|---|
+//! | first replica of a primary | new | none |
+//! | full synchronisation | the primary's | none |
+//! | partial synchronisation under another ID | the primary's | the old one, up to this offset |
+//! | promotion | new | the old one, up to this offset |
+//! | demotion, no writes or replicas since the promotion | the second one | none |
+//! | a replica loads its data | from the file | none |
+//! | a primary loads its data | new | from the file, up to its offset |
+//! | no replicas for `repl-backlog-ttl` seconds | new | none |
 
 use super::replica::{Link, Upstream};
 use crate::host::{Host, LogLevel};

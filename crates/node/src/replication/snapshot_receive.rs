@@ -9,6 +9,17 @@
 //! A snapshot can be loaded in memory next to the old dataset. It replaces the old dataset when it is complete, and is
 //! discarded if the link breaks. This needs memory for both datasets. So with `repl-diskless-load disabled`, the snapshot
 //! goes through a file if there is an old dataset.
+//!
+//! | `repl-diskless-load` | old data | clients meanwhile | after a failure |
+//! |---|---|---|---|
+//! | `disabled` | some | see the old data, then `-LOADING` | old data until the file is complete, then the new data |
+//! | `disabled` | none | see no data | no data |
+//! | `on-empty-db` | some | as `disabled` | as `disabled` |
+//! | `on-empty-db` | none | `-LOADING` | no data |
+//! | `swapdb` | another ID | `-LOADING` | old data |
+//! | `swapdb` | the same ID | see the old data | old data |
+//!
+//! The complete file replaces the snapshot file, so a restart finds it.
 
 use super::snapshot_check::SnapshotCheck;
 use crate::host::{Host, LogLevel};

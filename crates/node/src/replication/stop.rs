@@ -1,4 +1,8 @@
 //! Ends a link whose stream or snapshot this node cannot apply.
+//!
+//! A command that fails at the replica has succeeded at the primary, so their data would differ. Scripts are excepted, because
+//! they fail on both sides. So are commands that a writable replica understands (`replica-read-only no`), because its own clients
+//! change data, too. REPLICAOF ends the pause after a failure.
 
 use crate::failed_effect::FailedEffect;
 use crate::host::{Host, LogLevel};

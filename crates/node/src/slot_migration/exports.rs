@@ -1,4 +1,7 @@
 //! The source side of a slot migration.
+//!
+//! The snapshots of several migrations follow each other, because a server has one child process at a time. The slots are served
+//! meanwhile. A shared child would let a slow target delay the others. Different sources send at the same time.
 
 use super::{Hold, JobFacts, Node, range_words, request};
 use crate::action::Action;

@@ -1,4 +1,8 @@
 //! The target side of a slot migration, also on replicas of the target.
+//!
+//! The target runs the commands as a replica does: keys do not expire, and an error ends the migration. SCAN, KEYS, RANDOMKEY,
+//! DBSIZE, INFO, eviction and expiry skip the keys, also on replicas. When the target waits for its replicas, it ignores those
+//! that are disconnected or loading.
 
 use super::{JobFacts, Node, Own, range_words, request};
 use crate::host::{Host, LogLevel};
