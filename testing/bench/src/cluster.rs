@@ -1,14 +1,17 @@
 //! Measures how 2000 slots move between two of three primaries. The primaries have 300,000 keys of 64 bytes. The manager is
 //! of the same kind as the servers, so it is Shoal's or `redis-cli`. The first measurement has no other load. In the second
 //! one, a client writes to these slots all the time.
+//!
+//! The time is that of the manager's process. Shoal moves slots atomically, Redis with `MIGRATE`. The client sends one
+//! request at a time. All processes share two cores.
 
 use super::Size;
 use super::loader::{connect, load};
 use super::median;
 use super::report::Row;
-use super::server::{Core, Kind, Server};
+use super::server::{Core, Server};
 use shoal_client::wait_for;
-use shoal_harness::{Outcome, process};
+use shoal_harness::{Kind, Outcome, process};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -46,6 +49,7 @@ struct Nodes {
 
 /// Returns one row for the move without load, and the rows for the move under load.
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
+    Core::Any.enter();
     let mut figures = Vec::new();
     for kind in [Kind::Shoal, Kind::Redis] {
         let nodes = Nodes::start(kind, binary)?;
@@ -77,12 +81,12 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         ),
         Row::below(
             "replies other than OK and MOVED".to_owned(),
-            "",
+            "replies",
             ours.others as f64,
             theirs.others as f64,
             0.0,
         ),
-        Row::shown("the writes".to_owned(), "", ours.count as f64, theirs.count as f64),
+        Row::shown("the writes".to_owned(), "writes", ours.count as f64, theirs.count as f64),
     ])
 }
 

@@ -1,11 +1,13 @@
 //! Resident bytes per element of each data type.
+//!
+//! The figure is the growth of resident memory after the first 1000 elements, divided by the number of further ones.
 
 use super::loader::load;
 use super::report::Row;
-use super::server::{Kind, Server};
-use super::{Size, best_peer};
+use super::server::Server;
+use super::{Size, of_all_peers};
 use shoal_client::wait_for;
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 use std::time::{Duration, Instant};
 
 /// Elements that are added, and left, before the measurement begins.
@@ -19,7 +21,7 @@ const SETTLING_LIMIT: Duration = Duration::from_secs(60);
 struct Case {
     name: &'static str,
     unit: &'static str,
-    /// The limit in bytes. In addition, the figure must not exceed that of Redis.
+    /// The limit in bytes. In addition, the figure must not exceed that of the best peer.
     limit: Option<f64>,
     /// The number of elements in a round is divided by this. Large elements need fewer.
     divisor: u64,
@@ -98,7 +100,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let row = |case: &Case| {
         let count = size.elements / case.divisor;
         let ours = bytes_per_element(Kind::Shoal, binary, case, count)?;
-        let theirs = best_peer(|kind| bytes_per_element(kind, binary, case, count))?;
+        let theirs = of_all_peers(|kind| bytes_per_element(kind, binary, case, count))?;
         let name = format!("resident, {}, {:.1} M", case.name, count as f64 / 1e6);
         Ok(Row::below_both(name, case.unit, ours, theirs, case.limit))
     };
@@ -114,21 +116,21 @@ fn bytes_per_element(kind: Kind, binary: &str, case: &Case, count: u64) -> Outco
     add(0..WARM)?;
     let before = server.resident_bytes();
     add(WARM..count)?;
-    let after = settled_bytes(&server)?;
-    Ok(after.saturating_sub(before) as f64 / (count - WARM) as f64)
+    wait_until_settled(std::slice::from_ref(&server))?;
+    Ok(server.resident_bytes().saturating_sub(before) as f64 / (count - WARM) as f64)
 }
 
-/// The resident memory after the allocator has returned unused pages to the system.
-fn settled_bytes(server: &Server) -> Outcome<u64> {
+/// Waits until the allocators have returned unused pages to the system.
+pub fn wait_until_settled(servers: &[Server]) -> Outcome<()> {
     let (mut lowest, mut since) = (u64::MAX, Instant::now());
     wait_for("the memory has settled", SETTLING_LIMIT, || {
-        let bytes = server.resident_bytes();
+        let bytes = servers.iter().map(Server::resident_bytes).sum();
         if bytes < lowest {
             (lowest, since) = (bytes, Instant::now());
         }
         since.elapsed() >= SETTLED_AFTER
     })?;
-    Ok(server.resident_bytes())
+    Ok(())
 }
 
 /// A request as the loader takes it.

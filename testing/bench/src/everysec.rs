@@ -1,10 +1,12 @@
 //! The cost of writes with an append-only file that is synced every second.
+//!
+//! The writes go to six data types. The measurement begins after the first rewrite of the file.
 
 use super::loader::connect;
 use super::report::Row;
-use super::server::{Kind, Server};
+use super::server::Server;
 use super::{Size, persistence, speed};
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 
 /// The limit for the CPU time of a write in a pipeline of 16, relative to Redis.
 const RATIO: f64 = 0.8;

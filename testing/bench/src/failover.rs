@@ -1,11 +1,12 @@
 //! The time from the death of a primary to the first write at its successor, with three Sentinels.
+//!
+//! The primary has two replicas and ends with SIGKILL. All processes share two cores.
 
 use super::launched::Launched;
 use super::report::Row;
 use super::{Size, median};
 use shoal_client::{Address, Client, ClientError, Timeouts, wait_for};
 use shoal_harness::{Outcome, process};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// The value of `down-after-milliseconds`.
@@ -42,8 +43,7 @@ fn failover_ms(binary: &str, options: &[&str]) -> Outcome<f64> {
         let words = ["SENTINEL", "SET", NAME, "down-after-milliseconds", DOWN_AFTER_MS];
         connect(port).and_then(|mut client| client.run(&words)).map_err(failed)?;
     }
-    let process = nodes.process(nodes.port)?.to_string();
-    process::run(Command::new("kill").args(["-9", &process]))?;
+    process::signal(nodes.process(nodes.port)?, "KILL")?;
     let began = Instant::now();
     let mut replicas: Vec<(u16, Option<Client>)> =
         nodes.ports().skip(1).take(2).map(|port| (port, connect(port).ok())).collect();

@@ -2,13 +2,14 @@
 //! live, keep its keys and answer another client quickly. The installed `redis-server` gets the same treatment for comparison.
 
 use crate::loader::load;
-use crate::server::{Core, Kind, Server, TlsPort};
+use crate::report::Row;
+use crate::server::{Core, Server, TlsPort};
+use crate::{Size, median};
 use shoal_client::{Address, Client, ClientError, Timeouts};
-use shoal_harness::{Outcome, process, workspace};
+use shoal_harness::{Daemon, Kind, Outcome, workspace};
 use std::io::Write;
 use std::net::TcpStream;
-use std::path::PathBuf;
-use std::process::Child;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// The memory that the data may use.
@@ -17,6 +18,10 @@ const MAXMEMORY: &str = "100mb";
 const PROCESS_BYTES_MAX: u64 = 300 * 1024 * 1024;
 /// 99 of 100 requests of the other client must be answered within this time.
 const P99_MAX: Duration = Duration::from_millis(10);
+/// The usual duration of an attack.
+const SECONDS: u64 = 10;
+/// The number of attacks on each server for the published figures.
+const RUNS: usize = 3;
 const KEYS: u64 = 10_000;
 /// The size of the value that slow readers ask for.
 const LARGE_BYTES: usize = 100 * 1000;
@@ -30,7 +35,7 @@ const HOSTILE_PAUSE: Duration = Duration::from_millis(5);
 #[derive(clap::Args)]
 pub struct Options {
     /// Duration of the attack on each server
-    #[arg(long, value_name = "N", default_value_t = 10)]
+    #[arg(long, value_name = "N", default_value_t = SECONDS)]
     seconds: u64,
     /// The program to test instead of a new build
     #[arg(long, value_name = "PATH")]
@@ -120,12 +125,11 @@ pub fn run(options: Options) -> Outcome<()> {
     }
     let binary = match options.binary {
         Some(path) => path,
-        None => workspace::program(true)?,
+        None => workspace::program_of("release")?,
     };
     let binary = binary.to_string_lossy().into_owned();
     // The other client shares its core with the hostile ones, and comes first there.
-    let own = std::process::id().to_string();
-    let _ = process::output(std::process::Command::new("taskset").args(["-a", "-p", "-c", "0", &own]));
+    Core::Load.enter();
     println!(
         "{}",
         ATTACKERS.iter().map(|kind| format!("{} {}", kind.count, kind.name)).collect::<Vec<_>>().join(", ")
@@ -155,15 +159,36 @@ pub fn run(options: Options) -> Outcome<()> {
     }
 }
 
+/// The part `hostile` of the benchmarks. The other client's p99 and the peak are medians, the other figures are sums.
+pub(crate) fn measure(binary: &str, _: Size) -> Outcome<Vec<Row>> {
+    let mut runs = [Vec::new(), Vec::new()];
+    for _ in 0..RUNS {
+        for (kind, runs) in [Kind::Shoal, Kind::Redis].into_iter().zip(&mut runs) {
+            runs.push(attack(kind, binary, Duration::from_secs(SECONDS))?);
+        }
+    }
+    let row = |name: &str, unit, limit, combine: fn(Vec<f64>) -> f64, figure: fn(&Findings) -> f64| {
+        let [ours, theirs] = runs.each_ref().map(|runs| combine(runs.iter().map(figure).collect()));
+        Row::below(name.to_owned(), unit, ours, theirs, limit)
+    };
+    let sum = |figures: Vec<f64>| figures.iter().sum();
+    let (p99_max_ms, peak_max_mib) = (P99_MAX.as_secs_f64() * 1000.0, (PROCESS_BYTES_MAX >> 20) as f64);
+    Ok(vec![
+        row("p99 of the other client", "ms", p99_max_ms, median, |run| run.p99.as_secs_f64() * 1000.0),
+        row("peak of memory", "MiB", peak_max_mib, median, |run| run.peak_bytes as f64 / f64::from(1 << 20)),
+        row("loss of data", "keys", 0.0, sum, |run| run.lost_keys as f64),
+        row("early end", "runs", 0.0, sum, |run| f64::from(run.end.is_some())),
+    ])
+}
+
 fn attack(kind: Kind, binary: &str, duration: Duration) -> Outcome<Findings> {
     let tls = TlsPort::new()?;
     let arguments = [&["--maxmemory", MAXMEMORY][..], &tls.server_options()].concat();
     let server = Server::start_with(kind, binary, Core::Server, &arguments)?;
     fill(server.port)?;
-    let mut hostile = start_hostile_clients(server.port, tls.port, duration)?;
-    let (times, end) = measure(&server, duration);
-    let _ = hostile.kill();
-    let _ = hostile.wait();
+    let hostile = start_hostile_clients(&server, tls.port.number(), duration)?;
+    let (times, end) = measure_client(&server, duration);
+    drop(hostile);
     let mut sorted = times;
     sorted.sort_unstable();
     let lost_keys = count_lost(server.port);
@@ -179,12 +204,12 @@ fn attack(kind: Kind, binary: &str, duration: Duration) -> Outcome<Findings> {
 
 /// Starts the hostile clients in a process of their own. It has the lowest priority and another core than the server, so that the
 /// other client does not wait for a processor.
-fn start_hostile_clients(port: u16, tls_port: u16, duration: Duration) -> Outcome<Child> {
+fn start_hostile_clients(server: &Server, tls_port: u16, duration: Duration) -> Outcome<Daemon> {
     let own = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Core::Load.command("nice");
-    command.args(["-n", "19"]).arg(own).args(["hostile", "--attack", &format!("{port},{tls_port}")]);
+    command.args(["-n", "19"]).arg(own).args(["hostile", "--attack", &format!("{},{tls_port}", server.port)]);
     command.args(["--seconds", &(duration.as_secs() + 5).to_string()]);
-    command.spawn().map_err(|error| format!("nice: {error}"))
+    Daemon::spawn(&mut command, Path::new("/dev/null"))
 }
 
 /// Keeps all hostile clients at work.
@@ -218,7 +243,7 @@ fn count_lost(port: u16) -> u64 {
 }
 
 /// Sends requests of an ordinary client, and measures how long they take. Returns early if the server ends or uses too much memory.
-fn measure(server: &Server, duration: Duration) -> (Vec<Duration>, Option<String>) {
+fn measure_client(server: &Server, duration: Duration) -> (Vec<Duration>, Option<String>) {
     let began = Instant::now();
     let mut times = Vec::new();
     let mut client = None;

@@ -1,11 +1,13 @@
 //! The latency of one client while another client loads millions of keys. It shows whether a growing table blocks the
 //! server.
+//!
+//! The probe sends `SET` every 200 µs. The other client loads in pipelines of 64.
 
 use super::memory::{Values, load};
 use super::report::Row;
-use super::server::{Kind, Server};
+use super::server::Server;
 use super::{Size, median, slowest_thousandth_us};
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +33,12 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let name = format!("p99.9 of SET while {keys:.0} M keys are loaded");
     Ok(vec![
         Row::against(name, "µs", median(our_tails), median(their_tails), 1.0),
-        Row::shown("the longest of them".to_owned(), "µs", median(our_longest), median(their_longest)),
+        Row::shown(
+            format!("the longest SET while {keys:.0} M keys are loaded"),
+            "µs",
+            median(our_longest),
+            median(their_longest),
+        ),
     ])
 }
 

@@ -1,7 +1,7 @@
 //! Nodes that `shoal up` has started in a new directory.
 
-use shoal_harness::{Outcome, process};
-use std::net::TcpListener;
+use super::server::Core;
+use shoal_harness::{Outcome, Port, process};
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
@@ -13,22 +13,18 @@ pub struct Launched {
     directory: TempDir,
     /// The port of the first node.
     pub port: u16,
+    _reserved: Vec<Port>,
 }
 
 impl Launched {
     /// Runs `shoal up` with these options, and waits until the nodes are healthy.
     pub fn start(binary: &str, options: &[&str]) -> Outcome<Self> {
         // Otherwise the nodes would inherit the core of the load generator.
-        let own = std::process::id().to_string();
-        let cores = std::thread::available_parallelism().map_or(1, usize::from).max(2) - 1;
-        let _ = process::output(Command::new("taskset").args(["-p", "-c", &format!("0-{cores}"), &own]));
-        let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        let port = (31000..40000)
-            .step_by(10)
-            .find(|&base| (base..base + NODES).all(|port| is_free(port) && is_free(port + 10000)))
-            .ok_or("no free ports")?;
+        Core::Any.enter();
+        let reserved = Port::reserve_row(NODES)?;
+        let port = reserved[0].number();
         let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let launched = Self { binary: binary.to_owned(), directory, port };
+        let launched = Self { binary: binary.to_owned(), directory, port, _reserved: reserved };
         let text = port.to_string();
         launched.run(&[&["up", "--detach", "--port", &text], options].concat())?;
         Ok(launched)

@@ -1,15 +1,21 @@
-//! The command `cargo xtask bench`. It compares Shoal with the installed `redis-server`, on the same machine in the same
-//! run.
+//! The command `cargo xtask bench`. It compares Shoal with other servers, on the same machine in the same run.
 //!
-//! Absolute times depend on the machine, so only the ratio is significant. Rounds alternate between the two servers, and
-//! medians are compared. The load generator runs on one core and the servers on another.
+//! ```text
+//! parts ──▶ report: rows ──▶ results: the data file ──▶ page, chart: documents and charts
+//! ```
+//!
+//! Absolute times depend on the machine, so only the ratio is significant. Rounds alternate between the servers, and medians
+//! are compared. The load generator runs on one core and the servers on another. The module of each part describes its method.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
+mod chart;
 mod cluster;
+mod commands;
 mod elements;
 mod everysec;
 mod failover;
+mod headline;
 pub mod hostile;
 mod idle;
 mod latency;
@@ -17,9 +23,12 @@ mod launched;
 mod loader;
 mod memory;
 mod modes;
+mod page;
 mod persistence;
+mod profiles;
 mod proxy;
 mod report;
+mod results;
 mod scale;
 mod scripts;
 mod security;
@@ -30,9 +39,9 @@ mod threads;
 mod types;
 
 use report::Row;
-use server::Kind;
-use shoal_harness::{Outcome, process, workspace};
-use std::process::Command;
+use server::Core;
+use shoal_harness::{Kind, Outcome, workspace};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The amount of work in the measurements.
@@ -43,7 +52,7 @@ pub struct Size {
     /// The number of requests in a round. Rounds with pipelines have four times as many.
     pub requests: u64,
     pub keys: &'static [u64],
-    /// Elements of one key in memory, and of the sorted set that is measured.
+    /// Elements of one key in memory, elements of the sorted set that is measured, and keys of `headline`.
     pub elements: u64,
     /// Keys loaded while latency is measured.
     pub load: u64,
@@ -53,10 +62,8 @@ pub struct Size {
     pub idle_seconds: u64,
     /// The number of failovers of each program.
     pub failovers: usize,
-    /// Keys of the row with many keys in the table of `threads`.
+    /// Keys of the row with many keys in `threads`.
     pub many_keys: u64,
-    /// Whether the figures go to docs/benchmarks.md.
-    pub renews_page: bool,
 }
 
 const FULL: Size = Size {
@@ -69,7 +76,6 @@ const FULL: Size = Size {
     idle_seconds: 60,
     failovers: 20,
     many_keys: 5_000_000,
-    renews_page: true,
 };
 const QUICK: Size = Size {
     rounds: 3,
@@ -81,91 +87,144 @@ const QUICK: Size = Size {
     idle_seconds: 10,
     failovers: 3,
     many_keys: 500_000,
-    renews_page: false,
 };
 
-type Part = (&'static str, fn(&str, Size) -> Outcome<Vec<Row>>);
+/// The programs that a part compares Shoal with, in the order of the figures in its rows.
+#[derive(Clone, Copy)]
+enum Peers {
+    Servers(&'static [Kind]),
+    Twemproxy,
+    /// Shoal, built with the profile `package`.
+    Package,
+}
 
-const PARTS: [Part; 18] = [
-    ("speed", speed::measure),
-    ("types", types::measure),
-    ("single", types::measure_single),
-    ("scripts", scripts::measure),
-    ("elements", elements::measure),
-    ("memory", memory::measure),
-    ("latency", latency::measure),
-    ("tails", tails::measure),
-    ("modes", modes::measure),
-    ("security", security::measure),
-    ("scale", scale::measure),
-    ("persistence", persistence::measure),
-    ("everysec", everysec::measure),
-    ("idle", idle::measure),
-    ("cluster", cluster::measure),
-    ("failover", failover::measure),
-    ("proxy", proxy::measure),
-    // It frees the load generator from its core, so it runs last.
-    ("threads", threads::measure),
+const ALL_PEERS: [Kind; 3] = [Kind::Redis, Kind::Valkey, Kind::Redis8];
+const ALL: Peers = Peers::Servers(&ALL_PEERS);
+const NEWEST: Peers = Peers::Servers(server::KINDS.split_at(1).1);
+const REDIS: Peers = Peers::Servers(&[Kind::Redis]);
+const NONE: Peers = Peers::Servers(&[]);
+
+#[derive(Clone, Copy)]
+enum Measure {
+    /// Takes the path of Shoal's program.
+    One(fn(&str, Size) -> Outcome<Vec<Row>>),
+    /// Takes the programs of the profiles `release` and `package`. The second build is slow, so only `--only` runs the part.
+    Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
+}
+
+const PARTS: [(&str, Measure, Peers); 21] = [
+    ("headline", Measure::One(headline::measure), NEWEST),
+    ("speed", Measure::One(speed::measure), REDIS),
+    ("types", Measure::One(types::measure), REDIS),
+    ("single", Measure::One(types::measure_single), REDIS),
+    ("scripts", Measure::One(scripts::measure), REDIS),
+    ("elements", Measure::One(elements::measure), ALL),
+    ("memory", Measure::One(memory::measure), ALL),
+    ("latency", Measure::One(latency::measure), REDIS),
+    ("tails", Measure::One(tails::measure), NEWEST),
+    ("modes", Measure::One(modes::measure), NONE),
+    ("security", Measure::One(security::measure), REDIS),
+    ("scale", Measure::One(scale::measure), REDIS),
+    ("persistence", Measure::One(persistence::measure), NEWEST),
+    ("everysec", Measure::One(everysec::measure), REDIS),
+    ("idle", Measure::One(idle::measure), NONE),
+    ("cluster", Measure::One(cluster::measure), REDIS),
+    ("failover", Measure::One(failover::measure), REDIS),
+    ("proxy", Measure::One(proxy::measure), Peers::Twemproxy),
+    ("threads", Measure::One(threads::measure), NEWEST),
+    ("hostile", Measure::One(hostile::measure), REDIS),
+    ("profiles", Measure::Both(profiles::measure), Peers::Package),
 ];
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Fewer and smaller measurements. Does not change docs/benchmarks.md.
+    /// Fewer and smaller measurements. Does not change the documents.
     #[arg(long)]
     quick: bool,
     /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
-    /// Run only these parts, and renew only their rows in docs/benchmarks.md
-    #[arg(long, value_name = "PART,PART", value_delimiter = ',', value_parser = PARTS.map(|(name, _)| name))]
+    /// Run only these parts, and renew only their rows. The part `profiles` runs only if it is named here.
+    #[arg(long, value_name = "PART,PART", value_delimiter = ',', value_parser = PARTS.map(|(name, ..)| name))]
     only: Vec<String>,
+    /// The cargo profile to build and measure. With --binary, the profile that built this program.
+    #[arg(long, default_value = "release", value_parser = ["release", "package"])]
+    profile: String,
     /// The program to measure instead of a new build
     #[arg(long, value_name = "PATH")]
-    binary: Option<String>,
+    binary: Option<PathBuf>,
+    /// The second program of the part `profiles`, instead of a new build with the profile `package`
+    #[arg(long, value_name = "PATH")]
+    package_binary: Option<PathBuf>,
+    /// Measure nothing. Write the charts and the generated tables from docs/benchmarks/results.tsv.
+    #[arg(long, exclusive = true)]
+    render: bool,
 }
 
-/// Runs the measurements, prints the table, and renews docs/benchmarks.md.
+/// Runs the measurements and prints their rows. After each part, renews the data file, the charts and the documents.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { quick, json, only, binary } = options;
-    let binary = match binary {
-        // Some parts start it in other directories.
-        Some(path) => std::path::absolute(&path).map_or(path, |path| path.to_string_lossy().into_owned()),
-        None => workspace::program(true)?.to_string_lossy().into_owned(),
-    };
+    let Options { quick, json, only, profile, binary, package_binary, render } = options;
+    if render {
+        return page::write(&results::read()?);
+    }
+    let is_named = |name: &str| only.iter().any(|word| word == name);
+    if is_named("profiles") && profile != "release" {
+        return Err("the part profiles compares release with package: leave out --profile".to_owned());
+    }
+    // Builds come first, because the measurements pin this process to one core.
+    let binary = program(binary, &profile)?;
+    let package = is_named("profiles").then(|| program(package_binary, "package")).transpose()?;
     let size = if quick { QUICK } else { FULL };
-    pin_to_load_core();
     let mut rows = Vec::new();
-    for (name, measure) in PARTS {
-        if only.is_empty() || only.iter().any(|word| word == name) {
-            eprintln!("measuring {name}…");
-            rows.extend(measure(&binary, size)?);
+    for (name, measure, peers) in PARTS {
+        if !(is_named(name) || only.is_empty() && matches!(measure, Measure::One(_))) {
+            continue;
         }
+        let peers = peers.names()?;
+        eprintln!("measuring {name}…");
+        Core::Load.enter();
+        let measured = match measure {
+            Measure::One(measure) => measure(&binary, size)?,
+            Measure::Both(measure) => measure(&binary, package.as_deref().unwrap_or_default(), size)?,
+        };
+        if !quick {
+            let (order, origin) = (PARTS.map(|(name, ..)| name), results::origin(&profile)?);
+            page::write(&results::replace(&results::read()?, &order, name, &measured, &peers, &origin))?;
+        }
+        rows.extend(measured.into_iter().map(|row| (name, row)));
     }
     if json {
-        println!("{}", report::json(&rows));
+        println!("{}", rows.iter().map(|(part, row)| row.json(part)).collect::<serde_json::Value>());
     } else {
-        println!("{}", report::table(&rows));
+        println!("{}", report::table(rows.iter().map(|(_, row)| row)));
     }
-    if size.renews_page {
-        if only.is_empty() { report::write(&rows, &binary)? } else { report::update(&rows)? }
-    }
-    let missed: Vec<&str> = rows.iter().filter(|row| !row.is_met()).map(|row| row.name.as_str()).collect();
+    let missed: Vec<&str> =
+        rows.iter().filter(|(_, row)| !row.is_met()).map(|(_, row)| row.name.as_str()).collect();
     if missed.is_empty() { Ok(()) } else { Err(format!("above the limit: {}", missed.join("; "))) }
 }
 
-/// Pins this process and its load generators to the first core.
-fn pin_to_load_core() {
-    let process = std::process::id().to_string();
-    if !process::output(Command::new("taskset").args(["-p", "-c", "0", &process]))
-        .is_ok_and(|text| !text.is_empty())
-    {
-        eprintln!("taskset is missing: servers and load share the cores, figures will vary");
+impl Peers {
+    /// The names and versions for the data file. Installs the servers of conda-forge if they are missing.
+    fn names(self) -> Outcome<Vec<String>> {
+        match self {
+            Self::Servers(kinds) => kinds.iter().map(|&kind| server::peer_name(kind)).collect(),
+            Self::Twemproxy => {
+                Ok(vec![format!("twemproxy {}", server::version("nutcracker", "nutcracker-")?)])
+            }
+            Self::Package => Ok(vec![format!("Shoal {}, profile package", env!("CARGO_PKG_VERSION"))]),
+        }
     }
 }
 
-/// The lowest figure of all peers.
-fn best_peer(measure: impl Fn(Kind) -> Outcome<f64>) -> Outcome<f64> {
-    Kind::PEERS.into_iter().try_fold(f64::INFINITY, |best, kind| Ok(best.min(measure(kind)?)))
+/// The program that the user has named, or a new build. The path is absolute, because some parts change the directory.
+fn program(named: Option<PathBuf>, profile: &str) -> Outcome<String> {
+    let path = if named.is_some() { workspace::program_or(named)? } else { workspace::program_of(profile)? };
+    Ok(path.to_string_lossy().into_owned())
+}
+
+/// The figures of [`ALL_PEERS`].
+fn of_all_peers(measure: impl Fn(Kind) -> Outcome<f64>) -> Outcome<report::Theirs> {
+    ALL_PEERS.into_iter().map(measure).collect::<Outcome<_>>().map(report::Theirs)
 }
 
 /// The 99.9th percentile, in microseconds.

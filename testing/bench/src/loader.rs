@@ -8,7 +8,8 @@ use std::ops::Range;
 const PIPELINE: u64 = 64;
 
 /// A value of 64 bytes.
-pub const VALUE: &str = "a value of exactly sixty-four bytes, as many as the texts say..";
+pub const VALUE: &str = "a value of exactly sixty-four bytes, as many as the texts say...";
+const _: () = assert!(VALUE.len() == 64);
 
 /// The request that sets a key. The load generators name the same keys `key:__rand_int__`.
 pub fn set(number: u64) -> Vec<String> {

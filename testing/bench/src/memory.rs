@@ -1,10 +1,12 @@
 //! Resident bytes per key.
+//!
+//! The figure is the growth of resident memory after the first 1000 keys, divided by the number of further ones.
 
 use super::report::Row;
-use super::server::{Kind, Server};
-use super::{Size, best_peer, loader};
+use super::server::Server;
+use super::{Size, loader, of_all_peers};
 use shoal_client::ClientError;
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 
 /// Most resident bytes per key with a value of 64 bytes.
 const STRING_LIMIT: f64 = 115.0;
@@ -29,7 +31,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     {
         for &keys in size.keys {
             let ours = bytes_per_key(Kind::Shoal, binary, values, keys)?;
-            let theirs = best_peer(|kind| bytes_per_key(kind, binary, values, keys))?;
+            let theirs = of_all_peers(|kind| bytes_per_key(kind, binary, values, keys))?;
             let name = format!("resident, 16-byte key + {name}, {:.1} M keys", keys as f64 / 1e6);
             rows.push(Row::below(name, "bytes/key", ours, theirs, limit));
         }

@@ -3,11 +3,11 @@
 use super::cluster::READY_LIMIT;
 use super::loader::{connect, load, set};
 use super::report::Row;
-use super::server::{Core, Kind, Server};
+use super::server::{Core, Server};
 use super::speed::{GET, KEYS, SET, Test, cpu_us};
 use super::{Size, median};
 use shoal_client::wait_for;
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 
 const FEW_KEYS: u64 = 10_000;
 /// The limits for the ratios of CPU times.

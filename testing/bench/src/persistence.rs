@@ -1,5 +1,9 @@
 //! Measures snapshots with millions of keys of every type. It measures the background save, the latency during the save,
 //! loading at the start, and the full synchronisation of a replica.
+//!
+//! Times are as a client sees them. Loading ends with the first reply after the start. The latency during `BGSAVE` is that
+//! of one connection, which sends `SET` every 200 µs during six snapshots. The rows `the fork` and `the file` have the fork
+//! time and the size of a snapshot.
 
 use super::loader::{connect, load};
 use super::report::Row;
@@ -18,7 +22,7 @@ const PROBED_SAVES: usize = 2;
 const PROBE_INTERVAL: Duration = Duration::from_micros(200);
 /// The time limit for every measured operation.
 const LIMIT: Duration = Duration::from_secs(300);
-/// The limit for the time of a snapshot, of loading it and of a full synchronisation, relative to Redis.
+/// The limit for the time of a snapshot, of loading it and of a full synchronisation, relative to the best peer.
 const RATIO: f64 = 0.8;
 /// Elements of a large collection, and how many of each type there are.
 const LARGE_ELEMENTS: u64 = 5000;
@@ -68,7 +72,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         for (server, figures) in servers.iter_mut().zip(&mut figures) {
             connect(server.port)?.run(&["SAVE"])?;
             figures.file_bytes = server.file_bytes("dump.rdb");
-            figures.load_s.push(seconds(|| server.restart(binary))?);
+            figures.load_s.push(seconds(|| server.restart())?);
             figures.loaded_bytes.push(server.resident_bytes() as f64);
             figures.peak_bytes.push(server.peak_bytes() as f64);
         }
@@ -78,12 +82,12 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
 
 fn rows(size: Size, [ours, peers @ ..]: &[Figures; KINDS.len()]) -> Vec<Row> {
     let what = format!("{:.1} M keys of all types", size.persisted as f64 / 1e6);
-    let best = |figure: &dyn Fn(&Figures) -> f64| peers.iter().map(figure).fold(f64::INFINITY, f64::min);
+    let theirs = |figure: &dyn Fn(&Figures) -> f64| peers.each_ref().map(figure);
     let against = |name: &str, unit, figure: &dyn Fn(&Figures) -> f64, ratio| {
-        Row::against(format!("{name}, {what}"), unit, figure(ours), best(figure), ratio)
+        Row::against(format!("{name}, {what}"), unit, figure(ours), theirs(figure), ratio)
     };
     let shown = |name: &str, unit, figure: &dyn Fn(&Figures) -> f64| {
-        Row::shown(name.to_owned(), unit, figure(ours), best(figure))
+        Row::shown(name.to_owned(), unit, figure(ours), theirs(figure))
     };
     vec![
         against("BGSAVE", "s", &|figures| median(figures.save_s.clone()), RATIO),

@@ -1,15 +1,15 @@
 //! The proxy beside twemproxy (`nutcracker`), in front of the same two servers.
+//!
+//! Each proxy has one thread and its own core. The two Redis servers share the other core with the load generator.
 
 use super::loader::{VALUE, connect};
 use super::report::Row;
-use super::server::{Core, Kind, Server, cpu_of, resident_bytes};
+use super::server::{Core, Server, cpu_of, resident_bytes, spawn};
 use super::{Size, median};
 use serde_json::Value;
-use shoal_client::wait_for;
-use shoal_harness::{Outcome, process};
+use shoal_harness::{Daemon, Kind, Outcome, Port, process};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 use tempfile::TempDir;
 
 const KEY: &str = "key:__rand_int__";
@@ -22,20 +22,12 @@ const CASES: [(&str, &[&str]); 3] = [
 const PIPELINES: [(u64, f64); 2] = [(1, 0.9), (16, 0.5)];
 const IDLE_CLIENTS: usize = 10_000;
 const IDLE_MAX_MIB: f64 = 40.0;
-const START_LIMIT: Duration = Duration::from_secs(20);
 
 /// A running proxy. Dropping it ends the process.
 struct Proxy {
-    process: Child,
-    port: u16,
+    process: Daemon,
+    port: Port,
     _directory: TempDir,
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 /// The figures of one round.
@@ -49,7 +41,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         Server::start_on(Kind::Redis, binary, Core::Load)?,
         Server::start_on(Kind::Redis, binary, Core::Load)?,
     ];
-    let proxies = [start(&[binary, "proxy"], &servers)?, start(&["nutcracker"], &servers)?];
+    let proxies = [start(binary, &["proxy"], &servers)?, start("nutcracker", &[], &servers)?];
     let mut rows = Vec::new();
     for (pipeline, limit) in PIPELINES {
         for (name, words) in CASES {
@@ -74,10 +66,11 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         }
     }
     let idle = |proxy: &Proxy| -> Outcome<f64> {
-        let connect = || TcpStream::connect(("127.0.0.1", proxy.port)).map_err(|error| error.to_string());
-        let clients = (0..IDLE_CLIENTS).map(|_| connect()).collect::<Outcome<Vec<TcpStream>>>()?;
+        let open =
+            || TcpStream::connect(("127.0.0.1", proxy.port.number())).map_err(|error| error.to_string());
+        let clients = (0..IDLE_CLIENTS).map(|_| open()).collect::<Outcome<Vec<TcpStream>>>()?;
         // The last client is accepted after all others.
-        super::loader::connect(proxy.port)?.run(&["PING"])?;
+        connect(proxy.port.number())?.run(&["PING"])?;
         let bytes = resident_bytes(proxy.process.id());
         drop(clients);
         Ok(bytes as f64 / f64::from(1 << 20))
@@ -94,30 +87,33 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
 }
 
 /// Starts a proxy over these servers, alone on its core.
-fn start(program: &[&str], servers: &[Server]) -> Outcome<Proxy> {
+fn start(program: &str, words: &[&str], servers: &[Server]) -> Outcome<Proxy> {
     let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let (port, statistics) = super::server::free_ports()?;
+    let reserved = Port::reserve()?;
+    let (port, statistics) = (reserved.number(), reserved.bus());
     let file = directory.path().join("nutcracker.yml");
     let servers: String =
         servers.iter().map(|server| format!("   - 127.0.0.1:{}:1\n", server.port)).collect();
     let text = format!("bench:\n  listen: 127.0.0.1:{port}\n  redis: true\n  servers:\n{servers}");
     std::fs::write(&file, text).map_err(|error| error.to_string())?;
-    let mut command = Command::new("taskset");
-    command.args(["-c", "1"]).args(program).arg("-c").arg(&file);
+    let mut command = Core::Server.command(program);
+    command.args(words).arg("-c").arg(&file);
     command.args(["-a", "127.0.0.1", "-s", &statistics.to_string(), "-o", "/dev/null"]);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let process = command.spawn().map_err(|error| format!("{program:?}: {error}"))?;
-    let proxy = Proxy { process, port, _directory: directory };
-    wait_for(&format!("{program:?} starts"), START_LIMIT, || {
-        connect(port).is_ok_and(|mut client| client.run(&["PING"]).is_ok())
-    })?;
-    Ok(proxy)
+    let process = spawn(&mut command, &directory, port)?;
+    Ok(Proxy { process, port: reserved, _directory: directory })
 }
 
 fn round(proxy: &Proxy, words: &[&str], pipeline: u64, requests: u64, binary: &str) -> Outcome<Figures> {
     let before = cpu_of(proxy.process.id());
     let mut command = Command::new(binary);
-    command.args(["benchmark", "--json", "-p", &proxy.port.to_string(), "-P", &pipeline.to_string()]);
+    command.args([
+        "benchmark",
+        "--json",
+        "-p",
+        &proxy.port.number().to_string(),
+        "-P",
+        &pipeline.to_string(),
+    ]);
     command.args(["-c", "50", "-n", &requests.to_string(), "-r", "100000"]).args(words);
     let text = process::output(&mut command)?;
     let spent = cpu_of(proxy.process.id()).saturating_sub(before);

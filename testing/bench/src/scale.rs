@@ -11,8 +11,8 @@ use super::Size;
 use super::elements::words;
 use super::loader::{connect, load};
 use super::report::Row;
-use super::server::{Kind, Server};
-use shoal_harness::Outcome;
+use super::server::Server;
+use shoal_harness::{Kind, Outcome};
 
 /// The most that one command may take, in milliseconds.
 const LIMIT_MS: f64 = 5.0;

@@ -1,10 +1,10 @@
 //! CPU time per EVALSHA of a script with two commands, with and without pipelines.
 
 use super::loader::connect;
-use super::report::Row;
-use super::server::{Kind, Server};
+use super::report::{RATE, Row};
+use super::server::Server;
 use super::{Size, speed};
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 
 /// The script. Both servers answer with its hash.
 const SCRIPT: &str = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])";
@@ -28,7 +28,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         let [ours, theirs] = speed::compare(&servers, &test, size.rounds, |_| Ok(()))?;
         let name = if pipeline > 1 { format!("EVALSHA, -P {pipeline}") } else { "EVALSHA".to_owned() };
         rows.push(Row::against(format!("{name}: CPU per request"), "µs", ours.0, theirs.0, limit));
-        rows.push(Row::shown(format!("{name}: throughput"), "requests/s", ours.1, theirs.1));
+        rows.push(Row::shown(format!("{name}: throughput"), RATE, ours.1, theirs.1));
     }
     Ok(rows)
 }

@@ -1,11 +1,14 @@
 //! The price of TLS and of users.
+//!
+//! The clients of TLS show certificates. A user with all rights is compared with clients without login, in pairs of rounds on
+//! one server.
 
 use super::loader::{connect, load, set};
 use super::report::Row;
-use super::server::{Core, Kind, Server, TlsPort};
+use super::server::{Core, Server, TlsPort};
 use super::speed::{GET, KEYS, Test, cpu_us_with};
 use super::{Size, median};
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 
 /// The limits for the ratios of CPU times.
 const TLS_RATIO: f64 = 0.8;

@@ -1,17 +1,15 @@
 //! A server process to measure, with its CPU time and its memory.
 
-use super::loader::connect;
-use shoal_client::wait_for;
-use shoal_harness::Outcome;
-use shoal_harness::process::output;
-use std::net::TcpListener;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use shoal_client::Address;
+use shoal_harness::process::{caught, succeeds};
+use shoal_harness::{Certificates, Daemon, Kind, Outcome, Port, SOON};
+use std::ffi::OsStr;
+use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// How long a server may take to start.
-const START_LIMIT: Duration = Duration::from_secs(20);
+/// Shoal and its newest peers.
+pub const KINDS: [Kind; 3] = [Kind::Shoal, Kind::Valkey, Kind::Redis8];
 /// How long a server may take to load its data.
 const LOADING_LIMIT: Duration = Duration::from_secs(300);
 
@@ -25,67 +23,46 @@ pub enum Core {
 
 impl Core {
     /// A command that runs a program on this core, if the machine has several.
-    pub fn command(self, program: &str) -> Command {
-        let cores = std::fs::read_to_string("/sys/devices/system/cpu/online");
-        if !cores.is_ok_and(|text| text.trim() != "0") {
-            return Command::new(program);
+    pub fn command(self, program: impl AsRef<OsStr>) -> Command {
+        let Some(list) = self.list() else { return Command::new(program) };
+        let mut command = Command::new("taskset");
+        command.args(["-c", list]).arg(program);
+        command
+    }
+
+    /// Moves this process to the core. The programs that it starts inherit the core.
+    pub fn enter(self) {
+        let own = std::process::id().to_string();
+        if !self.list().is_some_and(|list| succeeds("taskset", &["-a", "-p", "-c", list, &own])) {
+            eprintln!("cannot pin the load to a core with taskset, so figures will vary");
         }
-        let cores = match self {
+    }
+
+    /// The argument for `taskset`, if the machine has several cores.
+    fn list(self) -> Option<&'static str> {
+        let online = std::fs::read_to_string("/sys/devices/system/cpu/online").ok()?;
+        (online.trim() != "0").then_some(match self {
             Self::Load => "0",
             Self::Server => "1",
             Self::Any => "0,1",
-        };
-        let mut command = Command::new("taskset");
-        command.args(["-c", cores, program]);
-        command
+        })
     }
 }
 
-/// The program of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Shoal,
-    /// The installed one.
-    Redis,
-    Valkey9,
-    Redis8,
-}
-
-/// Shoal and its newest peers.
-pub const KINDS: [Kind; 3] = [Kind::Shoal, Kind::Valkey9, Kind::Redis8];
-
-impl Kind {
-    /// The servers whose best figure counts.
-    pub const PEERS: [Self; 3] = [Self::Redis, Self::Valkey9, Self::Redis8];
-
-    fn program(self, binary: &str) -> Outcome<String> {
-        let peer = |kind: shoal_harness::Kind| Ok(kind.peer_program()?.to_string_lossy().into_owned());
-        match self {
-            Self::Shoal => Ok(binary.to_owned()),
-            Self::Redis => Ok("redis-server".to_owned()),
-            Self::Valkey9 => peer(shoal_harness::Kind::Valkey),
-            Self::Redis8 => peer(shoal_harness::Kind::Redis8),
-        }
-    }
-}
-
-/// A free port for TLS, with new certificates.
+/// A port for TLS, with new certificates.
 pub struct TlsPort {
-    pub port: u16,
+    pub port: Port,
     /// The port, and the files of the authority, the certificate and the key.
     values: [String; 4],
-    _directory: TempDir,
+    _certificates: Certificates,
 }
 
 impl TlsPort {
     pub fn new() -> Outcome<Self> {
-        let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let files =
-            shoal_tls::make_certificates(directory.path(), "test", &[]).map_err(|error| error.to_string())?;
-        let [authority, certificate, key] =
-            [files.authority, files.certificate, files.key].map(|path| path.to_string_lossy().into_owned());
-        let (port, _) = free_ports()?;
-        Ok(Self { port, values: [port.to_string(), authority, certificate, key], _directory: directory })
+        let (port, certificates) = (Port::reserve()?, Certificates::new("test"));
+        let [authority, certificate, key] = certificates.paths();
+        let values = [port.number().to_string(), authority, certificate, key];
+        Ok(Self { port, values, _certificates: certificates })
     }
 
     pub fn server_options(&self) -> [&str; 8] {
@@ -117,13 +94,13 @@ pub struct Cpu {
 
 /// A running server without persistence.
 pub struct Server {
-    process: Child,
+    process: Daemon,
     /// The program that runs.
     pub kind: Kind,
-    core: Core,
     pub port: u16,
+    command: Command,
     directory: TempDir,
-    arguments: Vec<String>,
+    _reserved: Port,
 }
 
 impl Server {
@@ -136,32 +113,39 @@ impl Server {
         Self::start_with(kind, binary, core, &[])
     }
 
+    /// Starts one server of each of [`KINDS`].
+    pub fn start_newest(binary: &str, core: Core, arguments: &[&str]) -> Outcome<[Self; 3]> {
+        let [shoal, valkey, redis] = KINDS.map(|kind| Self::start_with(kind, binary, core, arguments));
+        Ok([shoal?, valkey?, redis?])
+    }
+
     pub fn start_with(kind: Kind, binary: &str, core: Core, arguments: &[&str]) -> Outcome<Self> {
-        let (port, bus_port) = free_ports()?;
-        let mut arguments: Vec<String> = arguments.iter().map(|&word| word.to_owned()).collect();
-        arguments.extend(["--cluster-port".to_owned(), bus_port.to_string()]);
+        let reserved = Port::reserve()?;
+        let port = reserved.number();
         let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let process = spawn(kind, binary, core, port, directory.path(), &arguments)?;
-        let server = Self { process, kind, core, port, directory, arguments };
-        server.wait_until_it_listens()?;
-        Ok(server)
+        let mut command =
+            core.command(if kind == Kind::Shoal { binary.into() } else { kind.peer_program()? });
+        command.args((kind == Kind::Shoal).then_some("server"));
+        command.args([
+            "--port",
+            &port.to_string(),
+            "--bind",
+            "127.0.0.1",
+            "--save",
+            "",
+            "--appendonly",
+            "no",
+        ]);
+        command.args(["--repl-diskless-sync-delay", "0", "--dir"]).arg(directory.path()).args(arguments);
+        let process = spawn(&mut command, &directory, port)?;
+        Ok(Self { process, kind, port, command, directory, _reserved: reserved })
     }
 
     /// Kills the server and starts it again in the same directory. Returns after it has loaded its snapshot.
-    pub fn restart(&mut self, binary: &str) -> Outcome<()> {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-        self.process =
-            spawn(self.kind, binary, self.core, self.port, self.directory.path(), &self.arguments)?;
-        self.wait_until_it_listens()?;
-        let mut client = connect(self.port)?;
-        let what = format!("{:?} loads its data", self.kind);
-        Ok(wait_for(&what, LOADING_LIMIT, || client.run(&["PING"]).is_ok())?)
-    }
-
-    fn wait_until_it_listens(&self) -> Outcome<()> {
-        let what = format!("{:?} starts", self.kind);
-        Ok(wait_for(&what, START_LIMIT, || connect(self.port).is_ok())?)
+    pub fn restart(&mut self) -> Outcome<()> {
+        self.process.kill();
+        self.process = spawn(&mut self.command, &self.directory, self.port)?;
+        Ok(())
     }
 
     /// The size of one of its files, in bytes.
@@ -187,11 +171,7 @@ impl Server {
 
     /// The highest value of its resident memory so far, in bytes.
     pub fn peak_bytes(&self) -> u64 {
-        self.memory_bytes("VmHWM:")
-    }
-
-    fn memory_bytes(&self, field: &str) -> u64 {
-        memory_of(self.process.id(), field)
+        memory_of(self.process.id(), "VmHWM:")
     }
 }
 
@@ -207,37 +187,11 @@ fn memory_of(process: u32, field: &str) -> u64 {
     kilobytes.unwrap_or(0) * 1024
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-pub fn free_ports() -> Outcome<(u16, u16)> {
-    let bind = || TcpListener::bind("127.0.0.1:0").map_err(|error| error.to_string());
-    let (first, second) = (bind()?, bind()?);
-    let port = |listener: &TcpListener| listener.local_addr().map_err(|error| error.to_string());
-    Ok((port(&first)?.port(), port(&second)?.port()))
-}
-
-fn spawn(
-    kind: Kind,
-    binary: &str,
-    core: Core,
-    port: u16,
-    directory: &Path,
-    arguments: &[String],
-) -> Outcome<Child> {
-    let mut command = core.command(&kind.program(binary)?);
-    if kind == Kind::Shoal {
-        command.arg("server");
-    }
-    command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]);
-    command.args(["--repl-diskless-sync-delay", "0", "--dir"]).arg(directory);
-    command.args(arguments);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command.spawn().map_err(|error| format!("{kind:?}: {error}"))
+/// Starts a server or a proxy, and waits until it answers at this port.
+pub fn spawn(command: &mut Command, directory: &TempDir, port: u16) -> Outcome<Daemon> {
+    let mut process = Daemon::spawn(command, &directory.path().join("log"))?;
+    process.wait_until_it_answers(&Address::local(port), LOADING_LIMIT)?;
+    Ok(process)
 }
 
 /// The CPU time of all threads of a process so far. The scheduler counts it in nanoseconds.
@@ -253,11 +207,15 @@ fn cpu_of_thread(process: u32, thread: u32) -> Duration {
     Duration::from_nanos(text.split_whitespace().next().and_then(|word| word.parse().ok()).unwrap_or(0))
 }
 
-/// The versions of both, for the report.
-pub fn versions(binary: &str) -> String {
-    let first_line = |program: &str, arguments: &[&str]| {
-        let text = output(Command::new(program).args(arguments)).unwrap_or_default();
-        text.lines().next().unwrap_or_default().to_owned()
-    };
-    format!("{}; {}", first_line(binary, &["server", "-v"]), first_line("redis-server", &["--version"]))
+/// The name and the version of a peer, such as `Valkey 9.1.0`.
+pub fn peer_name(kind: Kind) -> Outcome<String> {
+    let name = if kind == Kind::Valkey { "Valkey" } else { "Redis" };
+    Ok(format!("{name} {}", version(kind.peer_program()?, " v=")?))
+}
+
+/// The word after `prefix` in the answer of a program to `--version`.
+pub fn version(program: impl AsRef<OsStr>, prefix: &str) -> Outcome<String> {
+    let text = caught(Command::new(program).arg("--version"), SOON)?.output;
+    let version = text.split_once(prefix).and_then(|(_, rest)| rest.split_whitespace().next());
+    version.map(str::to_owned).ok_or_else(|| format!("a peer does not name its version: {text}"))
 }

@@ -1,10 +1,13 @@
 //! CPU time per request and requests per second.
+//!
+//! `SET` and `GET` use 100,000 keys and 50 connections. `redis-benchmark` sends single requests, and `shoal benchmark` sends
+//! pipelines. CPU time is that of all threads of the server.
 
 use super::loader::VALUE;
-use super::report::Row;
-use super::server::{Kind, Server};
+use super::report::{RATE, Row};
+use super::server::Server;
 use super::{Size, median};
-use shoal_harness::{Outcome, process};
+use shoal_harness::{Kind, Outcome, process};
 use std::process::Command;
 
 /// The measured commands. A row has the name, the words, the requests per write, and the limit for the CPU time relative to
@@ -38,7 +41,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         let [ours, theirs] = compare(&servers, &test, size.rounds, |_| Ok(()))?;
         let name = if pipeline > 1 { format!("{name}, -P {pipeline}") } else { name.to_owned() };
         rows.push(Row::against(format!("{name}: CPU per request"), "µs", ours.0, theirs.0, limit));
-        rows.push(Row::shown(format!("{name}: throughput"), "requests/s", ours.1, theirs.1));
+        rows.push(Row::shown(format!("{name}: throughput"), RATE, ours.1, theirs.1));
     }
     Ok(rows)
 }

@@ -64,8 +64,8 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let peers = valkey.into_iter().zip(redis);
     let rows = WORK.iter().zip(ours).zip(peers).flat_map(|(((name, _), ours), (valkey, redis))| {
         let (our_tail, our_longest) = (median(ours.0), median(ours.1));
-        let tail = median(valkey.0).min(median(redis.0));
-        let longest = median(valkey.1).min(median(redis.1));
+        let tail = [valkey.0, redis.0].map(median);
+        let longest = [valkey.1, redis.1].map(median);
         [
             Row::against(format!("p99.9 of GET during {name}"), "µs", our_tail, tail, 1.0),
             Row::shown(format!("the longest GET during {name}"), "µs", our_longest, longest),

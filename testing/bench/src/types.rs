@@ -1,10 +1,10 @@
 //! CPU time per request for one command or two of each data type, with and without pipelines.
 
 use super::loader::load;
-use super::report::Row;
-use super::server::{Kind, Server};
+use super::report::{RATE, Row};
+use super::server::Server;
 use super::{Size, speed};
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 
 /// The data that a case needs before the measurement.
 #[derive(Clone, Copy)]
@@ -122,7 +122,7 @@ fn measure_with(binary: &str, size: Size, pipeline: u64) -> Outcome<Vec<Row>> {
             Some(limit) => Row::against(cpu, "µs", ours.0, theirs.0, limit),
             None => Row::shown(cpu, "µs", ours.0, theirs.0),
         });
-        rows.push(Row::shown(format!("{name}: throughput"), "requests/s", ours.1, theirs.1));
+        rows.push(Row::shown(format!("{name}: throughput"), RATE, ours.1, theirs.1));
     }
     Ok(rows)
 }
