@@ -94,8 +94,8 @@ const QUICK: Size = Size {
 enum Peers {
     Servers(&'static [Kind]),
     Twemproxy,
-    /// Shoal, built with the profile `package`.
-    Package,
+    /// Shoal, built with the profile `dist`.
+    Dist,
 }
 
 const ALL_PEERS: [Kind; 3] = [Kind::Redis, Kind::Valkey, Kind::Redis8];
@@ -108,7 +108,7 @@ const NONE: Peers = Peers::Servers(&[]);
 enum Measure {
     /// Takes the path of Shoal's program.
     One(fn(&str, Size) -> Outcome<Vec<Row>>),
-    /// Takes the programs of the profiles `release` and `package`. The second build is slow, so only `--only` runs the part.
+    /// Takes the programs of the profiles `release` and `dist`. The second build is slow, so only `--only` runs the part.
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
@@ -133,7 +133,7 @@ const PARTS: [(&str, Measure, Peers); 21] = [
     ("proxy", Measure::One(proxy::measure), Peers::Twemproxy),
     ("threads", Measure::One(threads::measure), NEWEST),
     ("hostile", Measure::One(hostile::measure), REDIS),
-    ("profiles", Measure::Both(profiles::measure), Peers::Package),
+    ("profiles", Measure::Both(profiles::measure), Peers::Dist),
 ];
 
 #[derive(clap::Args)]
@@ -148,14 +148,14 @@ pub struct Options {
     #[arg(long, value_name = "PART,PART", value_delimiter = ',', value_parser = PARTS.map(|(name, ..)| name))]
     only: Vec<String>,
     /// The cargo profile to build and measure. With --binary, the profile that built this program.
-    #[arg(long, default_value = "release", value_parser = ["release", "package"])]
+    #[arg(long, default_value = "release", value_parser = ["release", "dist"])]
     profile: String,
     /// The program to measure instead of a new build
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
-    /// The second program of the part `profiles`, instead of a new build with the profile `package`
+    /// The second program of the part `profiles`, instead of a new build with the profile `dist`
     #[arg(long, value_name = "PATH")]
-    package_binary: Option<PathBuf>,
+    dist_binary: Option<PathBuf>,
     /// Measure nothing. Write the charts and the generated tables from docs/benchmarks/results.tsv.
     #[arg(long, exclusive = true)]
     render: bool,
@@ -163,17 +163,17 @@ pub struct Options {
 
 /// Runs the measurements and prints their rows. After each part, renews the data file, the charts and the documents.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { quick, json, only, profile, binary, package_binary, render } = options;
+    let Options { quick, json, only, profile, binary, dist_binary, render } = options;
     if render {
         return page::write(&results::read()?);
     }
     let is_named = |name: &str| only.iter().any(|word| word == name);
     if is_named("profiles") && profile != "release" {
-        return Err("the part profiles compares release with package: leave out --profile".to_owned());
+        return Err("the part profiles compares release with dist: leave out --profile".to_owned());
     }
     // Builds come first, because the measurements pin this process to one core.
     let binary = program(binary, &profile)?;
-    let package = is_named("profiles").then(|| program(package_binary, "package")).transpose()?;
+    let dist = is_named("profiles").then(|| program(dist_binary, "dist")).transpose()?;
     let size = if quick { QUICK } else { FULL };
     let mut rows = Vec::new();
     for (name, measure, peers) in PARTS {
@@ -185,7 +185,7 @@ pub fn run(options: Options) -> Outcome<()> {
         Core::Load.enter();
         let measured = match measure {
             Measure::One(measure) => measure(&binary, size)?,
-            Measure::Both(measure) => measure(&binary, package.as_deref().unwrap_or_default(), size)?,
+            Measure::Both(measure) => measure(&binary, dist.as_deref().unwrap_or_default(), size)?,
         };
         if !quick {
             let (order, origin) = (PARTS.map(|(name, ..)| name), results::origin(&profile)?);
@@ -211,7 +211,7 @@ impl Peers {
             Self::Twemproxy => {
                 Ok(vec![format!("twemproxy {}", server::version("nutcracker", "nutcracker-")?)])
             }
-            Self::Package => Ok(vec![format!("Shoal {}, profile package", env!("CARGO_PKG_VERSION"))]),
+            Self::Dist => Ok(vec![format!("Shoal {}, profile dist", env!("CARGO_PKG_VERSION"))]),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The price of the quick build: CPU time per request of the profile `release`, relative to the profile `package`.
+//! The price of the quick build: CPU time per request of the profile `release`, relative to the profile `dist`.
 //!
 //! The speed of the machine changes within seconds, so there are many short pairs of rounds. The ratio is the median of the
 //! ratios of these pairs. One process can be some percent faster than the next, so both programs are started several times.
@@ -17,10 +17,10 @@ const PIPELINE: u64 = 16;
 const PAIRS: usize = 4;
 
 /// Compares two programs. The load generator is that of `release` for both.
-pub fn measure(release: &str, package: &str, size: Size) -> Outcome<Vec<Row>> {
+pub fn measure(release: &str, dist: &str, size: Size) -> Outcome<Vec<Row>> {
     let mut samples = [GET, SET, INCR, HSET, ZADD, LPUSH, MSET].map(|case| (case, Vec::new()));
     for _ in 0..size.rounds {
-        let servers = [Server::start(Kind::Shoal, release)?, Server::start(Kind::Shoal, package)?];
+        let servers = [Server::start(Kind::Shoal, release)?, Server::start(Kind::Shoal, dist)?];
         for server in &servers {
             load(server.port, 0..KEYS, set)?;
         }

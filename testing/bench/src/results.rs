@@ -135,12 +135,12 @@ mod tests {
             let rows: Vec<Row> = names.iter().map(row).collect();
             replace(text, &["a", "ab"], part, &rows, &["V 9".to_owned(), "R 8".to_owned()], origin)
         };
-        let text = put("", "ab", &["x"], "Monday\tbox\tpackage");
-        let text = put(&text, "a", &["x", "y"], "Monday\tbox\tpackage");
+        let text = put("", "ab", &["x"], "Monday\tbox\tdist");
+        let text = put(&text, "a", &["x", "y"], "Monday\tbox\tdist");
         let text = put(&text, "a", &["z"], "Friday\tbox\trelease");
         let expected = [
             "a\tz\ts\t1.00\t4.00 / 2.00\tV 9 / R 8\t0.50\t0.8 ×\tkept\tFriday\tbox\trelease",
-            "ab\tx\ts\t1.00\t4.00 / 2.00\tV 9 / R 8\t0.50\t0.8 ×\tkept\tMonday\tbox\tpackage",
+            "ab\tx\ts\t1.00\t4.00 / 2.00\tV 9 / R 8\t0.50\t0.8 ×\tkept\tMonday\tbox\tdist",
         ];
         assert_eq!(text.lines().skip(1).collect::<Vec<_>>(), expected);
         assert_eq!(parse(&text).unwrap()[0].best_peer(), Some(("R 8", "2.00")));
