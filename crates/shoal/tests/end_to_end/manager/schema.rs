@@ -1,12 +1,14 @@
 //! A validator for the parts of JSON Schema that `docs/manager-schema.json` uses.
+//!
+//! The schema accepts unknown fields, because later releases add some. This validator refuses them, so that every field is documented.
 
 use serde_json::Value as Json;
-use std::path::Path;
+
+const SCHEMA: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manager-schema.json"));
 
 /// Checks that the text is one object that matches this definition of the schema.
 pub fn assert_valid(name: &str, text: &str) -> Json {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/manager-schema.json");
-    let schema: Json = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    let schema: Json = serde_json::from_str(SCHEMA).unwrap();
     let object: Json = serde_json::from_str(text).unwrap_or_else(|error| panic!("{name}: {error}: {text}"));
     let complaint = complaint(&schema, &schema["$defs"][name], &object, name);
     assert_eq!(complaint, None, "{text}");
@@ -49,10 +51,7 @@ fn complaint(root: &Json, schema: &Json, value: &Json, place: &str) -> Option<St
     }
     fields.iter().find_map(|(name, field)| match known.get(name) {
         Some(schema) => complaint(root, schema, field, &format!("{place}.{name}")),
-        None if schema["additionalProperties"] == false => {
-            Some(format!("{place}: {name} is not in the schema"))
-        }
-        None => None,
+        None => Some(format!("{place}: {name} is not in the schema")),
     })
 }
 
@@ -70,11 +69,16 @@ fn is_of_type(name: &str, value: &Json) -> bool {
 }
 
 #[test]
+fn the_published_schema_accepts_fields_of_later_releases() {
+    assert!(!SCHEMA.contains("additionalProperties"));
+}
+
+#[test]
 fn the_schema_refuses_what_is_wrong() {
     let root: Json = serde_json::json!({"$defs": {"id": {"type": "string"}}});
     let schema = serde_json::json!({
         "type": "object", "properties": {"id": {"$ref": "#/$defs/id"}, "n": {"type": ["integer", "null"]}},
-        "required": ["id"], "additionalProperties": false,
+        "required": ["id"],
     });
     for (value, is_right) in [
         (serde_json::json!({"id": "a", "n": 3}), true),
