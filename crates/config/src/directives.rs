@@ -149,17 +149,20 @@ directives! {
     // TLS
     /// Whether clients must show a certificate.
     tls_auth_clients: AuthClients = AuthClients::Yes, "tls-auth-clients", Kind::Choice(AuthClients::WORDS), [];
-    /// The part of a client's certificate that names its user (Valkey 9).
+    /// The part of a client's certificate that names the user as whom it is logged in (Valkey 9).
     tls_auth_clients_user: TlsClientUser = TlsClientUser::Off, "tls-auth-clients-user", Kind::Choice(TlsClientUser::WORDS), [HIDDEN];
     /// Seconds after which changed certificates are loaded (Valkey 9). 0 disables this.
     tls_auto_reload_interval_seconds: u32 = 0, "tls-auto-reload-interval", integer(0, INT), [HIDDEN];
-    /// A directory of certificates of authorities.
+    /// A directory of certificates of authorities. Only the names from `openssl rehash` count. In a directory without such names,
+    /// all files count except backups such as `ca.crt.bak`.
     tls_ca_cert_dir: String = String::new(), "tls-ca-cert-dir", OPTIONAL, [VOLATILE];
-    /// A file of certificates of authorities.
+    /// A file of certificates of authorities. An expired authority is not trusted. A self-signed certificate with `CA:FALSE` is
+    /// accepted itself, but cannot sign others. Intermediate certificates in this file complete the server's own chain.
     tls_ca_cert_file: String = String::new(), "tls-ca-cert-file", OPTIONAL, [VOLATILE];
     /// The server's certificate.
     tls_cert_file: String = String::new(), "tls-cert-file", OPTIONAL, [VOLATILE];
-    /// Ciphers of TLS 1.2 and older.
+    /// The ciphers of TLS 1.2, as a list of OpenSSL. That version ends a connection after 256 GiB with AES-GCM, so Shoal's links
+    /// prefer ChaCha20 there.
     tls_ciphers: String = String::new(), "tls-ciphers", OPTIONAL, [];
     /// Cipher suites of TLS 1.3.
     tls_ciphersuites: String = String::new(), "tls-ciphersuites", OPTIONAL, [];
@@ -200,7 +203,8 @@ directives! {
     crash_log_enabled: bool = true, "crash-log-enabled", Kind::Bool, [];
     /// Whether a crash report ends with a test of the memory.
     crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", Kind::Bool, [];
-    /// Whether the server runs in the background.
+    /// Whether the server runs in the background. The command then ends when the data are loaded, or with exit code 1 and the
+    /// reason.
     daemonize: bool = false, "daemonize", Kind::Bool, [IMMUTABLE];
     /// The number of databases.
     databases: u32 = 16, "databases", integer(1, INT), [IMMUTABLE];
@@ -277,7 +281,7 @@ directives! {
     /// hash fields, of Redis 7.4 or of Valkey 9. With 11, the fields keep the format of the server that they came from, and new data
     /// get that of Valkey. Only Shoal has this directive.
     rdb_version_compat: u16 = 11, "rdb-version-compat", integer(10, 80), [];
-    /// Whether snapshots end with a checksum.
+    /// Whether snapshots end with a checksum. Without it, damage is found only where it breaks the structure.
     rdbchecksum: bool = true, "rdbchecksum", Kind::Bool, [IMMUTABLE];
     /// Whether strings in snapshots are compressed.
     rdbcompression: bool = true, "rdbcompression", Kind::Bool, [];
@@ -351,11 +355,13 @@ directives! {
     // Security
     /// The channels that a new user may use.
     acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels, "acl-pubsub-default", Kind::Choice(AclPubsubDefault::WORDS), [];
-    /// The file that contains the users. `ACL LOAD` reads it again, and `ACL SAVE` writes it.
+    /// The file that contains the users. `ACL LOAD` reads it again, and `ACL SAVE` writes it. It can have comments, which `ACL
+    /// SAVE` drops. Rules for commands that only Redis 8 or Valkey has are kept.
     aclfile: String = String::new(), "aclfile", TEXT, [IMMUTABLE];
     /// The length of the log of refused commands.
     acllog_max_len: u64 = 128, "acllog-max-len", integer(0, LONG), [];
-    /// The password of the default user.
+    /// The password of the user `default`. A line `user default` replaces it, with a warning in the log. With an `aclfile`,
+    /// `CONFIG REWRITE` also writes that line if it would undo a new password.
     requirepass: Vec<u8> = Vec::new(), "requirepass", OPTIONAL, [SENSITIVE];
     // Clients
     /// The maximum number of unprocessed bytes from one client.
@@ -368,9 +374,11 @@ directives! {
     }, "client-output-buffer-limit", Kind::Special("class, hard limit, soft limit and seconds, for each class"), [MULTIPLE];
     /// The maximum number of connected clients.
     maxclients: u32 = 10000, "maxclients", integer(1, UNSIGNED), [];
-    /// Further places for local clients that manage the server, when `maxclients` are connected.
+    /// Further places for local clients when `maxclients` are connected. They can use commands like `CLIENT LIST`, `CLIENT KILL`
+    /// and `CONFIG SET`. Any other command ends the connection, and so does a second without a command.
     maxclients_admin_reserve: u32 = 8, "maxclients-admin-reserve", integer(0, UNSIGNED), [];
-    /// The maximum memory of all clients together.
+    /// The maximum memory of all clients together, such as unread replies and incomplete requests. With 0, they can use as much
+    /// as `maxmemory` again.
     maxmemory_clients: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory-clients", Kind::MemoryOrPercent, [];
     /// The longest argument of a command.
     proto_max_bulk_len_bytes: u64 = 536870912, "proto-max-bulk-len", memory(1048576, LONG), [];
@@ -415,7 +423,9 @@ directives! {
     lfu_decay_time_minutes: u32 = 1, "lfu-decay-time", integer(0, INT), [];
     /// How slowly the use counter of a key grows.
     lfu_log_factor: u32 = 10, "lfu-log-factor", integer(0, INT), [];
-    /// The memory limit. 0 means no limit.
+    /// The memory limit. 0 means no limit. It does not include append-only buffers, replica output that exceeds the backlog, data
+    /// that waits for clients, and the memory of Lua. With `maxmemory-policy noeviction`, writes that need memory fail at the
+    /// limit.
     maxmemory_bytes: u64 = 0, "maxmemory", memory(0, UNSIGNED_LONG), [];
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
@@ -480,8 +490,10 @@ directives! {
     busy_reply_threshold_ms: u64 = 5000, "busy-reply-threshold" / "lua-time-limit", integer(0, LONG), [];
     /// Whether scripts may use functions that were removed from the sandbox.
     lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", Kind::Bool, [IMMUTABLE HIDDEN];
-    /// The memory limit of scripts, and that of functions. 0 means `maxmemory`, but at least 64 MiB, and no limit without
-    /// `maxmemory`. Only Shoal has this directive.
+    /// The memory limit of the values of a script, and that of loaded functions. 0 means `maxmemory`, but at least 64 MiB, and no
+    /// limit without `maxmemory`. Garbage, cached scripts, and the buffers for a script's commands and replies do not count. For
+    /// a moment, a script can use a multiple of the limit. With 0, one call of `redis.call`, `cjson`, `cmsgpack` or `struct` can
+    /// exceed it. Only Shoal has this directive.
     lua_memory_limit_bytes: u64 = 0, "lua-memory-limit", memory(0, UNSIGNED_LONG), [];
     // Cluster
     /// Whether sharded channels work while the cluster is down.
