@@ -1,11 +1,14 @@
 #!/bin/bash
-# Makes this process a bare machine for one document: its own files, addresses and processes, with only Shoal installed.
+# Makes this process a bare machine for one document: its own files, addresses and processes, with Shoal installed.
 #
-# `cargo xtask documents` starts it through unshare. Everything is in memory, and goes when the shell at the end ends.
+# `cargo xtask documents` and `cargo xtask manual` start it through unshare. Its files are in memory, and end with its shell.
 # SHOAL is the program. ADDRESSES are those of the machine.
 set -eu
 
+PATH=$PATH:/usr/sbin:/sbin
 root=/mnt
+# The program can be below the directory that the next mount hides.
+exec 3< "$SHOAL"
 mount -t tmpfs machine "$root"
 mkdir -p "$root"/{dev,etc,proc,root,run,tmp,usr,var}
 for directory in bin sbin lib lib64; do
@@ -27,8 +30,9 @@ for address in $ADDRESSES; do
 done
 
 mkdir "$root/usr/local/bin"
-cp "$SHOAL" "$root/usr/local/bin/shoal"
-chroot "$root" /usr/local/bin/shoal install-links /usr/local/bin > /dev/null
+touch "$root/usr/local/bin/shoal"
+mount --no-canonicalize --bind /proc/self/fd/3 "$root/usr/local/bin/shoal"
+exec 3<&-
 stty -echo
 cd "$root"
 # The prompt tells the reader the exit code. No one types it by accident.

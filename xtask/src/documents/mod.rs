@@ -6,22 +6,26 @@
 //! ```
 //! [`script`] describes the form of the files.
 
-mod script;
+pub mod script;
 mod terminal;
 
+pub use terminal::can_run;
+
 use script::{Part, Script, Step};
-use shoal_harness::{Outcome, process, workspace};
+use shoal_harness::{Outcome, workspace};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use terminal::Terminal;
 
 /// How long a program may need for an answer, and a cluster for a change that the document waits for.
 const LIMIT: Duration = Duration::from_secs(60);
-const INTERVAL: Duration = Duration::from_millis(300);
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The report shows the duration of steps that take at least this long.
+const SLOW: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// The documents to follow, by the names of their files. Without names: all
+    /// The documents to follow, by the names of their files without the extension. Without names: all
     names: Vec<String>,
     /// Print what the programs print, too
     #[arg(long)]
@@ -31,10 +35,20 @@ pub struct Options {
     binary: Option<PathBuf>,
 }
 
+impl Options {
+    /// Calls a function like [`follow`] with these options, and prints its summary.
+    pub fn apply(self, follow: fn(&Path, &[String], Shown) -> Outcome<String>) -> Outcome<()> {
+        // A build would be wasted without namespaces.
+        can_run()?;
+        let binary = workspace::program_or(self.binary)?;
+        let summary = follow(&binary, &self.names, if self.output { Shown::Output } else { Shown::Steps })?;
+        println!("{summary}");
+        Ok(())
+    }
+}
+
 pub fn run(options: Options) -> Outcome<()> {
-    let binary = workspace::program_or(options.binary)?;
-    follow(&binary, &options.names, if options.output { Shown::Output } else { Shown::Steps })
-        .map(|summary| println!("{summary}"))
+    options.apply(follow)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,54 +60,61 @@ pub enum Shown {
     Output,
 }
 
-/// Follows documents at the same time.
+/// Follows the documents with these names, or all of them. Returns a summary.
 ///
 /// # Errors
-/// The names of the documents that failed.
+/// The names of the documents that failed, or the reason of [`can_run`].
 pub fn follow(binary: &Path, names: &[String], shown: Shown) -> Outcome<String> {
-    if !process::succeeds("unshare", &terminal::NAMESPACES) {
-        return Ok("not followed, because this machine allows no namespaces".to_owned());
-    }
-    let scripts = Script::all()?;
+    let scripts = chosen(Script::all_in("tests/documents/")?, names)?;
+    play_all(&scripts, binary, shown)?;
+    let steps = scripts.iter().flat_map(|script| &script.parts).filter_map(Part::step).count();
+    Ok(format!("{steps} steps"))
+}
+
+/// Returns the scripts with these names, or all of them if there are no names.
+pub fn chosen(mut scripts: Vec<Script>, names: &[String]) -> Outcome<Vec<Script>> {
     if let Some(unknown) = names.iter().find(|name| !scripts.iter().any(|script| script.name == **name)) {
         return Err(format!("no document is called {unknown}"));
     }
-    let chosen = scripts.iter().filter(|script| names.is_empty() || names.contains(&script.name));
+    scripts.retain(|script| names.is_empty() || names.contains(&script.name));
+    Ok(scripts)
+}
+
+/// Plays scripts at the same time, each on a machine of its own.
+///
+/// # Errors
+/// The names of the scripts that failed, or the reason of [`can_run`].
+pub fn play_all(scripts: &[Script], binary: &Path, shown: Shown) -> Outcome<()> {
+    can_run()?;
     let outcomes: Vec<_> = std::thread::scope(|scope| {
-        let running: Vec<_> = chosen
+        let running: Vec<_> = scripts
+            .iter()
             .map(|script| {
-                let follow = move || {
-                    let mut story = Vec::new();
+                scope.spawn(move || {
+                    let (start, mut story) = (Instant::now(), Vec::new());
                     let outcome = play(script, binary, shown, &mut story);
-                    (script, story, outcome)
-                };
-                scope.spawn(follow)
+                    (script, story, outcome, start.elapsed())
+                })
             })
             .collect();
         running.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
     });
     let mut failed = Vec::new();
-    let mut steps = 0;
     for outcome in outcomes {
-        let (script, story, outcome) = outcome.map_err(|_| "the reader of a document has panicked")?;
-        steps += story.len();
+        let (script, story, outcome, time) = outcome.map_err(|_| "the reader of a document has panicked")?;
         if shown != Shown::Failures || outcome.is_err() {
-            println!("\n{}\n{}", script.name, story.join("\n"));
+            println!("\n{} ({:.1} s)\n{}", script.name, time.as_secs_f64(), story.join("\n"));
         }
         if let Err(reason) = outcome {
             println!("  FAILED: {reason}");
             failed.push(script.name.as_str());
         }
     }
-    if failed.is_empty() {
-        Ok(format!("{steps} steps"))
-    } else {
-        Err(format!("documents: {}", failed.join(", ")))
-    }
+    if failed.is_empty() { Ok(()) } else { Err(format!("these documents failed: {}", failed.join(", "))) }
 }
 
 fn play(script: &Script, binary: &Path, shown: Shown, story: &mut Vec<String>) -> Outcome<()> {
-    let mut terminal = Terminal::open(binary, &script.addresses)?;
+    let mut terminal = Terminal::open(binary, &script.addresses, LIMIT)?;
     for (index, part) in script.parts.iter().enumerate() {
         match part {
             Part::Title(title) => story.push(format!("# {title}")),
@@ -102,8 +123,12 @@ fn play(script: &Script, binary: &Path, shown: Shown, story: &mut Vec<String>) -
                 story.push(format!("  {}", step.shown()));
                 let next = script.parts.iter().skip(index + 1).find_map(Part::step);
                 let next = next.and_then(|step| step.prompt.as_deref());
+                let start = Instant::now();
                 let output = take(step, next, &mut terminal);
-                let output = output.map_err(|reason| format!("line {}: {reason}", step.line))?;
+                let output = output.map_err(|reason| format!("{}: {reason}", step.place))?;
+                if start.elapsed() >= SLOW {
+                    story.push(format!("    took {:.1} s", start.elapsed().as_secs_f64()));
+                }
                 if shown == Shown::Output {
                     story.push(output);
                 }

@@ -22,6 +22,7 @@ pub struct Script {
     pub parts: Vec<Part>,
 }
 
+#[derive(Clone)]
 pub enum Part {
     Title(String),
     LeftOut(String),
@@ -35,16 +36,19 @@ impl Part {
 }
 
 /// One thing that is typed, and what must follow.
+#[derive(Clone)]
 pub struct Step {
-    /// Its line in the file.
-    pub line: usize,
+    /// Its file and line.
+    pub place: String,
     /// The prompt of a program. `None` for the shell.
     pub prompt: Option<String>,
     pub typed: String,
     pub repeats: bool,
     code: u8,
-    expected: Vec<String>,
-    forbidden: Vec<String>,
+    /// Lines that must be printed. `…` means any text.
+    pub expected: Vec<String>,
+    /// Texts that must not be printed.
+    pub forbidden: Vec<String>,
 }
 
 /// Names and values, the longest names first.
@@ -55,32 +59,26 @@ pub fn replaced(text: &str, variables: &Variables) -> String {
 }
 
 impl Script {
-    /// All documents, in the order of their names.
-    pub fn all() -> Outcome<Vec<Self>> {
+    /// Reads the scripts of a directory in the order of their names. `directory` ends with a slash.
+    pub fn all_in(directory: &str) -> Outcome<Vec<Self>> {
         let mut scripts = Vec::new();
         for path in workspace::files()? {
-            let name = path.strip_prefix("tests/documents/").and_then(|name| name.strip_suffix(".steps"));
-            if let (Some(name), Some(text)) = (name, workspace::text(&path)?) {
-                scripts.push(Self::read(name, &text).map_err(|error| format!("{path}: {error}"))?);
+            let name = path.strip_prefix(directory).and_then(|name| name.strip_suffix(".steps"));
+            if let Some(name) = name.filter(|name| !name.contains('/')) {
+                let text = workspace::text(&path)?.ok_or_else(|| format!("{path} is not text"))?;
+                scripts.push(Self::read(name, &path, &text).map_err(|error| format!("{path}: {error}"))?);
             }
         }
         Ok(scripts)
     }
 
-    fn read(name: &str, text: &str) -> Outcome<Self> {
+    pub fn read(name: &str, path: &str, text: &str) -> Outcome<Self> {
         let mut script = Self { name: name.to_owned(), addresses: String::new(), parts: Vec::new() };
         for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
             let line_number = index + 1;
             let step = |prompt: Option<&str>, typed: &str, repeats| {
-                Part::Step(Step {
-                    line: line_number,
-                    prompt: prompt.map(|prompt| prompt.trim_end().to_owned()),
-                    typed: typed.to_owned(),
-                    repeats,
-                    code: 0,
-                    expected: Vec::new(),
-                    forbidden: Vec::new(),
-                })
+                let prompt = prompt.map(|prompt| prompt.trim_end().to_owned());
+                Part::Step(Step { prompt, repeats, ..Step::new(format!("{path}:{line_number}"), typed) })
             };
             if let Some(addresses) = line.strip_prefix("addresses ") {
                 addresses.clone_into(&mut script.addresses);
@@ -107,6 +105,12 @@ impl Script {
 }
 
 impl Step {
+    /// Creates a command for the shell that must succeed.
+    pub fn new(place: String, typed: &str) -> Self {
+        let (typed, expected, forbidden) = (typed.to_owned(), Vec::new(), Vec::new());
+        Self { place, prompt: None, typed, repeats: false, code: 0, expected, forbidden }
+    }
+
     /// Adds a line that belongs to the step.
     fn add(&mut self, line: &str) -> Outcome<()> {
         if let Some(more) = line.strip_prefix("> ").or_else(|| (line == ">").then_some("")) {
@@ -154,7 +158,7 @@ mod tests {
     fn output_is_compared_with_patterns() {
         let text =
             "# Title\n- not run\n$ cat <<E\n> a\n> E\n1) …\n$id x\n! error\nexit 3\n1.1:1> «get k»\n\"v\"\n";
-        let script = Script::read("name", text).unwrap();
+        let script = Script::read("name", "path", text).unwrap();
         let steps: Vec<&Step> = script.parts.iter().filter_map(Part::step).collect();
         let [shell, program] = steps.as_slice() else { panic!("{} steps", steps.len()) };
         assert_eq!(shell.typed, "cat <<E\na\nE");
@@ -167,6 +171,6 @@ mod tests {
         {
             check(output, code).unwrap_err();
         }
-        assert!(Script::read("name", "a line without a command").is_err());
+        assert!(Script::read("name", "path", "a line without a command").is_err());
     }
 }

@@ -14,7 +14,24 @@ const MARK: char = '\u{1e}';
 const OUTPUT_MAX: usize = 16 * 1024 * 1024;
 
 /// What a machine does not share with this one. As a user without the rights of root, the machine has its own.
-pub const NAMESPACES: [&str; 6] = ["--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child"];
+const NAMESPACES: [&str; 6] = ["--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child"];
+
+/// Checks that this machine can make the private machines.
+///
+/// # Errors
+/// The reason why it cannot.
+pub fn can_run() -> Result<(), String> {
+    // Some systems allow the namespaces, but refuse mounts and network changes in them.
+    let probe = "mount -t tmpfs machine /mnt && mount -t proc proc /mnt && ip link set lo up";
+    let mut command = Command::new("unshare");
+    command.args(NAMESPACES).args(["sh", "-c", &format!("PATH=$PATH:/usr/sbin:/sbin; {probe}")]);
+    let reason = match command.stdin(Stdio::null()).output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        Err(error) => format!("unshare: {error}"),
+    };
+    Err(format!("this machine allows no namespaces ({reason})"))
+}
 
 pub struct Terminal {
     child: Child,
@@ -24,7 +41,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    pub fn open(binary: &Path, addresses: &str) -> Outcome<Self> {
+    pub fn open(binary: &Path, addresses: &str, limit: Duration) -> Outcome<Self> {
         // `script` gives the programs a terminal, as a user has one.
         let shell = format!("exec unshare {} bash tests/documents/machine.sh", NAMESPACES.join(" "));
         let mut command = Command::new("script");
@@ -45,7 +62,7 @@ impl Terminal {
             }
         });
         let mut terminal = Self { child, keys, screen, variables: Vec::new() };
-        terminal.wait(None, Duration::from_secs(20))?;
+        terminal.wait(None, limit)?;
         Ok(terminal)
     }
 
@@ -68,13 +85,13 @@ impl Terminal {
         let start = Instant::now();
         let mut output = String::new();
         loop {
-            let printed = output.trim_end_matches([' ', '\n', '\r']);
-            if let Some((before, code)) = shell_prompt(printed) {
+            if let Some((before, code)) = shell_prompt(&output) {
                 return match prompt {
                     None => Ok((before.to_owned(), code)),
                     Some(prompt) => Err(format!("the program ended before it printed {prompt:?}:\n{before}")),
                 };
             }
+            let printed = output.trim_end_matches([' ', '\n', '\r']);
             if let Some(before) = prompt.and_then(|prompt| printed.strip_suffix(prompt)) {
                 return Ok((before.to_owned(), 0));
             }
@@ -110,9 +127,10 @@ impl Terminal {
     }
 }
 
-/// What was printed before the prompt of the shell, and the exit code in it.
+/// What was printed before the prompt of the shell, and the exit code in it. A background job can print more behind the prompt.
 fn shell_prompt(printed: &str) -> Option<(&str, u8)> {
-    let (before, code) = printed.strip_suffix(MARK)?.rsplit_once(MARK)?;
+    let (before, rest) = printed.split_once(MARK)?;
+    let (code, _) = rest.split_once(MARK)?;
     Some((before, code.parse().ok()?))
 }
 
@@ -121,5 +139,16 @@ impl Drop for Terminal {
         // Its end ends the shell, and with it all processes of the machine.
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::shell_prompt;
+
+    #[test]
+    fn the_prompt_is_found_before_the_output_of_a_background_job() {
+        assert_eq!(shell_prompt("text\n\u{1e}3\u{1e}a line of a log\n"), Some(("text\n", 3)));
+        assert_eq!(shell_prompt("text\n\u{1e}3"), None);
     }
 }
