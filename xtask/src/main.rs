@@ -8,6 +8,7 @@ mod chaos;
 mod crash;
 mod documents;
 mod fuzz;
+mod manual;
 mod package;
 mod sim;
 mod test;
@@ -45,6 +46,8 @@ enum Verb {
     Diff(diff::Options),
     /// Follow documents about Redis clusters to their end, with Shoal in the place of Redis
     Documents(documents::Options),
+    /// Run the commands of the README and of the pages for users, as they are shown
+    Manual(documents::Options),
     /// Run the test suite of Redis
     Conformance(conformance::Options),
 }
@@ -62,6 +65,7 @@ fn main() -> ExitCode {
         Verb::Sim(options) => sim::run(options),
         Verb::Diff(options) => diff::run(options),
         Verb::Documents(options) => documents::run(options),
+        Verb::Manual(options) => manual::run(options),
         Verb::Conformance(options) => conformance::run(options),
     };
     match outcome {
