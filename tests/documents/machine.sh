@@ -25,6 +25,8 @@ printf 'root:x:0:\n' > "$root/etc/group"
 printf '127.0.0.1 localhost\n' > "$root/etc/hosts"
 
 ip link set lo up
+# Outgoing connections must not take a port on which a document listens later, such as 40001 or 46379.
+echo 50000 65000 > "$root/proc/sys/net/ipv4/ip_local_port_range"
 for address in $ADDRESSES; do
     ip address add "$address/32" dev lo
 done
