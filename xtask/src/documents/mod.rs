@@ -71,7 +71,7 @@ pub fn follow(binary: &Path, names: &[String], shown: Shown) -> Outcome<String> 
     Ok(format!("{steps} steps"))
 }
 
-/// Returns the scripts with these names, or all of them if there are no names.
+/// Returns the scripts with these names, or all of them for an empty list.
 pub fn chosen(mut scripts: Vec<Script>, names: &[String]) -> Outcome<Vec<Script>> {
     if let Some(unknown) = names.iter().find(|name| !scripts.iter().any(|script| script.name == **name)) {
         return Err(format!("no document is called {unknown}"));

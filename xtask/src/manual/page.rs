@@ -89,7 +89,9 @@ fn add_block(items: &mut Vec<Item>, place: &str, language: &str, block: &[Line<'
             return Ok(());
         }
         _ => {
-            return Err("use sh, python, text, conf or toml, or write `<!-- not run: REASON -->` above".into());
+            return Err(
+                "use sh, python, text, conf or toml, or write `<!-- not run: REASON -->` above".into()
+            );
         }
     };
     items.extend(steps.into_iter().map(|step| Item::Part(Part::Step(with_promises(step)))));
