@@ -34,7 +34,7 @@ mod segment;
 mod statistics;
 
 pub use bucket::{Item, ItemMut, ItemRef};
-pub use segment::prefetch_item;
+pub use segment::{prefetch, prefetch_item};
 pub use statistics::Statistics;
 
 use crate::hasher::{Hasher, spread};
@@ -140,7 +140,7 @@ impl<T: Item> Table<T> {
     pub fn prefetch_itself(&self) {
         let address = std::ptr::from_ref(self).cast::<u8>();
         for offset in (0..size_of::<Self>()).step_by(segment::CACHE_LINE_BYTES) {
-            segment::prefetch(address.wrapping_add(offset));
+            prefetch(address.wrapping_add(offset));
         }
     }
 
@@ -157,7 +157,7 @@ impl<T: Item> Table<T> {
         if let (Some(shortcut), Some(place)) = (self.directory.shortcut(hash), self.directory.place(hash)) {
             shortcut.prefetch_bucket(hash);
             if let Some(segment) = self.segments.get(place as usize) {
-                segment::prefetch(std::ptr::from_ref(segment).cast());
+                prefetch(std::ptr::from_ref(segment).cast());
             }
         }
     }

@@ -9,7 +9,7 @@
 
 #![allow(unsafe_code, reason = "one heap block per member, and pointers to it")]
 
-use crate::table::Item;
+use crate::table::{Item, prefetch};
 use shoal_formats::thin_bytes::size_class;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
@@ -158,11 +158,7 @@ impl Link {
 
     #[inline]
     pub fn prefetch(self) {
-        #[cfg(all(target_arch = "x86_64", not(miri)))]
-        // SAFETY: prefetching never faults.
-        unsafe {
-            std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(self.0.as_ptr().cast());
-        }
+        prefetch(self.0.as_ptr().cast());
     }
 }
 
