@@ -20,12 +20,17 @@ use tikv_jemalloc_sys as jemalloc;
 const QUANTUM_BYTES: usize = 8;
 
 /// The options of jemalloc, under the symbol name that jemalloc reads. Freed pages return to the system after half a second,
-/// because growing tables free many pages. Blocks of 8 KiB, the parts of long lists, share groups of 32 pages. By default each
+/// because growing tables free many pages. Blocks of 8 KiB, the parts of long lists, share groups of 128 KiB. By default each
 /// of them would need 128 bytes of administration. Large blocks begin at the start of a page. By default each of them would need
 /// a page more, to begin at a random place.
+///
+/// `slab_sizes` counts the pages of jemalloc. On Arm they have 64 KiB, whatever the kernel uses (see `.cargo/config.toml`).
 #[unsafe(export_name = "_rjem_malloc_conf")]
-pub static OPTIONS: &[u8] =
-    b"dirty_decay_ms:500,muzzy_decay_ms:0,slab_sizes:8192-8192:32,cache_oblivious:false\0";
+pub static OPTIONS: &[u8] = if cfg!(target_arch = "aarch64") {
+    b"dirty_decay_ms:500,muzzy_decay_ms:0,slab_sizes:8192-8192:2,cache_oblivious:false\0"
+} else {
+    b"dirty_decay_ms:500,muzzy_decay_ms:0,slab_sizes:8192-8192:32,cache_oblivious:false\0"
+};
 
 /// The allocator of the process.
 pub struct Jemalloc;
