@@ -1,9 +1,9 @@
 //! Installs the Debian package into an empty directory, upgrades it, and removes it again.
 
-use super::{debian, licences, make};
+use super::{Architecture, Tool, debian, licences, make, packing_tools, require};
 use shoal_client::wait_for;
 use shoal_harness::Outcome;
-use shoal_harness::process::{caught, output};
+use shoal_harness::process::{caught, is_root, output};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,7 +15,21 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// What dpkg itself needs and leaves.
 const BARE: [&str; 4] = ["etc", "usr/bin", "var/lib/dpkg/info", "var/log"];
 
-/// Packs a program and tries the packages out.
+/// Whether [`check`] can run on this machine.
+///
+/// # Errors
+/// The reason why it cannot.
+pub fn can_check() -> Result<(), String> {
+    if !is_root() {
+        return Err("the installation of the Debian package needs the rights of root".to_owned());
+    }
+    let mut tools = packing_tools(Architecture::NATIVE);
+    let own = [("systemd-analyze", "systemd"), ("useradd", "passwd")];
+    tools.extend(own.map(|(name, package)| Tool(name.to_owned(), package.to_owned())));
+    require(&tools)
+}
+
+/// Packs a program and tries the packages out. Fails on a machine that [`can_check`] refuses.
 ///
 /// # Errors
 /// What is wrong with them.
@@ -32,9 +46,6 @@ pub fn check(binary: &Path) -> Outcome<String> {
         }
     }
     check_units(work.path())?;
-    if output(Command::new("id").arg("-u"))?.trim() != "0" {
-        return Ok("not installed, because that needs the rights of root".to_owned());
-    }
     let root = Root::new(work.path().join("root"))?;
     let before = root.files()?;
     root.dpkg(&["--install", &package.to_string_lossy()])?;
@@ -54,9 +65,6 @@ pub fn check(binary: &Path) -> Outcome<String> {
 }
 
 fn check_units(work: &Path) -> Outcome<()> {
-    if !shoal_harness::process::succeeds("systemd-analyze", &["--version"]) {
-        return Ok(());
-    }
     for service in ["shoal-server", "shoal-sentinel", "shoal-proxy"] {
         let path = work.join(format!("{service}.service"));
         std::fs::write(&path, debian::unit(service)?).map_err(|error| error.to_string())?;

@@ -26,7 +26,7 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     }
     tree.copy(&source.join("debian/logrotate"), "etc/logrotate.d/shoal", 0o644)?;
     tree.write("DEBIAN/conffiles", "/etc/logrotate.d/shoal\n", 0o644)?;
-    licences::write(&tree, "usr/share/doc/shoal")?;
+    licences::write(&tree, "usr/share/doc/shoal", contents.architecture)?;
     // Small systems keep only this file of the directory.
     let mut join = Command::new("cat");
     join.args(["LICENSE-APACHE", "LICENSE-MIT", licences::FILE])
@@ -49,17 +49,17 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     for script in SCRIPTS {
         tree.copy(&source.join("debian").join(script), &format!("DEBIAN/{script}"), 0o755)?;
     }
-    let architecture = process::output(Command::new("dpkg").arg("--print-architecture"))?;
+    let architecture = contents.architecture.debian_name();
     let control = format!(
         "Package: shoal\nVersion: {}\nArchitecture: {}\nMaintainer: The developers of Shoal <shoal@localhost>\nSection: database\n\
          Priority: optional\nDepends: passwd{}\nDescription: Redis-compatible, clustered, highly available in-memory store\n One program has \
          the server, Sentinel, the client, the sharding proxy and\n the cluster manager.\n",
         contents.version,
-        architecture.trim(),
-        libraries(&contents.binary)?
+        architecture,
+        libraries(contents)?
     );
     tree.write("DEBIAN/control", control, 0o644)?;
-    let path = output.join(format!("shoal_{}_{}.deb", contents.version, architecture.trim()));
+    let path = output.join(format!("shoal_{}_{}.deb", contents.version, architecture));
     let mut build = Command::new("dpkg-deb");
     build.args(["--root-owner-group", "--build"]).arg(&tree.0).arg(&path).stdout(std::process::Stdio::null());
     process::run(&mut build)?;
@@ -74,12 +74,13 @@ pub fn unit(service: &str) -> Outcome<String> {
 }
 
 /// The packages with the libraries of the program. A static program needs none.
-fn libraries(binary: &Path) -> Outcome<String> {
+fn libraries(contents: &Contents) -> Outcome<String> {
     let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
     let work = Tree(directory.path().to_path_buf());
     tree_control(&work)?;
     let mut command = Command::new("dpkg-shlibdeps");
-    let finished = process::caught(command.arg("-O").arg(binary).current_dir(&work.0), LIMIT)?;
+    command.env("DEB_HOST_ARCH", contents.architecture.debian_name());
+    let finished = process::caught(command.arg("-O").arg(&contents.binary).current_dir(&work.0), LIMIT)?;
     if !finished.success {
         return Err(finished.output);
     }

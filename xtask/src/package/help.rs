@@ -1,9 +1,9 @@
 //! The programs in the binary with their options, as `--help` shows them.
 
+use super::Architecture;
 use shoal_harness::Outcome;
 use shoal_harness::process::caught;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(10);
@@ -41,19 +41,22 @@ impl Program {
 }
 
 /// Asks the binary for its programs.
-pub fn programs(binary: &Path) -> Outcome<Vec<Program>> {
-    let own = help(binary, &[])?;
+pub fn programs(binary: &Path, architecture: Architecture) -> Outcome<Vec<Program>> {
+    let own = help(binary, architecture, &[])?;
     let mut programs = list(&own);
+    if programs.is_empty() {
+        return Err(format!("shoal --help lists no programs: {own}"));
+    }
     for program in &mut programs {
-        program.help = help(binary, &[&program.name])?;
+        program.help = help(binary, architecture, &[&program.name])?;
     }
     let summary = "a Redis-compatible, clustered, highly available in-memory store".to_owned();
     programs.insert(0, Program { name: String::new(), summary, help: own });
     Ok(programs)
 }
 
-fn help(binary: &Path, words: &[&str]) -> Outcome<String> {
-    let mut command = Command::new(binary);
+fn help(binary: &Path, architecture: Architecture, words: &[&str]) -> Outcome<String> {
+    let mut command = architecture.command(binary);
     let finished = caught(command.args(words).arg("--help"), LIMIT)?;
     let binary = binary.to_string_lossy();
     let text = finished.output.replace(&*binary, "shoal");

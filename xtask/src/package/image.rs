@@ -16,7 +16,7 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     let work = tempfile::tempdir().map_err(|error| error.to_string())?;
     let layer = Tree(work.path().join("layer"));
     layer.copy(&contents.binary, "usr/bin/shoal", 0o755)?;
-    licences::write(&layer, "usr/share/doc/shoal")?;
+    licences::write(&layer, "usr/share/doc/shoal", contents.architecture)?;
     for link in LINKS {
         std::os::unix::fs::symlink("shoal", layer.0.join("usr/bin").join(link))
             .map_err(|error| error.to_string())?;
@@ -31,7 +31,7 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     process::run(pack.arg("--file").arg(&layer_tar).arg("--directory").arg(&layer.0).args(["data", "usr"]))?;
     let digest = digest_of(&layer_tar)?;
     let configuration = json!({
-        "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
+        "architecture": contents.architecture.debian_name(),
         "os": "linux",
         "created": "1970-01-01T00:00:00Z",
         "config": {
@@ -51,7 +51,10 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     let tags = [format!("shoal:{}", contents.version), "shoal:latest".to_owned()];
     let manifest = json!([{"Config": "config.json", "RepoTags": tags, "Layers": ["layer.tar"]}]);
     image.write("manifest.json", manifest.to_string(), 0o644)?;
-    let path = output.join(format!("shoal-{}-image.tar", contents.version));
+    // The image for another machine must not replace the one for this machine.
+    let architecture = contents.architecture;
+    let suffix = if architecture.is_native() { String::new() } else { format!("-{}", architecture.name()) };
+    let path = output.join(format!("shoal-{}{suffix}-image.tar", contents.version));
     tar(&image.0, ".", &path)?;
     Ok(path)
 }

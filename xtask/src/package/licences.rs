@@ -1,6 +1,6 @@
 //! The licences of all that the program contains: crates, the C libraries in them, and the libraries of the compiler.
 
-use super::Tree;
+use super::{Architecture, Library, Tree};
 use serde_json::Value;
 use shoal_harness::{Outcome, process, workspace};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,27 +17,30 @@ const LUA: (&str, &str, &str) = ("lua-src", "lua-5.1.5/lua.h", "* Copyright (C)"
 pub const MUSL: &str = "/usr/share/doc/musl/copyright";
 
 /// Writes all licences into a directory of a package.
-pub fn write(tree: &Tree, directory: &str) -> Outcome<()> {
+pub fn write(tree: &Tree, directory: &str, architecture: Architecture) -> Outcome<()> {
     for file in ["LICENSE-APACHE", "LICENSE-MIT"] {
         tree.copy(&workspace::root().join(file), &format!("{directory}/{file}"), 0o644)?;
     }
     let standard = compiler_documents()?.join("COPYRIGHT-library.html");
     tree.copy(&standard, &format!("{directory}/RUST-LIBRARY-LICENSES.html"), 0o644)?;
-    tree.write(&format!("{directory}/{FILE}"), third_party()?, 0o644)
-}
-
-fn rustc(fact: &str) -> Outcome<String> {
-    Ok(process::output(Command::new("rustc").args(["--print", fact]))?.trim().to_owned())
+    tree.write(&format!("{directory}/{FILE}"), third_party(architecture)?, 0o644)
 }
 
 fn compiler_documents() -> Outcome<PathBuf> {
-    Ok(Path::new(&rustc("sysroot")?).join("share/doc/rust"))
+    let root = process::output(Command::new("rustc").args(["--print", "sysroot"]))?;
+    Ok(Path::new(root.trim()).join("share/doc/rust"))
 }
 
 /// Each text once, below the names of its users.
-fn third_party() -> Outcome<String> {
+fn third_party(architecture: Architecture) -> Outcome<String> {
     let mut cargo = workspace::cargo();
-    cargo.args(["metadata", "--format-version", "1", "--filter-platform", &rustc("host-tuple")?]);
+    cargo.args([
+        "metadata",
+        "--format-version",
+        "1",
+        "--filter-platform",
+        &architecture.target(Library::Gnu),
+    ]);
     let metadata: Value =
         serde_json::from_str(&process::output(&mut cargo)?).map_err(|error| error.to_string())?;
     let used = dependencies(&metadata);
@@ -129,7 +132,7 @@ fn text(value: &Value) -> &str {
 mod tests {
     #[test]
     fn crates_and_their_c_libraries_are_listed() {
-        let all = super::third_party().unwrap();
+        let all = super::third_party(super::Architecture::NATIVE).unwrap();
         for wanted in ["\nmio ", "jemalloc/COPYING", "Lua.org, PUC-Rio", "\nrustls "] {
             assert!(all.contains(wanted), "{wanted}");
         }

@@ -6,6 +6,7 @@
 //!   the program  ────────────────────────────┴──► .tar.gz, image
 //! ```
 
+pub mod architecture;
 mod check;
 mod completions;
 mod debian;
@@ -14,21 +15,21 @@ mod image;
 mod licences;
 mod manual;
 
-pub use check::check;
+pub use check::{can_check, check};
 
+use architecture::{Architecture, Library, Tool, require};
 use shoal_harness::{Outcome, process, workspace};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-/// The target whose programs need no library of the system. They use about a tenth more CPU time, so the Debian package has a program for
-/// Debian's libraries.
-const TARGET: &str = "x86_64-unknown-linux-musl";
 
 #[derive(clap::Args)]
 pub struct Options {
     /// The program to pack instead of a new build
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
+    /// The processor that the packages are for [default: that of this machine]
+    #[arg(long, value_name = "NAME", conflicts_with = "binary")]
+    architecture: Option<Architecture>,
     /// The directory for the packages [default: target/packages]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
@@ -37,6 +38,7 @@ pub struct Options {
 /// What all packages contain.
 struct Contents {
     binary: PathBuf,
+    architecture: Architecture,
     version: String,
     /// The programs that the binary contains.
     programs: Vec<help::Program>,
@@ -50,10 +52,11 @@ pub fn run(options: Options) -> Outcome<()> {
     };
     let binaries = match options.binary {
         Some(binary) => [binary.clone(), binary],
-        None if !Path::new(licences::MUSL).exists() => {
-            return Err(format!("{} is missing. Install musl-tools with its documents.", licences::MUSL));
+        None => {
+            let architecture = options.architecture.unwrap_or(Architecture::NATIVE);
+            can_build(architecture)?;
+            [build(architecture, Library::Gnu)?, build(architecture, Library::Musl)?]
         }
-        None => [build(None)?, build(Some(TARGET))?],
     };
     for path in make([&binaries[0], &binaries[1]], &output)? {
         println!("{}", path.display());
@@ -61,24 +64,38 @@ pub fn run(options: Options) -> Outcome<()> {
     Ok(())
 }
 
-/// Builds the program for this system, or for another target.
-fn build(target: Option<&str>) -> Outcome<PathBuf> {
-    let mut cargo = workspace::cargo();
-    cargo.args(["build", "--release", "--package", "shoal", "--bin", "shoal"]);
-    if let Some(target) = target {
-        cargo.args(["--target", target]).env("CC_x86_64_unknown_linux_musl", "musl-gcc");
-    }
-    process::run(&mut cargo).map_err(|error| match target {
-        None => error,
-        Some(target) => format!(
-            "{error}\nthe build needs `rustup target add {target}`, and musl-gcc from the Debian package musl-tools"
-        ),
-    })?;
-    let directory = workspace::target_directory()?;
-    Ok(target.map_or(directory.clone(), |target| directory.join(target)).join("release/shoal"))
+/// The tools that pack a program of this architecture.
+fn packing_tools(architecture: Architecture) -> Vec<Tool> {
+    let common = [("dpkg-deb", "dpkg"), ("dpkg-shlibdeps", "dpkg-dev"), ("strip", "binutils")];
+    let common = common.map(|(name, package)| Tool(name.to_owned(), package.to_owned()));
+    common.into_iter().chain(architecture.cross_tools()).collect()
 }
 
-/// Makes the packages in a directory, with a program for this system and one that needs no libraries. Returns their paths.
+/// Names all that is missing, before the long builds begin.
+fn can_build(architecture: Architecture) -> Outcome<()> {
+    let mut tools = packing_tools(architecture);
+    tools.extend([architecture.musl_compiler(), Tool(licences::MUSL.to_owned(), "musl-tools".to_owned())]);
+    let mut faults: Vec<String> = require(&tools).err().into_iter().collect();
+    for library in [Library::Gnu, Library::Musl] {
+        if !architecture.has_standard_library(library) {
+            let target = architecture.target(library);
+            faults.push(format!(
+                "missing: Rust's standard library for {target}. Run: rustup target add {target}"
+            ));
+        }
+    }
+    if faults.is_empty() { Ok(()) } else { Err(faults.join("\n")) }
+}
+
+fn build(architecture: Architecture, library: Library) -> Outcome<PathBuf> {
+    let mut cargo = workspace::cargo();
+    cargo.args(["build", "--profile", "package", "--package", "shoal", "--bin", "shoal"]);
+    let directory = architecture.select(library, &mut cargo);
+    process::run(&mut cargo)?;
+    Ok(workspace::target_directory()?.join(directory).join("package/shoal"))
+}
+
+/// Makes the packages in a directory, with a program for Debian's libraries and one that needs none. Returns their paths.
 fn make([native, portable]: [&Path; 2], output: &Path) -> Outcome<Vec<PathBuf>> {
     std::fs::create_dir_all(output).map_err(|error| format!("{}: {error}", output.display()))?;
     let work = tempfile::tempdir().map_err(|error| error.to_string())?;
@@ -89,12 +106,12 @@ fn make([native, portable]: [&Path; 2], output: &Path) -> Outcome<Vec<PathBuf>> 
 
 /// The program with its licences, man pages and completions.
 fn archive(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
-    let name = format!("shoal-{}-{}-linux", contents.version, std::env::consts::ARCH);
+    let name = format!("shoal-{}-{}-linux", contents.version, contents.architecture.name());
     let work = tempfile::tempdir().map_err(|error| error.to_string())?;
     let tree = Tree(work.path().join(&name));
     tree.copy(&contents.binary, "shoal", 0o755)?;
     tree.copy(&workspace::root().join("README.md"), "README.md", 0o644)?;
-    licences::write(&tree, ".")?;
+    licences::write(&tree, ".", contents.architecture)?;
     contents.write_help(&tree, "man", "completions")?;
     let path = output.join(format!("{name}.tar.gz"));
     tar(work.path(), &name, &path)?;
@@ -104,9 +121,12 @@ fn archive(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
 impl Contents {
     /// Copies the program to `place`, without what only debuggers need. The names of functions stay, for crash reports.
     fn new(binary: &Path, place: PathBuf) -> Outcome<Self> {
-        process::run(Command::new("strip").args(["--strip-debug", "-o"]).arg(&place).arg(binary))?;
+        let architecture = Architecture::of(binary)?;
+        require(&packing_tools(architecture))?;
+        let mut strip = Command::new(architecture.tool("strip"));
+        process::run(strip.args(["--strip-debug", "-o"]).arg(&place).arg(binary))?;
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        Ok(Self { programs: help::programs(&place)?, binary: place, version })
+        Ok(Self { programs: help::programs(&place, architecture)?, binary: place, architecture, version })
     }
 
     /// Writes the man pages, and the completions for three shells.
