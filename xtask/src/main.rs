@@ -4,6 +4,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
+mod arm;
 mod chaos;
 mod crash;
 mod documents;
@@ -40,6 +41,8 @@ enum Verb {
     Bench(bench::Options),
     /// Make a Debian package, an archive and a container image
     Package(package::Options),
+    /// Build for 64-bit Arm, and check the server under qemu-user with pages of 4, 16 and 64 KiB
+    Arm(arm::Options),
     /// Simulate clusters or replication under faults that each seed selects
     Sim(sim::Options),
     /// Compare the replies to random commands with those of an installed redis-server
@@ -62,6 +65,7 @@ fn main() -> ExitCode {
         Verb::Hostile(options) => hostile::run(options),
         Verb::Bench(options) => bench::run(options),
         Verb::Package(options) => package::run(options),
+        Verb::Arm(options) => arm::run(options),
         Verb::Sim(options) => sim::run(options),
         Verb::Diff(options) => diff::run(options),
         Verb::Documents(options) => documents::run(options),
