@@ -109,7 +109,7 @@ pub fn run(arguments: Vec<OsString>) -> i32 {
     let named = |word: &OsStr| format!("{invoked_name} {}", word.to_string_lossy());
     match &*word {
         "-h" | "--help" | "help" => match rest.first().and_then(|word| Some((by_word(word)?, named(word)))) {
-            Some((program, name)) => start(program, &name, vec!["--help".into()]),
+            Some((program, name)) => start(program, &name, help_arguments(program, &rest[1..])),
             None => say(&help()),
         },
         "-v" | "-V" | "--version" => say(&format!("shoal {}\n", env!("CARGO_PKG_VERSION"))),
@@ -119,6 +119,17 @@ pub fn run(arguments: Vec<OsString>) -> i32 {
         }
         _ => by_word(&first).map_or_else(|| unknown(&word), |program| start(program, &named(&first), rest)),
     }
+}
+
+/// The arguments that make a program print its help. `words` may name a command of a cluster manager. Other words are left
+/// out, because the program could run with them.
+fn help_arguments(program: Program, words: &[OsString]) -> Vec<OsString> {
+    let command = match (program, words) {
+        (Program::Cli, [option, _, ..]) if option == "--cluster" => &words[..2],
+        (Program::Trib, [_, ..]) => &words[..1],
+        _ => &[],
+    };
+    command.iter().cloned().chain(["--help".into()]).collect()
 }
 
 /// Whether a first argument is an option or a file of the server. The container image of Redis takes these without a program.

@@ -7,16 +7,14 @@ use super::client::Cluster;
 use super::log::{Level, log};
 use super::membership;
 use super::moving::MoveOptions;
-use super::node::{Node, ranges};
+use super::names::ADVICE;
+use super::node::ranges;
 use super::plan::slots::{Transfer, level};
 use crate::console::{self, out};
 use crate::exit::{Step, fail};
 use crate::options::Options;
 use crate::text::lossy;
 use serde_json::json;
-
-/// The shortest beginning of an id that names a node. A port is shorter.
-const SHORT_ID_MIN: usize = 6;
 
 /// Loads, checks, plans, asks and carries the plan out.
 pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
@@ -71,16 +69,9 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 
 /// Finds the primary with this address or id, and plans the transfer of its slots to the other primaries.
 pub(super) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfer>)> {
-    cluster.refuse_unreachable(id)?;
-    let name = id.to_ascii_lowercase();
-    let is_named =
-        |node: &Node| node.address() == id || name.len() >= SHORT_ID_MIN && node.id.starts_with(&name);
-    if cluster.nodes().iter().chain(&cluster.unreachable).filter(|node| is_named(node)).count() > 1 {
-        fail!("*** '{id}' names several nodes. Give the whole id.");
-    }
-    let found = cluster.members.iter().position(|member| is_named(&member.node));
+    let found = cluster.find_member(id)?;
     let Some(source) = found.filter(|&index| !cluster.members[index].node.is_replica()) else {
-        fail!("*** The specified node ({id}) is not known or not a master. CLUSTER NODES shows the ids.");
+        fail!("*** The specified node ({id}) is not known or not a master. {ADVICE}");
     };
     let others: Vec<(usize, usize)> = (0..cluster.members.len())
         .filter(|&index| index != source && !cluster.members[index].node.is_replica())

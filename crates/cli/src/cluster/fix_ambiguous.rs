@@ -3,6 +3,7 @@
 
 use super::client::Cluster;
 use super::log::{Level, log};
+use super::names::ADVICE;
 use super::plan::fix::{SlotState, look_at};
 use crate::console::out;
 use crate::exit::{Step, fail};
@@ -77,17 +78,12 @@ fn rule(cluster: &Cluster, options: &Options) -> Step<Option<Rule>> {
         None => return Ok(None),
         Some("most-keys") => Rule::MostKeys,
         Some("highest-epoch") => Rule::HighestEpoch,
-        Some(id) => {
-            let members = cluster.members.iter().map(|member| &member.node);
-            let found =
-                members.enumerate().find(|(_, node)| node.id.eq_ignore_ascii_case(id) && !node.is_replica());
-            match found {
-                Some((index, _)) => Rule::Node(index),
-                None => fail!(
-                    "[ERR] --cluster-fix-owner is most-keys, highest-epoch or the id of a master, not '{id}'."
-                ),
-            }
-        }
+        Some(id) => match cluster.find_primary(id)? {
+            Some(index) => Rule::Node(index),
+            None => fail!(
+                "[ERR] --cluster-fix-owner is most-keys, highest-epoch or the id of a master, not '{id}'. {ADVICE}"
+            ),
+        },
     };
     Ok(Some(rule))
 }

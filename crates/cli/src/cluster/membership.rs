@@ -6,6 +6,7 @@ use super::client::{CallError, Cluster, Member};
 use super::joining::{meet_words, wait_for_join, wait_quietly};
 use super::links;
 use super::log::{Level, hint, log};
+use super::names::ADVICE;
 use super::node::{Node, parse_address};
 use super::report;
 use super::timeouts::Deadline;
@@ -161,12 +162,10 @@ pub(super) fn place_of(
 /// The primary for a new replica. This is the one named by the options, or one with the fewest replicas.
 pub(super) fn primary_for(cluster: &Cluster, options: &Options) -> Step<usize> {
     if let Some(id) = &options.cluster.primary_id {
-        cluster.refuse_unreachable(id)?;
-        let is_wanted =
-            |member: &Member| member.node.id.eq_ignore_ascii_case(id) && !member.node.is_replica();
-        let found = cluster.members.iter().position(is_wanted);
+        let found = cluster.find_member(id)?.filter(|&index| !cluster.members[index].node.is_replica());
         return found.ok_or_else(|| {
             log(Level::Error, &format!("[ERR] No such master ID {id}\n"));
+            hint(ADVICE);
             Exit(1)
         });
     }
@@ -266,15 +265,13 @@ pub(super) fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     Ok(0)
 }
 
-/// Finds a member and its new primary by their ids, and checks that the member can become a replica.
+/// Finds a member and its new primary by their names, and checks that the member can become a replica.
 pub(super) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usize, usize)> {
-    cluster.refuse_unreachable(replica)?;
-    cluster.refuse_unreachable(primary)?;
-    let find = |id: &str| cluster.members.iter().position(|member| member.node.id.eq_ignore_ascii_case(id));
-    let (Some(at), Some(to)) = (find(replica), find(primary)) else {
-        let unknown = if find(replica).is_none() { replica } else { primary };
-        fail!("[ERR] No such node ID {unknown}. CLUSTER NODES shows the ids.");
+    let find = |name: &str| match cluster.find_member(name)? {
+        Some(index) => Ok(index),
+        None => fail!("[ERR] No such node ID {name}. {ADVICE}"),
     };
+    let (at, to) = (find(replica)?, find(primary)?);
     let (node, wanted) = (&cluster.members[at].node, &cluster.members[to].node);
     if at == to || wanted.is_replica() {
         fail!("[ERR] Node {} is not a master that {} could follow.", wanted.address(), node.address());
@@ -291,7 +288,8 @@ pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let id = lossy(id).into_owned();
     log(Level::Information, &format!(">>> Removing node {id} from cluster {}\n", lossy(address)));
     let mut cluster = super::load(&arguments[..1], options)?;
-    let found = cluster.members.iter().position(|member| member.node.id.eq_ignore_ascii_case(&id));
+    let id = cluster.id_of(&id)?;
+    let found = cluster.members.iter().position(|member| member.node.id == id);
     report::record("node", json!(id));
     let Some(removed) = found else {
         if let Some(node) = cluster.find_unreachable(&id).cloned() {
@@ -302,7 +300,7 @@ pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             return Ok(0);
         }
         log(Level::Error, &format!("[ERR] No such node ID {id}\n"));
-        hint("CLUSTER NODES shows the ids. With --cluster-if-needed, an unknown node is not an error.");
+        hint(&format!("{ADVICE} With --cluster-if-needed, an unknown node is not an error."));
         return Ok(1);
     };
     let node = &cluster.members[removed].node;

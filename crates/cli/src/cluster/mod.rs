@@ -23,6 +23,7 @@ mod links;
 mod log;
 mod membership;
 mod moving;
+mod names;
 pub(crate) mod node;
 mod plan;
 mod progress;
@@ -54,6 +55,7 @@ enum Arity {
 /// A command of the manager.
 struct Row {
     name: &'static str,
+    summary: &'static str,
     arity: Arity,
     arguments: &'static str,
     /// The options of this command, without the prefix `--cluster-`.
@@ -70,6 +72,7 @@ const ANY_NODE: &str = "<host:port> or <host> <port> - separated by either colon
 const COMMANDS: &[Row] = &[
     Row {
         name: "create",
+        summary: "Forms a cluster from empty nodes.",
         arity: Arity::AtLeast(2),
         arguments: "host1:port1 ... hostN:portN",
         options: &["replicas <arg>"],
@@ -77,14 +80,23 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "check",
+        summary: "Checks that all nodes agree and that every slot has one owner. Changes nothing.",
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &["search-multiple-owners"],
         body: run_check,
     },
-    Row { name: "info", arity: Arity::AtLeast(1), arguments: ANY_NODE, options: &[], body: run_info },
+    Row {
+        name: "info",
+        summary: "Shows the keys, slots and replicas of each master.",
+        arity: Arity::AtLeast(1),
+        arguments: ANY_NODE,
+        options: &[],
+        body: run_info,
+    },
     Row {
         name: "fix",
+        summary: "Closes open slots, and gives slots without an owner to a master.",
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &[
@@ -96,6 +108,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "reshard",
+        summary: "Moves a number of slots to one master. Asks for what the options do not say.",
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &[
@@ -111,6 +124,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "rebalance",
+        summary: "Gives each master its share of the slots. New masters need --cluster-use-empty-masters.",
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &[
@@ -127,6 +141,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "add-node",
+        summary: "Adds an empty node as a master without slots, or with --cluster-slave as a replica.",
         arity: Arity::Exactly(2),
         arguments: "new_host:new_port existing_host:existing_port",
         options: &["slave", "master-id <arg>"],
@@ -134,6 +149,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "del-node",
+        summary: "Removes a node that has no slots. `drain` moves them away.",
         arity: Arity::Exactly(2),
         arguments: "host:port node_id",
         options: &[],
@@ -141,6 +157,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "replicate",
+        summary: "Makes a node without slots the replica of a master.",
         arity: Arity::Exactly(3),
         arguments: "host:port node_id master_id",
         options: &[],
@@ -148,6 +165,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "drain",
+        summary: "Moves all slots of a master to the other masters. --cluster-delete then removes the node.",
         arity: Arity::Exactly(2),
         arguments: "host:port node_id",
         options: &["delete", "simulate", "yes", "timeout <arg>", "pipeline <arg>"],
@@ -155,6 +173,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "plan",
+        summary: "Shows the steps of a command with their costs and risks. Changes nothing.",
         arity: Arity::AtLeast(2),
         arguments: "create|reshard|rebalance|drain|add-node|del-node|replicate|fix|restore|import and its arguments",
         options: &[],
@@ -162,6 +181,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "call",
+        summary: "Runs a command on all nodes.",
         arity: Arity::AtLeast(2),
         arguments: "host:port command arg arg .. arg",
         options: &["only-masters", "only-replicas"],
@@ -169,6 +189,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "set-timeout",
+        summary: "Sets cluster-node-timeout on all nodes.",
         arity: Arity::Exactly(2),
         arguments: "host:port milliseconds",
         options: &[],
@@ -176,6 +197,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "import",
+        summary: "Moves the keys of a single server into the cluster. With --cluster-copy, the server keeps them.",
         arity: Arity::Exactly(1),
         arguments: "host:port",
         options: &["from <arg>", "from-user <arg>", "from-pass <arg>", "from-askpass", "copy", "replace"],
@@ -183,6 +205,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "backup",
+        summary: "Writes a snapshot of each master into a directory.",
         arity: Arity::Exactly(2),
         arguments: "host:port backup_directory",
         options: &[],
@@ -190,12 +213,20 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "restore",
+        summary: "Loads a backup. --cluster-replace overwrites existing keys, and --cluster-if-needed keeps them.",
         arity: Arity::Exactly(2),
         arguments: "host:port backup_directory",
         options: &["replace"],
         body: restore::run,
     },
-    Row { name: "help", arity: Arity::AtLeast(0), arguments: "", options: &[], body: run_help },
+    Row {
+        name: "help",
+        summary: "Lists all commands, or explains the named one.",
+        arity: Arity::AtLeast(0),
+        arguments: "[command]",
+        options: &[],
+        body: run_help,
+    },
 ];
 
 /// The column in which the help shows arguments.
@@ -300,21 +331,37 @@ fn run_call(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     call::run(&mut cluster, &arguments[1..], options)
 }
 
-fn run_help(_arguments: &[Vec<u8>], _options: &Options) -> Step<i32> {
-    out!("{}", help_text());
+fn run_help(arguments: &[Vec<u8>], _options: &Options) -> Step<i32> {
+    out!("{}", help_text(b"help", arguments));
     Ok(0)
 }
 
-pub(crate) fn help_text() -> String {
-    let mut text = "Cluster Manager Commands:\n".to_owned();
-    for row in COMMANDS {
-        text.push_str(&format!("{:HELP_COLUMN$}{}\n", format!("  {}", row.name), row.arguments));
-        for option in row.options {
-            text.push_str(&format!("{:HELP_COLUMN$}--cluster-{option}\n", ""));
-        }
-    }
+/// Returns the help of one command. `help` and `plan` mean the command in their first argument. For `help` alone and for an
+/// unknown command, the text lists all commands.
+pub(crate) fn help_text(command: &[u8], arguments: &[Vec<u8>]) -> String {
+    let find = |name: &[u8]| COMMANDS.iter().find(|row| row.name.as_bytes() == name && row.name != "help");
+    let inner = arguments.first().filter(|_| matches!(command, b"help" | b"plan"));
+    let rows: Vec<&Row> = find(command).into_iter().chain(inner.and_then(|name| find(name))).collect();
+    let list = |row: &Row| {
+        let options = row.options.iter().map(|option| format!("{:HELP_COLUMN$}--cluster-{option}\n", ""));
+        format!(
+            "{:HELP_COLUMN$}{}\n{}",
+            format!("  {}", row.name),
+            row.arguments,
+            options.collect::<String>()
+        )
+    };
+    let mut text: String = if rows.is_empty() {
+        let all: String = COMMANDS.iter().map(list).collect();
+        format!("Cluster Manager Commands:\n{all}\n")
+    } else {
+        rows.into_iter()
+            .map(|row| format!("--cluster {}: {}\n\n{}\n", row.name, row.summary, list(row)))
+            .collect()
+    };
     text.push_str(
-        "\nThe host and port of any working node name the cluster.\n\
+        "The host and port of any working node name the cluster.\n\
+         In the place of a node id, give the id, at least 6 characters of it, or host:port.\n\
          Every command prints one JSON object with --json, and asks nothing then.\n\
          --cluster-if-needed: create, add-node and del-node continue after an interruption, and succeed if nothing is left to do.\n\
          --cluster-connect-timeout <ms>: for a connection to a node (default 5000).\n\
@@ -332,12 +379,24 @@ mod tests {
 
     #[test]
     fn help_lists_every_command() {
-        let help = help_text();
+        let help = help_text(b"help", &[]);
         for row in COMMANDS {
             assert!(help.contains(&format!("\n  {} ", row.name)) || row.name == "help", "{}", row.name);
         }
         assert!(help.contains(
             "\n  create         host1:port1 ... hostN:portN\n                 --cluster-replicas <arg>\n"
         ));
+    }
+
+    #[test]
+    fn each_command_has_its_own_help() {
+        for row in COMMANDS.iter().filter(|row| row.name != "help") {
+            let help = help_text(row.name.as_bytes(), &[b"127.0.0.1:1".to_vec()]);
+            assert!(help.starts_with(&format!("--cluster {}: {}\n", row.name, row.summary)), "{help}");
+            assert_eq!(COMMANDS.iter().filter(|other| help.contains(other.summary)).count(), 1, "{help}");
+            assert_eq!(help_text(b"help", &[row.name.into()]), help);
+        }
+        assert!(help_text(b"plan", &[b"drain".to_vec()]).contains("--cluster-delete\n"));
+        assert_eq!(help_text(b"nosuch", &[]), help_text(b"help", &[]));
     }
 }

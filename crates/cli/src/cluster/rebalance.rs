@@ -2,11 +2,11 @@
 
 use super::atomic_moves;
 use super::check;
-use super::client::Cluster;
+use super::client::{Cluster, Member};
 use super::costs::{self, Measure};
 use super::log::{Level, hint, log};
 use super::moving::MoveOptions;
-use super::node::Node;
+use super::names::ADVICE;
 use super::plan::costs::{CostShare, balance_costs};
 use super::plan::slots::{Balance, Share, Transfer, balance};
 use crate::console::{self, out};
@@ -38,19 +38,13 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         let threshold = shown(threshold, threshold.fract() == 0.0, options);
         let text = format!("*** No rebalancing needed! All nodes are within the {threshold}% threshold.\n");
         log(Level::Warning, &text);
-        let is_left_out =
-            |node: &Node| !node.is_replica() && node.slots.is_empty() && !options.cluster.use_empty_primaries;
-        for node in cluster.nodes().into_iter().filter(is_left_out) {
-            hint(&format!(
-                "Node {} has no slots. --cluster-use-empty-masters gives it a share.",
-                node.address()
-            ));
-        }
+        name_empty_primaries(&cluster, options);
         return Ok(0);
     };
     let total_weight = shown(total_weight, options.cluster.weights.is_empty(), options);
     let text = format!(">>> Rebalancing across {count} nodes. Total weight = {total_weight}\n");
     log(Level::Information, &text);
+    name_empty_primaries(&cluster, options);
     if options.verbose {
         for (node, balance) in &plan.balances {
             out!("{} balance is {balance} slots\n", cluster.members[*node].node.address());
@@ -78,7 +72,23 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 
 pub(super) fn transfers(cluster: &mut Cluster, options: &Options) -> Step<Vec<Transfer>> {
     let shares = shares(cluster, options)?;
+    name_empty_primaries(cluster, options);
     Ok(planned(cluster, shares, options)?.map_or_else(Vec::new, |plan| plan.transfers))
+}
+
+/// Prints a hint for each primary that takes no part, because it has no slots.
+fn name_empty_primaries(cluster: &Cluster, options: &Options) {
+    if options.cluster.use_empty_primaries || super::wants_json(options) {
+        return;
+    }
+    for Member { node, .. } in &cluster.members {
+        if !node.is_replica() && node.slots.is_empty() {
+            hint(&format!(
+                "Node {} has no slots. --cluster-use-empty-masters gives it a share.",
+                node.address()
+            ));
+        }
+    }
 }
 
 /// The primaries that take part.
@@ -126,7 +136,7 @@ fn shown(number: f32, is_whole: bool, options: &Options) -> String {
     }
 }
 
-/// The weight of every node. The default is 1. The options name a node by the beginning of its id.
+/// The weight of every node. The default is 1. The options name a node by its address, or by any beginning of its id.
 fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
     let mut weights = vec![None; cluster.members.len()];
     for word in given {
@@ -134,12 +144,13 @@ fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
             log(Level::Error, &format!("*** invalid input {word}\n"));
             return Err(Exit(1));
         };
-        let name = name.to_ascii_lowercase();
+        let name = if name.contains(':') { cluster.id_of(name)? } else { name.to_ascii_lowercase() };
         let is_named = |id: &str| id.to_ascii_lowercase().starts_with(&name);
         // A weight for a replica is accepted and has no effect. So scripts do not need to know the roles.
         let found = cluster.members.iter().position(|member| is_named(&member.node.id));
         let Some(index) = found else {
             log(Level::Error, &format!("*** No such master node {name}\n"));
+            hint(ADVICE);
             return Err(Exit(1));
         };
         if cluster.members.iter().filter(|member| is_named(&member.node.id)).count() > 1 {

@@ -3,8 +3,9 @@
 use super::atomic_moves;
 use super::check;
 use super::client::Cluster;
-use super::log::{Level, log};
+use super::log::{Level, hint, log};
 use super::moving::MoveOptions;
+use super::names::ADVICE;
 use super::plan::slots::{Move, Transfer, share_out};
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
@@ -31,7 +32,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         Some(id) => id.clone(),
         None => ask("What is the receiving node ID? ")?,
     };
-    let Some(target) = primary_with_id(&cluster, &target_id) else { return Ok(1) };
+    let target = primary_with_id(&cluster, &target_id)?;
     let sources = match &options.cluster.from {
         Some(ids) => sources_of(&cluster, ids.split(','), target)?,
         None => ask_sources(&cluster, target)?,
@@ -75,7 +76,7 @@ pub(super) fn transfers_of_options(cluster: &Cluster, options: &Options) -> Step
     else {
         fail!("[ERR] Say --cluster-from, --cluster-to and --cluster-slots.");
     };
-    let target = primary_with_id(cluster, to).ok_or(Exit(1))?;
+    let target = primary_with_id(cluster, to)?;
     let sources = sources_of(cluster, from.split(','), target)?;
     let slots: Vec<(usize, &[u16])> =
         sources.iter().map(|&source| (source, &cluster.members[source].node.slots[..])).collect();
@@ -114,22 +115,19 @@ fn show(cluster: &Cluster, count: usize, sources: &[usize], target: usize, moves
     }
 }
 
-/// Finds the primary with this id. Prints an error if there is none.
-fn primary_with_id(cluster: &Cluster, id: &str) -> Option<usize> {
-    let found = cluster
-        .members
-        .iter()
-        .position(|member| member.node.id.eq_ignore_ascii_case(id) && !member.node.is_replica());
-    if found.is_none() {
+/// Finds the primary with this name. Prints an error if there is none.
+fn primary_with_id(cluster: &Cluster, id: &str) -> Step<usize> {
+    cluster.find_primary(id)?.ok_or_else(|| {
         let text = format!("*** The specified node ({id}) is not known or not a master, please retry.\n");
         log(Level::Error, &text);
-    }
-    found
+        hint(ADVICE);
+        Exit(1)
+    })
 }
 
 /// Finds a source by its id. If it is the target, prints an error and returns `None`.
 fn source_with_id(cluster: &Cluster, id: &str, target: usize) -> Step<Option<usize>> {
-    let source = primary_with_id(cluster, id).ok_or(Exit(1))?;
+    let source = primary_with_id(cluster, id)?;
     if source == target {
         log(Level::Error, "*** It is not possible to use the target node as source node.\n");
         return Ok(None);

@@ -72,7 +72,7 @@ const HELP_COLUMN: usize = 18;
 /// Carries out a command line without the program's name. Returns the exit code.
 pub(crate) fn run(arguments: &[Vec<u8>]) -> Step<i32> {
     let Some((name, rest)) = arguments.split_first() else {
-        out!("{}", help_text());
+        out!("{}", help_text(COMMANDS));
         return Ok(1);
     };
     let name = match name.as_slice() {
@@ -84,7 +84,11 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step<i32> {
         return Ok(1);
     };
     if command.name == "help" {
-        out!("{}", help_text());
+        out!("{}", help_text(COMMANDS));
+        return Ok(0);
+    }
+    if rest.first().is_some_and(|word| word == b"--help" || word == b"-h") {
+        out!("{}", help_text(std::slice::from_ref(command)));
         return Ok(0);
     }
     super::run(&parse(command, rest)?)
@@ -140,9 +144,9 @@ impl Command {
     }
 }
 
-fn help_text() -> String {
+fn help_text(commands: &[Command]) -> String {
     let mut text = "Usage: redis-trib <command> <options> <arguments ...>\n\n".to_owned();
-    for command in COMMANDS {
+    for command in commands {
         text.push_str(&format!("{:HELP_COLUMN$}{}\n", format!("  {}", command.name), command.arguments));
         for option in command.options {
             text.push_str(&format!("{:HELP_COLUMN$}--{option}\n", ""));
@@ -203,7 +207,7 @@ mod tests {
 
     #[test]
     fn the_help_is_in_columns() {
-        let help = help_text();
+        let help = help_text(COMMANDS);
         assert!(help.contains(
             "\n  create          host1:port1 ... hostN:portN\n                  --replicas <arg>\n"
         ));

@@ -468,7 +468,7 @@ fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Step<usize> {
             Ok(0)
         }
         // `-h` without a host prints the help.
-        Action::Value(_) if rest.is_empty() && row.name() == "-h" => Err(show_help()),
+        Action::Value(_) if rest.is_empty() && row.name() == "-h" => Err(show_help(options)),
         Action::Value(apply) => apply(options, value()?).map(|()| 1),
         Action::Integer(apply) => {
             apply(options, option_integer(row.name(), value()?)?);
@@ -479,11 +479,7 @@ fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Step<usize> {
             Ok(1)
         }
         Action::Refused(reason) => fail!("{reason}"),
-        Action::Help if options.cluster.command.is_some() => {
-            out!("{}", crate::cluster::help_text());
-            Err(Exit(0))
-        }
-        Action::Help => Err(show_help()),
+        Action::Help => Err(show_help(options)),
         Action::Version => {
             out!("redis-cli {}\n", version());
             Err(Exit(0))
@@ -512,8 +508,11 @@ fn unrecognized(argument: &[u8]) -> Exit {
     Exit(1)
 }
 
-fn show_help() -> Exit {
-    out!("{}", help_text());
+fn show_help(options: &Options) -> Exit {
+    match &options.cluster.command {
+        Some(command) => out!("{}", crate::cluster::help_text(command, &options.cluster.arguments)),
+        None => out!("{}", help_text()),
+    }
     Exit(0)
 }
 

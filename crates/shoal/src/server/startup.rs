@@ -55,6 +55,8 @@ Examples:
 
 Sentinel mode:
        ./redis-server /etc/sentinel.conf --sentinel
+
+This is Shoal. `shoal server` takes the same arguments as ./redis-server.
 ";
 
 /// A configured process. It already runs in the background if the configuration requires this.

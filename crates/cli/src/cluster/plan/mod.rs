@@ -9,6 +9,7 @@ pub(super) mod step;
 
 use self::slots::Transfer;
 use self::step::{Cost, LARGE_BYTES, PlannedStep, Risk, shown_bytes};
+use super::names::ADVICE;
 use crate::cluster::check;
 use crate::cluster::client::{Cluster, Member};
 use crate::cluster::costs::{Measure, measure};
@@ -62,14 +63,15 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         "add-node" => addition(&mut cluster, &argument(0).unwrap_or_default(), options)?,
         "del-node" => {
             let Some(id) = argument(1) else { fail!("[ERR] Wrong number of arguments for plan del-node") };
+            let id = cluster.id_of(&id)?;
             let mut nodes = cluster.members.iter().map(|member| &member.node).chain(&cluster.unreachable);
-            match nodes.find(|node| node.id.eq_ignore_ascii_case(&id)) {
+            match nodes.find(|node| node.id == id) {
                 Some(removed) if !removed.slots.is_empty() => {
                     fail!("[ERR] The node has slots: plan drain shows how they would go.");
                 }
                 Some(removed) => removal(&cluster, removed),
                 None if options.cluster.if_needed => Vec::new(),
-                None => fail!("[ERR] No such node ID {id}. CLUSTER NODES shows the ids."),
+                None => fail!("[ERR] No such node ID {id}. {ADVICE}"),
             }
         }
         "replicate" => {
