@@ -9,15 +9,17 @@ use super::group::NAME;
 use super::plan::Plan;
 use super::survey::NodeReport;
 
-/// The column that only a cluster has.
-const SLOTS_COLUMN: usize = 2;
+/// The columns that only a cluster has: the slots and the id.
+const CLUSTER_COLUMNS: [usize; 2] = [2, 5];
+/// The number of characters of an id in the table. The cluster manager accepts them as the name of a node.
+const SHORT_ID_LENGTH: usize = 8;
 
 pub(super) fn table(reports: &[NodeReport]) -> String {
     let has_slots = !reports.iter().any(NodeReport::is_sentinel);
-    let header = ["ADDRESS", "ROLE", "SLOTS", if has_slots { "REPLICA OF" } else { "PRIMARY" }, "PID"];
-    let rows: Vec<[String; 5]> =
+    let header = ["ADDRESS", "ROLE", "SLOTS", if has_slots { "REPLICA OF" } else { "PRIMARY" }, "PID", "ID"];
+    let rows: Vec<[String; 6]> =
         std::iter::once(header.map(String::from)).chain(reports.iter().map(row)).collect();
-    let mut widths = [0; 5];
+    let mut widths = [0; 6];
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(cell.chars().count());
@@ -27,7 +29,7 @@ pub(super) fn table(reports: &[NodeReport]) -> String {
     for row in &rows {
         let mut line = String::new();
         for (column, (cell, width)) in row.iter().zip(widths).enumerate() {
-            if has_slots || column != SLOTS_COLUMN {
+            if has_slots || !CLUSTER_COLUMNS.contains(&column) {
                 let _ = write!(line, "{cell:<width$}  ");
             }
         }
@@ -122,7 +124,7 @@ fn node(report: &NodeReport) -> Value {
     node
 }
 
-fn row(report: &NodeReport) -> [String; 5] {
+fn row(report: &NodeReport) -> [String; 6] {
     let process = report.process.map_or_else(|| "-".into(), |process| process.to_string());
     match &report.answer {
         Ok(answer) => {
@@ -130,7 +132,8 @@ fn row(report: &NodeReport) -> [String; 5] {
             let watched = answer.watched.as_ref().map(|watched| watched.primary.clone());
             let primary = watched.or_else(|| answer.replica_of.clone()).or_else(|| answer.primary_id.clone());
             let replica_of = primary.unwrap_or_else(|| "-".into());
-            [report.address(), answer.role.name().into(), slots, replica_of, process]
+            let id = answer.id.get(..SHORT_ID_LENGTH).unwrap_or("-").into();
+            [report.address(), answer.role.name().into(), slots, replica_of, process, id]
         }
         Err(_) => {
             let state = if report.process.is_none() && report.added_host.is_none() {
@@ -138,7 +141,7 @@ fn row(report: &NodeReport) -> [String; 5] {
             } else {
                 "no answer"
             };
-            [report.address(), state.into(), "-".into(), "-".into(), process]
+            [report.address(), state.into(), "-".into(), "-".into(), process, "-".into()]
         }
     }
 }
@@ -150,18 +153,24 @@ mod tests {
 
     #[test]
     fn the_table_is_aligned() {
-        let primary = Answer { role: Role::Primary, slots: vec!["0-5460".into()], ..Answer::default() };
-        let replica = Answer { replica_of: Some("127.0.0.1:30001".into()), ..Answer::default() };
+        let primary = Answer {
+            id: "a1".repeat(20),
+            role: Role::Primary,
+            slots: vec!["0-5460".into()],
+            ..Answer::default()
+        };
+        let replica =
+            Answer { id: "b2".repeat(20), replica_of: Some("127.0.0.1:30001".into()), ..Answer::default() };
         let reports = [
             NodeReport { port: 30001, added_host: None, process: Some(12), answer: Ok(primary) },
             NodeReport { port: 30004, added_host: None, process: Some(345), answer: Ok(replica) },
             NodeReport { port: 30005, added_host: None, process: None, answer: Err("not running".into()) },
         ];
         let expected = "
-ADDRESS          ROLE         SLOTS   REPLICA OF       PID
-127.0.0.1:30001  primary      0-5460  -                12
-127.0.0.1:30004  replica      -       127.0.0.1:30001  345
-127.0.0.1:30005  not running  -       -                -
+ADDRESS          ROLE         SLOTS   REPLICA OF       PID  ID
+127.0.0.1:30001  primary      0-5460  -                12   a1a1a1a1
+127.0.0.1:30004  replica      -       127.0.0.1:30001  345  b2b2b2b2
+127.0.0.1:30005  not running  -       -                -    -
 
 ";
         assert_eq!(table(&reports), expected);
