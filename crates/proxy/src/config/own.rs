@@ -19,7 +19,7 @@ use shoal_config::UserLine;
 use shoal_protocol::quoting::split_arguments;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use toml::de::DeTable;
+use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
 /// The values of missing keys.
@@ -29,6 +29,8 @@ const FAILURE_LIMIT: u32 = 3;
 /// The maximum number of threads of a pool.
 const THREADS_MAX: u32 = 128;
 const DATABASES: u32 = 16;
+/// The place of the keys above the first pool, in errors.
+const FILE: &str = "the file";
 const ADDRESS: &str = "an address like 127.0.0.1:6379 or /run/redis.sock";
 /// Keys that have an effect only beside one of some other keys.
 const NEEDS: [(&[&str], &[&str]); 4] = [
@@ -60,27 +62,25 @@ pub fn parse(text: &str) -> Result<ProxyConfig, ConfigError> {
         let line = error.span().map(|span| line_at(text, span.start));
         ConfigError { line, reason: error.message().to_owned() }
     })?;
+    // This form of the file has the places of the keys.
+    let lines = Lines::of_table(text, None, DeTable::parse_recoverable(text).0.get_ref());
+    let pool_lines = lines.of_key("pools");
     let pools = match file.remove("pools") {
         Some(Value::Table(pools)) if !pools.is_empty() => pools,
         _ => {
-            return Err(ConfigError::whole(
-                "the file has no pools. A pool begins with a line like [pools.alpha]",
-            ));
+            let line = pool_lines.line.or_else(|| lines.keys.values().filter_map(|key| key.line).min());
+            let reason = "the file has no pools. A pool begins with a line like [pools.alpha]".to_owned();
+            return Err(ConfigError { line, reason });
         }
     };
-    // This form of the file has the places of the keys.
-    let (spanned, _) = DeTable::parse_recoverable(text);
-    let spanned_pools = inner_table(Some(spanned.get_ref()), "pools");
-    let lines = lines_of(text, Some(spanned.get_ref()));
-    let mut keys = Keys { place: "the file".to_owned(), table: file, line: None, lines };
+    let mut keys = Keys { place: FILE.to_owned(), table: file, lines };
     let metrics = keys.converted("metrics", "an address like 127.0.0.1:9121", |text| {
         Listen::parse(text).ok().filter(|listen| matches!(listen, Listen::Tcp { .. }))
     })?;
     keys.finish()?;
-    let (mut warnings, pool_lines) = (Vec::new(), lines_of(text, spanned_pools));
+    let mut warnings = Vec::new();
     let read = |(name, pool): (String, Value)| {
-        let mut keys = Keys::new(format!("pools.{name}"), pool_lines.get(&name).copied(), pool)?;
-        keys.lines = lines_of(text, inner_table(spanned_pools, &name));
+        let keys = Keys::new(format!("pools.{name}"), pool_lines.of_key(&name), pool)?;
         warnings.extend(keys.without_effect());
         read_pool(name, keys)
     };
@@ -89,7 +89,7 @@ pub fn parse(text: &str) -> Result<ProxyConfig, ConfigError> {
         if let Some(other) = pools[..index].iter().find(|other| other.listen == pool.listen) {
             let reason =
                 format!("pools '{}' and '{}' have the same address {}", other.name, pool.name, pool.listen);
-            return Err(ConfigError::whole(reason));
+            return Err(ConfigError { line: pool_lines.of_key(&pool.name).of_key("listen").line, reason });
         }
     }
     Ok(ProxyConfig { metrics, pools, warnings })
@@ -99,45 +99,74 @@ fn line_at(text: &str, offset: usize) -> usize {
     text.bytes().take(offset).filter(|&byte| byte == b'\n').count() + 1
 }
 
-fn inner_table<'a>(table: Option<&'a DeTable<'a>>, key: &str) -> Option<&'a DeTable<'a>> {
-    table?.get(key)?.get_ref().as_table()
+/// The line of a value, and the lines of the keys or list entries in it.
+#[derive(Clone, Default)]
+struct Lines {
+    line: Option<usize>,
+    keys: BTreeMap<String, Self>,
+    entries: Vec<Self>,
 }
 
-fn lines_of(text: &str, table: Option<&DeTable<'_>>) -> BTreeMap<String, usize> {
-    table
-        .into_iter()
-        .flatten()
-        .map(|(key, _)| (key.get_ref().to_string(), line_at(text, key.span().start)))
-        .collect()
+impl Lines {
+    fn of_value(text: &str, offset: usize, value: &DeValue<'_>) -> Self {
+        let line = Some(line_at(text, offset));
+        if let Some(table) = value.as_table() {
+            return Self::of_table(text, line, table);
+        }
+        let entries = value.as_array().into_iter().flatten();
+        let entries =
+            entries.map(|entry| Self::of_value(text, entry.span().start, entry.get_ref())).collect();
+        Self { line, keys: BTreeMap::new(), entries }
+    }
+
+    fn of_table(text: &str, line: Option<usize>, table: &DeTable<'_>) -> Self {
+        let keys = table.iter().map(|(key, value)| {
+            (key.get_ref().to_string(), Self::of_value(text, key.span().start, value.get_ref()))
+        });
+        Self { line, keys: keys.collect(), entries: Vec::new() }
+    }
+
+    /// A missing key has the line of its table.
+    fn of_key(&self, key: &str) -> Self {
+        self.keys.get(key).cloned().unwrap_or_else(|| Self { line: self.line, ..Self::default() })
+    }
+
+    fn of_entry(&self, key: &str, index: usize) -> Self {
+        self.keys
+            .get(key)
+            .and_then(|list| list.entries.get(index))
+            .cloned()
+            .unwrap_or_else(|| self.of_key(key))
+    }
 }
 
 /// The keys of a table that are not read yet. Errors name the table.
 struct Keys {
     place: String,
     table: Table,
-    /// The line of the table, and those of its keys.
-    line: Option<usize>,
-    lines: BTreeMap<String, usize>,
+    lines: Lines,
 }
 
 impl Keys {
-    fn new(place: String, line: Option<usize>, value: Value) -> Result<Self, ConfigError> {
+    fn new(place: String, lines: Lines, value: Value) -> Result<Self, ConfigError> {
         match value {
-            Value::Table(table) => Ok(Self { place, table, line, lines: BTreeMap::new() }),
-            _ => Err(ConfigError { line, reason: format!("{place} must be a table") }),
+            Value::Table(table) => Ok(Self { place, table, lines }),
+            _ => Err(ConfigError { line: lines.line, reason: format!("{place} must be a table") }),
         }
     }
 
     /// A table in the list of this key.
-    fn inner(&self, key: &str, value: Value) -> Result<Self, ConfigError> {
-        Self::new(format!("{}.{key}", self.place), self.lines.get(key).copied(), value)
+    fn inner(&self, key: &str, index: usize, value: Value) -> Result<Self, ConfigError> {
+        Self::new(format!("{}.{key}", self.place), self.lines.of_entry(key, index), value)
     }
 
     fn wrong(&self, key: &str, reason: &str) -> ConfigError {
-        ConfigError {
-            line: self.lines.get(key).copied().or(self.line),
-            reason: format!("{}: '{key}' {reason}", self.place),
-        }
+        ConfigError { line: self.lines.of_key(key).line, reason: format!("{}: '{key}' {reason}", self.place) }
+    }
+
+    /// An error with the line of one entry in the list of this key.
+    fn wrong_entry(&self, key: &str, index: usize, reason: &str) -> ConfigError {
+        ConfigError { line: self.lines.of_entry(key, index).line, ..self.wrong(key, reason) }
     }
 
     /// The warnings about keys of a pool that need another key.
@@ -200,7 +229,8 @@ impl Keys {
         let Some(key) = self.table.keys().next() else { return Ok(()) };
         let reason = match key.as_str() {
             "metrics" => "must be above the first pool",
-            key if SPECIAL.contains(&key) && self.lines.contains_key("listen") => {
+            _ if self.place == FILE => "is unknown here. Only 'metrics' can be above the first pool",
+            key if SPECIAL.contains(&key) && self.lines.keys.contains_key("listen") => {
                 "is not for this kind of pool"
             }
             _ => "is unknown",
@@ -216,10 +246,14 @@ fn read_pool(name: String, mut keys: Keys) -> Result<PoolConfig, ConfigError> {
         [Some(servers), None, None] => ServersConfig::Ring(read_ring(&mut keys, servers)?),
         [None, Some(groups), None] => ServersConfig::Shards(shards::read_groups(&mut keys, groups)?),
         [None, None, Some(nodes)] => ServersConfig::Shards(shards::read_cluster(&mut keys, nodes)?),
-        _ => {
-            return Err(
-                keys.wrong("servers", "is missing. Exactly one of servers, groups and cluster is necessary")
-            );
+        lists => {
+            let (key, fault) = match lists {
+                [None, None, None] => ("servers", "is missing"),
+                [_, _, None] => ("groups", "is one list too many"),
+                _ => ("cluster", "is one list too many"),
+            };
+            let reason = format!("{fault}. Exactly one of servers, groups and cluster is necessary");
+            return Err(keys.wrong(key, &reason));
         }
     };
     check_addresses(&keys, &servers)?;
@@ -265,7 +299,7 @@ fn check_addresses(keys: &Keys, servers: &ServersConfig) -> Result<(), ConfigErr
     let Some(fault) = faults.first().filter(|_| needs_all || faults.len() == addresses.len()) else {
         return Ok(());
     };
-    let key = ["cluster", "sentinels", "groups"].into_iter().find(|key| keys.lines.contains_key(*key));
+    let key = ["cluster", "sentinels", "groups"].into_iter().find(|key| keys.lines.keys.contains_key(*key));
     Err(keys.wrong(key.unwrap_or("servers"), &format!("is wrong: {fault}")))
 }
 
@@ -276,21 +310,22 @@ fn read_users(keys: &Keys, lines: Value) -> Result<Vec<UserLine>, ConfigError> {
     };
     let mut users = Users::default();
     let mut names = Vec::new();
-    let mut read = |line: Value| {
+    let read = |(index, line): (usize, Value)| {
+        let wrong = |reason: &str| keys.wrong_entry("users", index, reason);
         let arguments = line.as_str().and_then(|line| split_arguments(line.as_bytes()).ok());
-        let arguments = arguments
-            .ok_or_else(|| keys.wrong("users", "has an entry that is not a text with closed quotes"))?;
-        let id = users.set_from_line(&arguments).map_err(|reason| {
-            keys.wrong("users", &format!("has a wrong entry: {}", String::from_utf8_lossy(&reason)))
-        })?;
+        let arguments =
+            arguments.ok_or_else(|| wrong("has an entry that is not a text with closed quotes"))?;
+        let id = users
+            .set_from_line(&arguments)
+            .map_err(|reason| wrong(&format!("has a wrong entry: {}", String::from_utf8_lossy(&reason))))?;
         if names.contains(&id) {
             let name = String::from_utf8_lossy(users.name(id)).into_owned();
-            return Err(keys.wrong("users", &format!("has two entries for '{name}'")));
+            return Err(wrong(&format!("has two entries for '{name}'")));
         }
         names.push(id);
         Ok(UserLine { arguments, is_included: false })
     };
-    lines.into_iter().map(&mut read).collect()
+    lines.into_iter().enumerate().map(read).collect()
 }
 
 /// Reads what belongs to independent servers.
@@ -299,18 +334,24 @@ fn read_ring(keys: &mut Keys, servers: Value) -> Result<RingConfig, ConfigError>
         Value::Array(servers) if !servers.is_empty() => servers,
         _ => return Err(keys.wrong("servers", "must list at least one server")),
     };
-    let servers =
-        servers.into_iter().map(|server| read_server(keys, server)).collect::<Result<Vec<_>, _>>()?;
+    let servers = servers.into_iter().enumerate().map(|(index, server)| read_server(keys, index, server));
+    let servers = servers.collect::<Result<Vec<_>, _>>()?;
     for (index, server) in servers.iter().enumerate() {
         if servers[..index].iter().any(|other| other.name == server.name) {
-            return Err(keys.wrong("servers", &format!("has two servers with the name '{}'", server.name)));
+            let reason = format!("has two servers with the name '{}'", server.name);
+            return Err(keys.wrong_entry("servers", index, &reason));
         }
     }
+    let hashes = format!("a valid hash: {}", KeyHash::names().collect::<Vec<_>>().join(", "));
     Ok(RingConfig {
-        hash: keys.converted("hash", "a valid hash", KeyHash::from_name)?.unwrap_or(KeyHash::Murmur),
+        hash: keys.converted("hash", &hashes, KeyHash::from_name)?.unwrap_or(KeyHash::Murmur),
         tag: Some(keys.tag()?),
         distribution: keys
-            .converted("distribution", "a valid distribution", Distribution::from_name)?
+            .converted(
+                "distribution",
+                "a valid distribution: ketama, modula, random",
+                Distribution::from_name,
+            )?
             .unwrap_or_default(),
         ejects: keys.boolean("eject")?,
         servers,
@@ -318,12 +359,12 @@ fn read_ring(keys: &mut Keys, servers: Value) -> Result<RingConfig, ConfigError>
 }
 
 /// Reads an address, or a table with an address and more.
-fn read_server(pool: &Keys, server: Value) -> Result<RingServer, ConfigError> {
+fn read_server(pool: &Keys, index: usize, server: Value) -> Result<RingServer, ConfigError> {
     let table = match server {
         Value::String(address) => Table::from_iter([("address".to_owned(), Value::String(address))]).into(),
         other => other,
     };
-    let mut keys = pool.inner("servers", table)?;
+    let mut keys = pool.inner("servers", index, table)?;
     let address = keys.converted("address", ADDRESS, Address::parse)?;
     let address = address.ok_or_else(|| keys.wrong("address", "is missing"))?;
     let name = keys.text("name")?.unwrap_or_else(|| address.to_string());
@@ -386,6 +427,37 @@ mod tests {
         };
         assert_eq!(parse(text).unwrap().pools, [expected]);
         assert_eq!(parse(POOL).unwrap().pools[0].timeout_ms, Some(TIMEOUT_MS));
+    }
+
+    #[test]
+    fn every_error_has_its_line_and_says_what_is_allowed() {
+        let pool = |rest: &str| format!("[pools.a]\nlisten = 'a:1'\n{rest}");
+        for (text, line, expected) in [
+            ("\n[pool.a]\nlisten = 'a:1'".to_owned(), 2, "like [pools.alpha]"),
+            ("\n[[pools]]\nlisten = 'a:1'".to_owned(), 2, "like [pools.alpha]"),
+            (format!("password = 'x'\n{POOL}"), 1, "Only 'metrics' can be above the first pool"),
+            (format!("{POOL}{}", POOL.replace("alpha", "b")), 5, "have the same address"),
+            (format!("{POOL}cluster = ['a:2']"), 4, "'cluster' is one list too many"),
+            (format!("{POOL}groups = ['a']"), 4, "'groups' is one list too many"),
+            (format!("{POOL}hash = 'sha1'"), 4, "fnv1a_64"),
+            (format!("{POOL}distribution = 'ring'"), 4, "ketama, modula, random"),
+            (format!("{POOL}users = [\n'a on',\n'b +nosuch']"), 6, "has a wrong entry"),
+            (pool("servers = [\n'a:2',\n'x']"), 5, "'address' is 'x'"),
+            (pool("servers = [\n'a:2',\n'a:2']"), 5, "has two servers"),
+            (
+                pool(
+                    "[[pools.a.servers]]\naddress = 'a:2'\n[[pools.a.servers]]\naddress = 'a:3'\nweight = 0",
+                ),
+                7,
+                "'weight'",
+            ),
+            (pool("cluster = [\n'a:2',\n'x']"), 5, "which is not an address"),
+            (pool("sentinels = ['a:2']\ngroups = [\n'g',\n'g']"), 6, "twice"),
+            (pool("[[pools.a.groups]]\nname = 'g'\nservers = [\n'x']"), 6, "which is not an address"),
+        ] {
+            let error = parse(&text).unwrap_err();
+            assert!(error.line == Some(line) && error.reason.contains(expected), "{text}: {error}");
+        }
     }
 
     #[test]

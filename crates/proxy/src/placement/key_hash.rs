@@ -47,6 +47,11 @@ impl KeyHash {
         NAMES.iter().find(|(known, _)| *known == name).map(|(_, hash)| *hash)
     }
 
+    /// All names that [`Self::from_name`] knows.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        NAMES.iter().map(|(name, _)| *name)
+    }
+
     pub fn name(self) -> &'static str {
         NAMES.iter().find(|(_, hash)| *hash == self).map_or("", |(name, _)| name)
     }

@@ -23,11 +23,11 @@ pub fn read_groups(keys: &mut Keys, groups: Value) -> Result<ShardsConfig, Confi
     };
     let Value::Array(groups) = groups else { return Err(keys.wrong("groups", "must be a list")) };
     let mut list: Vec<GroupConfig> = Vec::new();
-    for group in groups {
+    for (index, group) in groups.into_iter().enumerate() {
         let group = match group {
             Value::String(name) => GroupConfig { name, servers: Vec::new() },
             table => {
-                let mut group = keys.inner("groups", table)?;
+                let mut group = keys.inner("groups", index, table)?;
                 let name = group.text("name")?.ok_or_else(|| group.wrong("name", "is missing"))?;
                 let servers = match group.table.remove("servers") {
                     Some(servers) => addresses(&group, "servers", servers, None)?,
@@ -38,12 +38,12 @@ pub fn read_groups(keys: &mut Keys, groups: Value) -> Result<ShardsConfig, Confi
             }
         };
         if list.iter().any(|other| other.name == group.name) {
-            return Err(keys.wrong("groups", &format!("has the name '{}' twice", group.name)));
+            return Err(keys.wrong_entry("groups", index, &format!("has the name '{}' twice", group.name)));
         }
         if sentinels.is_empty() && group.servers.is_empty() {
             let reason =
                 format!("has '{}' without servers. They or the key sentinels are necessary", group.name);
-            return Err(keys.wrong("groups", &reason));
+            return Err(keys.wrong_entry("groups", index, &reason));
         }
         list.push(group);
     }
@@ -84,11 +84,11 @@ fn addresses(
     if list.is_empty() {
         return Err(keys.wrong(key, "must not be empty"));
     }
-    let read = |value: Value| {
+    let read = |(index, value): (usize, Value)| {
         let address = value.as_str().and_then(Address::parse);
-        let address =
-            address.ok_or_else(|| keys.wrong(key, &format!("has {value}, which is not {ADDRESS}")))?;
+        let address = address
+            .ok_or_else(|| keys.wrong_entry(key, index, &format!("has {value}, which is not {ADDRESS}")))?;
         Ok(ServerAddress { address, password: password.cloned() })
     };
-    list.into_iter().map(read).collect()
+    list.into_iter().enumerate().map(read).collect()
 }
