@@ -43,6 +43,8 @@ pub(crate) struct Common {
     pub history: VecDeque<(u64, Event)>,
     /// The next tick must follow at once.
     pub is_urgent: bool,
+    /// Other Sentinels repeat their messages, so the log names a refused host name only once.
+    pub has_warned_of_host_name: bool,
 }
 
 impl Common {

@@ -124,6 +124,7 @@ impl Sentinel {
             outputs: Vec::new(),
             history: VecDeque::new(),
             is_urgent: true,
+            has_warned_of_host_name: false,
         };
         let mut sentinel = Self { common, groups: BTreeMap::new(), next_tick_at: now.monotonic };
         // The file must be writable, and have the ID.
@@ -399,11 +400,18 @@ impl Sentinel {
             self.common.settings.resolve_hostnames || address.host.parse::<std::net::IpAddr>().is_ok()
         };
         let is_own = hello.id == self.common.settings.id;
-        if is_own
-            || !self.groups.contains_key(&hello.group)
-            || !is_usable(&hello.sender)
-            || !is_usable(&hello.master)
-        {
+        if is_own || !self.groups.contains_key(&hello.group) {
+            return;
+        }
+        if let Some(name) = [&hello.sender, &hello.master].into_iter().find(|address| !is_usable(address)) {
+            if !std::mem::replace(&mut self.common.has_warned_of_host_name, true) {
+                let text = format!(
+                    "The Sentinel at {} is ignored, because it announces the host name {}. Host names need \
+                     'sentinel resolve-hostnames yes'.",
+                    hello.sender, name.host
+                );
+                self.common.log(crate::Level::Warning, text);
+            }
             return;
         }
         self.record_peer(&hello);
