@@ -13,6 +13,7 @@ mod input;
 mod interop;
 mod launcher;
 mod manager;
+mod messages;
 mod process;
 mod proxy;
 mod replication;

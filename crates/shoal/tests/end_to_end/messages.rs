@@ -1,0 +1,129 @@
+//! Help texts, hints and log lines that tell a user what to do next.
+
+use crate::support::driver::{Driver, run, text};
+use crate::support::{Kind, SHOAL, Server, Setup};
+use std::path::Path;
+
+const MANAGER: Driver = Driver::OURS;
+
+fn shoal(words: &str) -> String {
+    let words: Vec<&str> = std::iter::once(SHOAL).chain(words.split(' ')).collect();
+    text(&run(Path::new("."), &words, ""))
+}
+
+#[test]
+fn every_program_and_command_has_its_own_help() {
+    for (words, expected) in [
+        ("server", "`shoal server` takes the same arguments"),
+        ("sentinel", "--check"),
+        ("cli", "Usage: redis-cli"),
+        ("benchmark", "Usage: redis-benchmark"),
+        ("proxy", "proxy.toml"),
+        ("check-rdb", "Usage: check-rdb"),
+        ("check-aof", "--fix"),
+        ("trib", "Usage: redis-trib"),
+        ("up", "--replicas"),
+        ("down", "shoal down"),
+        ("status", "shoal status"),
+        ("install-links", "shoal install-links"),
+        ("cli --cluster add-node", "--cluster add-node: Adds an empty node"),
+        ("trib add-node", "...>\n\n  add-node "),
+    ] {
+        let help = shoal(&format!("{words} --help"));
+        assert!(help.contains(expected), "{words}: {help}");
+        assert_eq!(shoal(&format!("help {words}")), help);
+    }
+    for words in ["cli --cluster drain -h", "cli --cluster drain a:1 --help", "cli --cluster help drain"] {
+        assert!(shoal(words).starts_with("--cluster drain: "), "{words}");
+    }
+}
+
+#[test]
+fn addresses_and_short_ids_name_nodes() {
+    let cluster = MANAGER.nodes(4);
+    cluster.join(3);
+    let [first, second, _, replica] = [0, 1, 2, 3].map(|index| cluster.nodes[index].address());
+    let short = |index: usize| cluster.id(index)[..8].to_owned();
+    let single = MANAGER.single();
+    let manage = |line: String| {
+        let words: Vec<&str> = std::iter::once("--cluster").chain(line.split(' ')).collect();
+        MANAGER.run(&words, "")
+    };
+    let with_name = |name: &str| {
+        [
+            format!("plan drain {first} {name}"),
+            format!("plan reshard {first} --cluster-from {name} --cluster-to {first} --cluster-slots 1"),
+            format!("plan reshard {first} --cluster-from all --cluster-to {name} --cluster-slots 1"),
+            format!("plan rebalance {first} --cluster-weight {name}=2"),
+            format!("plan replicate {first} {replica} {name}"),
+            format!("plan add-node {} {first} --cluster-slave --cluster-master-id {name}", single.address()),
+        ]
+    };
+    for line in [with_name(&second), with_name(&short(1))].concat() {
+        let (plan, code) = manage(line.clone() + " --json");
+        assert!(code == 0 && plan.contains(&cluster.id(1)), "{line}: {plan}");
+    }
+    for line in with_name("nosuch").into_iter().chain([format!("del-node {first} nosuch")]) {
+        let (error, code) = manage(line.clone());
+        assert!(code == 1 && error.contains("or by host:port"), "{line}: {error}");
+    }
+    for line in [format!("plan del-node {first} {}", short(3)), format!("del-node {first} {replica}")] {
+        let (output, code) = manage(line.clone() + " --json");
+        assert!(code == 0 && output.contains(&cluster.id(3)), "{line}: {output}");
+    }
+    assert_eq!(cluster.table(0).len(), 3);
+}
+
+#[test]
+fn the_manager_names_the_options_that_are_missing() {
+    let cluster = MANAGER.nodes(3);
+    cluster.join(3);
+    let (first, empty) = (cluster.nodes[0].address(), MANAGER.single());
+    let backup = tempfile::tempdir().unwrap();
+    let backup = backup.path().to_str().unwrap();
+    assert_eq!(cluster.nodes[cluster.owner("key")].call(&["SET", "key", "value"]), "OK");
+    MANAGER.manage("backup", &[&first, backup]);
+    let plan = MANAGER.manage("plan", &["restore", &first, backup]);
+    assert!(plan.contains("--cluster-replace") && plan.contains("--cluster-if-needed"), "{plan}");
+
+    MANAGER.manage("add-node", &[&empty.address(), &first]);
+    let hint = format!("Node {} has no slots. --cluster-use-empty-masters", empty.address());
+    let weight = format!("{}=2", cluster.id(0));
+    for words in [
+        &["rebalance", &first][..],
+        &["rebalance", &first, "--cluster-simulate", "--cluster-weight", &weight],
+        &["plan", "rebalance", &first],
+    ] {
+        let output = MANAGER.manage(words[0], &words[1..]);
+        assert!(output.contains(&hint), "{words:?}: {output}");
+    }
+}
+
+#[test]
+fn the_start_log_names_shoal() {
+    for server in [Server::shoal(""), Setup::sentinel(Kind::Shoal, "").start()] {
+        server.wait_for_log(concat!("This is Shoal ", env!("CARGO_PKG_VERSION")));
+    }
+}
+
+#[test]
+fn a_sentinel_explains_why_it_refuses_a_host_name() {
+    let primary = Server::shoal("");
+    let port = primary.port().to_string();
+    // The comment must end at the carriage return.
+    let lines = format!("# comment\rsentinel monitor m 127.0.0.1 {port} 2\r");
+    let sentinel = Setup::sentinel(Kind::Shoal, &lines).start();
+    assert_eq!(sentinel.info("sentinel", "sentinel_masters").as_deref(), Some("1"));
+
+    let reply = sentinel.call(&["SENTINEL", "MONITOR", "n", "localhost", &port, "1"]);
+    assert_eq!(reply, "ERR Invalid IP address or hostname specified");
+    sentinel.wait_for_log("SENTINEL CONFIG SET resolve-hostnames yes");
+
+    let hello = format!("localhost,{port},{},0,m,127.0.0.1,{port},0", "a".repeat(40));
+    for _ in 0..2 {
+        sentinel.call(&["PUBLISH", "__sentinel__:hello", &hello]);
+    }
+    let warning = "the host name localhost. Host names need 'sentinel resolve-hostnames yes'.";
+    sentinel.wait_for_log(warning);
+    assert_eq!(sentinel.log().matches(warning).count(), 1);
+}
