@@ -681,8 +681,10 @@ mod tests {
                             database.insert(place, entry);
                             next += 1;
                         }
-                        1 if let Some(found) = found => {
-                            database.remove(found, false);
+                        1 => {
+                            if let Some(found) = found {
+                                database.remove(found, false);
+                            }
                         }
                         2 if rng.chance(1, 100) => {
                             database.clear();
