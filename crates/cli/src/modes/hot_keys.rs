@@ -58,7 +58,7 @@ pub(super) fn run(session: &mut Session) -> Step {
 
 fn counters_of(session: &mut Session, keys: &[Vec<u8>]) -> Step<Vec<i64>> {
     let connection = connection(session)?;
-    keys.iter().for_each(|key| connection.queue(&[b"OBJECT", b"FREQ".as_slice(), key]));
+    keys.iter().for_each(|key| connection.queue(&[b"OBJECT".as_slice(), b"FREQ".as_slice(), key]));
     let mut counters = Vec::with_capacity(keys.len());
     for key in keys {
         counters.push(match connection.receive() {

@@ -102,7 +102,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
 /// The type of each key as an index into `found`, or `None` for a deleted key. Adds new types to `found`.
 fn types_of(session: &mut Session, keys: &[Vec<u8>], found: &mut Vec<Found>) -> Step<Vec<Option<usize>>> {
     let connection = connection(session)?;
-    keys.iter().for_each(|key| connection.queue(&[b"TYPE", key.as_slice()]));
+    keys.iter().for_each(|key| connection.queue(&[b"TYPE".as_slice(), key.as_slice()]));
     let mut types = Vec::with_capacity(keys.len());
     for key in keys {
         let name = match connection.receive() {
@@ -143,11 +143,17 @@ fn sizes_of(
             (None, _) => {}
             (Some(command), Measure::Elements) => connection.queue(&[command.as_bytes(), key]),
             (Some(_), Measure::Memory { samples: 0 }) => {
-                connection.queue(&[b"MEMORY", b"USAGE".as_slice(), key]);
+                connection.queue(&[b"MEMORY".as_slice(), b"USAGE".as_slice(), key]);
             }
             (Some(_), Measure::Memory { samples }) => {
                 let samples = samples.to_string();
-                connection.queue(&[b"MEMORY", b"USAGE".as_slice(), key, b"SAMPLES", samples.as_bytes()]);
+                connection.queue(&[
+                    b"MEMORY".as_slice(),
+                    b"USAGE".as_slice(),
+                    key,
+                    b"SAMPLES",
+                    samples.as_bytes(),
+                ]);
             }
         }
         asked.push(command);

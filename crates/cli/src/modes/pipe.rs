@@ -107,7 +107,7 @@ fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) {
     console::flush();
     // The line end completes an unfinished line of the input.
     let mut request = b"\r\n".to_vec();
-    encode_request(&[b"ECHO", magic], &mut request);
+    encode_request(&[b"ECHO".as_slice(), magic], &mut request);
     finished.store(true, Ordering::SeqCst);
     if let Err(error) = writer.write_all(&request) {
         finished.store(false, Ordering::SeqCst);

@@ -329,7 +329,7 @@ fn put_together(
     }
     let mut digits = itoa::Buffer::new();
     if selects {
-        encode_request(&[b"SELECT", digits.format(order.database).as_bytes()], &mut batch.bytes);
+        encode_request(&[b"SELECT".as_slice(), digits.format(order.database).as_bytes()], &mut batch.bytes);
         batch.preamble_count += 1;
     }
     let restore: &[u8] = if is_clustered { b"RESTORE-ASKING" } else { b"RESTORE" };

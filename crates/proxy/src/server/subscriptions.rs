@@ -47,7 +47,7 @@ impl ProxyServer {
             Some(CommandId::Ping) if self.config.style == Style::Predixy || request.len() > 2 => return None,
             Some(CommandId::Ping) => {
                 let mut reply = Vec::new();
-                encode_request(&[b"pong", request.argument(1)], &mut reply);
+                encode_request(&[b"pong".as_slice(), request.argument(1)], &mut reply);
                 return Some(self.answer_here(client, &reply));
             }
             _ => call

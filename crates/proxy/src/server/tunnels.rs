@@ -20,7 +20,7 @@ impl ProxyServer {
         let name = self.core.clients.session(client).map(|session| session.name.clone()).unwrap_or_default();
         if !name.is_empty() {
             let mut bytes = Vec::new();
-            encode_request(&[b"CLIENT", &b"SETNAME"[..], &name], &mut bytes);
+            encode_request(&[b"CLIENT".as_slice(), &b"SETNAME"[..], &name], &mut bytes);
             self.send(link, Expected::unanswered(call.now, self.limit_ms), |output| output.extend(&bytes));
         }
         self.pass_through_tunnel(client, link, &request)
