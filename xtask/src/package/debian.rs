@@ -1,6 +1,6 @@
 //! The Debian package.
 
-use super::{Contents, Tree, licences};
+use super::{Architecture, Contents, Tree, licences};
 use shoal_harness::{Outcome, process, workspace};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -80,6 +80,9 @@ fn libraries(contents: &Contents) -> Outcome<String> {
     tree_control(&work)?;
     let mut command = Command::new("dpkg-shlibdeps");
     command.env("DEB_HOST_ARCH", contents.architecture.debian_name());
+    if !contents.architecture.is_native() {
+        command.arg(format!("-l{}/lib", contents.architecture.system_root()));
+    }
     let finished = process::caught(command.arg("-O").arg(&contents.binary).current_dir(&work.0), LIMIT)?;
     if !finished.success {
         return Err(finished.output);
@@ -87,7 +90,14 @@ fn libraries(contents: &Contents) -> Outcome<String> {
     // There are also warnings in the output, because the program is not in the tree of a package.
     let packages =
         finished.output.lines().find_map(|line| line.strip_prefix("shlibs:Depends=")).unwrap_or_default();
+    let packages = without_cross_names(packages, contents.architecture);
     Ok(if packages.is_empty() { String::new() } else { format!(", {packages}") })
+}
+
+/// Replaces the names that libraries have on the building machine with those on the machine that installs the package.
+fn without_cross_names(packages: &str, architecture: Architecture) -> String {
+    let name = architecture.debian_name();
+    packages.replace(&format!("-{name}-cross"), "").replace(&format!(":{name}"), "")
 }
 
 /// dpkg-shlibdeps wants the source of a package.
@@ -98,6 +108,12 @@ fn tree_control(work: &Tree) -> Outcome<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_package_for_another_machine_needs_the_libraries_of_that_machine() {
+        let found = "libc6:arm64 (>= 2.36), libgcc-s1-arm64-cross (>= 4.2)";
+        assert_eq!(without_cross_names(found, Architecture::Aarch64), "libc6 (>= 2.36), libgcc-s1 (>= 4.2)");
+    }
 
     /// systemd removes the directory when its unit stops.
     #[test]
