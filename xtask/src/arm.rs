@@ -14,6 +14,9 @@ use tempfile::TempDir;
 
 const ARM: Architecture = Architecture::Aarch64;
 const PAGE_BYTES: [usize; 3] = [4 << 10, 16 << 10, 64 << 10];
+/// The emulated processor. The default one has the vector instructions SVE. With pages above 4 KiB, qemu 7.2 reports wrong
+/// memory faults for them.
+const PROCESSOR: &str = "neoverse-n1";
 /// The compiler for machines whose own one lacks the standard library for Arm.
 const RUST: [&str; 2] = ["rust=1.94.0", "rust-std-aarch64-unknown-linux-gnu=1.94.0"];
 /// The number of keys, and of elements in each collection. Tables prefetch from 4096 items on.
@@ -92,7 +95,7 @@ fn emulated(binary: &Path, page_bytes: usize, directory: &Path) -> Outcome<PathB
     let (emulator, root) = (ARM.emulator().0, ARM.system_root());
     std::fs::write(
         &script,
-        format!("#!/bin/sh\nexec {emulator} -L {root} -p {page_bytes} '{quoted}' \"$@\"\n"),
+        format!("#!/bin/sh\nexec {emulator} -cpu {PROCESSOR} -L {root} -p {page_bytes} '{quoted}' \"$@\"\n"),
     )
     .and_then(|()| std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755)))
     .map_err(|error| format!("{}: {error}", script.display()))?;
