@@ -40,6 +40,7 @@ const ROOMY_MAX_BYTES: usize = 1 << 20;
 
 /// The size that an allocator reserves for this number of bytes. It has classes of 8 bytes up to 64 bytes, then four classes
 /// per doubling.
+#[inline]
 pub const fn size_class(bytes: usize) -> usize {
     const SMALL_MAX: usize = 64;
     if bytes <= SMALL_MAX {

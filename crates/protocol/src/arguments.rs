@@ -32,11 +32,13 @@ impl<'a> Arguments<'a> {
     ///
     /// # Errors
     /// A syntax error if there is none.
+    #[inline]
     pub fn take(&mut self) -> Result<&'a [u8], ErrorReply> {
         self.take_optional().ok_or(errors::SYNTAX)
     }
 
     /// The next word, if there is one.
+    #[inline]
     pub fn take_optional(&mut self) -> Option<&'a [u8]> {
         if self.is_empty() {
             return None;
@@ -49,12 +51,14 @@ impl<'a> Arguments<'a> {
     ///
     /// # Errors
     /// A syntax error if there is none.
+    #[inline]
     pub fn take_shared(&mut self) -> Result<(&'a [u8], Option<&'a SharedBytes>), ErrorReply> {
         let shared = self.request.shared(self.next);
         Ok((self.take()?, shared))
     }
 
     /// The next word. The cursor does not move.
+    #[inline]
     pub fn peek(&self) -> Option<&'a [u8]> {
         (!self.is_empty()).then(|| self.request.argument(self.next))
     }
@@ -63,6 +67,7 @@ impl<'a> Arguments<'a> {
     ///
     /// # Errors
     /// The word is not of this type.
+    #[inline]
     pub fn take_i64(&mut self) -> Result<i64, ErrorReply> {
         number::parse_i64(self.take()?).ok_or(errors::NOT_AN_INTEGER)
     }
@@ -80,6 +85,7 @@ impl<'a> Arguments<'a> {
     ///
     /// # Errors
     /// The word is not of this type.
+    #[inline]
     pub fn take_f64(&mut self) -> Result<f64, ErrorReply> {
         number::parse_f64(self.take()?).ok_or(errors::NOT_A_FLOAT)
     }
@@ -95,11 +101,13 @@ impl<'a> Arguments<'a> {
     ///
     /// # Errors
     /// A syntax error if words are left.
+    #[inline]
     pub fn finish(&self) -> Result<(), ErrorReply> {
         if self.is_empty() { Ok(()) } else { Err(errors::SYNTAX) }
     }
 
     /// The words that are left, one by one.
+    #[inline]
     pub fn rest(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
         let (request, next) = (self.request, self.next);
         (next..request.len().max(next)).map(move |index| request.argument(index))

@@ -420,6 +420,7 @@ impl<'a> Reply<'a> {
         self.output.len()
     }
 
+    #[inline]
     pub fn ok(&mut self) {
         self.output.extend(b"+OK\r\n");
     }

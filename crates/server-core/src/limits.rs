@@ -80,6 +80,7 @@ impl ClientCore {
     }
 
     /// The limit for the pending output of a client.
+    #[inline]
     pub fn output_limit(&self, session: &Session) -> OutputBufferLimit {
         if !self.is_admitted(session) && session.kind == ClientKind::Normal {
             return BEFORE_LOGIN;

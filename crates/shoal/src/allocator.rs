@@ -84,6 +84,7 @@ fn count(bytes: i64) {
 }
 
 /// The flags of jemalloc for an alignment. They contain its binary logarithm.
+#[inline]
 fn flags(layout: Layout) -> c_int {
     if layout.align() <= QUANTUM_BYTES { 0 } else { layout.align().trailing_zeros() as c_int }
 }
@@ -91,24 +92,28 @@ fn flags(layout: Layout) -> c_int {
 // SAFETY: every call passes the size and the alignment of the layout to jemalloc. The size is never zero, as `GlobalAlloc`
 // guarantees. So blocks have the requested size and alignment. All threads may call jemalloc, and it does not unwind.
 unsafe impl GlobalAlloc for Jemalloc {
+    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(class_bytes(layout.size()));
         // SAFETY: the size is not zero.
         unsafe { jemalloc::mallocx(layout.size(), flags(layout)).cast() }
     }
 
+    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(class_bytes(layout.size()));
         // SAFETY: the size is not zero. The flag requests zeroed memory.
         unsafe { jemalloc::mallocx(layout.size(), flags(layout) | jemalloc::MALLOCX_ZERO).cast() }
     }
 
+    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         count(-class_bytes(layout.size()));
         // SAFETY: the block was allocated here with this layout.
         unsafe { jemalloc::sdallocx(block.cast::<c_void>(), layout.size(), flags(layout)) }
     }
 
+    #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         count(class_bytes(new_size) - class_bytes(layout.size()));
         // SAFETY: the block was allocated here with this layout, and the new size is not zero.

@@ -158,6 +158,7 @@ impl Listpack {
     }
 
     /// The number of elements. Beyond 65534 they are counted each time.
+    #[inline]
     pub fn len(&self) -> usize {
         match self.stored_count() {
             UNCOUNTED => self.iter().count(),
@@ -166,44 +167,53 @@ impl Listpack {
     }
 
     /// Whether the listpack has no elements.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.byte_len() == EMPTY.len()
     }
 
+    #[inline]
     fn stored_count(&self) -> u16 {
         u16::from_le_bytes([self.bytes[4], self.bytes[5]])
     }
 
+    #[inline]
     fn end(&self) -> usize {
         self.bytes.len() - 1
     }
 
     /// The first element's place.
+    #[inline]
     pub fn first(&self) -> Option<At> {
         (!self.is_empty()).then_some(At(HEADER_BYTES as u32))
     }
 
     /// The last element's place.
+    #[inline]
     pub fn last(&self) -> Option<At> {
         self.before(self.end())
     }
 
     /// The place after this one.
+    #[inline]
     pub fn next(&self, at: At) -> Option<At> {
         let next = self.after(at);
         (next < self.end()).then_some(At(next as u32))
     }
 
     /// The place before this one.
+    #[inline]
     pub fn previous(&self, at: At) -> Option<At> {
         self.before(at.0 as usize)
     }
 
+    #[inline]
     fn after(&self, at: At) -> usize {
         let at = at.0 as usize;
         at + size_of_entry(&self.bytes[at..])
     }
 
+    #[inline]
     fn before(&self, at: usize) -> Option<At> {
         if at <= HEADER_BYTES {
             return None;
