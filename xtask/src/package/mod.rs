@@ -89,10 +89,10 @@ fn can_build(architecture: Architecture) -> Outcome<()> {
 
 fn build(architecture: Architecture, library: Library) -> Outcome<PathBuf> {
     let mut cargo = workspace::cargo();
-    cargo.args(["build", "--profile", "package", "--package", "shoal", "--bin", "shoal"]);
+    cargo.args(["build", "--profile", "dist", "--package", "shoal", "--bin", "shoal"]);
     let directory = architecture.select(library, &mut cargo);
     process::run(&mut cargo)?;
-    Ok(workspace::target_directory()?.join(directory).join("package/shoal"))
+    Ok(workspace::target_directory()?.join(directory).join("dist/shoal"))
 }
 
 /// Makes the packages in a directory, with a program for Debian's libraries and one that needs none. Returns their paths.
