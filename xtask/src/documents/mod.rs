@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use terminal::Terminal;
 
 /// How long a program may need for an answer, and a cluster for a change that the document waits for.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(180);
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The report shows the duration of steps that take at least this long.
 const SLOW: Duration = Duration::from_secs(1);

@@ -127,6 +127,8 @@ fn both_kinds_use_the_same_nodes_conf() {
             // Redis adds a list of further names to each node, even if it is empty.
             ranges.iter().map(|range| range.replace(", Array([])", "")).collect()
         };
+        // A node offers a replica only after the bus has carried its offset.
+        cluster.wait_until_ready();
         assert_eq!(slots(0), slots(1), "{kinds:?}");
         assert_eq!(slots(2), slots(3), "{kinds:?}");
     }

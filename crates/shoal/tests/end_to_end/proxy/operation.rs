@@ -53,8 +53,7 @@ fn metrics_and_health() {
     let info = proxy.connect().text(&["INFO", "stats"]);
     let commands = crate::support::field(&info, "total_commands_processed").unwrap();
     assert!(commands.parse::<u32>().unwrap() >= 4, "{info}");
-    let slow = "redis.call('SET', KEYS[1], 1) local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end \
-                local began = now() while now() < began + 0.1 do end";
+    let slow = "redis.call('SET', KEYS[1], 1) local began = os.clock() while os.clock() < began + 0.1 do end";
     proxy.connect().call(&["EVAL", slow, "1", "a"]);
     proxy.wait_for_log("ms for 'EVAL redis.call", 1);
 }
@@ -96,11 +95,14 @@ fn users_have_their_own_rights() {
     let proxy = start(&[&server], "", &format!("server_password = \"inner\"\n{users}"));
     assert_eq!(server.call(&["SET", "b", "2"]), "OK");
     let mut client = proxy.connect();
+    assert_eq!(client.text(&["GET", "a"]), "NOAUTH Authentication required.");
+    assert_eq!(
+        client.text(&["AUTH", "anna", "x"]),
+        "WRONGPASS invalid username-password pair or user is disabled."
+    );
+    assert!(client.text(&["HELLO", "2", "AUTH", "anna", "secret"]).contains("\nproto\n2\n"));
     for (words, expected) in [
-        (&["GET", "a"][..], "NOAUTH Authentication required."),
-        (&["AUTH", "anna", "x"], "WRONGPASS invalid username-password pair or user is disabled."),
-        (&["HELLO", "2", "AUTH", "anna", "secret"], ""),
-        (&["SET", "a", "1"], "OK"),
+        (&["SET", "a", "1"][..], "OK"),
         (&["GET", "b"], "2"),
         (&["SET", "b", "1"], "NOPERM No permissions to access a key"),
         (&["FLUSHALL"], "NOPERM User anna has no permissions to run the 'flushall' command"),

@@ -4,7 +4,6 @@ use crate::proxy::pool::Proxy;
 use crate::support::cluster::{Cluster, key_of};
 use crate::support::sentinels::{NAME, Watched};
 use crate::support::{Connection, Kind, LATER, SOON, Server, Setup, field, wait_for};
-use std::time::{Duration, Instant};
 
 for_each_kind! {
     predixy_sentinel_two_groups,
@@ -86,20 +85,31 @@ fn predixy_failover(kind: Kind) {
     assert_eq!(primary.text(&["SET", "k1", "v"]), "OK");
     assert_eq!(primary.text(&["WAIT", "2", "10000"]), "2");
     assert_eq!(group.sentinels[0].call(&["SENTINEL", "FAILOVER", NAME]), "OK");
-    let until = Instant::now() + Duration::from_secs(3);
     let mut lost = 0;
-    while Instant::now() < until {
-        match client.text(&["SET", "k1", "w"]).as_str() {
-            "OK" => {}
-            "ERR server connection close" => lost += 1,
-            other => panic!("{other}"),
-        }
-        // The old primary accepts writes until the Sentinels reach it, so some are lost.
-        assert!(["v", "w"].contains(&client.text(&["GET", "k1"]).as_str()));
-    }
+    let mut write = || match client.text(&["SET", "k1", "w"]).as_str() {
+        "OK" => {}
+        "ERR server connection close" => lost += 1,
+        other => panic!("{other}"),
+    };
+    let now = std::thread::scope(|scope| {
+        let failover = scope.spawn(|| group.wait_for_failover(0));
+        let mut reader = proxy.connect();
+        wait_for("the end of the failover", 3 * LATER, || {
+            write();
+            // The old primary accepts writes until the Sentinels reach it, so some are lost.
+            assert!(["v", "w"].contains(&reader.text(&["GET", "k1"]).as_str()));
+            failover.is_finished()
+        });
+        failover.join().unwrap()
+    });
+    write();
     assert!(lost <= 1, "{lost} writes");
-    let now = group.wait_for_failover(0);
+    let mut primary = group.servers[now].connect();
+    assert_eq!(primary.text(&["SET", "k1", "w"]), "OK");
+    assert_eq!(primary.text(&["WAIT", "2", "10000"]), "2");
     group.servers[now].kill();
+    // The proxy repeats a read that meets the closed connection. After it, no write is sent there.
+    assert_eq!(client.text(&["GET", "k1"]), "w");
     // This write waits for the next primary.
     assert_eq!(client.text(&["SET", "k1", "z"]), "OK");
     assert_eq!(client.text(&["GET", "k1"]), "z");
