@@ -45,7 +45,8 @@ impl Rules {
         let mut words = Vec::new();
         for entry in values("word") {
             let field = |name: &str| entry.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-            let pattern = Regex::new(&format!(r"\b(?:{})\b", field("find")));
+            // The fast engine knows only the word boundaries of ASCII.
+            let pattern = Regex::new(&format!(r"(?-u:\b)(?:{})(?-u:\b)", field("find")));
             words.push((pattern.map_err(|error| format!("{PATH}: {error}"))?, field("write")));
         }
         let patterns = RegexSet::new(words.iter().map(|(pattern, _)| pattern.as_str()));

@@ -6,7 +6,8 @@ use shoal_harness::Outcome;
 
 /// Marks of unfinished work, and beginnings of paths that exist on one machine only. The brackets keep this file from
 /// matching.
-const LEFTOVERS: &str = r"\b(?:FIX[M]E|XX[X]|TO[D]O)\b|/hom[e]/|/User[s]/|/roo[t]/\.|/wor[k]/|/tm[p]/wt";
+const LEFTOVERS: &str =
+    r"(?-u:\b(?:FIX[M]E|XX[X]|TO[D]O)\b)|/hom[e]/|/User[s]/|/roo[t]/\.|/wor[k]/|/tm[p]/wt";
 /// Files with content from other sources, such as original configuration files and tables. They are not checked.
 const FOREIGN: &[&str] = &["testdata/", "commands.json", "Cargo.lock", "fuzz/corpus/"];
 

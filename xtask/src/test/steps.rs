@@ -1,0 +1,134 @@
+//! The steps that run side by side.
+
+use super::dependencies;
+use super::programs::Programs;
+use crate::{documents, manual, package};
+use shoal_harness::{Outcome, process, workspace};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+/// The time limit for one program.
+const LIMIT: Duration = Duration::from_secs(1800);
+/// The end of the names of tests that need the rights of root.
+const AS_ROOT: &str = "_as_root";
+
+pub struct Step {
+    pub name: &'static str,
+    pub help: &'static str,
+    /// Returns the reason if this machine cannot run the step.
+    pub can_run: fn() -> Outcome<()>,
+    work: Work,
+}
+
+enum Work {
+    /// A command of cargo.
+    Cargo(&'static [&'static str]),
+    /// Commands of `cargo xtask`, with the program under test. They have their own processes, which keeps their output apart.
+    Verbs(&'static [&'static str]),
+    /// The tests with the attribute `ignore` that these arguments select.
+    Ignored(&'static [&'static str]),
+    /// A check of the source tree.
+    Tree(fn() -> Outcome<String>),
+    /// A check of the program under test.
+    Program(fn(&Path) -> Outcome<String>),
+}
+
+/// The long steps come first, so that all end at about the same time.
+pub const STEPS: &[Step] = &[
+    step(
+        "peers",
+        "tests with Redis, Valkey, twemproxy and client libraries",
+        Work::Ignored(&["--skip", AS_ROOT]),
+    ),
+    step(
+        "differential",
+        "random commands, compared with the replies of Redis",
+        Work::Verbs(&[
+            "diff --ops 200000",
+            "diff --ops 20000 --cluster",
+            "diff --ops 10000 --users",
+            "diff --ops 20000 --group script",
+            "diff --ops 20000 --proxy 1",
+            "diff --ops 20000 --proxy 3",
+        ]),
+    ),
+    step(
+        "clippy",
+        "the linter; warnings are errors",
+        Work::Cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "-D", "warnings"]),
+    ),
+    step("conformance", "fast files of Redis's own test suite", Work::Program(shoal_conformance::guard)),
+    Step {
+        can_run: documents::can_run,
+        ..step(
+            "documents",
+            "what users read about Redis clusters, followed to its end",
+            Work::Program(|shoal| documents::follow(shoal, &[], documents::Shown::Failures)),
+        )
+    },
+    Step {
+        can_run: documents::can_run,
+        ..step(
+            "manual",
+            "the commands of the README and the users' pages",
+            Work::Program(|shoal| manual::follow(shoal, &[], documents::Shown::Failures)),
+        )
+    },
+    Step {
+        can_run: package::can_check,
+        ..step(
+            "packages",
+            "the Debian package is installed, upgraded and removed",
+            Work::Program(package::check),
+        )
+    },
+    Step {
+        can_run: has_root,
+        ..step("namespaces", "tests with networks of their own", Work::Ignored(&[AS_ROOT]))
+    },
+    step("dependencies", "their licences, origins and known faults", Work::Tree(dependencies::check)),
+    step("tidy", "the rules of the source tree", Work::Tree(|| crate::tidy::run().map(|()| String::new()))),
+    step("format", "cargo fmt", Work::Cargo(&["fmt", "--all", "--check"])),
+];
+
+impl Step {
+    pub fn needs_programs(&self) -> bool {
+        !matches!(self.work, Work::Cargo(_) | Work::Tree(_))
+    }
+
+    /// Returns a summary, or the output of what has failed.
+    pub fn run(&self, programs: &Programs) -> Outcome<String> {
+        match self.work {
+            Work::Cargo(words) => output_of(workspace::cargo().args(words)),
+            Work::Verbs(lines) => {
+                let xtask = std::env::current_exe().map_err(|error| error.to_string())?;
+                let run = |line: &&str| {
+                    output_of(Command::new(&xtask).args(line.split(' ')).arg("--binary").arg(&programs.shoal))
+                };
+                lines.iter().map(run).collect()
+            }
+            Work::Ignored(words) => programs.run_ignored(words, LIMIT),
+            Work::Tree(check) => check(),
+            Work::Program(check) => check(&programs.shoal),
+        }
+    }
+}
+
+/// Creates a step that runs on any machine with the tools.
+const fn step(name: &'static str, help: &'static str, work: Work) -> Step {
+    Step { name, help, can_run: || Ok(()), work }
+}
+
+fn has_root() -> Outcome<()> {
+    if process::is_root() { Ok(()) } else { Err("it needs the rights of root".to_owned()) }
+}
+
+fn output_of(command: &mut Command) -> Outcome<String> {
+    let finished = process::caught(command, LIMIT)?;
+    if finished.success {
+        Ok(finished.output)
+    } else {
+        Err(format!("{}:\n{}", process::shown(command), finished.output))
+    }
+}
