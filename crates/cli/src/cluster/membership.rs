@@ -296,6 +296,7 @@ pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             return remove_unreachable(&mut cluster, &node);
         }
         if options.cluster.if_needed {
+            cluster.refuse_near_name(&id)?;
             log(Level::Success, "[OK] The cluster does not know the node.\n");
             return Ok(0);
         }

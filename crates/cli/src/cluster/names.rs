@@ -3,6 +3,7 @@
 use super::client::Cluster;
 use super::node::{Node, parse_address};
 use crate::exit::{Step, fail};
+use std::net::IpAddr;
 
 /// The shortest beginning of an id that names a node. A port is shorter.
 const SHORT_ID_MIN: usize = 6;
@@ -44,6 +45,24 @@ impl Cluster {
     pub(super) fn find_primary(&self, name: &str) -> Step<Option<usize>> {
         let id = self.id_of(name)?;
         Ok(self.members.iter().position(|member| member.node.id == id && !member.node.is_replica()))
+    }
+
+    /// Makes sure that a name which no node has does not mean one of them.
+    ///
+    /// # Errors
+    /// The name is too short for an id, or it has a host name where the cluster has an IP address.
+    pub(super) fn refuse_near_name(&self, name: &str) -> Step<()> {
+        let is_ip = |host: &str| host.parse::<IpAddr>().is_ok();
+        let may_mean = |node: &&Node| match parse_address(name) {
+            Some((host, port, _)) => node.port == port && !is_ip(&host) && is_ip(&node.host),
+            None => node.id.starts_with(&name.to_ascii_lowercase()),
+        };
+        match self.members.iter().map(|member| &member.node).chain(&self.unreachable).find(may_mean) {
+            Some(node) => {
+                fail!("[ERR] '{name}' may mean the node {} ({}). {ADVICE}", node.address(), node.id)
+            }
+            None => Ok(()),
+        }
     }
 }
 

@@ -67,6 +67,10 @@ fn addresses_and_short_ids_name_nodes() {
         let (error, code) = manage(line.clone());
         assert!(code == 1 && error.contains("or by host:port"), "{line}: {error}");
     }
+    for name in [&short(3)[..5], &replica.replace("127.0.0.1", "localhost")] {
+        let (error, code) = manage(format!("del-node {first} {name} --cluster-if-needed"));
+        assert!(code == 1 && error.contains(&format!("may mean the node {replica}")), "{name}: {error}");
+    }
     for line in [format!("plan del-node {first} {}", short(3)), format!("del-node {first} {replica}")] {
         let (output, code) = manage(line.clone() + " --json");
         assert!(code == 0 && output.contains(&cluster.id(3)), "{line}: {output}");
