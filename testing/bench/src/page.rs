@@ -119,9 +119,10 @@ fn origin(Record { date, machine, profile, .. }: &Record<'_>) -> String {
 }
 
 fn headline(records: &[Record<'_>]) -> String {
-    let rows = of_part(records, "headline").filter_map(|record| {
-        let figure = record.figure.strip_suffix(": throughput").or(record.figure.strip_suffix(": memory"))?;
-        Some(record.renamed(figure))
+    let rows = of_part(records, "headline").filter_map(|record| match record.figure.rsplit_once(": ")? {
+        (figure, "throughput" | "memory") => Some(record.renamed(figure)),
+        (_, "p99") => Some(record.renamed(record.figure)),
+        _ => None,
     });
     table(&rows.collect::<Vec<_>>())
 }
