@@ -8,6 +8,9 @@ use shoal_protocol::value::Value;
 
 /// The name of the master in tests with one group.
 pub const NAME: &str = "mymaster";
+/// A Sentinel sends one PING per second, and counts the silence of a closed link from the last answer. With a limit near that
+/// second, any closed link could begin a failover.
+pub const DOWN_AFTER_MS: u32 = 3000;
 
 /// A primary with replicas, and the Sentinels that watch them.
 pub struct Watched {
@@ -19,11 +22,8 @@ pub struct Watched {
 impl Watched {
     /// Starts a primary, two replicas, and a Sentinel of each kind. Waits until they know each other.
     pub fn start(servers: Kind, sentinels: &[Kind]) -> Self {
-        // After a failover, Redis's Sentinel connects to the new primary up to one second late. With 1000 ms, it can then report
-        // it as down at once, and begin another failover.
-        let down_after_ms = if sentinels.contains(&Kind::Redis) { 2000 } else { 1000 };
         let lines = format!(
-            "sentinel down-after-milliseconds {NAME} {down_after_ms}\nsentinel failover-timeout {NAME} 10000"
+            "sentinel down-after-milliseconds {NAME} {DOWN_AFTER_MS}\nsentinel failover-timeout {NAME} 10000"
         );
         Self::start_with(servers, sentinels, &lines)
     }
