@@ -1,7 +1,7 @@
 //! The replication scenarios of the documents, with the output of INFO and the log of the replica.
 
 use super::{setup, wait_until_equal};
-use crate::support::sentinels::{NAME, field_of, primary_port};
+use crate::support::sentinels::{DOWN_AFTER_MS, NAME, field_of, primary_port};
 use crate::support::{Kind, LATER, SOON, Server, Setup, wait_for};
 
 for_each_kind! {
@@ -112,7 +112,7 @@ fn info_during_failover(kind: Kind) {
     let replicas = [0, 1].map(|_| setup(kind).password(password).conf(&conf).start());
     let monitor = format!(
         "sentinel monitor {NAME} 127.0.0.1 {} 1\nsentinel auth-pass {NAME} {password}\n\
-         sentinel down-after-milliseconds {NAME} 1000",
+         sentinel down-after-milliseconds {NAME} {DOWN_AFTER_MS}",
         first.port()
     );
     let sentinel = Setup::sentinel(Kind::Shoal, &monitor).start();
