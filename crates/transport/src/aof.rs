@@ -48,6 +48,8 @@ struct State {
     policy: Option<AppendFsync>,
     /// The time at which the oldest byte in the queue arrived.
     queued_since: Option<Instant>,
+    /// The same time for the bytes that the thread has taken from the queue and is writing.
+    writing_since: Option<Instant>,
     error: Option<String>,
     /// The error of a failed sync. The bytes of this file can no longer be synced.
     sync_error: Option<String>,
@@ -132,7 +134,8 @@ impl State {
 
     /// Whether the disk is so slow that the promise of `everysec` would be broken.
     fn is_behind(&self) -> bool {
-        self.is_busy && self.queued_since.is_some_and(|since| since.elapsed() >= UNSYNCED_MAX)
+        self.is_busy
+            && self.writing_since.or(self.queued_since).is_some_and(|since| since.elapsed() >= UNSYNCED_MAX)
     }
 }
 
@@ -503,12 +506,13 @@ fn write(shared: &Shared) {
 fn write_queued<'a>(shared: &'a Shared, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
     let Some(file) = state.file.clone() else { return state };
     let bytes = std::mem::take(&mut state.queue);
-    let queued_since = state.queued_since.take();
+    state.writing_since = state.queued_since.take();
     state.is_busy = true;
     drop(state);
     let (written, failure) = write_as_possible(&*file, &bytes);
     let mut state = shared.lock();
     state.is_busy = false;
+    let queued_since = state.writing_since.take();
     if written > 0 {
         let since = queued_since.unwrap_or_else(Instant::now);
         state.unsynced_since.get_or_insert(since);

@@ -4,6 +4,7 @@
 //! write-error NAME          writes to files whose name holds NAME fail with EIO
 //! full NAME SIZE            such files take no more than SIZE bytes, then ENOSPC
 //! short NAME                writes take half of what they are given
+//! slow-write NAME MS        writes take MS milliseconds longer
 //! sync-error NAME           syncs fail with EIO
 //! slow-sync NAME MS         syncs take MS milliseconds longer
 //! rename-error NAME         renames to such a name fail with EIO
@@ -99,6 +100,9 @@ struct FaultyFile {
 
 impl DiskFile for FaultyFile {
     fn write(&self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(delay_ms) = self.faults.find("slow-write", &self.name) {
+            std::thread::sleep(Duration::from_millis(delay_ms));
+        }
         if self.faults.find("write-error", &self.name).is_some() {
             return Err(io::Error::from_raw_os_error(libc::EIO));
         }
