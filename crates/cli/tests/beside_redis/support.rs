@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// The time limit for a server's first reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time limit for a client. The real one moves thousands of slots, one at a time.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(120);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// A `redis-server` that also listens on a Unix socket.
 pub struct Server {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::support::cluster::NODE_TIMEOUT_MS;
 use crate::support::connection::words;
+use crate::support::driver::PROGRAM_TIMEOUT_S;
 use crate::support::{Cluster, Kind, SOON, always, outside, wait_for};
 
 /// The number of keys before the slots move.
@@ -17,7 +18,9 @@ const KEYS: usize = 2000;
 /// Runs `redis-cli --cluster VERB ADDRESS OPTIONS…`. The command must succeed.
 fn manage(cluster: &Cluster, verb: &str, options: &[&str]) -> String {
     let mut command = Command::new("timeout");
-    command.args(["120", outside("redis-cli"), "--cluster", verb, &cluster.nodes[0].address()]).args(options);
+    command
+        .args([PROGRAM_TIMEOUT_S, outside("redis-cli"), "--cluster", verb, &cluster.nodes[0].address()])
+        .args(options);
     let Output { status, stdout, stderr } = command.stdin(Stdio::null()).output().unwrap();
     let text = String::from_utf8_lossy(&stdout).into_owned();
     assert!(status.success(), "{verb} {options:?}: {text}\n{}", String::from_utf8_lossy(&stderr));

@@ -8,6 +8,7 @@ use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 
 use crate::support::cluster::{NodeLine, key_of};
+use crate::support::driver::PROGRAM_TIMEOUT_S;
 use crate::support::{Cluster, Kind, LATER, Setup, always, field, wait_for};
 
 /// One slot moves from each kind of node to the other with single commands: ASK, ASKING, TRYAGAIN and MIGRATE.
@@ -23,7 +24,7 @@ fn slots_move_between_both_kinds() {
     // The same with the manager.
     let (from, to) = (cluster.id(0), cluster.id(1));
     let output = Command::new("timeout")
-        .args(["100", "redis-cli", "--cluster", "reshard", &cluster.nodes[2].address()])
+        .args([PROGRAM_TIMEOUT_S, "redis-cli", "--cluster", "reshard", &cluster.nodes[2].address()])
         .args(["--cluster-from", &from, "--cluster-to", &to, "--cluster-slots", "50", "--cluster-yes"])
         .output()
         .unwrap();

@@ -8,8 +8,9 @@ use std::process::{Child, Command, Output, Stdio};
 use super::cluster::NODE_LINES;
 use super::{Cluster, Kind, SHOAL, Server, Setup};
 
-/// The time limit for one call of a program, in seconds.
-const PROGRAM_TIMEOUT_S: &str = "120";
+/// The time limit for one call of a program, in seconds. On a busy machine, `redis-cli` needs minutes to move thousands of
+/// slots one by one.
+pub const PROGRAM_TIMEOUT_S: &str = "900";
 /// The maximum number of bytes for colours in a question.
 const COLOURS_MAX: usize = 32;
 
