@@ -205,7 +205,8 @@ mod tests {
         let data = "\nheadline\tGET: throughput\trequests/s\t1002003\t999 / 4000\tV 9 / R 8\t\t\t\tday\tbox\trelease\
                     \nheadline\tGET: p99\tms\t1.00\t2.00 / 3.00\tV 9 / R 8\t\t\t\tday\tbox\trelease";
         let expected = "| figure | Shoal | V 9 | R 8 |\n|---|---:|---:|---:|\n\
-                        | GET (requests/s) | 1,002,003 | 999 | 4,000 |\n\nday, box, profile release.\n";
+                        | GET (requests/s) | 1,002,003 | 999 | 4,000 |\n\
+                        | GET: p99 (ms) | 1.00 | 2.00 | 3.00 |\n\nday, box, profile release.\n";
         assert_eq!(headline(&parse(data).unwrap()), expected);
     }
 }
