@@ -154,6 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs openssl"]
     fn lists_choose_the_same_ciphers_as_in_openssl() {
         let words = "ALL HIGH MEDIUM TLSv1.2 ECDH ECDHE EECDH kECDHE kEECDH AES AESGCM AES128 AES256 CHACHA20 aRSA RSA kRSA \
                      ECDSA aECDSA SHA256 SHA384 SHA aNULL DHE FIPS EECDH+AESGCM ECDHE+aRSA+AES256 ECDHE-RSA-AES128-GCM-SHA256";

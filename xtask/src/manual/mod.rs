@@ -128,6 +128,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs git"]
     fn all_pages_and_companions_can_be_read() {
         assert!(all_scripts().unwrap().iter().any(|script| script.name == "README"));
     }

@@ -61,6 +61,7 @@ fn try_files(script: &str) -> Vec<Result<(), String>> {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn usual_files_work() {
     for script in [
         "middle; sign own middle; cat middle.crt >>own.crt",
@@ -106,6 +107,7 @@ fn usual_files_work() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn invalid_certificates_are_refused() {
     for script in [
         "expire",
@@ -147,6 +149,7 @@ fn invalid_certificates_are_refused() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn other_files_get_the_command_that_helps() {
     for (script, command) in [
         ("change own.crt x509 -outform DER", "openssl x509 -inform DER"),

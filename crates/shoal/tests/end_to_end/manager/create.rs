@@ -15,6 +15,7 @@ scenarios! {
     /// Reuse of nodes after FLUSHALL and CLUSTER RESET. The manager refuses nodes that are not empty or not in cluster mode.
     reset_for_reuse,
     /// The template, script and compose file of the document. The services run as processes instead of containers.
+    #[ignore = "needs envsubst"]
     compose_cluster,
 }
 
