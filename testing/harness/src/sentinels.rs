@@ -121,13 +121,15 @@ pub fn events(sentinel: &Server) -> Connection {
     connection
 }
 
-/// Reads events until one has this name. Returns its payload.
-pub fn wait_for_event(events: &mut Connection, name: &str) -> String {
+/// Reads events until one has this name. Returns all as `name payload`, that one last.
+pub fn events_until(events: &mut Connection, name: &str) -> Vec<String> {
+    let mut seen = Vec::new();
     loop {
         let message = events.read();
         let words: Vec<String> = message.as_elements().unwrap_or_default().iter().map(text_of).collect();
-        if words.get(2).is_some_and(|channel| channel == name) {
-            return words[3].clone();
+        seen.push(words[2..].join(" "));
+        if words[2] == name {
+            return seen;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Groups of three Sentinels, of which one or two are Redis's own.
 
-use crate::support::sentinels::{NAME, events, field_of, primary_port, wait_for_event};
+use crate::support::sentinels::{NAME, events, events_until, field_of, primary_port};
 use crate::support::{Kind, LATER, Watched, wait_for};
 
 const SHOAL: Kind = Kind::Shoal;
@@ -12,10 +12,10 @@ fn fail_over(servers: Kind, sentinels: [Kind; 3]) {
     let mut listeners: Vec<_> = group.sentinels.iter().map(events).collect();
     group.servers[0].kill();
     let new = group.wait_for_failover(0);
-    let switch =
-        format!("mymaster 127.0.0.1 {} 127.0.0.1 {}", group.servers[0].port(), group.servers[new].port());
+    let (old_port, new_port) = (group.servers[0].port(), group.servers[new].port());
+    let switch = format!("+switch-master mymaster 127.0.0.1 {old_port} 127.0.0.1 {new_port}");
     for listener in &mut listeners {
-        assert_eq!(wait_for_event(listener, "+switch-master"), switch);
+        assert_eq!(events_until(listener, "+switch-master").last(), Some(&switch));
     }
     let leaders =
         group.sentinels.iter().filter(|sentinel| sentinel.log().contains("+elected-leader")).count();

@@ -1,6 +1,6 @@
 //! The scenarios of the documents with Sentinel, each with Shoal servers and with Redis servers.
 
-use crate::support::sentinels::{NAME, events, field_of, primary_port, wait_for_event};
+use crate::support::sentinels::{NAME, events, events_until, field_of, primary_port};
 use crate::support::{Kind, LATER, Server, Setup, Watched, always, wait_for};
 use std::time::Duration;
 
@@ -101,12 +101,19 @@ fn sentinel_conf_full(kind: Kind) {
     for replica in &replicas {
         replica.wait_for_info("replication", "master_link_status", "up");
     }
-    let mut listener = events(&sentinels[0]);
+    let listeners = sentinels.each_ref().map(events);
     primary.kill();
+    let published = listeners.map(|mut listener| events_until(&mut listener, "+switch-master"));
+    for switch in published.iter().filter_map(|events| events.last()) {
+        assert!(
+            switch.starts_with(&format!("+switch-master {NAME} 127.0.0.1 {port} 127.0.0.1 ")),
+            "{switch}"
+        );
+    }
+    // The third Sentinel may learn about the new primary before its own time limit ends.
     let place = format!("master {NAME} 127.0.0.1 {port}");
-    assert_eq!(wait_for_event(&mut listener, "+sdown"), place);
-    let switch = wait_for_event(&mut listener, "+switch-master");
-    assert!(switch.starts_with(&format!("{NAME} 127.0.0.1 {port} 127.0.0.1 ")), "{switch}");
+    let suspecting = published.iter().filter(|events| events.contains(&format!("+sdown {place}")));
+    assert!(suspecting.count() >= 2, "{published:?}");
     let agreed = sentinels.iter().any(|sentinel| {
         let log = std::fs::read_to_string(sentinel.path("sentinel_26379.log")).unwrap();
         log.contains(&format!("+odown {place} #quorum "))
