@@ -5,7 +5,9 @@
 use shoal_fuzz::memory::{bound, peak_of};
 use shoal_fuzz::{Mutator, TARGETS, Target, corpus};
 
-const CHANGED: usize = 3000;
+/// Each seed has its own thread, because one target takes most of the time.
+const SEEDS: [u64; 2] = [7, 8];
+const CHANGED_PER_SEED: usize = 1500;
 
 #[test]
 fn corpora_are_replayed() {
@@ -23,20 +25,22 @@ fn corpora_are_replayed() {
 fn changed_inputs_pass() {
     std::thread::scope(|scope| {
         for target in TARGETS {
-            scope.spawn(|| run_changed_inputs(target));
+            for seed in SEEDS {
+                scope.spawn(move || run_changed_inputs(target, seed));
+            }
         }
     });
 }
 
-fn run_changed_inputs(target: &Target) {
+fn run_changed_inputs(target: &Target, seed: u64) {
     let inputs = corpus(target).unwrap();
-    let mut mutator = Mutator::new(7);
-    for number in 0..CHANGED {
+    let mut mutator = Mutator::new(seed);
+    for number in 0..CHANGED_PER_SEED {
         let input = mutator.draw(&inputs);
         let outcome = std::panic::catch_unwind(|| {
             let peak = peak_of(|| (target.run)(&input));
             assert!(peak <= bound(input.len()), "{peak} bytes");
         });
-        assert!(outcome.is_ok(), "{}, input {number}: {}", target.name, input.escape_ascii());
+        assert!(outcome.is_ok(), "{}, seed {seed}, input {number}: {}", target.name, input.escape_ascii());
     }
 }

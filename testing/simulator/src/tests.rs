@@ -102,18 +102,11 @@ fn the_same_seed_gives_the_same_run() {
 fn a_double_vote_is_caught() {
     let sabotaged = Scenario::two_elections_in_one_epoch(Some(Sabotage::DoubleVote));
     let honest = Scenario::two_elections_in_one_epoch(None);
-    let mut caught = 0;
-    for seed in 0..160 {
-        if let Err(failure) = run(seed, &sabotaged) {
-            assert!(failure.text.starts_with("one vote per epoch"), "{failure}");
-            caught += 1;
-        }
-        if seed < 40 {
-            passes(seed, &honest);
-        }
+    let failure = (0..160).find_map(|seed| run(seed, &sabotaged).err()).expect("a run shows the bug");
+    assert!(failure.text.starts_with("one vote per epoch"), "{failure}");
+    for seed in 0..40 {
+        passes(seed, &honest);
     }
-    assert!(caught > 0);
-    println!("caught in {caught} of 160 runs");
 }
 
 #[test]

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+/// The number of ignored tests that run at a time. They share the machine with the other steps.
+const THREADS: &str = "8";
+
 #[derive(Default)]
 pub struct Programs {
     tests: Vec<TestProgram>,
@@ -39,7 +42,10 @@ impl Programs {
         let (mut summary, mut failures) = (String::new(), String::new());
         for program in &self.tests {
             let mut command = Command::new(&program.path);
-            command.arg("--ignored").args(words).current_dir(&program.directory);
+            command
+                .args(["--ignored", "--test-threads", THREADS])
+                .args(words)
+                .current_dir(&program.directory);
             let finished = process::caught(&mut command, limit)?;
             match result(&finished.output) {
                 _ if !finished.success => failures += &format!("{}:\n{}", program.name, finished.output),
