@@ -160,6 +160,7 @@ impl<'a> Request<'a> {
     }
 
     /// The shared block of the word at `index`, if it has one. Callers can keep the block without a copy.
+    #[inline]
     pub fn shared(&self, index: usize) -> Option<&'a SharedBytes> {
         let place = self.words.places.get(index).filter(|place| place.end < place.start)?;
         self.words.blocks.get(place.end as usize)

@@ -270,7 +270,9 @@ fn set_pairs(
     count: usize,
     expiry: Option<Option<u64>>,
 ) -> Outcome {
-    let mut keys = KeysAhead::new(arguments.rest().step_by(2).take(count));
+    let request = arguments.request();
+    let first = request.len() - arguments.remaining();
+    let mut keys = KeysAhead::new((0..count).map(|pair| request.argument(first + 2 * pair)));
     while let Some(key) = keys.next(context.database_mut()) {
         arguments.take()?;
         let value = ValueArgument::take(&mut arguments)?;
