@@ -46,21 +46,27 @@ fn wait_for_state(cluster: &Cluster, index: usize, state: &str) {
     });
 }
 
+/// Waits for the end of the last export of these slots, and returns its state and message. The slots identify it, because the
+/// list has running migrations first, whatever their age.
+fn outcome(cluster: &Cluster, source: usize, slots: &str) -> [String; 2] {
+    let exported = || {
+        let reply = cluster.nodes[source].connect().call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
+        let text = |job: &Value, field| job.field(field).unwrap().as_text().unwrap().into_owned();
+        let is_wanted =
+            |job: &&Value| text(job, "operation") == "EXPORT" && text(job, "slot_ranges") == slots;
+        let job = reply.as_elements().unwrap().iter().find(is_wanted).unwrap();
+        ["state", "message"].map(|field| text(job, field))
+    };
+    wait_for("the migration ends", LATER, || ["success", "failed"].contains(&exported()[0].as_str()));
+    exported()
+}
+
 /// Migrates slots, with retries. A node that has granted slots accepts no new ones until it knows their new owner. Until
 /// then the migration fails.
 fn migrate_until_done(cluster: &Cluster, from: usize, to: usize, slots: (u16, u16)) {
     wait_for(&format!("slots {slots:?} move to node {to}"), LATER, || {
         assert_eq!(migrate(cluster, from, to, slots), "OK");
-        let exported = || {
-            let reply = cluster.nodes[from].connect().call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
-            let is_export =
-                |job: &&Value| job.field("operation").and_then(Value::as_text).as_deref() == Some("EXPORT");
-            let newest = reply.as_elements().unwrap().iter().find(is_export);
-            ["state", "message"]
-                .map(|field| newest.unwrap().field(field).unwrap().as_text().unwrap().into_owned())
-        };
-        wait_for("the migration ends", LATER, || ["success", "failed"].contains(&exported()[0].as_str()));
-        let [state, message] = exported();
+        let [state, message] = outcome(cluster, from, &format!("{}-{}", slots.0, slots.1));
         assert!(state == "success" || message == "The target node has given up", "{message}");
         state == "success"
     });
@@ -134,8 +140,8 @@ fn atomic_migration_moves_keys_of_all_types() {
     let words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "999", "2000", "2999", "NODE", &first];
     let words = [&words[..], &["SLOTSRANGE", "1000", "1999", "NODE", &third]].concat();
     assert_eq!(cluster.nodes[1].call(&words), "OK");
-    for index in [0, 2] {
-        wait_for_state(&cluster, index, "success");
+    for slots in ["0-999 2000-2999", "1000-1999"] {
+        assert_eq!(outcome(&cluster, 1, slots), ["success", ""], "{slots}");
     }
     // Each node exports and imports slots at the same time.
     std::thread::scope(|scope| {
