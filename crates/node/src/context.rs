@@ -1,14 +1,42 @@
 //! The context in which a command runs that needs more than the keyspace.
 
 use crate::host::Host;
-use crate::node::Node;
-use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply};
-use shoal_server_core::{ConnectionContext, Handle, Session, all_clients, reply_help, subcommand_syntax};
+use crate::node::{Node, Parts};
+use crate::scripts::Rules;
+use shoal_cluster::command::CLUSTER_DISABLED;
+use shoal_cluster::{ClusterCommand, ClusterView, CommandResult};
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply, Request, errors};
+use shoal_server_core::{ConnectionContext, Handle, RequestStatus, Session, reply_help, subcommand_syntax};
 use shoal_state_machine::Now;
-use shoal_store::KeyContext;
+use shoal_store::{KeyContext, Keyspace};
+use std::sync::Arc;
+
+/// The origin of a request. It decides which checks apply.
+pub(crate) enum Source<'a> {
+    /// A connection: a client, a replica, the primary, or the source of a slot migration.
+    Connection,
+    /// The append-only file.
+    File,
+    /// A command that has waited for a key, with the time that its earlier attempts took.
+    Unblocked(&'static Command, u64),
+    /// A queued command that EXEC runs.
+    Transaction(&'static Command),
+    Script(&'a mut Rules),
+}
+
+/// The sender of a request.
+pub(crate) struct Caller<'a> {
+    pub handle: Handle,
+    /// The session is not in the table of clients while its command runs.
+    pub session: &'a mut Session,
+    pub source: Source<'a>,
+}
+
+/// The function that takes the requests of all sources.
+pub(crate) type Dispatch = fn(&mut Node, Now, &mut dyn Host, Caller<'_>, Request<'_>) -> RequestStatus;
 
 /// The context of a running command.
-pub struct NodeContext<'a> {
+pub(crate) struct NodeContext<'a> {
     pub node: &'a mut Node,
     /// The session of the client. It is not in the table of clients while its command runs.
     pub session: &'a mut Session,
@@ -18,40 +46,57 @@ pub struct NodeContext<'a> {
     /// The time when the command began.
     pub now: Now,
     pub command: &'static Command,
+    /// Runs the commands of transactions, scripts and files.
+    pub dispatch: Dispatch,
 }
 
 /// The handler of a command. The arguments begin after the name of the command or subcommand.
-pub type NodeHandler = for<'a, 'q> fn(&'a mut NodeContext<'_>, Arguments<'q>) -> Outcome;
+pub(crate) type NodeHandler = for<'a, 'q> fn(&'a mut NodeContext<'_>, Arguments<'q>) -> Outcome;
 
 impl NodeContext<'_> {
     /// Runs a function on the keyspace, with the same context as data commands.
     pub(crate) fn with_store<R>(&mut self, run: impl FnOnce(&mut KeyContext<'_, '_>) -> R) -> R {
-        self.node.with_store(self.now, self.session, true, run)
+        let (access, database) = (self.node.base.access(self.session, true), self.session.database);
+        self.node.base.with_keys(self.now, database, &mut self.session.reply(), access, run)
     }
 
     pub fn reply(&mut self) -> Reply<'_> {
         self.session.reply()
     }
 
-    pub fn client_mut(&mut self, handle: Handle) -> Option<&mut Session> {
-        if handle == self.handle { Some(self.session) } else { self.node.core.clients.session_mut(handle) }
+    pub fn parts(&mut self) -> Parts<'_> {
+        self.node.parts(self.now, self.host)
+    }
+
+    pub fn keys(&self) -> &Keyspace {
+        self.node.keyspace()
+    }
+
+    /// Runs a CLUSTER command that changes state, and waits for its result.
+    pub fn run_cluster_command(&mut self, command: ClusterCommand) -> CommandResult {
+        let Parts { below, persistence, replication, cluster, .. } = &mut self.parts();
+        cluster.run_command(below, persistence, replication, command)
+    }
+
+    /// The view. Returns an error if this server is not a cluster node.
+    pub fn view(&self) -> Result<Arc<ClusterView>, ErrorReply> {
+        self.require_cluster()?;
+        self.node.base.view().cloned().ok_or(errors::CLUSTER_DOWN)
+    }
+
+    pub fn require_cluster(&self) -> Outcome {
+        if self.node.base.is_cluster() { Ok(()) } else { Err(ErrorReply::new(CLUSTER_DISABLED)) }
     }
 
     /// The context for a command that needs no keys.
     pub fn connection(&mut self) -> ConnectionContext<'_> {
         ConnectionContext {
-            core: &mut self.node.core,
+            core: &mut self.node.base.core,
             session: self.session,
             handle: self.handle,
             now: self.now,
             command: self.command,
         }
-    }
-
-    /// All clients in the order of their ids, including this one. Connections that end in this turn of the event loop are left
-    /// out.
-    pub fn clients(&self) -> Vec<(Handle, &Session)> {
-        all_clients(&self.node.core, self.handle, self.session)
     }
 
     /// The error for an unknown subcommand or a wrong number of arguments.

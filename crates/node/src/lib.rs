@@ -5,57 +5,42 @@
 //!        ◀───────────── Host: immediate calls ──────────      ── actions, performed later ──────────▶
 //! ```
 //!
-//! The node contains the store, the sessions and the replication. It exchanges messages with the cluster state machine. It
-//! uses no socket, file or clock directly, so the simulator can run the same code.
+//! The node uses no socket, file or clock directly, so the simulator can run the same code. A module uses only those that
+//! `xtask/src/tidy/node_layers.rs` lists below it. ARCHITECTURE.md has the picture.
 
-mod action;
-mod aof;
-mod blocking;
+mod base;
+mod change_log;
 #[cfg(test)]
 mod client_tests;
+mod clients;
 mod cluster;
-mod cluster_events;
+mod command_sources;
 mod commands;
 mod context;
+mod cron;
+mod dataset;
 mod dispatch;
-mod eviction;
-mod expiry;
-mod failed_effect;
-mod fast_path;
 mod host;
-mod info;
-mod loading;
+mod key_observers;
 mod node;
-mod notify;
-mod pause;
 mod persistence;
 mod prefetch;
-mod propagation;
 mod replication;
-mod rights;
-mod routing;
+mod requests;
 mod scripts;
 mod shutdown;
-mod slot_migration;
-mod slot_stats;
-mod snapshot;
-mod stats;
+mod snapshots;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-mod tracking;
 mod turn;
-mod watch;
-mod watch_flush;
 
-pub use action::{Action, NodeLink};
-pub use commands::migrate::TARGETS_MAX as EXCHANGE_CONNECTIONS_MAX;
-pub use context::{NodeContext, NodeHandler};
+pub use base::NodeStats;
+pub use cluster::TARGETS_MAX as EXCHANGE_CONNECTIONS_MAX;
 pub use host::{
-    AofHealth, AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, Crash, Host,
-    LinkBuffer, LogLevel, Process, ProcessStats, Remote, RemoteFailure, RemoteReplies, RemoteRequest,
-    SnapshotContext, SnapshotFile, SnapshotProgress, SnapshotReport, SnapshotStart, SnapshotTarget,
-    Snapshots,
+    Action, AofHealth, AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, Crash,
+    Host, LinkBuffer, LogLevel, NodeLink, Process, ProcessStats, Remote, RemoteFailure, RemoteReplies,
+    RemoteRequest, SnapshotContext, SnapshotFile, SnapshotProgress, SnapshotReport, SnapshotStart,
+    SnapshotTarget, Snapshots,
 };
 pub use node::{Node, NodeSettings};
 pub use shoal_server_core::{ClientService, CoreHost, Handle, RequestStatus, Service, ShutdownRequest};
-pub use stats::NodeStats;

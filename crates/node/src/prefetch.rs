@@ -1,50 +1,50 @@
 //! Prefetches the memory that the next requests will probably use, so that the CPU waits for several addresses at the same
 //! time.
 
-use crate::node::Node;
-use crate::scripts::is_script;
+use crate::base::Base;
+use crate::dataset::is_script;
 use shoal_protocol::RequestReader;
 use shoal_protocol::request::UpcomingWords;
 use shoal_server_core::{Handle, Session};
-use shoal_store::prefetch::REQUESTS_MAX as PREFETCHED_REQUESTS;
-use shoal_store::prefetch::{self, is_idle_after, is_worth_it};
+use shoal_store::prefetch::{self, REQUESTS_MAX as PREFETCHED_REQUESTS, is_idle_after, is_worth_it};
 
-impl Node {
-    /// Prefetches the keys of the next [`PREFETCHED_REQUESTS`] requests of a client.
-    pub fn prefetch(&mut self, handle: Handle, reader: &RequestReader) {
-        let Some(session) = self.core.clients.session(handle) else { return };
-        let database = self.keyspace.database_mut(session.database);
-        if session.last_command.is_some_and(|command| is_idle_after(database, command)) {
-            return;
-        }
-        let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
-        // The first two requests show whether prefetching all of them is useful.
-        if let [first, second] = look_ahead(session, reader, &mut requests[..2])
-            && is_worth_it(database, [first, second])
-        {
-            prefetch::prefetch(database, look_ahead(session, reader, &mut requests));
+/// Prefetches the keys of the next [`PREFETCHED_REQUESTS`] requests of a client.
+pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &RequestReader) {
+    let Some(session) = base.core.clients.session(handle) else { return };
+    let database = base.dataset.keys_mut().database_mut(session.database);
+    if session.last_command.is_some_and(|command| is_idle_after(database, command)) {
+        return;
+    }
+    let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
+    // The first two requests show whether prefetching all of them is useful.
+    if let [first, second] = look_ahead(session, reader, &mut requests[..2])
+        && is_worth_it(database, [first, second])
+    {
+        prefetch::prefetch(database, look_ahead(session, reader, &mut requests));
+    }
+}
+
+/// Prefetches the keys of the first requests of these clients, for at most [`PREFETCHED_REQUESTS`] clients.
+pub(crate) fn prefetch_first_keys<'a>(
+    base: &mut Base,
+    clients: impl Iterator<Item = (Handle, &'a RequestReader)>,
+) {
+    let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
+    let mut places = requests.iter_mut();
+    let mut database = None;
+    for (handle, reader) in clients {
+        let Some(session) = base.core.clients.session(handle) else { continue };
+        if *database.get_or_insert(session.database) == session.database {
+            reader.upcoming(1, |words| {
+                if let Some(place) = places.next() {
+                    *place = words;
+                }
+            });
         }
     }
-
-    /// Prefetches the keys of the first requests of these clients, for at most [`PREFETCHED_REQUESTS`] clients.
-    pub fn prefetch_first_keys<'a>(&mut self, clients: impl Iterator<Item = (Handle, &'a RequestReader)>) {
-        let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
-        let mut places = requests.iter_mut();
-        let mut database = None;
-        for (handle, reader) in clients {
-            let Some(session) = self.core.clients.session(handle) else { continue };
-            if *database.get_or_insert(session.database) == session.database {
-                reader.upcoming(1, |words| {
-                    if let Some(place) = places.next() {
-                        *place = words;
-                    }
-                });
-            }
-        }
-        let count = PREFETCHED_REQUESTS - places.len();
-        if let Some(database) = database {
-            prefetch::prefetch(self.keyspace.database_mut(database), &requests[..count]);
-        }
+    let count = PREFETCHED_REQUESTS - places.len();
+    if let Some(database) = database {
+        prefetch::prefetch(base.dataset.keys_mut().database_mut(database), &requests[..count]);
     }
 }
 

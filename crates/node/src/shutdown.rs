@@ -7,15 +7,14 @@
 //!                    └── SHUTDOWN ABORT ─▶ the server continues to run
 //! ```
 
-use crate::action::Action;
-use crate::aof::AofState;
-use crate::host::{Host, LogLevel};
-use crate::node::Node;
-use crate::pause::{PauseKind, PauseReason};
+use crate::base::{Base, Below, PauseKind, PauseReason};
+use crate::cluster::ClusterState;
+use crate::host::{Action, SnapshotTarget};
+use crate::persistence::Persistence;
+use crate::replication::Replication;
 use shoal_cluster::ClusterCommand;
 use shoal_protocol::ErrorReply;
-use shoal_server_core::Handle;
-use shoal_server_core::ShutdownRequest;
+use shoal_server_core::{Handle, ShutdownRequest};
 use shoal_state_machine::{Monotonic, Now};
 
 /// The reply to SHUTDOWN when the shutdown was cancelled or has failed.
@@ -24,9 +23,16 @@ pub(crate) const FAILED: ErrorReply = ErrorReply::new("ERR Errors trying to SHUT
 /// The time limit for a replica to take over, in milliseconds. A shorter `shutdown-timeout` replaces it.
 const HAND_OVER_MS: u64 = 5000;
 
+#[derive(Debug, Default)]
+pub(crate) struct Shutdown {
+    /// A shutdown that a signal has asked for, to begin with the next tick.
+    asked: Option<ShutdownRequest>,
+    pending: Option<PendingShutdown>,
+}
+
 /// A shutdown that waits for replicas.
 #[derive(Debug)]
-pub(crate) struct PendingShutdown {
+struct PendingShutdown {
     request: ShutdownRequest,
     deadline: Monotonic,
     /// The shutdown waits for a replica to take over.
@@ -44,209 +50,199 @@ pub(crate) enum ShutdownProgress {
     Failed,
 }
 
-impl Node {
-    /// Requests a shutdown after a signal. The shutdown starts with the next tick. If the dataset cannot be saved, the server
-    /// continues to run, unless `request.force` is set.
-    pub fn begin_shutdown(&mut self, request: ShutdownRequest) {
-        self.shutdown_asked = Some(request);
+impl Shutdown {
+    pub fn ask(&mut self, request: ShutdownRequest) {
+        self.asked = Some(request);
     }
 
-    /// Starts the shutdown that a signal has requested.
-    pub(crate) fn begin_asked_shutdown(&mut self, now: Now, host: &mut dyn Host) {
-        if let Some(request) = self.shutdown_asked.take() {
-            self.start_shutdown(now, host, request, None);
-        }
+    pub fn is_asked(&self) -> bool {
+        self.asked.is_some()
+    }
+
+    pub fn take_asked(&mut self) -> Option<ShutdownRequest> {
+        self.asked.take()
     }
 
     /// Starts a shutdown, or finishes a waiting one if this request does not want to wait. `client` is the client that sent
     /// SHUTDOWN. The caller blocks it while the shutdown waits.
-    pub(crate) fn start_shutdown(
+    pub fn start(
         &mut self,
-        now: Now,
-        host: &mut dyn Host,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+        cluster: &mut ClusterState,
         mut request: ShutdownRequest,
         client: Option<Handle>,
     ) -> ShutdownProgress {
-        if self.is_loading {
+        if below.dataset.is_loading() {
             // The incomplete dataset must not replace the complete file.
             request = ShutdownRequest { save: false, no_save: true, ..request };
         }
-        if self.shutdown.is_none() {
-            host.log(LogLevel::Notice, "User requested shutdown...");
+        if self.pending.is_none() {
+            below.notice("User requested shutdown...");
         }
-        let timeout_ms = u64::from(self.core.config.shutdown_timeout_seconds) * 1000;
-        let is_first = self.shutdown.is_none();
-        let is_handing_over =
-            is_first && !request.now && timeout_ms > 0 && self.begin_hand_over(now, host, request);
-        if !is_handing_over && (request.now || timeout_ms == 0 || self.are_replicas_up_to_date()) {
-            return self.finish_shutdown(now, host, request);
+        let timeout_ms = u64::from(below.core.config.shutdown_timeout_seconds) * 1000;
+        let may_hand_over =
+            request.hand_over && below.core.config.cluster_handover_on_shutdown && !below.is_replica();
+        let is_handing_over = self.pending.is_none()
+            && !request.now
+            && timeout_ms > 0
+            && may_hand_over
+            && below.is_cluster()
+            && cluster.run_command(below, persistence, replication, ClusterCommand::HandOver).is_ok();
+        if !is_handing_over && (request.now || timeout_ms == 0 || are_replicas_up_to_date(below, replication))
+        {
+            return self.finish(below, persistence, replication, request);
         }
-        if let Some(pending) = &mut self.shutdown {
+        if let Some(pending) = &mut self.pending {
             pending.clients.extend(client);
             return ShutdownProgress::Waiting;
         }
         let deadline = if is_handing_over {
-            now.monotonic.plus_ms(timeout_ms.min(HAND_OVER_MS))
+            below.now.monotonic.plus_ms(timeout_ms.min(HAND_OVER_MS))
         } else {
-            host.log(LogLevel::Notice, "Waiting for replicas before shutting down.");
-            now.monotonic.plus_ms(timeout_ms)
+            below.notice("Waiting for replicas before shutting down.");
+            below.now.monotonic.plus_ms(timeout_ms)
         };
         // The pause has no end of its own. So no client can write between the end of the wait and the last snapshot.
-        self.pauses.begin(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
+        below.pauses.begin(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
         let clients = client.into_iter().collect();
-        self.shutdown = Some(PendingShutdown { request, deadline, is_handing_over, clients });
-        self.ask_replicas();
+        self.pending = Some(PendingShutdown { request, deadline, is_handing_over, clients });
+        below.changes.stream.ask_replicas();
         ShutdownProgress::Waiting
     }
 
-    /// Asks a replica to take over, if this node is a primary of a cluster. Returns false if no replica can.
-    fn begin_hand_over(&mut self, now: Now, host: &mut dyn Host, request: ShutdownRequest) -> bool {
-        request.hand_over
-            && self.core.config.cluster_handover_on_shutdown
-            && self.cluster.is_some()
-            && !self.is_replica()
-            && self.run_cluster_command(now, host, ClusterCommand::HandOver).is_ok()
+    /// The remaining time that a shutdown can wait for replicas, in milliseconds.
+    pub fn remaining_ms(&self, now: Now) -> Option<u64> {
+        self.pending.as_ref().map(|pending| pending.deadline.ms_since(now.monotonic))
     }
 
-    /// The remaining time that a shutdown can wait for replicas, in milliseconds.
-    pub(crate) fn shutdown_remaining_ms(&self, now: Now) -> Option<u64> {
-        self.shutdown.as_ref().map(|pending| pending.deadline.ms_since(now.monotonic))
+    /// Forgets a client that has disconnected while it was waiting for SHUTDOWN.
+    pub fn forget(&mut self, handle: Handle) {
+        if let Some(pending) = &mut self.pending {
+            pending.clients.retain(|&other| other != handle);
+        }
     }
 
     /// Continues a waiting shutdown, if the replicas are up to date or the time limit has passed.
-    pub(crate) fn continue_shutdown(&mut self, now: Now, host: &mut dyn Host) {
-        let is_replica = self.is_replica();
-        let Some(pending) = &mut self.shutdown else { return };
+    pub fn tick(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+    ) {
+        let is_replica = below.is_replica();
+        let Some(pending) = &mut self.pending else { return };
         let request = pending.request;
-        let is_over = now.monotonic >= pending.deadline;
+        let is_over = below.now.monotonic >= pending.deadline;
         if pending.is_handing_over && is_replica && !is_over {
-            host.log(LogLevel::Notice, "A replica has taken over before the shutdown.");
+            below.notice("A replica has taken over before the shutdown.");
             pending.is_handing_over = false;
             // Clients with deferred writes are now redirected to the new primary. The next tick ends the server.
-            self.end_pause(PauseReason::Shutdown);
+            below.end_pause(PauseReason::Shutdown);
             return;
         }
-        let is_up_to_date = !pending.is_handing_over && self.are_replicas_up_to_date();
+        let is_up_to_date = !pending.is_handing_over && are_replicas_up_to_date(below, replication);
         if is_over || is_up_to_date {
-            self.finish_shutdown(now, host, request);
+            self.finish(below, persistence, replication, request);
         } else {
-            self.ask_replicas();
+            below.changes.stream.ask_replicas();
         }
     }
 
     /// Cancels a shutdown that waits for replicas. Returns false if there is none.
-    pub(crate) fn abort_shutdown(&mut self, host: &mut dyn Host) -> bool {
-        let was_asked = self.shutdown_asked.take().is_some();
-        if self.shutdown.is_none() && !was_asked {
+    pub fn abort(&mut self, below: &mut Below<'_>) -> bool {
+        let was_asked = self.asked.take().is_some();
+        if self.pending.is_none() && !was_asked {
             return false;
         }
-        host.log(LogLevel::Notice, "Shutdown manually aborted.");
-        self.resume_after_shutdown();
+        below.notice("Shutdown manually aborted.");
+        self.resume(below);
         true
     }
 
-    fn are_replicas_up_to_date(&self) -> bool {
-        let end = self.replication_offset();
-        self.is_replica()
-            || self
-                .replication
-                .replicas
-                .iter()
-                .all(|(_, replica)| !replica.is_online() || replica.is_pre_psync || replica.ack_offset >= end)
-    }
-
-    fn finish_shutdown(
+    fn finish(
         &mut self,
-        now: Now,
-        host: &mut dyn Host,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
         request: ShutdownRequest,
     ) -> ShutdownProgress {
-        self.log_lagging_replicas(host);
-        if self.aof.rewrite.is_some() {
-            if self.aof.state == AofState::Starting && !request.force {
-                host.log(LogLevel::Warning, "Writing initial AOF, can't exit.");
-                return self.fail_shutdown(host);
+        replication.primary.log_lagging_replicas(below);
+        if below.snapshots.is_writing(SnapshotTarget::AofBase) {
+            if persistence.aof.is_writing_first_base() && !request.force {
+                below.warn("Writing initial AOF, can't exit.");
+                return self.fail(below);
             }
-            host.log(LogLevel::Warning, "There is a child rewriting the AOF. Killing it!");
-            self.cancel_rewrite(host);
-        } else if self.snapshot.is_some() {
-            host.log(LogLevel::Warning, "There is a child saving an .rdb. Killing it!");
-            self.cancel_snapshot(host);
+            below.warn("There is a child rewriting the AOF. Killing it!");
+            persistence.aof.cancel_rewrite(below);
+        } else if below.snapshots.running().is_some() {
+            below.warn("There is a child saving an .rdb. Killing it!");
+            below.cancel_snapshot();
         }
-        self.flush_aof(host);
-        let is_configured = !self.core.config.save.0.is_empty();
+        persistence.aof.flush(below);
+        let is_configured = !below.core.config.save.0.is_empty();
         if request.save || is_configured && !request.no_save {
-            host.log(LogLevel::Notice, "Saving the final RDB snapshot before exiting.");
-            if self.save_now(now, host).is_err() {
+            below.notice("Saving the final RDB snapshot before exiting.");
+            if persistence.save_now(below).is_err() {
                 if !request.force {
-                    host.log(LogLevel::Warning, "Error trying to save the DB, can't exit.");
-                    return self.fail_shutdown(host);
+                    below.warn("Error trying to save the DB, can't exit.");
+                    return self.fail(below);
                 }
-                host.log(LogLevel::Warning, "Error trying to save the DB. Exiting anyway.");
+                below.warn("Error trying to save the DB. Exiting anyway.");
             }
         }
-        self.finish_aof(host);
-        self.shutdown = None;
-        self.actions.push(Action::Shutdown(request));
+        persistence.aof.finish(below);
+        self.pending = None;
+        below.ask(Action::Shutdown(request));
         ShutdownProgress::Stopping
     }
 
-    fn fail_shutdown(&mut self, host: &mut dyn Host) -> ShutdownProgress {
-        host.log(
-            LogLevel::Warning,
-            "Errors trying to shut down the server, which keeps running. The reason is logged above.",
-        );
-        self.resume_after_shutdown();
+    fn fail(&mut self, below: &mut Below<'_>) -> ShutdownProgress {
+        below.warn("Errors trying to shut down the server, which keeps running. The reason is logged above.");
+        self.resume(below);
         ShutdownProgress::Failed
-    }
-
-    fn log_lagging_replicas(&mut self, host: &mut dyn Host) {
-        let end = self.replication_offset();
-        let mut lagging = Vec::new();
-        let mut count = 0;
-        for (handle, replica) in self.replication.replicas.iter() {
-            count += 1;
-            if replica.ack_offset < end {
-                lagging.push((handle, end - replica.ack_offset, replica.state().unwrap_or("none")));
-            }
-        }
-        for (handle, behind, state) in &lagging {
-            let name = self.replica_name(*handle);
-            let text =
-                format!("Lagging replica {name} reported offset {behind} behind master, state={state}.");
-            host.log(LogLevel::Notice, &text);
-        }
-        if count > 0 {
-            let good = count - lagging.len();
-            host.log(
-                LogLevel::Notice,
-                &format!("{good} of {count} replicas are in sync when shutting down."),
-            );
-        }
     }
 
     /// Lets the server continue after a cancelled or failed shutdown. Ends the pause of writes, and sends an error to the
     /// clients that wait for SHUTDOWN.
-    fn resume_after_shutdown(&mut self) {
-        self.actions.push(Action::ShutdownAborted);
-        let Some(pending) = self.shutdown.take() else { return };
-        self.end_pause(PauseReason::Shutdown);
+    fn resume(&mut self, below: &mut Below<'_>) {
+        below.ask(Action::ShutdownAborted);
+        let Some(pending) = self.pending.take() else { return };
+        below.end_pause(PauseReason::Shutdown);
         for handle in pending.clients {
-            let Some(session) = self.core.clients.session_mut(handle).filter(|session| session.is_blocked)
+            let Some(session) = below.core.clients.session_mut(handle).filter(|session| session.is_blocked)
             else {
                 continue;
             };
             session.is_blocked = false;
             session.reply().error(&FAILED);
-            self.core.clients.mark_pending(handle);
-            self.actions.push(Action::Resume(handle));
+            below.core.clients.mark_pending(handle);
+            below.ask(Action::Resume(handle));
         }
     }
+}
 
-    /// Forgets a client that has disconnected while it was waiting for SHUTDOWN.
-    pub(crate) fn forget_shutdown_client(&mut self, handle: Handle) {
-        if let Some(pending) = &mut self.shutdown {
-            pending.clients.retain(|&other| other != handle);
-        }
+fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {
+    base.is_replica() || replication.primary.are_up_to_date(base)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Ground;
+
+    #[test]
+    fn a_shutdown_without_replicas_saves_and_ends_the_process() {
+        let mut ground = Ground::new("save 60 1");
+        let below = &mut ground.below();
+        let (mut persistence, mut replication) =
+            (Persistence::new(below, below.now), Replication::new(below, below.now.monotonic));
+        let (request, cluster) = (ShutdownRequest::default(), &mut ClusterState::default());
+        below.dataset.count_changes(1);
+        let progress =
+            Shutdown::default().start(below, &mut persistence, &mut replication, cluster, request, None);
+        assert_eq!((progress, below.dataset.unsaved_changes()), (ShutdownProgress::Stopping, 0));
+        assert_eq!(below.take_actions(), [Action::Shutdown(request)]);
     }
 }

@@ -12,6 +12,8 @@
 //! for a push message, `,1.5` for a double, `#t`, `(7` for a big number, `=txt:"text"` for a verbatim string.
 
 mod aof;
+#[cfg(test)]
+mod ground;
 mod host;
 mod received_snapshot;
 mod show;
@@ -19,12 +21,14 @@ mod surroundings;
 mod view;
 
 pub use aof::TestAof;
+#[cfg(test)]
+pub(crate) use ground::Ground;
 pub use host::TestHost;
 pub use received_snapshot::TestReceivedSnapshot;
 pub use show::show;
 pub use view::cluster_view;
 
-use crate::action::Action;
+use crate::host::Action;
 use crate::host::SnapshotReport;
 use crate::node::{Node, NodeSettings};
 use shoal_config::{Config, SetContext};
@@ -32,7 +36,7 @@ use shoal_protocol::quoting::split_arguments;
 use shoal_protocol::value::Value;
 use shoal_protocol::{ErrorReply, OwnedRequest};
 use shoal_server_core::RequestStatus;
-use shoal_server_core::{Handle, Identity, ServerIdentity, run_turn};
+use shoal_server_core::{ClientService as _, Handle, Identity, LinkFailure, ServerIdentity, run_turn};
 use std::collections::BTreeMap;
 use surroundings::{Surroundings, TestClient};
 
@@ -77,15 +81,12 @@ impl Fixture {
     /// # Panics
     /// If the configuration is not accepted.
     pub fn with_configuration_and_seed(directives: &[(&str, &str)], seed: u64) -> Self {
-        let mut config = Config::default();
         let standard = [("enable-debug-command", "yes"), ("enable-protected-configs", "yes")];
         let mut text = String::new();
         for (name, value) in standard.iter().chain(directives) {
             text.push_str(&format!("{name} {value}\n"));
         }
-        let loaded = config.load(text.as_bytes(), shoal_config::Mode::Server, &mut NoFiles);
-        loaded.expect("the test's configuration is valid");
-        Self::with_config_and_seed(config, seed)
+        Self::with_config_and_seed(configuration(&text), seed)
     }
 
     /// A node with this configuration and one client.
@@ -127,8 +128,8 @@ impl Fixture {
     /// If the configuration is not accepted.
     pub fn configure(&mut self, words: &[&str]) {
         let context = SetContext { is_loading: false, is_local_client: true };
-        self.node.core.config.set(words, context).expect("the test's configuration is valid");
-        self.node.configuration_changed();
+        self.node.base.core.config.set(words, context).expect("the test's configuration is valid");
+        self.node.base.configure();
     }
 
     /// The client that exists from the start.
@@ -158,7 +159,7 @@ impl Fixture {
             descriptor: 8 + i32::try_from(self.clients.len()).unwrap_or(0),
             ..Identity::default()
         };
-        let handle = self.node.core.connect(self.host.clock, identity)?;
+        let handle = self.node.base.core.connect(self.host.clock, identity)?;
         self.clients.insert(handle, TestClient::default());
         self.departed.remove(&handle);
         Ok(handle)
@@ -256,16 +257,16 @@ impl Fixture {
     pub fn send_batch(&mut self, requests: &[OwnedRequest], is_batch: bool) -> bool {
         let client = self.first;
         if is_batch {
-            self.node.batch_begins(client);
+            self.node.requests_begin(self.host.clock, &mut self.host, client);
         }
-        let uses_fast_path = self.node.batch.uses_fast_path(client);
+        let uses_fast_path = self.node.requests.uses_fast_path(client);
         for request in requests {
             let status = self.node.execute(self.host.clock, &mut self.host, client, request.as_request());
             if status != RequestStatus::Done {
                 break;
             }
         }
-        self.node.batch_ends();
+        self.node.requests_end(&mut self.host);
         self.settle();
         uses_fast_path
     }
@@ -307,7 +308,7 @@ impl Fixture {
     /// Advances the clock, and runs a turn with all timers.
     pub fn advance_ms(&mut self, duration_ms: u64) {
         self.host.advance_us(duration_ms * 1000);
-        self.node.cron.next_at = self.host.clock.monotonic;
+        self.node.cron.run_at(self.host.clock.monotonic);
         self.settle();
     }
 
@@ -339,6 +340,18 @@ impl Fixture {
         let Self { node, host, actions, base_memory_bytes, clients, departed, .. } = self;
         (node, Surroundings { host, actions, base_memory_bytes: *base_memory_bytes, clients, departed })
     }
+}
+
+/// The failure of a link to a port without a server.
+pub fn refused() -> LinkFailure {
+    LinkFailure { reason: "Connection refused".to_owned(), is_refused: true }
+}
+
+fn configuration(lines: &str) -> Config {
+    let mut config = Config::default();
+    let loaded = config.load(lines.as_bytes(), shoal_config::Mode::Server, &mut NoFiles);
+    loaded.expect("the test's configuration is valid");
+    config
 }
 
 struct NoFiles;

@@ -1,71 +1,81 @@
-//! What the event loop calls: the timers, and a slice of the background work in each turn.
+//! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
 
-use crate::action::{Action, NodeLink};
-use crate::host::Host;
-use crate::node::Node;
+use crate::base::{Base, Eviction, Expiry, end_blocking};
+use crate::cluster::ClusterState;
+use crate::commands::info;
+use crate::commands::is_implemented;
+use crate::cron::Cron;
+use crate::host::{Action, Host, NodeLink, SnapshotReport, SnapshotTarget};
+use crate::node::{Node, NodeSettings, Parts};
+use crate::persistence::Persistence;
+use crate::prefetch::{prefetch_first_keys, prefetch_next_keys};
+use crate::replication::{Replication, Upstream};
+use crate::requests::Requests;
+use crate::scripts::Scripts;
+use crate::shutdown::Shutdown;
+use shoal_cluster::MachineMessage;
 use shoal_protocol::{Request, RequestReader};
-use shoal_server_core::{ClientCore, ClientService, Handle, Identity, LinkFailure, RequestStatus, Service};
-use shoal_state_machine::{Monotonic, Now};
+use shoal_server_core::Service;
+use shoal_server_core::{
+    ClientCore, ClientKind, ClientService, Close, Handle, Identity, LinkFailure, RequestStatus, Session,
+    ShutdownRequest,
+};
+use shoal_state_machine::{Monotonic, Now, Rng};
+use shoal_store::Hasher;
 use std::io::IoSlice;
-
-/// The longest slice of expiry in one turn.
-const EXPIRY_SLICE_US: u64 = 500;
-
-/// The regular timer, which runs `hz` times per second.
-#[derive(Debug)]
-pub(crate) struct Cron {
-    pub next_at: Monotonic,
-    /// The remaining time for expiry until the next run.
-    expiry_budget_us: u64,
-}
-
-impl Cron {
-    pub fn new(now: Monotonic) -> Self {
-        Self { next_at: now, expiry_budget_us: 0 }
-    }
-}
 
 impl Service for Node {
     type Host = dyn Host;
     type Action = Action;
 
     fn take_actions(&mut self) -> Vec<Action> {
-        std::mem::take(&mut self.actions)
+        self.base.take_actions()
     }
 
     fn work(&mut self, host: &mut Self::Host) {
         let now = host.now();
         self.run_timers(now, host);
-        self.expire_slice(host);
-        self.evict_if_needed(now, host);
-        self.drop_keys(now, host);
-        if self.has_snapshot_to_load() {
+        let below = &mut self.base.below(now, host);
+        self.expiry.run_slice(below);
+        below.now = now;
+        if self.eviction.has_work() && !below.pauses.is_script_running() {
+            self.eviction.evict(below, None);
+        }
+        if below.core.client_memory_is_limited() {
+            below.base.core.evict_clients(now, below.host, None);
+        }
+        self.cluster.migrations.drop_keys(below);
+        self.settle(now, host);
+        if self.has_piece_to_load() {
             // The piece may take a while, so the cluster state machine must know that this node is alive.
             host.cluster_bus().set_working(true);
             let now = host.now();
-            self.load_snapshot_piece(now, host);
+            self.with_parts(now, host, |parts| {
+                parts.replication.load_piece(&mut parts.below, parts.persistence)
+            });
+            self.apply_stream(now, host);
             host.cluster_bus().set_working(false);
         }
     }
 
     fn commit(&mut self, host: &mut Self::Host) {
-        if self.has_aof_output() {
+        if !self.base.changes.aof.is_empty() {
             self.flush_aof(host);
         }
     }
 
     fn wake_at(&self) -> Option<Monotonic> {
-        Some(self.next_deadline().map_or(self.cron.next_at, |at| at.min(self.cron.next_at)))
+        self.next_deadline().into_iter().chain([self.cron.next_at()]).min()
     }
 
     fn has_more(&self) -> bool {
-        self.cron.expiry_budget_us > 0
-            || self.has_keys_to_drop()
-            || self.is_evicting()
-            || self.has_snapshot_to_load()
-            || self.has_aof_output()
-            || self.core.clients.has_pending()
-            || !self.actions.is_empty()
+        self.expiry.has_work()
+            || self.eviction.has_work()
+            || self.cluster.migrations.has_keys_to_drop()
+            || self.has_piece_to_load()
+            || !self.base.changes.aof.is_empty()
+            || self.base.core.clients.has_pending()
+            || self.base.has_actions()
     }
 }
 
@@ -76,46 +86,12 @@ impl ClientService for Node {
 
     #[inline]
     fn core(&self) -> &ClientCore {
-        &self.core
+        &self.base.core
     }
 
     #[inline]
     fn core_mut(&mut self) -> &mut ClientCore {
-        &mut self.core
-    }
-
-    #[inline]
-    fn input_arrived(&mut self, now: Now, handle: Handle, count: usize, buffered: usize, free: usize) {
-        Self::input_arrived(self, now, handle, count, buffered, free);
-    }
-
-    #[inline]
-    fn requests_begin(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
-        if let Some(side) = &self.cluster {
-            // A long command of another client can have taken most of this turn.
-            if side.view.as_deref().is_some_and(|view| view.is_stale(now.monotonic)) {
-                self.take_cluster_messages(host);
-            }
-            host.cluster_bus().set_working(true);
-        }
-        self.batch_begins(handle);
-    }
-
-    #[inline]
-    fn requests_end(&mut self, host: &mut Self::Host) {
-        self.batch_ends();
-        if self.cluster.is_some() {
-            host.cluster_bus().set_working(false);
-        }
-    }
-
-    #[inline]
-    fn prefetch(&mut self, handle: Handle, reader: &RequestReader) {
-        Self::prefetch(self, handle, reader);
-    }
-
-    fn prefetch_group<'a>(&mut self, clients: impl Iterator<Item = (Handle, &'a RequestReader)>) {
-        self.prefetch_first_keys(clients);
+        &mut self.base.core
     }
 
     #[inline]
@@ -131,39 +107,99 @@ impl ClientService for Node {
 
     #[inline]
     fn request_ended_us(&self) -> Option<u64> {
-        self.stopwatch_us
+        self.requests.ended_us()
     }
 
     fn uses_tls(&self, link: NodeLink) -> bool {
-        let config = &self.core.config;
+        let config = &self.base.core.config;
         match link {
             NodeLink::Primary(_) | NodeLink::SnapshotChannel(_) => config.tls_replication,
             NodeLink::Target(_) => config.tls_cluster,
         }
     }
 
+    #[inline]
+    fn input_arrived(&mut self, now: Now, handle: Handle, count: usize, buffered: usize, free: usize) {
+        self.base.core.input_arrived(now, handle, count, buffered, free);
+        if self.base.core.clients.session(handle).is_some_and(|session| session.kind == ClientKind::Replica) {
+            self.replication.primary.heard_from(now.monotonic, handle);
+        }
+    }
+
+    #[inline]
+    fn requests_begin(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
+        if self.base.is_cluster() {
+            // A long command of another client can have taken most of this turn.
+            if self.base.view().is_some_and(|view| view.is_stale(now.monotonic)) {
+                self.take_cluster_messages(host);
+            }
+            host.cluster_bus().set_working(true);
+        }
+        self.requests.set_batch(Some(handle));
+        self.check_fast_path(handle);
+    }
+
+    /// Commands on the fast path raise no events. Their garbage and their changes wait for [`Service::work`], except for the limits
+    /// of replicas.
+    #[inline]
+    fn requests_end(&mut self, host: &mut Self::Host) {
+        self.requests.set_batch(None);
+        self.replication.primary.read_changes(&mut self.base);
+        if self.base.is_cluster() {
+            host.cluster_bus().set_working(false);
+        }
+    }
+
+    #[inline]
+    fn prefetch(&mut self, handle: Handle, reader: &RequestReader) {
+        prefetch_next_keys(&mut self.base, handle, reader);
+    }
+
+    fn prefetch_group<'a>(&mut self, clients: impl Iterator<Item = (Handle, &'a RequestReader)>) {
+        prefetch_first_keys(&mut self.base, clients);
+    }
+
     fn is_waiting(&self, handle: Handle) -> bool {
-        Self::is_waiting(self, handle)
+        self.base.core.clients.session(handle).is_none_or(|session| {
+            let waits_for_script =
+                session.kind == ClientKind::Primary && self.base.pauses.is_script_running();
+            session.is_blocked || session.is_deferred || session.close != Close::No || waits_for_script
+        }) || self.replication.holds_input(handle)
     }
 
     fn disconnected(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
-        Self::disconnected(self, now, host, handle);
+        let Some(mut session) = self.base.core.clients.remove(handle) else { return };
+        self.base.core.forget(handle, &mut session);
+        self.base.observers.forget(self.base.dataset.keys_mut(), handle, &mut session);
+        self.base.pauses.forget(handle);
+        self.replication.waits.forget(handle);
+        self.shutdown.forget(handle);
+        self.scripts.forget_client(handle);
+        self.with_parts(now, host, |parts| match session.kind {
+            ClientKind::Import | ClientKind::Export => {
+                parts.cluster.migrations.link_lost(&mut parts.below, handle)
+            }
+            _ => parts.replication.disconnected(&mut parts.below, handle, &session),
+        });
     }
 
     fn take_pending(&mut self, handles: &mut Vec<Handle>) {
-        Self::take_pending(self, handles);
+        let (observers, mut audience) = self.base.observers(None);
+        observers.tracking.end_turn(&mut audience);
+        self.base.core.clients.take_pending(handles);
     }
 
     fn has_output(&self, handle: Handle) -> bool {
-        Self::has_output(self, handle)
+        self.replication.primary.replicas().has_output(&self.base, handle)
     }
 
     fn output_slices(&self, handle: Handle, limit: usize) -> Vec<IoSlice<'_>> {
-        Self::output_slices(self, handle, limit)
+        self.replication.primary.output_slices(&self.base, handle, limit)
     }
 
     fn output_sent(&mut self, handle: Handle, count: usize) {
-        Self::output_sent(self, handle, count);
+        self.replication.primary.output_sent(&mut self.base, handle, count);
+        self.cluster.migrations.record_sent(handle);
     }
 
     fn link_opened(
@@ -173,76 +209,275 @@ impl ClientService for Node {
         link: NodeLink,
         identity: Identity,
     ) -> Option<Handle> {
-        match link {
-            NodeLink::Primary(ticket) => self.primary_connected(now, host, ticket, identity),
-            NodeLink::SnapshotChannel(ticket) => self.snapshot_channel_connected(now, host, ticket, identity),
-            NodeLink::Target(ticket) => Some(self.target_connected(now, host, ticket, identity)),
-        }
+        self.with_parts(now, host, |Parts { below, replication, cluster, .. }| match link {
+            NodeLink::Primary(ticket) => replication.primary_connected(below, ticket, identity),
+            NodeLink::SnapshotChannel(ticket) => {
+                replication.upstream_mut()?.channel_connected(below, ticket, identity)
+            }
+            NodeLink::Target(ticket) => Some(cluster.migrations.target_connected(below, ticket, identity)),
+        })
     }
 
     fn link_failed(&mut self, now: Now, host: &mut Self::Host, link: NodeLink, failure: &LinkFailure) {
-        match link {
-            NodeLink::Primary(ticket) => self.primary_unreachable(now, host, ticket, &failure.reason),
+        self.with_parts(now, host, |Parts { below, replication, cluster, .. }| match link {
+            NodeLink::Primary(ticket) => replication.primary_unreachable(below, ticket, &failure.reason),
             NodeLink::SnapshotChannel(ticket) => {
-                self.snapshot_channel_unreachable(now, host, ticket, &failure.reason);
+                replication
+                    .upstream_mut()
+                    .into_iter()
+                    .for_each(|upstream| upstream.channel_unreachable(below, ticket, &failure.reason));
             }
-            NodeLink::Target(ticket) => self.target_unreachable(now, host, ticket, &failure.reason),
-        }
+            NodeLink::Target(ticket) => cluster.migrations.target_unreachable(below, ticket, &failure.reason),
+        });
     }
 
     fn wants_link_input(&self, link: NodeLink, handle: Handle) -> bool {
-        matches!(link, NodeLink::Target(_)) || self.wants_primary_input(handle)
+        matches!(link, NodeLink::Target(_))
+            || !self.replication.holds_input(handle) && !self.base.pauses.is_script_running()
     }
 
     fn link_input(&mut self, now: Now, host: &mut Self::Host, link: NodeLink, handle: Handle, bytes: &[u8]) {
-        match link {
-            NodeLink::Target(_) => self.target_input(now, host, handle, bytes),
-            NodeLink::Primary(_) | NodeLink::SnapshotChannel(_) => {
-                self.primary_input(now, host, handle, bytes);
-            }
+        if let Some(session) = self.base.core.clients.session_mut(handle) {
+            session.last_input_at = now.monotonic;
         }
+        if matches!(link, NodeLink::Target(_)) {
+            return self.with_parts(now, host, |parts| {
+                parts.cluster.migrations.target_input(&mut parts.below, handle, bytes)
+            });
+        }
+        self.with_parts(now, host, |parts| {
+            parts.replication.primary_input(&mut parts.below, parts.persistence, handle, bytes)
+        });
+        self.apply_stream(now, host);
     }
 }
 
 impl Node {
-    /// Runs the periodic tasks if they are due, or if a deadline has passed.
-    fn run_timers(&mut self, now: Now, host: &mut dyn Host) {
-        let is_due = now.monotonic >= self.cron.next_at;
-        let deadline_passed = self.next_deadline().is_some_and(|at| at <= now.monotonic);
-        if !is_due && !deadline_passed {
-            return;
+    /// A node without data and clients.
+    ///
+    /// # Errors
+    /// The text to show for a configuration that cannot be carried out.
+    pub fn new(settings: NodeSettings, now: Now) -> Result<Self, String> {
+        let NodeSettings { config, identity, seed, hash_key } = settings;
+        let mut core = ClientCore::new(config, identity, is_implemented, now)?;
+        if core.config.cluster_enabled {
+            core.mode = "cluster";
         }
-        self.tick(now, host);
-        if is_due {
-            host.process().tick(now.monotonic);
-            let period_us = 1_000_000 / u64::from(self.core.config.hz.max(1));
-            self.cron = Cron {
-                next_at: Monotonic(now.monotonic.0 + period_us),
-                expiry_budget_us: period_us * self.expiry_percent() / 100,
-            };
+        let base = Base::new(core, Rng::new(seed), Hasher::new(hash_key.0, hash_key.1));
+        Ok(Self {
+            expiry: Expiry::default(),
+            eviction: Eviction::default(),
+            persistence: Persistence::new(&base, now),
+            replication: Replication::new(&base, now.monotonic),
+            cluster: ClusterState::default(),
+            shutdown: Shutdown::default(),
+            cron: Cron::default(),
+            requests: Requests::default(),
+            scripts: Scripts::default(),
+            base,
+        })
+    }
+
+    /// Gives the buffer of the append-only file to the shell. Returns when the data is as safe as `appendfsync` requires.
+    pub fn flush_aof(&mut self, host: &mut dyn Host) {
+        self.with_parts(host.now(), host, |parts| parts.persistence.aof.flush(&mut parts.below));
+    }
+
+    /// Whether the node can take more bytes of the snapshot. Returns false while a receiver has too much waiting output.
+    pub fn wants_snapshot_bytes(&self) -> bool {
+        self.cluster.migrations.wants_snapshot_bytes(&self.base)
+            && self.replication.primary.wants_snapshot_bytes(&self.base)
+    }
+
+    /// Passes bytes of a snapshot to the replicas or the node that wait for it.
+    pub fn snapshot_chunk(&mut self, now: Now, host: &mut dyn Host, bytes: &[u8]) {
+        let below = &mut self.base.below(now, host);
+        if below.snapshots.is_writing(SnapshotTarget::Slots) {
+            self.cluster.migrations.snapshot_chunk(below, bytes);
+        } else {
+            self.replication.primary.snapshot_chunk(below, bytes);
         }
     }
 
-    /// Deletes expired keys for a short time. The rest of the time for expiry is left to the next turns.
-    fn expire_slice(&mut self, host: &mut dyn Host) {
-        if self.cron.expiry_budget_us == 0 {
-            return;
-        }
-        let began = host.now();
-        loop {
-            let now = host.now();
-            let is_done = self.expire_step(now, host);
-            let spent_us = host.now().monotonic.0.saturating_sub(began.monotonic.0);
-            let is_over = spent_us >= self.cron.expiry_budget_us;
-            if !is_done && !is_over && spent_us < EXPIRY_SLICE_US {
-                continue;
+    /// Handles the end of a background snapshot, successful or not.
+    pub fn snapshot_ended(&mut self, now: Now, host: &mut dyn Host, result: Result<SnapshotReport, String>) {
+        let Some(snapshot) = self.base.snapshots.end(host, self.base.dataset.keys_mut()) else { return };
+        self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
+            match snapshot.target {
+                SnapshotTarget::AofBase => persistence.aof.rewrite_ended(below, &result),
+                SnapshotTarget::File | SnapshotTarget::Stream => {
+                    persistence.saves.snapshot_ended(below, snapshot, &result)
+                }
+                SnapshotTarget::Slots => {}
             }
-            self.stats.expire_cycle_us += spent_us;
-            self.stats.expired_time_cap_reached += u64::from(is_over && !is_done);
-            self.core.record_latency(began, "expire-cycle", spent_us);
-            self.cron.expiry_budget_us =
-                if is_done { 0 } else { self.cron.expiry_budget_us.saturating_sub(spent_us) };
-            return;
+            cluster.migrations.snapshot_ended(below, &result);
+            replication.primary.snapshot_ended(below, persistence, snapshot.target, &result);
+        });
+    }
+
+    /// The number of waiting bytes in a client's own output, without the stream. `None` if the client does not exist.
+    pub fn output_waiting_bytes(&self, handle: Handle) -> Option<usize> {
+        self.base.waiting_bytes(handle)
+    }
+
+    /// Passes bytes of the snapshot file to a replica, after [`Action::SendSnapshotFile`].
+    pub fn file_chunk(&mut self, handle: Handle, bytes: &[u8]) {
+        self.base.write_to(handle, &mut None, bytes);
+    }
+
+    /// Handles the end of the snapshot file. [`Node::file_chunk`] has received the whole file, or the file could not be read.
+    pub fn file_sent(&mut self, now: Now, host: &mut dyn Host, handle: Handle, result: Result<(), String>) {
+        self.replication.primary.file_sent(&mut self.base.below(now, host), handle, result);
+    }
+
+    /// Handles the waiting messages of the cluster state machine. They change the data, so they wait for the end of a slow script.
+    pub fn take_cluster_messages(&mut self, host: &mut dyn Host) {
+        while !self.base.pauses.is_script_running()
+            && let Some(message) = host.cluster_bus().next_message()
+        {
+            self.cluster_message(host.now(), host, message);
         }
     }
+
+    /// Handles a message from the cluster state machine.
+    pub fn cluster_message(&mut self, now: Now, host: &mut dyn Host, message: MachineMessage) {
+        self.with_parts(now, host, |parts| {
+            parts.cluster.receive(&mut parts.below, parts.persistence, parts.replication, message)
+        });
+    }
+
+    /// Continues with the commands that have waited for a name server.
+    pub fn lookup_ended(&mut self) {
+        self.base.resume_deferred();
+    }
+
+    /// Requests a shutdown after a signal. The shutdown starts with the next tick. If the dataset cannot be saved, the server
+    /// continues to run, unless `request.force` is set.
+    pub fn begin_shutdown(&mut self, request: ShutdownRequest) {
+        self.shutdown.ask(request);
+    }
+
+    /// The full text of INFO, for a crash report.
+    pub fn describe(&mut self, now: Now, host: &mut dyn Host) -> String {
+        let caller = Session::new(0, Identity::default(), now);
+        info(self, now, host, &caller, &[b"everything"])
+    }
+
+    /// The full text of INFO, and of CLUSTER INFO in a cluster.
+    pub fn measurements(&mut self, now: Now, host: &mut dyn Host) -> String {
+        let info = self.describe(now, host);
+        info + &self.base.view().map(|view| view.info_text()).unwrap_or_default()
+    }
+
+    /// The list of clients, line by line. The client whose command is running is missing.
+    pub fn describe_clients(&self, now: Now, write: &mut dyn FnMut(&str)) {
+        for (_, session) in self.base.core.clients.iter() {
+            let mut line = String::new();
+            shoal_server_core::write_line(&mut line, session, &self.base.core.users, now, None);
+            write(&if self.base.core.config.hide_user_data_from_log { without_name(&line) } else { line });
+        }
+    }
+
+    /// The time of the next tick, if it must be earlier than the regular one.
+    pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
+        let Base { pauses, observers, .. } = &self.base;
+        let can_apply =
+            pauses.kind().is_none() && self.replication.upstream().is_some_and(Upstream::is_delayed);
+        let is_due =
+            pauses.is_script_running() || can_apply || self.shutdown.is_asked() && !self.cron.is_paused();
+        let deadlines = [
+            is_due.then_some(Monotonic(0)),
+            self.replication.waits.next_deadline(),
+            pauses.next_deadline(),
+            observers.blocking.next_deadline(),
+            self.cluster.migrations.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    pub(crate) fn has_piece_to_load(&self) -> bool {
+        self.replication.upstream().is_some_and(Upstream::has_piece_to_load)
+    }
+
+    /// Runs the periodic tasks if they are due, or if a deadline has passed.
+    fn run_timers(&mut self, now: Now, host: &mut dyn Host) {
+        if self.wake_at().is_some_and(|at| at > now.monotonic) {
+            return;
+        }
+        self.resume_script(host);
+        if self.base.pauses.is_script_running() {
+            self.tick_beside_script(now, host);
+        } else {
+            self.end_waits(now, host);
+            if !self.cron.is_paused() {
+                self.tick(now, host);
+            }
+        }
+        if now.monotonic >= self.cron.next_at() {
+            host.process().tick(now.monotonic);
+            let period_us = 1_000_000 / u64::from(self.config().hz.max(1));
+            self.cron.run_at(Monotonic(now.monotonic.0 + period_us));
+            self.expiry.begin_period(&self.base.core.config, period_us);
+        }
+    }
+
+    /// Continues all that has waited for a time: pauses, migrations and blocked clients.
+    fn end_waits(&mut self, now: Now, host: &mut dyn Host) {
+        if self.base.pauses.expire(now.monotonic) {
+            self.base.resume_deferred();
+        }
+        self.base.changes.aof.set_time(&self.base.core.config, now);
+        self.apply_stream(now, host);
+        self.with_parts(now, host, |Parts { below, replication, cluster, .. }| {
+            let replicas = replication.primary.replicas();
+            cluster.migrations.tick(below, |offset| replicas.acknowledged(offset) >= replicas.online().len());
+            while let Some(handle) = below.observers.blocking.first_expired(now.monotonic) {
+                end_blocking(below, handle, None);
+            }
+        });
+        let (observers, mut audience) = self.base.observers(None);
+        observers.tracking.apply_limit(&mut audience);
+    }
+
+    fn tick(&mut self, now: Now, host: &mut dyn Host) {
+        self.cron.sample(&mut self.base.below(now, host));
+        self.look_after_clients(now, host);
+        self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
+            persistence.aof.rewrite_if_due(below);
+            persistence.saves.save_if_due(below, &persistence.aof);
+            if let Some(request) = shutdown.take_asked() {
+                shutdown.start(below, persistence, replication, cluster, request, None);
+            }
+            shutdown.tick(below, persistence, replication);
+            if !below.dataset.is_loading() {
+                replication.tick(below, persistence);
+            }
+            cluster.report(below, replication);
+        });
+    }
+
+    /// Runs the tasks of a tick that do not use the data, while a script is suspended.
+    fn tick_beside_script(&mut self, now: Now, host: &mut dyn Host) {
+        if self.shutdown.is_asked() {
+            self.scripts.give_way_to_shutdown();
+        }
+        self.look_after_clients(now, host);
+        self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
+            shutdown.tick(below, persistence, replication);
+            cluster.report(below, replication);
+        });
+    }
+
+    /// Closes idle and slow clients, and learns about syncs that clients wait for.
+    fn look_after_clients(&mut self, now: Now, host: &mut dyn Host) {
+        self.base.core.close_idle_clients(now);
+        self.base.core.check_output_limits(now, host);
+        self.flush_aof(host);
+    }
+}
+
+/// Removes the name of a client from its line, because an application can put user data there.
+fn without_name(line: &str) -> String {
+    let fields = line.split(' ').map(|field| if field.starts_with("name=") { "name=" } else { field });
+    fields.collect::<Vec<_>>().join(" ")
 }

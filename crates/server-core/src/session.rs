@@ -262,6 +262,26 @@ impl Session {
             && !self.is_monitor
     }
 
+    /// Whether a command of this client needs no step beyond those of a node's fast path. A new field needs a decision here.
+    #[rustfmt::skip]
+    pub fn is_idle(&self) -> bool {
+        let Self {
+            kind, is_internal, is_in_reserve, transaction, subscriptions, reply_mode, close, is_asking, is_monitor,
+            // The node checks rights, watches and tracking in its own tables.
+            is_authenticated: _, user: _, watched: _, watched_bytes: _, watched_expired: _, is_watch_broken: _,
+            tracked_prefix_bytes: _, tracking: _,
+            id: _, identity: _, is_script: _, created_at: _, last_input_at: _, name: _, library_name: _,
+            library_version: _, database: _, is_resp3: _, output: _, has_pending_output: _, is_in_exec: _,
+            killed_at: _, no_evict: _, no_touch: _, is_readonly: _, is_blocked: _, is_deferred: _, last_command: _,
+            input_bytes: _, input_free_bytes: _, leaving_bytes: _, over_soft_limit_since: _, last_write_offset: _,
+            last_aof_position: _, counted_bytes: _,
+        } = self;
+        (*kind, *reply_mode, *close) == (ClientKind::Normal, ReplyMode::On, Close::No)
+            && transaction.is_none()
+            && subscriptions.is_empty()
+            && !(*is_asking || *is_monitor || *is_internal || *is_in_reserve)
+    }
+
     /// Marks the open transaction as failed, if there is one.
     pub fn spoil_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {

@@ -508,21 +508,35 @@ impl<'a> KeyContext<'a, '_> {
         if self.access.from_primary { 0 } else { self.now.unix_ms() }
     }
 
+    /// Deletes at most `limit` expired fields of a key, if it is a hash, and the key with its last field. Returns their number.
+    pub fn expire_fields(&mut self, key: &[u8], limit: usize) -> usize {
+        let Ok(Some(found)) = self.check_type(self.database().find(key), Type::Hash) else { return 0 };
+        let gone = self.remove_due_fields(found, limit);
+        if gone.is_empty() {
+            self.database_mut().record_field_expiries(found);
+        } else {
+            self.fields_expired(found, key, &gone);
+        }
+        gone.len()
+    }
+
     /// Removes a limited number of expired fields. Returns false if the hash became empty and was deleted.
     fn keeps_hash(&mut self, found: Found, key: &[u8]) -> bool {
         /// The maximum number of fields that one look-up removes. The background search removes the others.
         const FIELDS_MAX: usize = 64;
-        let now_ms = self.fields_now_ms();
         let hash = self.keyspace.collection::<Hash>(self.database_index, found);
-        if hash.first_expiry_ms().is_none_or(|first| first > now_ms) {
+        if hash.first_expiry_ms().is_none_or(|first| first > self.fields_now_ms()) {
             return true;
         }
-        let settings = self.settings();
-        let mut hash = self.keyspace.collection_mut::<Hash>(self.database_index, found);
-        let mut gone = Vec::new();
-        hash.remove_due(now_ms, FIELDS_MAX, settings, |name| gone.push(name.to_vec()));
-        drop(hash);
+        let gone = self.remove_due_fields(found, FIELDS_MAX);
         self.fields_expired(found, key, &gone)
+    }
+
+    fn remove_due_fields(&mut self, found: Found, limit: usize) -> Vec<Vec<u8>> {
+        let (now_ms, settings, mut gone) = (self.fields_now_ms(), self.settings(), Vec::new());
+        let mut hash = self.keyspace.collection_mut::<Hash>(self.database_index, found);
+        hash.remove_due(now_ms, limit, settings, |name| gone.push(name.to_vec()));
+        gone
     }
 
     /// Records the removal of expired fields, and deletes the key if the hash is empty. Returns false if the key was deleted.

@@ -10,7 +10,7 @@ pub(super) const HANDLERS: &[(CommandId, NodeHandler)] =
 
 fn run(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let mut connection = ConnectionContext {
-        core: &mut context.node.core,
+        core: &mut context.node.base.core,
         session: context.session,
         handle: context.handle,
         now: context.now,

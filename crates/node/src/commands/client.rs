@@ -1,8 +1,8 @@
 //! The subcommands of CLIENT that concern commands of other clients: PAUSE, UNPAUSE and UNBLOCK.
 
-use crate::blocking::{UNBLOCKED_BY_CLIENT, UnblockReason};
+use crate::base::{PauseKind, PauseReason, UNBLOCKED_BY_CLIENT, end_blocking};
 use crate::context::{NodeContext, NodeHandler};
-use crate::pause::{PauseKind, PauseReason};
+use crate::node::Parts;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 use shoal_store::commands::timeout::timeout_given_in_ms;
 
@@ -21,7 +21,7 @@ fn pause(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     };
     arguments.finish()?;
     let timeout_ms = timeout_ms?;
-    context.node.pauses.begin(PauseReason::ByClient, kind, context.now.monotonic.plus_ms(timeout_ms));
+    context.node.base.pauses.begin(PauseReason::ByClient, kind, context.now.monotonic.plus_ms(timeout_ms));
     context.reply().ok();
     Ok(())
 }
@@ -35,20 +35,20 @@ fn unblock(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outco
             return Err(ErrorReply::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
         }
     };
-    let found = context.node.core.clients.iter().find(|(_, session)| session.id.cast_signed() == id);
+    let found = context.node.base.core.clients.iter().find(|(_, session)| session.id.cast_signed() == id);
     let handle = found.map(|(handle, _)| handle);
+    let error = with_error.then_some(UNBLOCKED_BY_CLIENT);
+    let Parts { below, persistence, replication, .. } = &mut context.parts();
     let was_blocked = handle.is_some_and(|handle| {
-        let ending =
-            if with_error { UnblockReason::Error(UNBLOCKED_BY_CLIENT) } else { UnblockReason::Timeout };
-        context.node.end_wait(handle, with_error)
-            || context.node.end_blocking(context.now, context.host, handle, ending)
+        replication.waits.end(below, &replication.primary, &persistence.aof, handle, error.as_ref())
+            || end_blocking(below, handle, error)
     });
     context.reply().integer(i64::from(was_blocked));
     Ok(())
 }
 
 fn unpause(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.node.end_pause(PauseReason::ByClient);
+    context.node.base.end_pause(PauseReason::ByClient);
     context.reply().ok();
     Ok(())
 }

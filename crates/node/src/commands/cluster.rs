@@ -3,11 +3,11 @@
 use super::migrate::delete_keys;
 use crate::cluster::{client_network, endpoint};
 use crate::context::{NodeContext, NodeHandler};
-use shoal_cluster::command::{self, NodeName, SetSlotAction};
+use shoal_cluster::command::{NodeName, SetSlotAction};
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{
     ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags,
-    ResetKind,
+    ResetKind, command,
 };
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
@@ -47,23 +47,17 @@ pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
     (CommandId::ClusterSlots, slots),
 ];
 
-/// The view. Returns an error if this server is not a cluster node.
-fn view(context: &NodeContext<'_>) -> Result<Arc<ClusterView>, ErrorReply> {
-    let side = context.node.cluster.as_ref().ok_or(ErrorReply::new(command::CLUSTER_DISABLED))?;
-    side.view.clone().ok_or(errors::CLUSTER_DOWN)
-}
-
 /// Requests a view with exact times and counts from the cluster state machine.
 fn fresh_view(context: &mut NodeContext<'_>) -> Result<Arc<ClusterView>, ErrorReply> {
-    view(context)?;
+    context.view()?;
     // An old view is better than none.
-    let _ = context.node.run_cluster_command(context.now, context.host, ClusterCommand::Refresh);
-    view(context)
+    let _ = context.run_cluster_command(ClusterCommand::Refresh);
+    context.view()
 }
 
 fn run(context: &mut NodeContext<'_>, command: ClusterCommand) -> Outcome {
-    view(context)?;
-    match context.node.run_cluster_command(context.now, context.host, command) {
+    context.view()?;
+    match context.run_cluster_command(command) {
         Ok(CommandReply::Ok) => context.reply().ok(),
         Ok(CommandReply::Text(text)) => context.reply().simple(&text),
         Err(text) => return Err(text.into()),
@@ -107,36 +101,36 @@ fn slot_ranges(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Resu
 }
 
 fn add_slots(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let slots = slot_list(&mut arguments)?;
     run(context, ClusterCommand::AddSlots { slots })
 }
 
 fn add_slots_range(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let slots = slot_ranges(context, &mut arguments)?;
     run(context, ClusterCommand::AddSlots { slots })
 }
 
 fn delete_slots(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let slots = slot_list(&mut arguments)?;
     run(context, ClusterCommand::DeleteSlots { slots })
 }
 
 fn delete_slots_range(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let slots = slot_ranges(context, &mut arguments)?;
     run(context, ClusterCommand::DeleteSlots { slots })
 }
 
 fn flush_slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let database_is_empty = context.node.keyspace.database(0).is_empty();
+    let database_is_empty = context.keys().database(0).is_empty();
     run(context, ClusterCommand::FlushSlots { database_is_empty })
 }
 
 fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let slot = parse_slot(arguments.take()?)?;
     let word = arguments.take()?;
     let name = arguments.take_optional().map(node_name);
@@ -148,7 +142,7 @@ fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
         None if is("stable") => SetSlotAction::Stable,
         _ => return Err(ErrorReply::new(command::INVALID_SETSLOT)),
     };
-    let keys_in_slot = context.node.keyspace.database(0).slot_len(slot) as u64;
+    let keys_in_slot = context.keys().database(0).slot_len(slot) as u64;
     run(context, ClusterCommand::SetSlot { slot, action, keys_in_slot })
 }
 
@@ -161,13 +155,13 @@ fn save_config(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 fn set_config_epoch(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let epoch = arguments.take_i64()?;
     run(context, ClusterCommand::SetConfigEpoch { epoch })
 }
 
 fn meet(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let host = String::from_utf8_lossy(arguments.take()?).into_owned();
     let port_word = arguments.take()?;
     let invalid = |what: &str, word: &[u8]| {
@@ -191,7 +185,7 @@ fn forget(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
 
 fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let node = node_name(arguments.take()?);
-    let database_is_empty = context.node.keyspace.database(0).is_empty();
+    let database_is_empty = context.keys().database(0).is_empty();
     run(context, ClusterCommand::Replicate { node, database_is_empty })
 }
 
@@ -218,19 +212,19 @@ fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
         return Err(errors::SYNTAX);
     };
     arguments.finish()?;
-    let database_is_empty = context.node.keyspace.database(0).is_empty();
+    let database_is_empty = context.keys().database(0).is_empty();
     run(context, ClusterCommand::Reset { kind, database_is_empty })
 }
 
 fn my_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let view = view(context)?;
+    let view = context.view()?;
     let id = view.my_facts().map(|node| node.id).ok_or(errors::CLUSTER_DOWN)?;
     context.reply().bulk(id.as_bytes());
     Ok(())
 }
 
 fn my_shard_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let view = view(context)?;
+    let view = context.view()?;
     let id = view.my_facts().map(|node| node.shard_id).ok_or(errors::CLUSTER_DOWN)?;
     context.reply().bulk(id.as_bytes());
     Ok(())
@@ -275,33 +269,33 @@ fn count_failure_reports(context: &mut NodeContext<'_>, mut arguments: Arguments
 }
 
 fn key_slot_of(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let slot = key_slot(arguments.take()?);
     context.reply().integer(i64::from(slot));
     Ok(())
 }
 
 fn count_keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let slot = arguments.take_i64()?;
     let slot = u16::try_from(slot)
         .ok()
         .filter(|&slot| slot < SLOT_COUNT)
         .ok_or(ErrorReply::new("ERR Invalid slot"))?;
-    let count = context.node.keyspace.database(0).slot_len(slot);
+    let count = context.keys().database(0).slot_len(slot);
     context.reply().integer(count as i64);
     Ok(())
 }
 
 fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    view(context)?;
+    context.view()?;
     let slot = arguments.take_i64()?;
     let count = arguments.take_i64()?;
     let invalid = || ErrorReply::new("ERR Invalid slot or number of keys");
     let slot = u16::try_from(slot).ok().filter(|&slot| slot < SLOT_COUNT).ok_or_else(invalid)?;
     let count = usize::try_from(count).map_err(|_| invalid())?;
     let mut keys: Vec<Vec<u8>> = Vec::new();
-    context.node.keyspace.database(0).slot_entries(slot, count, |entry| keys.push(entry.key().to_vec()));
+    context.keys().database(0).slot_entries(slot, count, |entry| keys.push(entry.key().to_vec()));
     let mut reply = context.reply();
     reply.array(keys.len());
     for key in keys {
@@ -315,7 +309,7 @@ fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> 
 fn flush_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     /// The maximum number of keys in one DEL.
     const KEYS_PER_COMMAND: usize = 64;
-    view(context)?;
+    context.view()?;
     let slot = parse_slot(arguments.take()?)?;
     // Both modes free large values on another thread.
     if !arguments.is_empty() && !arguments.take_keyword("SYNC") && !arguments.take_keyword("ASYNC") {
@@ -325,7 +319,7 @@ fn flush_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Ou
         return Err(context.subcommand_syntax(b"flushslot"));
     }
     let mut keys: Vec<Vec<u8>> = Vec::new();
-    let database = context.node.keyspace.database(0);
+    let database = context.keys().database(0);
     database.slot_entries(slot, usize::MAX, |entry| keys.push(entry.key().to_vec()));
     keys.chunks(KEYS_PER_COMMAND).for_each(|keys| delete_keys(context, keys));
     context.reply().ok();
@@ -363,7 +357,7 @@ fn reply_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, netwo
 }
 
 fn slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let view = view(context)?;
+    let view = context.view()?;
     let ranges = view.slots();
     let network = client_network(context.session);
     let mut reply = context.reply();
@@ -381,7 +375,7 @@ fn slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 fn shards(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let view = view(context)?;
+    let view = context.view()?;
     let shards = view.shards();
     let network = client_network(context.session);
     let mut reply = context.reply();

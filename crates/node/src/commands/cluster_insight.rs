@@ -1,7 +1,7 @@
 //! CLUSTER SLOT-STATS and CLUSTER EVENTS.
 
+use crate::cluster::SlotCost;
 use crate::context::{NodeContext, NodeHandler};
-use crate::slot_stats::SlotCost;
 use shoal_cluster::command;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::SLOT_COUNT;
@@ -38,15 +38,14 @@ const METRICS: &[(Metric, &str)] = &[
 const ALWAYS_KNOWN: usize = 2;
 
 fn metrics(context: &NodeContext<'_>) -> &'static [(Metric, &'static str)] {
-    match context.node.core.config.cluster_slot_stats_enabled {
+    match context.node.base.core.config.cluster_slot_stats_enabled {
         true => METRICS,
         false => METRICS.get(..ALWAYS_KNOWN).unwrap_or_default(),
     }
 }
 
 fn slot_stats(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let side = context.node.cluster.as_ref().ok_or(ErrorReply::new(command::CLUSTER_DISABLED))?;
-    let view = side.view.clone().ok_or(errors::CLUSTER_DOWN)?;
+    let view = context.view()?;
     let known = metrics(context);
     let slots: Vec<u16> = if arguments.take_keyword("slotsrange") {
         let (first, last) = (take_slot(&mut arguments)?, take_slot(&mut arguments)?);
@@ -105,11 +104,11 @@ fn take_order(arguments: &mut Arguments<'_>) -> Result<(usize, bool), ErrorReply
 
 fn figure(context: &NodeContext<'_>, slot: u16, metric: Metric) -> u64 {
     let cost = || -> SlotCost {
-        let stats = context.node.cluster.as_ref().and_then(|side| side.slot_stats.as_ref());
+        let stats = context.node.cluster.slot_stats();
         stats.map(|stats| stats.of(slot)).unwrap_or_default()
     };
     match metric {
-        Metric::Keys => context.node.keyspace.database(0).slot_len(slot) as u64,
+        Metric::Keys => context.keys().database(0).slot_len(slot) as u64,
         Metric::Memory => memory_bytes(context, slot),
         Metric::Cpu => cost().cpu_us,
         Metric::Received => cost().received_bytes,
@@ -119,7 +118,7 @@ fn figure(context: &NodeContext<'_>, slot: u16, metric: Metric) -> u64 {
 
 /// The estimated memory of the keys of a slot, based on the first few keys.
 fn memory_bytes(context: &NodeContext<'_>, slot: u16) -> u64 {
-    let database = context.node.keyspace.database(0);
+    let database = context.keys().database(0);
     let (mut bytes, mut seen) = (0, 0);
     database.slot_entries(slot, SAMPLED_KEYS, |entry| {
         bytes += entry.size_bytes(SAMPLED_ELEMENTS) as u64;
@@ -147,14 +146,14 @@ fn reply_slots(context: &mut NodeContext<'_>, slots: &[u16], known: &[(Metric, &
 }
 
 fn events(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let side = context.node.cluster.as_ref().ok_or(ErrorReply::new(command::CLUSTER_DISABLED))?;
+    context.require_cluster()?;
     let mut count = EVENTS_SHOWN;
     if arguments.take_keyword("count") {
         let wanted = parse_i64(arguments.take()?).and_then(|count| usize::try_from(count).ok());
         count = wanted.ok_or(ErrorReply::new("ERR COUNT must be a number of 0 or more"))?;
     }
     arguments.finish()?;
-    let events: Vec<_> = side.events.newest().take(count).cloned().collect();
+    let events: Vec<_> = context.node.cluster.events().newest().take(count).cloned().collect();
     let mut reply = context.reply();
     reply.array(events.len());
     for event in events {

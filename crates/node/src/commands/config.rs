@@ -1,12 +1,11 @@
 //! CONFIG: reads, changes and saves the configuration.
 
+use crate::base::NodeStats;
 use crate::context::{NodeContext, NodeHandler};
-use crate::host::LogLevel;
-use crate::node::Node;
+use crate::node::Parts;
 use crate::replication::LoadKind;
-use crate::stats::NodeStats;
 use shoal_cluster::ClusterCommand;
-use shoal_config::{Change, SetContext, SetError};
+use shoal_config::{Change, LogLevel, SetContext, SetError};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 use shoal_server_core::Stats;
 
@@ -34,7 +33,7 @@ const SHOWN_BY_CLUSTER: &[&str] = &[
 
 fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let patterns: Vec<&[u8]> = arguments.rest().collect();
-    let found = context.node.core.config.matching(&patterns);
+    let found = context.node.base.core.config.matching(&patterns);
     let mut reply = context.reply();
     reply.map(found.len());
     for (name, value) in &found {
@@ -46,32 +45,39 @@ fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
 
 fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let words: Vec<&[u8]> = arguments.rest().collect();
-    let is_loading = context.node.is_loading || context.node.load_kind() != LoadKind::Hidden;
+    let is_loading =
+        context.node.base.dataset.is_loading() || context.node.replication.load_kind() != LoadKind::Hidden;
     let client = SetContext { is_loading, is_local_client: context.session.identity.is_local };
-    let change = context.node.core.config.set(&words, client).map_err(as_reply)?;
-    if let Err(error) = context.host.configuration().apply(&context.node.core.config, &change) {
-        context.node.core.config.restore(change);
+    let change = context.node.base.core.config.set(&words, client).map_err(as_reply)?;
+    if let Err(error) = context.host.configuration().apply(&context.node.base.core.config, &change) {
+        context.node.base.core.config.restore(change);
         return Err(as_reply(error));
     }
     if change.contains("aof-disable-auto-gc") {
-        context.node.delete_history(context.host);
+        context.node.persistence.aof.delete_history(&mut context.node.base.below(context.now, context.host));
     }
     if change.contains("appendonly")
-        && let Err(reason) = context.node.change_appendonly(context.now, context.host)
+        && let Err(reason) = context
+            .node
+            .persistence
+            .aof
+            .follow_directive(&mut context.node.base.below(context.now, context.host))
     {
         // The other directives are already active. They are restored too.
         let _ = context.host.configuration().apply(change.previous(), &change);
-        context.node.core.config.restore(change);
+        context.node.base.core.config.restore(change);
         return Err(as_reply(SetError::failed("appendonly", reason)));
     }
-    context.node.configuration_changed();
-    context.node.cluster_configuration_changed(context.host);
-    if context.node.cluster.is_some() && SHOWN_BY_CLUSTER.iter().any(|name| change.contains(name)) {
+    let Parts { below, replication, cluster, .. } = &mut context.parts();
+    below.configure();
+    cluster.configure(below);
+    replication.primary.count_good_replicas(below);
+    if context.node.base.is_cluster() && SHOWN_BY_CLUSTER.iter().any(|name| change.contains(name)) {
         // The next CLUSTER SLOTS or CLUSTER SHARDS must show the change. An old view is better than none.
-        let _ = context.node.run_cluster_command(context.now, context.host, ClusterCommand::Refresh);
+        let _ = context.run_cluster_command(ClusterCommand::Refresh);
     }
-    context.node.count_good_replicas(context.now.monotonic);
-    let core = &mut context.node.core;
+
+    let core = &mut context.node.base.core;
     let names_password = words.iter().step_by(2).any(|name| name.eq_ignore_ascii_case(b"requirepass"));
     // An unchanged password closes a server that rules have opened.
     let closes = names_password && core.users.needs_no_password();
@@ -88,7 +94,7 @@ fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     show_listeners(context, &change);
     warn_of_small_memory(context, &change);
     if change.contains("maxmemory") {
-        context.node.memory_limit_changed();
+        context.node.eviction.limit_changed(&context.node.base.core.config);
     }
     context.reply().ok();
     Ok(())
@@ -100,9 +106,9 @@ fn show_listeners(context: &mut NodeContext<'_>, change: &Change) {
         return;
     }
     let node = &mut *context.node;
-    let listeners = &mut node.core.identity.listeners;
+    let listeners = &mut node.base.core.identity.listeners;
     listeners.retain(|listener| listener.starts_with("name=unix,"));
-    let config = &node.core.config;
+    let config = &node.base.core.config;
     let addresses = config.bind.0.join(",bind=");
     for (kind, port) in [("tls", config.tls_port), ("tcp", config.port)] {
         if port != 0 {
@@ -113,7 +119,7 @@ fn show_listeners(context: &mut NodeContext<'_>, change: &Change) {
 
 /// Logs a warning if the new memory limit is below the memory in use.
 fn warn_of_small_memory(context: &mut NodeContext<'_>, change: &Change) {
-    let limit = context.node.core.config.maxmemory_bytes;
+    let limit = context.node.base.core.config.maxmemory_bytes;
     if limit == 0 || !change.contains("maxmemory") {
         return;
     }
@@ -133,10 +139,11 @@ fn as_reply(error: SetError) -> ErrorReply {
 }
 
 fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    if context.node.core.config.file.path.is_none() {
+    if context.node.base.core.config.file.path.is_none() {
         return Err(ErrorReply::new("ERR The server is running without a config file"));
     }
-    match context.node.rewrite_configuration(context.host, false).and_then(|()| save_password(context)) {
+    let Parts { below, persistence, .. } = &mut context.parts();
+    match persistence.config_file.rewrite(below, false).and_then(|()| save_password(context)) {
         Ok(()) => {
             context.host.log(LogLevel::Notice, "CONFIG REWRITE executed with success.");
             context.reply().ok();
@@ -151,7 +158,7 @@ fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 
 /// Makes the next start use the `requirepass` that was just written. The ACL file would override it.
 fn save_password(context: &mut NodeContext<'_>) -> Result<(), String> {
-    let core = &context.node.core;
+    let core = &context.node.base.core;
     let path = &core.config.aclfile;
     if !path.is_empty()
         && let Ok(Some(content)) = context.host.configuration().read(path)
@@ -169,40 +176,10 @@ fn save_password(context: &mut NodeContext<'_>) -> Result<(), String> {
     Ok(())
 }
 
-impl Node {
-    /// Writes the active configuration to its file. With `all`, the file also contains the directives that have their default
-    /// values.
-    ///
-    /// # Errors
-    /// A description of the failure. The file is unchanged.
-    pub(crate) fn rewrite_configuration(
-        &mut self,
-        host: &mut dyn crate::host::Host,
-        all: bool,
-    ) -> Result<(), String> {
-        let path = self.core.config.file.path.as_deref().ok_or("no file is open")?;
-        let users = self.core.user_lines()?;
-        // Without a change, the `user` lines stay where they are.
-        let has_same_users = self.core.config.file.has_includes
-            && self.core.users.lines().eq(self.saved_users.iter().cloned());
-        let users = if has_same_users { None } else { Some(users) };
-        let old = host.configuration().read(path)?.unwrap_or_default();
-        let text = if all {
-            self.core.config.rewrite_all(&old, users.as_deref())
-        } else {
-            self.core.config.rewrite(&old, users.as_deref())
-        };
-        host.configuration().write(path, &text)?;
-        self.core.config.rewritten();
-        self.saved_users = self.core.users.lines().collect();
-        Ok(())
-    }
-}
-
 fn resetstat(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.node.core.stats = Stats::default();
-    context.node.stats = NodeStats::default();
-    if let Some(stats) = context.node.cluster.as_mut().and_then(|side| side.slot_stats.as_mut()) {
+    context.node.base.core.stats = Stats::default();
+    context.node.base.stats = NodeStats::default();
+    if let Some(stats) = context.node.cluster.slot_stats_mut() {
         stats.reset(|_| true);
     }
     context.reply().ok();
@@ -311,7 +288,7 @@ mod tests {
     fn the_file_is_rewritten() {
         let mut fixture = Fixture::new();
         fixture.check("CONFIG REWRITE", "-ERR The server is running without a config file");
-        fixture.node.core.config.file.path = Some("/etc/shoal.conf".to_owned());
+        fixture.node.base.core.config.file.path = Some("/etc/shoal.conf".to_owned());
         fixture.host.files.insert("/etc/shoal.conf".to_owned(), b"# mine\ntimeout 0\n".to_vec());
         fixture.check("CONFIG SET timeout 7", "+OK");
         fixture.check("CONFIG REWRITE", "+OK");
@@ -324,7 +301,7 @@ mod tests {
     #[test]
     fn a_rewritten_file_has_the_current_password() {
         let mut fixture = Fixture::new();
-        fixture.node.core.config.file.path = Some("/etc/shoal.conf".to_owned());
+        fixture.node.base.core.config.file.path = Some("/etc/shoal.conf".to_owned());
         let old = b"requirepass old\nuser default on >old ~* &* +@all\n".to_vec();
         fixture.host.files.insert("/etc/shoal.conf".to_owned(), old);
         fixture.check("CONFIG SET requirepass new", "+OK");
@@ -338,8 +315,8 @@ mod tests {
     fn counters_are_reset() {
         let mut fixture = Fixture::new();
         fixture.run("NOSUCH");
-        assert_eq!(fixture.node.core.stats.total_errors, 1);
+        assert_eq!(fixture.node.base.core.stats.total_errors, 1);
         fixture.check("CONFIG RESETSTAT", "+OK");
-        assert_eq!(fixture.node.core.stats.total_errors, 0);
+        assert_eq!(fixture.node.base.core.stats.total_errors, 0);
     }
 }

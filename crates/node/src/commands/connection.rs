@@ -20,52 +20,44 @@ fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     if i32::try_from(index).is_err() {
         return Err(errors::NOT_AN_INT32);
     }
-    if context.node.cluster.is_some() && index != 0 {
+    if context.node.base.is_cluster() && index != 0 {
         return Err(ErrorReply::new("ERR SELECT is not allowed in cluster mode"));
     }
-    let count = context.node.keyspace.database_count();
+    let count = context.keys().database_count();
     context.session.database =
         usize::try_from(index).ok().filter(|&index| index < count).ok_or(errors::DB_OUT_OF_RANGE)?;
     context.reply().ok();
     Ok(())
 }
 
-fn require_cluster(context: &NodeContext<'_>) -> Outcome {
-    if context.node.cluster.is_some() {
-        Ok(())
-    } else {
-        Err(ErrorReply::new("ERR This instance has cluster support disabled"))
-    }
-}
-
 fn asking(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    require_cluster(context)?;
+    context.require_cluster()?;
     context.session.is_asking = true;
     context.reply().ok();
     Ok(())
 }
 
 fn readonly(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    require_cluster(context)?;
+    context.require_cluster()?;
     context.session.is_readonly = true;
     context.reply().ok();
     Ok(())
 }
 
 fn readwrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    require_cluster(context)?;
+    context.require_cluster()?;
     context.session.is_readonly = false;
     context.reply().ok();
     Ok(())
 }
 
 fn hello(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    context.node.core.role = Some(if context.node.is_replica() { "replica" } else { "master" });
+    context.node.base.core.role = Some(if context.node.is_replica() { "replica" } else { "master" });
     connection::hello(&mut context.connection(), arguments)
 }
 
 fn reset(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    context.node.forget_watches(context.handle, context.session);
-    context.node.end_tracking(context.handle, context.session);
+    context.node.base.observers.watchers.forget(context.handle, context.session);
+    context.node.base.observers.tracking.end(context.handle, context.session);
     connection::reset(&mut context.connection(), arguments)
 }

@@ -1,16 +1,23 @@
 //! DEBUG: commands for tests and for developers.
 
+use super::debug_layout::quicklist_remarks;
+use super::debug_layout::{listpack, quicklist};
 use super::debug_tables;
-use crate::commands::debug_layout::{listpack, quicklist, quicklist_remarks};
+use super::replay::replay_all;
 use crate::context::{NodeContext, NodeHandler};
-use crate::host::{Crash, LogLevel};
+use crate::host::Crash;
+use crate::key_observers::Watchers;
+use crate::node::Parts;
+use crate::persistence::load_again;
 use shoal_cluster::ClusterCommand;
+use shoal_config::LogLevel;
 use shoal_protocol::number::parse_f64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply, errors};
+use shoal_replication::ReplicationId;
 use shoal_store::digest::{keyspace_digest, value_digest};
-use shoal_store::populate::{self, Populate};
+use shoal_store::populate::Populate;
 use shoal_store::table::Item;
-use shoal_store::{Entry, StoreOptions, Text, access, snapshot};
+use shoal_store::{Entry, StoreOptions, Text, access, populate, snapshot};
 use std::fmt::Write as _;
 
 pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[(CommandId::Debug, debug)];
@@ -104,25 +111,25 @@ fn take_switch(arguments: &mut Arguments<'_>) -> Result<bool, ErrorReply> {
 
 /// Allows or forbids scripts to call every command.
 fn set_disable_deny_scripts(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.scripts.may_call_all = arguments.take_i64()? != 0;
+    context.node.scripts.allow_all_commands(arguments.take_i64()? != 0);
     context.reply().ok();
     Ok(())
 }
 
 fn set_active_expire(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.active_expire_enabled = take_switch(&mut arguments)?;
+    context.node.expiry.set_enabled(take_switch(&mut arguments)?);
     context.reply().ok();
     Ok(())
 }
 
 fn set_skip_checksum_validation(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.options.skip_checksum = take_switch(&mut arguments)?;
+    context.node.base.dataset.options_mut().skip_checksum = take_switch(&mut arguments)?;
     context.reply().ok();
     Ok(())
 }
 
 fn resize_tables(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.keyspace.forbids_shrinking = !take_switch(&mut arguments)?;
+    context.node.base.dataset.keys_mut().forbids_shrinking = !take_switch(&mut arguments)?;
     context.reply().ok();
     Ok(())
 }
@@ -150,7 +157,7 @@ fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         arguments.take_keyword("ALL");
     }
     let words: Vec<&[u8]> = arguments.rest().collect();
-    context.node.propagate_own(context.session.database, words);
+    context.node.base.changes.add_own(context.session.database, words);
     context.reply().ok();
     Ok(())
 }
@@ -160,12 +167,14 @@ fn client_eviction(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     /// The first group contains clients below 32 KiB. The last group begins at 4 GiB.
     const FIRST_BITS: u32 = 15;
     const GROUPS: usize = 19;
-    let config = &context.node.core.config;
+    let config = &context.node.base.core.config;
     if config.maxmemory_clients.bytes(config.maxmemory_bytes) == 0 {
         return Err(ErrorReply::new("ERR maxmemory-clients is disabled."));
     }
     let mut groups = [(0u64, 0u32); GROUPS];
-    for (_, session) in context.clients() {
+    for (_, session) in
+        shoal_server_core::all_clients(&context.node.base.core, context.handle, context.session)
+    {
         let bytes = shoal_server_core::memory_bytes(session) as u64;
         let bits = (u64::BITS - bytes.leading_zeros()).saturating_sub(FIRST_BITS) as usize;
         let group = &mut groups[bits.min(GROUPS - 1)];
@@ -184,7 +193,7 @@ fn client_eviction(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 fn pause_cron(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.is_housekeeping_paused = take_switch(&mut arguments)?;
+    context.node.cron.set_paused(take_switch(&mut arguments)?);
     context.reply().ok();
     Ok(())
 }
@@ -197,13 +206,13 @@ fn sleep(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
 }
 
 fn digest(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let digest = keyspace_digest(&context.node.keyspace);
+    let digest = keyspace_digest(context.keys());
     context.reply().simple(&digest.to_string());
     Ok(())
 }
 
 fn digest_value(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    let database = context.node.keyspace.database(context.session.database);
+    let database = context.node.keyspace().database(context.session.database);
     let mut reply = context.session.reply();
     reply.array(arguments.remaining());
     for key in arguments.rest() {
@@ -214,14 +223,14 @@ fn digest_value(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outc
 
 fn object(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let database = context.node.keyspace.database(context.session.database);
+    let database = context.keys().database(context.session.database);
     let found = database.find(key).ok_or(errors::NO_SUCH_KEY)?;
     let entry = database.entry(found);
     let text = format!(
         "Value at:{:p} refcount:1 encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{}{}",
         entry.key().as_ptr(),
         entry.encoding(),
-        serialized_bytes(&entry, &context.node.options),
+        serialized_bytes(&entry, context.node.base.dataset.options()),
         entry.access(),
         access::lru_idle_s(entry.access(), context.now),
         quicklist_remarks(entry.value())
@@ -264,12 +273,12 @@ fn populate_database(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     if !arguments.is_empty() {
         return Err(context.subcommand_syntax(arguments.request().argument(1)));
     }
-    if size.is_some_and(|size| size > context.node.options.max_string_bytes) {
+    if size.is_some_and(|size| size > context.node.base.dataset.options().max_string_bytes) {
         return Err(errors::OUT_OF_RANGE);
     }
     let keys = Populate { count, prefix, value_bytes: size.unwrap_or(0) };
-    let (index, lfu) = (context.session.database, context.node.options.lfu);
-    populate::populate(&mut context.node.keyspace, index, context.now, lfu, keys);
+    let (index, lfu) = (context.session.database, context.node.base.dataset.options().lfu);
+    populate::populate(context.node.base.dataset.keys_mut(), index, context.now, lfu, keys);
     context.reply().ok();
     Ok(())
 }
@@ -283,9 +292,8 @@ fn error(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
 
 fn change_replication_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.host.log(LogLevel::Notice, "Changing replication IDs after receiving DEBUG change-repl-id");
-    let NodeContext { node, .. } = context;
-    node.replication.id = shoal_replication::ReplicationId::random(&mut node.rng);
-    node.replication.second_id = None;
+    let base = &mut context.node.base;
+    base.changes.stream.set_id(ReplicationId::random(&mut base.rng));
     context.reply().ok();
     Ok(())
 }
@@ -293,7 +301,11 @@ fn change_replication_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Out
 /// Returns an error while the dataset is being loaded. An incomplete dataset cannot be saved, and two loads cannot run at
 /// the same time.
 fn refuse_while_loading(context: &NodeContext<'_>) -> Outcome {
-    if context.node.is_loading || context.session.is_internal { Err(errors::LOADING) } else { Ok(()) }
+    if context.node.base.dataset.is_loading() || context.session.is_internal {
+        Err(errors::LOADING)
+    } else {
+        Ok(())
+    }
 }
 
 const RELOAD_FAILED: ErrorReply =
@@ -316,25 +328,26 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
             }
         }
     }
+    let Parts { below, persistence, cluster, .. } = &mut context.node.parts(context.now, context.host);
     if save {
-        context.node.save_now(context.now, context.host).map_err(|_| ErrorReply::new("ERR"))?;
+        persistence.save_now(below).map_err(|_| ErrorReply::new("ERR"))?;
     }
     if flush {
-        let emptied: Vec<_> =
-            (0..context.node.keyspace.database_count()).map(|index| (index, None)).collect();
-        let changes = context.node.foresee_watches(context.now, context.handle, context.session, &emptied);
-        context.node.blocking.record_all();
-        context.node.invalidate_all(Some((context.handle, &mut *context.session)));
-        context.node.keyspace.clear_all();
-        context.node.scripts.libraries.flush();
-        context.node.change_watches(context.handle, context.session, changes);
+        let emptied: Vec<_> = (0..below.dataset.keys().database_count()).map(|index| (index, None)).collect();
+        below.record_all_keys(Some((context.handle, context.session)));
+        let (observers, mut audience) = below.observers(Some((context.handle, context.session)));
+        let changes = observers.watchers.foresee(&mut audience, context.now, &emptied);
+        Watchers::apply(&mut audience, changes);
+        below.dataset.keys_mut().clear_all();
+        below.dataset.libraries.flush();
     }
-    if let Err(reason) = context.node.load_again(context.now, context.host, merge) {
-        context.host.log(LogLevel::Warning, &format!("Cannot load the snapshot: {reason}"));
+    if let Err(reason) = load_again(below, merge) {
+        below.warn(&format!("Cannot load the snapshot: {reason}"));
         return Err(RELOAD_FAILED);
     }
-    context.node.changes_since_save = 0;
-    context.host.log(LogLevel::Warning, "DB reloaded by DEBUG RELOAD");
+    cluster.migrations.read_changes(below);
+    below.dataset.count_saved(u64::MAX);
+    below.warn("DB reloaded by DEBUG RELOAD");
     context.reply().ok();
     Ok(())
 }
@@ -342,11 +355,11 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
 /// Deletes the dataset from memory, and loads the append-only file.
 fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     refuse_while_loading(context)?;
-    context.node.flush_aof(context.host);
-    context.node.blocking.record_all();
-    context.node.invalidate_all(Some((context.handle, &mut *context.session)));
-    context.node.keyspace.clear_all();
-    if let Err(reason) = context.node.load_aof_again(context.now, context.host) {
+    let Parts { below, persistence, .. } = &mut context.node.parts(context.now, context.host);
+    persistence.aof.flush(below);
+    below.record_all_keys(Some((context.handle, context.session)));
+    below.dataset.keys_mut().clear_all();
+    if let Err(reason) = replay_all(context) {
         // The dataset in memory is incomplete. It must not replace the files.
         context.host.log(LogLevel::Warning, &reason);
         context.host.process().crash(Crash::Abort);
@@ -354,7 +367,7 @@ fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     }
     context.host.log(LogLevel::Warning, "Append Only File loaded by DEBUG LOADAOF");
     // The append-only file already contains these effects.
-    context.node.effects.reset();
+    context.node.base.effects.reset();
     context.reply().ok();
     Ok(())
 }
@@ -376,14 +389,16 @@ fn quicklist_packed_threshold(context: &mut NodeContext<'_>, mut arguments: Argu
     let size = shoal_config::parse_memory(arguments.take()?).filter(|size| *size <= THRESHOLD_MAX_BYTES);
     let size = size
         .ok_or(ErrorReply::new("ERR argument must be a memory value bigger than 1 and smaller than 4gb"))?;
-    context.node.options.limits.quicklist_packed_threshold_bytes = size as usize;
+    context.node.base.dataset.options_mut().limits.quicklist_packed_threshold_bytes = size as usize;
     context.reply().ok();
     Ok(())
 }
 
 fn drop_cluster_packet_filter(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let message_type = arguments.take_i64()?;
-    context.node.cluster_drop_filter(context.host, message_type)?;
+    context.require_cluster()?;
+    let Parts { below, cluster, .. } = &mut context.parts();
+    cluster.drop_packets(below, i32::try_from(message_type).map_err(|_| errors::OUT_OF_RANGE)?);
     context.reply().ok();
     Ok(())
 }
@@ -394,7 +409,7 @@ fn close_cluster_links(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         let text = "ERR unknown subcommand or wrong number of arguments for 'CLUSTERLINK'. Try DEBUG HELP.";
         return Err(ErrorReply::new(text));
     }
-    if context.node.cluster.is_none() {
+    if !context.node.base.is_cluster() {
         let text = "ERR Debug option only available for cluster mode enabled setup!";
         return Err(ErrorReply::new(text));
     }
@@ -405,33 +420,17 @@ fn close_cluster_links(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         _ => return Err(ErrorReply::with_words("ERR Unknown direction {}", &[direction])),
     };
     let command = ClusterCommand::CloseLinks { node: name.into(), to, from };
-    context.node.run_cluster_command(context.now, context.host, command).map_err(ErrorReply::from)?;
+    context.run_cluster_command(command).map_err(ErrorReply::from)?;
     context.reply().ok();
     Ok(())
 }
 
-impl crate::node::Node {
-    /// Makes the cluster bus drop all messages of a type. The type -1 turns the filter off.
-    ///
-    /// # Errors
-    /// This server is not a cluster node.
-    fn cluster_drop_filter(
-        &mut self,
-        host: &mut dyn crate::host::Host,
-        message_type: i64,
-    ) -> Result<(), ErrorReply> {
-        let side = self.cluster.as_mut().ok_or(ErrorReply::new(shoal_cluster::command::CLUSTER_DISABLED))?;
-        side.drop_packet_filter = i32::try_from(message_type).map_err(|_| errors::OUT_OF_RANGE)?;
-        self.cluster_configuration_changed(host);
-        Ok(())
-    }
-}
-
 fn rewrite_all(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    if context.node.core.config.file.path.is_none() {
+    if context.node.base.core.config.file.path.is_none() {
         return Err(ErrorReply::new("ERR The server is running without a config file"));
     }
-    let result = context.node.rewrite_configuration(context.host, true);
+    let Parts { below, persistence, .. } = &mut context.parts();
+    let result = persistence.config_file.rewrite(below, true);
     result.map_err(|reason| ErrorReply::from(format!("ERR CONFIG-REWRITE-FORCE-ALL failed: {reason}")))?;
     context.reply().ok();
     Ok(())
@@ -488,7 +487,7 @@ fn protocol(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
                 return Err(ErrorReply::new("ERR RESP2 is not supported by this command"));
             }
             reply.bulk(b"Some real reply following the push reply");
-            let mut push = Reply::new(&mut node.core.pushes_after_reply, true);
+            let mut push = Reply::new(&mut node.base.core.pushes_after_reply, true);
             push.push(2);
             push.bulk(b"server-cpu-usage");
             push.integer(42);
@@ -595,7 +594,7 @@ mod tests {
     fn digests_are_those_of_redis() {
         let mut fixture = Fixture::new();
         fixture.check("DEBUG DIGEST", "+0000000000000000000000000000000000000000");
-        let database = fixture.node.keyspace.database_mut(0);
+        let database = fixture.node.base.dataset.keys_mut().database_mut(0);
         let place = database.hashed(b"a");
         let found = database.insert(place, Entry::new(b"a", NewValue::Integer(1), None));
         fixture.check_all(&[
@@ -605,7 +604,7 @@ mod tests {
                 "[+b4fc66738120fba0b5aa500ab5c2bf89cea1c5da, +0000000000000000000000000000000000000000]",
             ),
         ]);
-        let database = fixture.node.keyspace.database_mut(0);
+        let database = fixture.node.base.dataset.keys_mut().database_mut(0);
         database.set_expiry(found, Some(u64::MAX));
         let place = database.hashed(b"b");
         database.insert(place, Entry::new(b"b", NewValue::Bytes(b"hello"), None));
@@ -666,9 +665,9 @@ mod tests {
     #[test]
     fn the_replication_id_can_be_changed() {
         let mut fixture = Fixture::new();
-        let before = fixture.node.replication.id;
+        let before = fixture.node.base.changes.stream.id();
         fixture.check("DEBUG CHANGE-REPL-ID", "+OK");
-        assert_ne!(fixture.node.replication.id.to_string(), before.to_string());
+        assert_ne!(fixture.node.base.changes.stream.id().to_string(), before.to_string());
     }
 
     #[test]
@@ -721,10 +720,12 @@ mod tests {
         ]);
         assert_eq!(fixture.host.sleeps, [(500_000, false)]);
         assert!(fixture.host.has_logged("DEBUG LOG: hello"));
-        assert!(!fixture.node.active_expire_enabled);
-        assert!(fixture.node.keyspace.keeps_size());
+        fixture.check("SET k v PX 1", "+OK");
+        fixture.advance_ms(10);
+        assert_eq!(fixture.node.keyspace().len(), 1, "the key stays without active expiry");
+        assert!(fixture.node.keyspace().keeps_size());
         fixture.check("DEBUG DICT-RESIZING 1", "+OK");
-        assert!(!fixture.node.keyspace.keeps_size());
+        assert!(!fixture.node.keyspace().keeps_size());
         fixture.run("CONFIG SET maxmemory-clients 10mb");
         let shown = fixture.text("DEBUG CLIENT-EVICTION");
         assert!(

@@ -3,7 +3,7 @@
 //! Redis prints these lines to its standard output. This server writes them to its log.
 
 use crate::context::NodeContext;
-use crate::host::LogLevel;
+use shoal_config::LogLevel;
 use shoal_formats::listpack::Listpack;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -16,7 +16,7 @@ const LINES_MAX: usize = 1000;
 const TEXT_SHOWN_BYTES: usize = 40;
 
 pub(super) fn listpack(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let database = context.node.keyspace.database(context.session.database);
+    let database = context.keys().database(context.session.database);
     let found = database.find(arguments.take()?).ok_or(errors::NO_SUCH_KEY)?;
     let entry = database.entry(found);
     let listpack = match entry.value() {
@@ -35,7 +35,7 @@ pub(super) fn listpack(context: &mut NodeContext<'_>, mut arguments: Arguments<'
 pub(super) fn quicklist(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let with_elements = arguments.take_optional().is_some_and(|word| word != b"0");
-    let database = context.node.keyspace.database(context.session.database);
+    let database = context.keys().database(context.session.database);
     let found = database.find(key).ok_or(errors::NO_SUCH_KEY)?;
     let entry = database.entry(found);
     let Value::List(List::Quick(quicklist)) = entry.value() else {

@@ -10,7 +10,7 @@ const NO_TABLE: ErrorReply =
     ErrorReply::new("ERR The value stored at the specified key is not represented using an hash table");
 
 pub(super) fn of_database(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let keyspace = &context.node.keyspace;
+    let keyspace = context.keys();
     let index =
         usize::try_from(arguments.take_i64()?).ok().filter(|index| *index < keyspace.database_count());
     let database = keyspace.database(index.ok_or(NO_SUCH_DATABASE)?);
@@ -21,7 +21,7 @@ pub(super) fn of_database(context: &mut NodeContext<'_>, mut arguments: Argument
 }
 
 pub(super) fn of_key(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let database = context.node.keyspace.database(context.session.database);
+    let database = context.keys().database(context.session.database);
     let found = database.find(arguments.take()?).ok_or(errors::NO_SUCH_KEY)?;
     let statistics = match database.entry(found).value() {
         Value::Set(set) => set.table().map(|members| members.table().statistics(false)),

@@ -1,12 +1,15 @@
 //! FCALL and FUNCTION.
 
+use super::running::run_script;
+use super::scripting::show_to_monitors;
+use crate::clients::is_obeyed;
 use crate::context::{NodeContext, NodeHandler};
-use crate::scripts::{Function, Joining, Libraries, Library, ScriptName, configured_limit};
+use crate::dataset::{Function, Joining, Libraries, Library, configured_limit};
+use crate::scripts::ScriptName;
 use shoal_formats::function_payload;
-use shoal_protocol::glob::{self, Case};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply};
+use shoal_protocol::glob::Case;
+use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply, glob};
 use shoal_script::MemoryLimit;
-use shoal_server_core::ClientKind;
 
 pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
     (CommandId::Fcall, fcall),
@@ -23,11 +26,11 @@ pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
 ];
 
 fn fcall(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.show_to_monitors(&arguments);
-    let function = context.node.scripts.libraries.function(arguments.take()?);
+    show_to_monitors(context, &arguments);
+    let function = context.node.base.dataset.libraries.function(arguments.take()?);
     let name = function.ok_or(ErrorReply::new("ERR Function not found"))?.name.clone();
-    let is_read_only = context.command.id == CommandId::FcallRo;
-    context.run_script(ScriptName::Function(name), is_read_only, arguments)
+
+    run_script(context, ScriptName::Function(name), arguments)
 }
 
 fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -41,29 +44,28 @@ fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
     }
     let code = arguments.take()?;
     let limit = memory_limit(context);
-    let libraries = &mut context.node.scripts.libraries;
+    let libraries = &mut context.node.base.dataset.libraries;
     if joining == Joining::Append {
         libraries.check_is_new(code)?;
     }
     let library = libraries.load(context.host, code, limit)?;
     let name = library.name.clone();
     libraries.join(vec![library], joining)?;
-    context.node.effects.dirty += 1;
+    context.node.base.effects.dirty += 1;
     context.reply().bulk(&name);
     Ok(())
 }
 
 /// The memory for a library that this client loads. Then its time is limited too. What a primary or a file has accepted is accepted here.
 fn memory_limit(context: &NodeContext<'_>) -> Option<MemoryLimit> {
-    let is_limited = context.session.kind == ClientKind::Normal && !context.session.is_internal;
-    is_limited.then(|| configured_limit(&context.node.core.config))
+    (!is_obeyed(context.session)).then(|| configured_limit(&context.node.base.core.config))
 }
 
 fn delete(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    if !context.node.scripts.libraries.delete(arguments.take()?) {
+    if !context.node.base.dataset.libraries.delete(arguments.take()?) {
         return Err(ErrorReply::new("ERR Library not found"));
     }
-    context.node.effects.dirty += 1;
+    context.node.base.effects.dirty += 1;
     context.reply().ok();
     Ok(())
 }
@@ -76,14 +78,14 @@ fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     if !is_known {
         return Err(ErrorReply::new("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    context.node.scripts.libraries.flush();
-    context.node.effects.dirty += 1;
+    context.node.base.dataset.libraries.flush();
+    context.node.base.effects.dirty += 1;
     context.reply().ok();
     Ok(())
 }
 
 fn dump(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let codes = context.node.scripts.libraries.codes();
+    let codes = context.node.base.dataset.libraries.codes();
     let payload = function_payload::write(&codes);
     context.reply().bulk(&payload);
     Ok(())
@@ -106,8 +108,8 @@ fn restore(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outco
     };
     let codes = function_payload::read(payload).map_err(|error| ErrorReply::from(format!("ERR {error}")))?;
     let limit = memory_limit(context);
-    context.node.scripts.libraries.restore(context.host, &codes, joining, limit)?;
-    context.node.effects.dirty += 1;
+    context.node.base.dataset.libraries.restore(context.host, &codes, joining, limit)?;
+    context.node.base.effects.dirty += 1;
     context.reply().ok();
     Ok(())
 }
@@ -144,7 +146,7 @@ fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
             reply.integer(running.duration_ms as i64);
         }
     }
-    let libraries = &node.scripts.libraries;
+    let libraries = &node.base.dataset.libraries;
     reply.bulk(b"engines");
     reply.map(1);
     reply.bulk(b"LUA");
@@ -169,7 +171,7 @@ fn list(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
         }
     }
     let NodeContext { node, session, .. } = context;
-    let libraries = &node.scripts.libraries;
+    let libraries = &node.base.dataset.libraries;
     let is_wanted =
         |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, Case::Insensitive));
     let found: Vec<_> = libraries.iter().filter(|(name, _)| is_wanted(name)).collect();

@@ -28,7 +28,7 @@ fn lolwut(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     };
     let width = size(WIDTH_STANDARD, WIDTH_MAX)?;
     let height = size(HEIGHT_STANDARD, HEIGHT_MAX)?;
-    let mut text = draw(&mut context.node.rng, width, height);
+    let mut text = draw(&mut context.node.base.rng, width, height);
     text.extend_from_slice(format!("\nRedis ver. {REDIS_VERSION}\n").as_bytes());
     context.reply().verbatim("txt", &text);
     Ok(())

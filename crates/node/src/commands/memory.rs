@@ -1,7 +1,7 @@
 //! MEMORY: shows how the server uses its memory.
 
+use super::info::{MemoryUse, memory_use};
 use crate::context::{NodeContext, NodeHandler};
-use crate::info::MemoryUse;
 use shoal_protocol::{Arguments, CommandId, Outcome, Reply};
 use std::fmt::Write as _;
 
@@ -18,16 +18,15 @@ fn ratio(part: u64, whole: u64) -> f64 {
 }
 
 fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let found = context.node.memory_use(context.host, context.session);
+    let found = memory_use(context.node, context.host, context.session);
     let databases: Vec<(usize, usize)> = context
-        .node
-        .keyspace
+        .keys()
         .databases()
         .enumerate()
         .filter(|(_, database)| !database.is_empty())
         .map(|(index, database)| (index, database.table_bytes()))
         .collect();
-    let key_count = context.node.keyspace.len() as u64;
+    let key_count = context.keys().len() as u64;
     let mut reply = context.reply();
     reply.map(10 + databases.len() + 17);
     let integer = |reply: &mut Reply<'_>, name: &str, value: u64| {
@@ -114,8 +113,8 @@ const FRAGMENTATION_RATIO: f64 = 1.4;
 const CLIENT_BYTES: u64 = 200 * 1024;
 
 fn doctor(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let found = context.node.memory_use(context.host, context.session);
-    let client_count = context.node.core.clients.count().max(1) as u64;
+    let found = memory_use(context.node, context.host, context.session);
+    let client_count = context.node.base.core.clients.count().max(1) as u64;
     let text = diagnosis(&found, client_count);
     context.reply().verbatim("txt", text.as_bytes());
     Ok(())

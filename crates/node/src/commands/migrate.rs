@@ -21,14 +21,11 @@ use shoal_server_core::{ClientKind, Session};
 use shoal_store::context::{EventClass, StoreOptions};
 use shoal_store::snapshot::dump;
 use shoal_store::{KeyContext, Value as StoredValue};
-use std::collections::BTreeMap;
 
 pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[(CommandId::Migrate, migrate)];
 
 /// The timeout if the client gives none.
 const DEFAULT_TIMEOUT_MS: u64 = 1000;
-/// The maximum number of targets whose selected database the node remembers. The shell keeps the same number of connections.
-pub const TARGETS_MAX: usize = 64;
 
 const KEY_AND_KEYS: ErrorReply =
     ErrorReply::new("ERR When using MIGRATE KEYS option, the key argument must be set to the empty string");
@@ -37,32 +34,6 @@ const UNREADABLE: &str = "ERR DUMP payload version or checksum are wrong";
 const NOT_CONNECTED: ErrorReply = ErrorReply::new("IOERR error or timeout connecting to the client");
 const NOT_WRITTEN: ErrorReply = ErrorReply::new("IOERR error or timeout writing to target instance");
 const NOT_READ: ErrorReply = ErrorReply::new("IOERR error or timeout reading to target instance");
-
-/// The targets of earlier MIGRATE commands.
-#[derive(Debug, Default)]
-pub(crate) struct Targets {
-    /// The selected database on the connection to each target.
-    databases: BTreeMap<String, i64>,
-    /// The RDB version that a target has accepted, if it is not the usual one.
-    rdb_versions: BTreeMap<String, u16>,
-}
-
-impl Targets {
-    fn select(&mut self, name: &str, database: i64) {
-        if self.databases.len() >= TARGETS_MAX {
-            // A superfluous SELECT is harmless.
-            self.databases.clear();
-        }
-        self.databases.insert(name.to_owned(), database);
-    }
-
-    fn accept(&mut self, name: String, rdb_version: u16) {
-        if self.rdb_versions.len() >= TARGETS_MAX {
-            self.rdb_versions.clear();
-        }
-        self.rdb_versions.insert(name, rdb_version);
-    }
-}
 
 /// MIGRATE's arguments.
 struct Order<'a> {
@@ -163,7 +134,7 @@ fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
             keys.iter().copied().filter(|key| unreadable.iter().any(|other| other == key)).collect();
         outcome = attempt_twice(context, &order, &again, version);
         if outcome.is_ok() {
-            context.node.targets.accept(order.target(), version);
+            context.node.cluster.targets.accept(order.target(), version);
         }
     }
     outcome.map_err(|failed| failed.error)
@@ -171,11 +142,11 @@ fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
 
 /// The newest RDB versions of the payloads, in the order in which they are tried.
 fn versions_to_try(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]]) -> Vec<u16> {
-    let usual = context.node.options.rdb_version;
+    let usual = context.node.base.dataset.options().rdb_version;
     if usual < VERSION {
         return vec![usual];
     }
-    let database = context.node.keyspace.database(context.session.database);
+    let database = context.keys().database(context.session.database);
     let is_timed_hash = |key: &&[u8]| {
         let found = database.find(key);
         found.is_some_and(
@@ -186,7 +157,7 @@ fn versions_to_try(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]])
     // Redis 7.0 does not support fields that expire.
     let others: &[u16] =
         if has_timed_hash { &[VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4] } else { &[VERSION_OF_REDIS_7_0] };
-    let accepted = context.node.targets.rdb_versions.get(&order.target()).copied();
+    let accepted = context.node.cluster.targets.rdb_version(&order.target());
     let first = accepted.filter(|version| !has_timed_hash || *version >= VERSION).unwrap_or(usual);
     let mut versions = vec![first];
     versions.extend(others.iter().copied().filter(|other| *other != first));
@@ -227,14 +198,14 @@ fn attempt(
     let is_new = context.host.remote().open(&order.host, port, order.timeout_ms);
     match is_new {
         Ok(true) => {
-            context.node.targets.databases.remove(&target);
+            context.node.cluster.targets.unselect(&target);
         }
         Ok(false) => {}
         Err(_) => return Err(final_error(NOT_CONNECTED)),
     }
     // Connecting may have taken long, and the remaining time to live of the keys is now shorter.
     context.now = context.host.now();
-    let selects = context.node.targets.databases.get(&target) != Some(&order.database);
+    let selects = !context.node.cluster.targets.is_selected(&target, order.database);
     let batch = put_together(context, order, keys, selects, rdb_version);
     let RemoteReplies { replies, failure } = context.host.remote().exchange(RemoteRequest {
         host: &order.host,
@@ -245,7 +216,7 @@ fn attempt(
     });
     if failure.is_some() {
         context.host.remote().close(&order.host, port);
-        context.node.targets.databases.remove(&target);
+        context.node.cluster.targets.unselect(&target);
     }
     let (preamble, answers) = replies.split_at(batch.preamble_count.min(replies.len()));
     if let Some(failure) = failure
@@ -260,7 +231,7 @@ fn attempt(
         delete_keys(context, &results.moved);
     }
     if let Some(error) = results.first_error {
-        context.node.targets.databases.remove(&target);
+        context.node.cluster.targets.unselect(&target);
         let text = format!("ERR Target instance replied with error: {error}");
         let has_other_error = results.has_other_error || failure.is_some();
         let unreadable = if has_other_error { Vec::new() } else { results.unreadable };
@@ -270,7 +241,7 @@ fn attempt(
         return Err(final_error(NOT_READ));
     }
     if batch.selects {
-        context.node.targets.select(&target, order.database);
+        context.node.cluster.targets.select(&target, order.database);
     }
     context.reply().ok();
     Ok(())
@@ -321,7 +292,7 @@ fn put_together(
     selects: bool,
     rdb_version: u16,
 ) -> Batch {
-    let is_clustered = context.node.cluster.is_some();
+    let is_clustered = context.node.base.is_cluster();
     let mut batch = Batch { bytes: Vec::new(), preamble_count: 0, selects, keys: Vec::new() };
     if !order.credentials.is_empty() {
         encode_request(&order.credentials, &mut batch.bytes);
@@ -333,8 +304,9 @@ fn put_together(
         batch.preamble_count += 1;
     }
     let restore: &[u8] = if is_clustered { b"RESTORE-ASKING" } else { b"RESTORE" };
-    let (now_ms, options) = (context.now.unix_ms(), StoreOptions { rdb_version, ..context.node.options });
-    let database = context.node.keyspace.database(context.session.database);
+    let (now_ms, options) =
+        (context.now.unix_ms(), StoreOptions { rdb_version, ..*context.node.base.dataset.options() });
+    let database = context.keys().database(context.session.database);
     for &key in keys {
         let Some(found) = database.find(key) else { continue };
         let entry = database.entry(found);

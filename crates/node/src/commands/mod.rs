@@ -13,15 +13,22 @@ mod functions;
 mod info;
 mod lolwut;
 mod memory;
-pub(crate) mod migrate;
+mod migrate;
 mod module;
 mod persistence;
 mod pubsub;
+mod replay;
 mod replication;
+mod running;
 mod scripting;
 mod slot_migration;
 mod tracking;
 mod transaction;
+
+pub(crate) use info::info;
+pub(crate) use migrate::waits_for_name;
+pub(crate) use replay::replay_piece;
+pub(crate) use running::continue_script;
 
 use crate::context::NodeHandler;
 use shoal_protocol::CommandId;

@@ -1,7 +1,7 @@
 //! MODULE: this server has no modules and cannot load any.
 
 use crate::context::{NodeContext, NodeHandler};
-use crate::host::LogLevel;
+use shoal_config::LogLevel;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 
 pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[

@@ -1,7 +1,8 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE and SHUTDOWN.
 
-use crate::aof::RewriteAnswer;
 use crate::context::{NodeContext, NodeHandler};
+use crate::node::Parts;
+use crate::persistence::RewriteAnswer;
 use crate::shutdown::{FAILED, ShutdownProgress};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 use shoal_server_core::ShutdownRequest;
@@ -28,10 +29,11 @@ const REWRITE_FAILED: ErrorReply = ErrorReply::new(
 const SEE_LOG: ErrorReply = ErrorReply::new("ERR");
 
 fn save(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    if context.node.is_saving() {
+    let Parts { below, persistence, .. } = &mut context.parts();
+    if below.snapshots.is_saving() {
         return Err(IN_PROGRESS);
     }
-    context.node.save_now(context.now, context.host).map_err(|_| SEE_LOG)?;
+    persistence.save_now(below).map_err(|_| SEE_LOG)?;
     context.reply().ok();
     Ok(())
 }
@@ -44,30 +46,27 @@ fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
         }
         arguments.finish()?;
     }
-    if context.node.snapshot.is_some() && !context.node.is_saving() {
-        if !may_wait {
-            return Err(OTHER_CHILD);
+    let Parts { below, persistence, .. } = &mut context.parts();
+    let text = match below.snapshots.running() {
+        Some(_) if below.snapshots.is_saving() => return Err(IN_PROGRESS),
+        Some(_) if !may_wait => return Err(OTHER_CHILD),
+        // A transaction is not interrupted by a fork.
+        None if !below.changes.is_collecting() => {
+            persistence.saves.save_in_background(below, &persistence.aof).map_err(|_| SEE_LOG)?;
+            "Background saving started"
         }
-        context.node.persistence.is_scheduled = true;
-        context.reply().simple("Background saving scheduled");
-        return Ok(());
-    }
-    if context.node.snapshot.is_some() {
-        return Err(IN_PROGRESS);
-    }
-    // A transaction is not interrupted by a fork.
-    if context.node.open_transaction.is_open {
-        context.node.persistence.is_scheduled = true;
-        context.reply().simple("Background saving scheduled");
-        return Ok(());
-    }
-    context.node.save_in_background(context.now, context.host).map_err(|_| SEE_LOG)?;
-    context.reply().simple("Background saving started");
+        _ => {
+            persistence.saves.schedule();
+            "Background saving scheduled"
+        }
+    };
+    context.reply().simple(text);
     Ok(())
 }
 
 fn bgrewriteaof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let text = match context.node.ask_for_rewrite(context.now, context.host) {
+    let Parts { below, persistence, .. } = &mut context.parts();
+    let text = match persistence.aof.ask_for_rewrite(below) {
         RewriteAnswer::Started => "Background append only file rewriting started",
         RewriteAnswer::Scheduled => "Background append only file rewriting scheduled",
         RewriteAnswer::InProgress => return Err(REWRITE_IN_PROGRESS),
@@ -78,7 +77,7 @@ fn bgrewriteaof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 fn lastsave(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let at = context.node.persistence.last_save_unix_s.cast_signed();
+    let at = context.node.persistence.saves.last_save_unix_s().cast_signed();
     context.reply().integer(at);
     Ok(())
 }
@@ -100,14 +99,16 @@ fn shutdown(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
     if is_abort && count > 1 || request.save && request.no_save {
         return Err(errors::SYNTAX);
     }
+    let Parts { below, persistence, replication, cluster, shutdown } =
+        &mut context.node.parts(context.now, context.host);
     if is_abort {
-        if !context.node.abort_shutdown(context.host) {
+        if !shutdown.abort(below) {
             return Err(ErrorReply::new("ERR No shutdown in progress."));
         }
         context.reply().ok();
         return Ok(());
     }
-    match context.node.start_shutdown(context.now, context.host, request, Some(context.handle)) {
+    match shutdown.start(below, persistence, replication, cluster, request, Some(context.handle)) {
         // The client gets no reply. The connection ends with the process.
         ShutdownProgress::Stopping | ShutdownProgress::Waiting => context.session.is_blocked = true,
         ShutdownProgress::Failed => return Err(FAILED),
@@ -117,7 +118,7 @@ fn shutdown(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
 
 #[cfg(test)]
 mod tests {
-    use crate::action::Action;
+    use crate::host::Action;
     use crate::host::{SnapshotProgress, SnapshotReport, SnapshotTarget};
     use crate::testing::{Fixture, START_UNIX_US};
     use shoal_server_core::ShutdownRequest;
@@ -242,7 +243,7 @@ mod tests {
         fixture.run("BGSAVE");
         fixture.check("FLUSHALL", "+OK");
         assert_eq!(fixture.host.saves, [0]);
-        assert_eq!(fixture.node.changes_since_save, 0);
+        assert_eq!(fixture.node.base.dataset.unsaved_changes(), 0);
         fixture.end_snapshot(Err("terminated by signal 10".to_owned()));
         fixture.check("SET c 1", "+OK");
         fixture.check("CONFIG SET save \"\"", "+OK");
@@ -327,7 +328,7 @@ mod tests {
         fixture.check_as(other, "SET k w", "");
         fixture.advance_ms(1000);
         assert_eq!(fixture.actions, []);
-        let end = fixture.node.replication_offset().to_string();
+        let end = fixture.node.base.changes.stream.offset().to_string();
         fixture.send_as(replica, &["REPLCONF", "ACK", &end]);
         fixture.advance_ms(100);
         assert_eq!(fixture.actions, [Action::Shutdown(ShutdownRequest::default())]);

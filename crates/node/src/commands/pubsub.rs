@@ -20,13 +20,13 @@ fn spublish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome 
 fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>, is_sharded: bool) -> Outcome {
     let (channel, message) = (arguments.take()?, arguments.take()?);
     let NodeContext { node, session, handle, host, .. } = context;
-    let count = node.core.deliver(channel, message, is_sharded, Some((*handle, &mut **session)));
-    if node.cluster.is_some() {
+    let count = node.base.core.deliver(channel, message, is_sharded, Some((*handle, &mut **session)));
+    if node.base.is_cluster() {
         let publication = Publication { channel: channel.into(), message: message.into() };
         host.cluster_bus().notify(NodeMessage::Published { publication, sharded: is_sharded });
     } else if session.kind != ClientKind::Primary {
         let name: &[u8] = if is_sharded { b"SPUBLISH" } else { b"PUBLISH" };
-        node.propagate_own(session.database, [name, channel, message]);
+        node.base.changes.add_own(session.database, [name, channel, message]);
     }
     session.reply().integer(count as i64);
     Ok(())

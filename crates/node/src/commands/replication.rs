@@ -1,19 +1,18 @@
 //! REPLICAOF, ROLE and WAIT, and the commands between primaries and replicas: REPLCONF, PSYNC and SYNC.
 
 use crate::context::{NodeContext, NodeHandler};
-use crate::host::LogLevel;
+use crate::node::Parts;
 use crate::replication::{
-    AofWait, FailoverOptions, NEVER_CONFIRMED, NO_AOF, Reason, Stage, Wait, WithoutKeys,
+    AofWait, FailoverOptions, NEVER_CONFIRMED, NO_AOF, Reason, Replica, Wait, WithoutKeys,
 };
+use shoal_cluster::ClusterView;
 use shoal_cluster::view::RestartStage;
+use shoal_config::LogLevel;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 use shoal_replication::INTRODUCTION_CAPABILITY;
-use shoal_server_core::ClientKind;
-use shoal_server_core::write_line;
+use shoal_server_core::{ClientKind, write_line};
 use shoal_store::commands::timeout::timeout_given_in_ms;
-use shoal_store::snapshot::Snapshot;
-use shoal_store::{Keyspace, Layout};
 
 pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
     (CommandId::Replicaof, replicaof),
@@ -31,16 +30,17 @@ pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
 const ADDRESS_MAX_BYTES: usize = 255;
 
 fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    if context.node.cluster.is_some() {
+    if context.node.base.is_cluster() {
         return Err(ErrorReply::new("ERR REPLICAOF not allowed in cluster mode."));
     }
-    if context.node.failover_state() != "no-failover" {
+    if context.node.replication.is_failing_over() {
         return Err(ErrorReply::new("ERR REPLICAOF not allowed while failing over."));
     }
     let words = arguments.request().iter().map(<[u8]>::len).sum();
     let (address, port) = (arguments.take()?, arguments.take()?);
     if address.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one") {
-        if context.node.unset_primary(context.now, context.host, Reason::User) {
+        if context.node.is_replica() {
+            become_primary(context);
             let client = describe(context, words);
             context
                 .host
@@ -56,35 +56,46 @@ fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         .and_then(|port| u16::try_from(port).ok())
         .ok_or(ErrorReply::new("ERR Invalid master port"))?;
     let address = std::str::from_utf8(address).map_err(|_| ErrorReply::new("ERR Invalid master address"))?;
-    if context.node.follows(address, port) {
-        if context.node.confirm_primary(context.now, context.host) {
-            context.node.replication.guard.record_caller(context.now.monotonic, &context.session.name);
-            context.reply().ok();
+    let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
+    match replication.follow_by_user(below, address, port, &context.session.name) {
+        Some(true) => {}
+        Some(false) => {
+            below.notice(
+"REPLICAOF would result into synchronization with the master we are already connected with. No \
+                 operation performed.",
+);
+            context.reply().simple("OK Already connected to specified master");
             return Ok(());
         }
-        let text = "REPLICAOF would result into synchronization with the master we are already connected with. No \
-                    operation performed.";
-        context.host.log(LogLevel::Notice, text);
-        context.reply().simple("OK Already connected to specified master");
-        return Ok(());
+        None => {
+            let text = format!(
+                "REPLICAOF {address}:{port} enabled (user request from '{}')",
+                describe(context, words)
+            );
+            context.host.log(LogLevel::Notice, &text);
+        }
     }
-    context.node.set_primary(context.now, context.host, address, port, Reason::User);
-    context.node.replication.guard.record_caller(context.now.monotonic, &context.session.name);
-    let client = describe(context, words);
-    let text = format!("REPLICAOF {address}:{port} enabled (user request from '{client}')");
-    context.host.log(LogLevel::Notice, &text);
     context.reply().ok();
     Ok(())
 }
 
+fn become_primary(context: &mut NodeContext<'_>) {
+    let Parts { below, replication, .. } = &mut context.parts();
+    replication.unset_primary(below, Reason::User);
+}
+
 fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    if context.node.cluster.is_some() {
+    if context.node.base.is_cluster() {
         return Err(ErrorReply::new(
             "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.",
         ));
     }
     if arguments.remaining() == 1 && arguments.clone().take_keyword("ABORT") {
-        context.node.abort_failover_by_user(context.now, context.host)?;
+        let Parts { below, replication, .. } = &mut context.parts();
+        if !replication.is_failing_over() {
+            return Err(ErrorReply::new("ERR No failover in progress."));
+        }
+        replication.abort_failover(below, "Failover manually aborted");
         context.reply().ok();
         return Ok(());
     }
@@ -106,7 +117,8 @@ fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
             return Err(errors::SYNTAX);
         }
     }
-    context.node.begin_failover(context.now, context.host, options)?;
+    let Parts { below, replication, .. } = &mut context.parts();
+    replication.begin_failover(below, options)?;
     context.reply().ok();
     Ok(())
 }
@@ -117,7 +129,7 @@ fn describe(context: &NodeContext<'_>, words: usize) -> String {
     write_line(
         &mut line,
         context.session,
-        &context.node.core.users,
+        &context.node.base.core.users,
         context.now,
         Some((context.command, words)),
     );
@@ -125,8 +137,7 @@ fn describe(context: &NodeContext<'_>, words: usize) -> String {
 }
 
 fn role(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let mut reply = context.session.reply();
-    context.node.reply_role(&mut reply);
+    context.node.replication.reply_role(&context.node.base, &mut context.session.reply());
     Ok(())
 }
 
@@ -146,18 +157,18 @@ fn wait(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
 fn begin_wait(context: &mut NodeContext<'_>, count: usize, timeout_ms: u64, aof: Option<AofWait>) -> Outcome {
     let deadline = (timeout_ms > 0).then(|| context.now.monotonic.plus_ms(timeout_ms));
     // The effects of a transaction or a script reach the stream and the file only at its end.
-    let has_open_writes = !context.node.open_transaction.collected.is_empty();
+    let has_open_writes = context.node.base.changes.has_collected();
     let offset = if has_open_writes { NEVER_CONFIRMED } else { context.session.last_write_offset };
     let wait = Wait { handle: context.handle, offset, count, deadline, aof };
-    let progress = context.node.wait_progress(&wait);
+    let progress = wait.progress(&context.node.replication.primary, &context.node.persistence.aof);
     // A transaction cannot wait.
-    if wait.is_satisfied(progress) || context.node.open_transaction.is_open || offset == NEVER_CONFIRMED {
+    if wait.is_satisfied(progress) || context.node.base.changes.is_collecting() || offset == NEVER_CONFIRMED {
         progress.reply(&mut context.reply());
         return Ok(());
     }
     context.session.is_blocked = true;
-    context.node.add_wait(wait);
-    context.node.ask_replicas();
+    context.node.replication.waits.add(wait);
+    context.node.base.changes.stream.ask_replicas();
     Ok(())
 }
 
@@ -176,7 +187,7 @@ fn waitaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outco
         ));
     }
     let is_local_wanted = local == 1;
-    if is_local_wanted && !context.node.core.config.appendonly {
+    if is_local_wanted && !context.node.base.core.config.appendonly {
         return Err(NO_AOF);
     }
     let aof = AofWait { position: context.session.last_aof_position, is_local_wanted };
@@ -193,15 +204,14 @@ fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
         match option.to_ascii_lowercase().as_slice() {
             b"listening-port" => {
                 let port = parse_i64(value).ok_or(errors::NOT_AN_INTEGER)?;
-                context.node.replication.replicas.entry(context.handle).port =
-                    u16::try_from(port).unwrap_or(0);
+                greeting(context).port = u16::try_from(port).unwrap_or(0);
             }
             b"ip-address" => {
                 let address = announced_address(value)?;
-                context.node.replication.replicas.entry(context.handle).address = address;
+                greeting(context).address = address;
             }
             b"capa" => {
-                let replica = context.node.replication.replicas.entry(context.handle);
+                let replica = greeting(context);
                 replica.has_eof |= value.eq_ignore_ascii_case(b"eof");
                 replica.has_psync2 |= value.eq_ignore_ascii_case(b"psync2");
                 replica.has_dual_channel |= value.eq_ignore_ascii_case(b"dual-channel");
@@ -210,7 +220,7 @@ fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
             b"version" => {
                 let major = major_version(value)
                     .ok_or_else(|| ErrorReply::with_words("ERR Unrecognized version format: {}", &[value]))?;
-                context.node.replication.replicas.entry(context.handle).valkey_version = Some(major);
+                greeting(context).valkey_version = Some(major);
             }
             // `ack` and `getack` have no reply.
             b"ack" => {
@@ -218,26 +228,26 @@ fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
                 let offset = parse(value);
                 let synced = if arguments.take_keyword("fack") { parse(arguments.take()?) } else { None };
                 if let Some(offset) = offset.filter(|_| context.session.kind == ClientKind::Replica) {
-                    context.node.acknowledged(context.now, context.handle, context.session, offset, synced);
+                    let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
+                    replication.primary.acknowledged(below, context.handle, context.session, offset, synced);
                 }
                 return Ok(());
             }
             b"getack" => return Ok(()),
             b"rdb-only" => {
-                context.node.replication.replicas.entry(context.handle).is_snapshot_only =
-                    parse_switch(value)?;
+                greeting(context).is_snapshot_only = parse_switch(value)?;
             }
             // The replicas of Valkey open a second connection for the snapshot. This option marks that connection, and the next
             // one links both connections.
             b"rdb-channel" => {
                 let is_channel = parse_switch(value)?;
-                context.node.replication.replicas.entry(context.handle).is_snapshot_channel = is_channel;
+                greeting(context).is_snapshot_channel = is_channel;
             }
             b"set-rdb-client-id" => {
                 link_channels(context, value)?;
             }
             b"rdb-filter-only" => {
-                context.node.replication.replicas.entry(context.handle).without_keys = Some(match value {
+                greeting(context).without_keys = Some(match value {
                     b"" => WithoutKeys::Nothing,
                     value if value.eq_ignore_ascii_case(b"functions") => WithoutKeys::Functions,
                     value => {
@@ -251,10 +261,17 @@ fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
             }
         }
     }
-    let answer =
-        if wants_introduction { format!("OK {}", context.node.introduction()) } else { "OK".to_owned() };
+    let answer = if wants_introduction {
+        format!("OK {}", context.node.replication.introduction(&context.node.base))
+    } else {
+        "OK".to_owned()
+    };
     context.reply().simple(&answer);
     Ok(())
+}
+
+fn greeting<'a>(context: &'a mut NodeContext<'_>) -> &'a mut Replica {
+    context.node.replication.primary.greeting(context.handle)
 }
 
 fn parse_switch(value: &[u8]) -> Result<bool, ErrorReply> {
@@ -284,7 +301,9 @@ fn announced_address(value: &[u8]) -> Result<Option<String>, ErrorReply> {
 
 fn link_channels(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
     let client_id = parse_i64(value).and_then(|id| u64::try_from(id).ok());
-    if client_id.is_some_and(|id| context.node.link_channels(context.handle, id)) {
+    if client_id.is_some_and(|id| {
+        context.node.replication.primary.link_channels(&context.node.base, context.handle, id)
+    }) {
         return Ok(());
     }
     Err(ErrorReply::with_words("ERR Unrecognized RDB client id {}", &[value]))
@@ -305,29 +324,13 @@ fn take_over(context: &mut NodeContext<'_>, id: &[u8]) -> Outcome {
     if !context.node.is_replica() {
         return Err(ErrorReply::new("ERR PSYNC FAILOVER can't be sent to a master."));
     }
-    if !context.node.replication.id.matches(id) {
+    if !context.node.base.changes.stream.id().matches(id) {
         return Err(ErrorReply::new("ERR PSYNC FAILOVER replid must match my replid."));
     }
-    context.node.unset_primary(context.now, context.host, Reason::User);
+    become_primary(context);
     let client = describe(context, 0);
     context.host.log(LogLevel::Notice, &format!("MASTER MODE enabled (failover request from '{client}')"));
     Ok(())
-}
-
-/// Sends a snapshot without keys. The snapshot is small, so no child process is necessary.
-fn send_without_keys(context: &mut NodeContext<'_>, without_keys: WithoutKeys, is_psync: bool) {
-    let mut snapshot = context.node.snapshot_context(context.now, context.host);
-    if without_keys == WithoutKeys::Nothing {
-        snapshot.options.functions.clear();
-    }
-    let empty = Keyspace::new(1, Layout::Single, context.node.keyspace.hasher());
-    let image = Snapshot::new(&empty, &snapshot.options).to_vec();
-    if is_psync {
-        let (id, offset) = (context.node.replication.id, context.node.replication_offset());
-        context.session.output.extend(format!("+FULLRESYNC {id} {offset}\r\n").as_bytes());
-    }
-    context.session.output.extend(format!("${}\r\n", image.len()).as_bytes());
-    context.session.output.extend(&image);
 }
 
 fn sync(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -335,23 +338,26 @@ fn sync(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[u8])>) -> Outcome {
-    let stage = context.node.replication.replicas.get(context.handle).map(|replica| replica.stage);
-    if context.session.is_monitor || stage.is_some_and(|stage| stage != Stage::Greeting) {
+    let (replica, view) =
+        (context.node.replication.primary.replicas().get(context.handle), context.node.base.view());
+    if context.session.is_monitor || replica.is_some_and(Replica::is_replica) {
         return Ok(());
     }
-    if context.node.failover_state() != "no-failover" {
+    if context.node.replication.is_failing_over() {
         return Err(ErrorReply::new("NOMASTERLINK Can't SYNC while failing over"));
     }
     if !context.node.replication.is_link_up() {
         return Err(ErrorReply::new("NOMASTERLINK Can't SYNC while not connected with my master"));
     }
     // The replica wants an earlier node at this address. An empty snapshot would delete the last copy of that node's keys.
-    if asked.is_some() && context.node.is_outside_any_cluster() {
+    let is_alone =
+        |view: &ClusterView| view.nodes.iter().all(|node| node.key == view.myself && node.slots.is_empty());
+    if asked.is_some() && view.is_some_and(|view| is_alone(view)) {
         return Err(ErrorReply::new(
             "NOMASTERLINK Can't SYNC while this node has no slots and knows no other node",
         ));
     }
-    if asked.is_some() && context.node.restart_stage() == RestartStage::Comparing {
+    if asked.is_some() && view.is_some_and(|view| view.restart == RestartStage::Comparing) {
         return Err(ErrorReply::new(
             "NOMASTERLINK Can't SYNC while a replica may have more data than this node",
         ));
@@ -362,7 +368,7 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
     let asked = match asked {
         Some((id, offset)) => {
             let Some(offset) = parse_i64(offset) else {
-                let name = context.node.name_of_own(context.handle, context.session);
+                let name = context.node.replication.primary.name_of_own(context.handle, context.session);
                 let text = format!("Replica {name} asks for synchronization but with a wrong offset");
                 context.host.log(LogLevel::Warning, &text);
                 return Err(errors::NOT_AN_INTEGER);
@@ -371,19 +377,7 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
         }
         None => None,
     };
-    let replica = context.node.replication.replicas.get(context.handle);
-    if let Some(without_keys) = replica.and_then(|replica| replica.without_keys) {
-        let wants_stream = replica.is_some_and(|replica| !replica.is_snapshot_only);
-        if wants_stream {
-            context.node.ensure_backlog(context.host);
-        }
-        send_without_keys(context, without_keys, asked.is_some());
-        if wants_stream {
-            let own = (context.handle, &mut *context.session);
-            context.node.send_stream_from_here(context.now, own, asked.is_none());
-        }
-        return Ok(());
-    }
-    context.node.synchronise(context.now, context.host, (context.handle, context.session), asked);
+    let Parts { below, persistence, replication, .. } = &mut context.node.parts(context.now, context.host);
+    replication.primary.synchronise(below, persistence, (context.handle, context.session), asked);
     Ok(())
 }

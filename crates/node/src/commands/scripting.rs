@@ -1,7 +1,9 @@
 //! EVAL, EVALSHA and SCRIPT.
 
+use super::running::run_script;
 use crate::context::{NodeContext, NodeHandler};
-use crate::scripts::{Digest, ScriptName, digest_of, digest_text, parse_digest};
+use crate::dataset::{Digest, digest_of, digest_text, parse_digest};
+use crate::scripts::ScriptName;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 
 /// The error of SCRIPT SHOW. Unlike that of EVALSHA, it does not ask the client for the script.
@@ -22,24 +24,24 @@ pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
 ];
 
 fn eval(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.show_to_monitors(&arguments);
+    show_to_monitors(context, &arguments);
     let digest = add(context, arguments.take()?, false)?;
-    let is_read_only = context.command.id == CommandId::EvalRo;
-    context.run_script(ScriptName::Script(digest), is_read_only, arguments)
+
+    run_script(context, ScriptName::Script(digest), arguments)
 }
 
 /// Compiles a script, unless it is known.
 fn add(context: &mut NodeContext<'_>, text: &[u8], is_loaded: bool) -> Result<Digest, ErrorReply> {
     let digest = digest_of(text);
-    context.node.scripts.cache.add(digest, text, is_loaded)?;
+    context.node.base.dataset.scripts.add(digest, text, is_loaded)?;
     Ok(digest)
 }
 
 fn evalsha(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.show_to_monitors(&arguments);
+    show_to_monitors(context, &arguments);
     let digest = parse_digest(arguments.take()?).ok_or(errors::NO_SCRIPT)?;
-    let is_read_only = context.command.id == CommandId::EvalshaRo;
-    context.run_script(ScriptName::Script(digest), is_read_only, arguments)
+
+    run_script(context, ScriptName::Script(digest), arguments)
 }
 
 fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -51,7 +53,7 @@ fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
 fn show(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let digest = parse_digest(arguments.take()?);
     let NodeContext { node, session, .. } = context;
-    let text = digest.and_then(|digest| node.scripts.cache.text(&digest));
+    let text = digest.and_then(|digest| node.base.dataset.scripts.text(&digest));
     session.reply().bulk(text.ok_or(UNKNOWN_SCRIPT)?);
     Ok(())
 }
@@ -61,7 +63,8 @@ fn exists(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let mut reply = session.reply();
     reply.array(arguments.remaining());
     for text in arguments.rest() {
-        let is_known = parse_digest(text).is_some_and(|digest| node.scripts.cache.flags(&digest).is_some());
+        let is_known =
+            parse_digest(text).is_some_and(|digest| node.base.dataset.scripts.flags(&digest).is_some());
         reply.integer(i64::from(is_known));
     }
     Ok(())
@@ -73,7 +76,7 @@ fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     if !is_known || !arguments.is_empty() {
         return Err(ErrorReply::new("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
-    context.node.scripts.cache.flush();
+    context.node.base.dataset.scripts.flush();
     context.reply().ok();
     Ok(())
 }
@@ -115,19 +118,11 @@ fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-impl NodeContext<'_> {
-    /// Shows the command to the clients in MONITOR before the commands that the script calls.
-    pub(super) fn show_to_monitors(&mut self, arguments: &Arguments<'_>) {
-        // A script in an append-only file was shown when its client sent it.
-        if self.node.is_loading {
-            return;
-        }
-        self.node.core.show_to_monitors(
-            self.now,
-            self.handle,
-            self.session,
-            self.command,
-            &arguments.request(),
-        );
+/// Shows the command to the clients in MONITOR before the commands that the script calls.
+pub(super) fn show_to_monitors(context: &mut NodeContext<'_>, arguments: &Arguments<'_>) {
+    let NodeContext { node, session, handle, now, command, .. } = context;
+    // A script in an append-only file was shown when its client sent it.
+    if !node.base.dataset.is_loading() {
+        node.base.core.show_to_monitors(*now, *handle, session, command, &arguments.request());
     }
 }

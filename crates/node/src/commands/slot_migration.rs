@@ -1,9 +1,10 @@
 //! CLUSTER MIGRATESLOTS and similar commands, with the replies of Valkey 9. Also CLUSTER SYNCSLOTS, which the source and the
 //! target of a migration send to each other.
 
+use crate::cluster::{EpochBounds, JobFacts};
 use crate::context::{NodeContext, NodeHandler};
-use crate::slot_migration::{EpochBounds, JobFacts};
-use shoal_cluster::command::{CLUSTER_DISABLED, INVALID_SLOT};
+use crate::node::Parts;
+use shoal_cluster::command::INVALID_SLOT;
 use shoal_cluster::node_id::NODE_ID_LENGTH;
 use shoal_cluster::slot_migration::JobName;
 use shoal_cluster::view::{NodeKey, ViewRole};
@@ -12,7 +13,6 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 use shoal_server_core::ClientKind;
-use std::sync::Arc;
 
 pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
     (CommandId::ClusterCancelslotmigrations, cancel),
@@ -26,11 +26,6 @@ const MESSAGE_MAX_BYTES: usize = 4096;
 
 fn error(text: &str) -> ErrorReply {
     ErrorReply::from(format!("ERR {text}"))
-}
-
-fn view(context: &NodeContext<'_>) -> Result<Arc<ClusterView>, ErrorReply> {
-    let side = context.node.cluster.as_ref().ok_or(ErrorReply::new(CLUSTER_DISABLED))?;
-    side.view.clone().ok_or(errors::CLUSTER_DOWN)
 }
 
 /// Checks whether a slot migration can start on this node, as the source or the target.
@@ -92,7 +87,7 @@ fn parse_ranges(arguments: &mut Arguments<'_>, view: Option<&ClusterView>) -> Re
 }
 
 fn migrate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let view = view(context)?;
+    let view = context.view()?;
     check_can_start(&view)?;
     let mut all = SlotSet::empty();
     let mut wanted: Vec<(SlotRanges, NodeId)> = Vec::new();
@@ -106,7 +101,7 @@ fn migrate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outco
             return Err(error("Slots are not served by this node."));
         }
         for slot in parsed.set.iter() {
-            if context.node.migrations.is_exporting(slot) {
+            if context.node.cluster.migrations.is_exporting(slot) {
                 return Err(error(&format!("I am already migrating slot {slot}.")));
             }
             if !all.insert(slot) {
@@ -119,11 +114,12 @@ fn migrate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outco
         let name = arguments.take_optional().ok_or(errors::SYNTAX)?;
         wanted.push((parsed.slots, target(&view, name)?));
     }
-    if !context.node.migrations.has_room(wanted.len()) {
+    if !context.node.cluster.migrations.has_room(wanted.len()) {
         return Err(error("Too many slot migrations are running"));
     }
+    let Parts { below, cluster, .. } = &mut context.parts();
     for (slots, target) in wanted {
-        context.node.begin_export(context.now, context.host, slots, target);
+        cluster.migrations.begin_export(below, &view, slots, target);
     }
     context.reply().ok();
     Ok(())
@@ -148,8 +144,9 @@ fn target(view: &ClusterView, name: &[u8]) -> Result<NodeId, ErrorReply> {
 }
 
 fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    view(context)?;
-    if !context.node.cancel_exports(context.now, context.host) {
+    context.view()?;
+    let Parts { below, cluster, .. } = &mut context.parts();
+    if !cluster.migrations.cancel_exports(below) {
         return Err(error("No migrations ongoing"));
     }
     context.reply().ok();
@@ -157,9 +154,10 @@ fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    view(context)?;
-    context.node.count_imported_keys();
-    let facts: Vec<JobFacts> = context.node.migrations.facts().cloned().collect();
+    context.view()?;
+
+    let facts: Vec<JobFacts> =
+        context.node.cluster.migrations.facts(context.node.base.dataset.keys()).cloned().collect();
     let now = context.now.monotonic;
     let mut reply = context.reply();
     reply.array(facts.len());
@@ -210,7 +208,7 @@ fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let is_elsewhere = context.session.kind == ClientKind::Primary;
     if !is_elsewhere {
-        view(context)?;
+        context.view()?;
     }
     let word = arguments.take()?;
     if word.eq_ignore_ascii_case(b"ESTABLISH") {
@@ -227,7 +225,7 @@ fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
             return Err(errors::SYNTAX);
         }
         let name = JobName::parse(arguments.take()?).ok_or(errors::SYNTAX)?;
-        let status = context.node.import_status(name);
+        let status = context.node.cluster.migrations.import_status(name);
         context.reply().simple(status);
         return Ok(());
     }
@@ -235,7 +233,9 @@ fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
     if word.eq_ignore_ascii_case(b"CAPA") {
         if arguments.take_keyword("KEYS") {
             let keys_total = u64::try_from(arguments.take_i64()?).map_err(|_| errors::SYNTAX)?;
-            context.node.expect_import_keys(context.handle, keys_total);
+            if let Some(facts) = context.node.cluster.migrations.import_of(context.handle) {
+                facts.progress.keys_total = keys_total;
+            }
         }
         return Ok(());
     }
@@ -246,7 +246,9 @@ fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
     let (epoch_max, above) = (epoch_after("EPOCH")?, epoch_after("ABOVE")?.unwrap_or(0));
     let bounds = epoch_max.map(|epoch_max| EpochBounds { epoch_max, above });
     let own = (context.handle, &mut *context.session);
-    if !context.node.import_message(context.now, context.host, own, word, bounds) {
+    let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);
+
+    if !cluster.migrations.import_message(below, own, word, bounds) {
         let word = String::from_utf8_lossy(word).to_uppercase();
         let text = format!("CLUSTER SYNCSLOTS {word} should only be used by slot migration clients");
         return Err(error(&text));
@@ -256,7 +258,7 @@ fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
 
 /// A source announces a migration to this node.
 fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let view = view(context)?;
+    let view = context.view()?;
     check_can_start(&view)?;
     if context.session.kind != ClientKind::Normal || context.session.transaction.is_some() {
         return Err(errors::SYNTAX);
@@ -280,7 +282,7 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         }
     }
     let (Some(name), Some(source), Some(parsed)) = (name, source, slots) else { return Err(errors::SYNTAX) };
-    if parsed.set.iter().any(|slot| context.node.migrations.is_importing(slot)) {
+    if parsed.set.iter().any(|slot| context.node.cluster.migrations.is_importing(slot)) {
         return Err(error("Slot is already being imported on the target by a different migration"));
     }
     if parsed.owner != Some(source.key) {
@@ -289,12 +291,14 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     if view.replicas_of(view.myself).any(|replica| !replica.takes_slots) {
         return Err(error("A replica of the target node does not know slot migrations"));
     }
-    if !context.node.migrations.has_room(1) {
+    if !context.node.cluster.migrations.has_room(1) {
         return Err(error("Too many slot migrations are running"));
     }
     context.reply().ok();
     let own = (context.handle, &mut *context.session);
-    context.node.begin_import(context.now, context.host, own, (name, source.id), parsed.slots);
+    let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);
+
+    cluster.migrations.begin_import(below, own, (name, source.id), parsed.slots);
     Ok(())
 }
 
@@ -313,7 +317,8 @@ fn follow(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
         }
     }
     let (Some(name), Some(slots)) = (name, slots) else { return Err(errors::SYNTAX) };
-    context.node.follow_import(context.now, context.host, name, slots);
+    let Parts { below, cluster, .. } = &mut context.parts();
+    cluster.migrations.follow_import(below, name, slots);
     context.reply().ok();
     Ok(())
 }
@@ -342,7 +347,8 @@ fn finish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     }
     let (Some(name), Some(is_success)) = (name, is_success) else { return Err(errors::SYNTAX) };
     // The import may be unknown here, if it started before this node followed this primary.
-    context.node.import_finished(context.now, context.host, name, is_success, message);
+    let Parts { below, cluster, .. } = &mut context.parts();
+    cluster.migrations.import_finished(below, name, is_success, message);
     context.reply().ok();
     Ok(())
 }

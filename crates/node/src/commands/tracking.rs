@@ -1,7 +1,7 @@
 //! The commands for client-side caching: CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
 
 use crate::context::{NodeContext, NodeHandler};
-use crate::tracking::{Redirect, TrackingOptions};
+use crate::key_observers::{Redirect, TrackingOptions};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 
 pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
@@ -18,9 +18,9 @@ fn tracking(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
     let switch = arguments.take()?;
     let options = take_options(context, arguments)?;
     if switch.eq_ignore_ascii_case(b"on") {
-        context.node.begin_tracking(context.handle, context.session, options)?;
+        context.node.base.observers.tracking.begin(context.handle, context.session, options)?;
     } else if switch.eq_ignore_ascii_case(b"off") {
-        context.node.end_tracking(context.handle, context.session);
+        context.node.base.observers.tracking.end(context.handle, context.session);
     } else {
         return Err(errors::SYNTAX);
     }
@@ -55,21 +55,27 @@ fn take_options(
 /// The client of this id. It must exist now, although it may disconnect later.
 fn find_client(context: &NodeContext<'_>, id: i64) -> Result<Redirect, ErrorReply> {
     let own = (context.handle, &*context.session);
-    let found =
-        context.node.core.clients.iter().chain([own]).find(|(_, session)| session.id.cast_signed() == id);
+    let found = context
+        .node
+        .base
+        .core
+        .clients
+        .iter()
+        .chain([own])
+        .find(|(_, session)| session.id.cast_signed() == id);
     let (handle, session) =
         found.ok_or(ErrorReply::new("ERR The client ID you want redirect to does not exist"))?;
     Ok(Redirect { id: session.id, handle })
 }
 
 fn caching(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.tracking.take_caching_word(context.handle, arguments.take()?)?;
+    context.node.base.observers.tracking.take_caching_word(context.handle, arguments.take()?)?;
     context.reply().ok();
     Ok(())
 }
 
 fn getredir(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let client = context.node.tracking.client(context.session);
+    let client = context.node.base.observers.tracking.client(context.session);
     let id = client.map_or(NOT_TRACKING, |client| client.redirect_id().cast_signed());
     context.reply().integer(id);
     Ok(())
@@ -77,7 +83,7 @@ fn getredir(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 
 fn trackinginfo(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let NodeContext { node, session, .. } = context;
-    let client = node.tracking.client(session);
+    let client = node.base.observers.tracking.client(session);
     let flags = client.map_or(vec!["off"], |client| client.flags());
     let mut reply = session.reply();
     reply.map(3);

@@ -1,5 +1,6 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH.
 
+use super::running::run_transaction;
 use crate::context::{NodeContext, NodeHandler};
 use crate::scripts::Rest;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
@@ -26,7 +27,7 @@ fn discard(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     if context.session.transaction.take().is_none() {
         return Err(ErrorReply::new("ERR DISCARD without MULTI"));
     }
-    context.node.forget_watches(context.handle, context.session);
+    context.node.base.observers.watchers.forget(context.handle, context.session);
     context.reply().ok();
     Ok(())
 }
@@ -36,7 +37,7 @@ fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Some(transaction) = context.session.transaction.take() else {
         return Err(ErrorReply::new("ERR EXEC without MULTI"));
     };
-    context.node.forget_watches(context.handle, context.session);
+    context.node.base.observers.watchers.forget(context.handle, context.session);
     if transaction.is_spoilt {
         return Err(errors::EXEC_ABORT);
     }
@@ -51,9 +52,9 @@ fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         now: context.now,
         replies: context.session.output.split_off(mark),
         command: context.command,
-        closes_transaction: !std::mem::replace(&mut context.node.open_transaction.is_open, true),
+        closes_transaction: context.node.base.changes.open_transaction(),
     };
-    context.node.run_transaction(context.host, context.handle, context.session, rest);
+    run_transaction(context, rest);
     Ok(())
 }
 
@@ -61,14 +62,10 @@ fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 fn has_expired_watch(context: &NodeContext<'_>) -> bool {
     let now_ms = context.now.unix_ms();
     context.session.watched.iter().any(|(database, key)| {
-        let database = context.node.keyspace.database(*database);
-        let expiry_ms = database.find(key).and_then(|found| database.entry(found).expiry_ms());
+        let expiry_ms = context.node.base.dataset.expiry_ms(*database, key);
         expiry_ms.is_some_and(|at| at <= now_ms) && !context.session.watched_expired.contains(key)
     })
 }
-
-/// The memory of a watch in addition to its key: in the session, and in the table of watched keys.
-const WATCH_OVERHEAD_BYTES: usize = 96;
 
 fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     if context.session.transaction.is_some() {
@@ -77,18 +74,9 @@ fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     // The transaction will fail anyway, so it needs no further watches.
     if !context.session.is_watch_broken {
         for key in arguments.rest() {
-            let database = context.session.database;
-            if context.session.watched.iter().any(|(other, watched)| *other == database && watched == key) {
-                continue;
-            }
-            context.session.watched.push((database, key.to_vec()));
-            context.session.watched_bytes += key.len() + WATCH_OVERHEAD_BYTES;
-            context.node.watchers.add(database, key, context.handle);
-            let keys = context.node.keyspace.database(database);
-            let expiry_ms = keys.find(key).and_then(|found| keys.entry(found).expiry_ms());
-            if expiry_ms.is_some_and(|at| at <= context.now.unix_ms()) {
-                context.session.watched_expired.push(key.to_vec());
-            }
+            let expiry_ms = context.node.base.dataset.expiry_ms(context.session.database, key);
+            let is_expired = expiry_ms.is_some_and(|at| at <= context.now.unix_ms());
+            context.node.base.observers.watchers.add(context.handle, context.session, key, is_expired);
         }
     }
     context.reply().ok();
@@ -96,7 +84,7 @@ fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
 }
 
 fn unwatch(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.node.forget_watches(context.handle, context.session);
+    context.node.base.observers.watchers.forget(context.handle, context.session);
     context.reply().ok();
     Ok(())
 }

@@ -1,331 +1,387 @@
 //! Replication, for primaries and replicas.
 //!
 //! ```text
-//!  primary ══ link ══▶ replica.rs ── commands, applied ──▶ ┌────────┐ ── primary.rs ══▶ replicas
-//!                                    own writes ─────────▶ │ stream │    (each an offset into it)
-//!                                                          └────────┘
+//!  primary ══ link ══▶ Upstream ── commands, applied ──▶ ┌────────────┐ ── Primary ══▶ replicas
+//!                                  own writes ─────────▶ │ the stream │    (each an offset into it)
+//!                                                        └────────────┘
 //! ```
 //!
-//! A node has one stream with one replication ID. A primary appends the effects of its clients' commands. A replica appends
-//! the bytes of its primary's stream, unchanged, after it has applied them. So the end of the stream is both the offset that
-//! the replica acknowledges and the offset that a partial synchronisation requests. Sub-replicas receive the same stream.
+//! The stream is a part of the change log. A replica serves its own replicas in the same way as a primary.
 
-mod connecting;
-mod cron;
-mod dual_channel;
 mod failover;
-mod guard;
 mod info;
-mod install_dataset;
-pub(crate) mod link;
-mod output;
 mod primary;
-mod refused_snapshot;
 mod replica;
-mod replicas;
-mod role;
-mod snapshot_check;
-mod snapshot_receive;
-mod stop;
-mod wait;
+mod waits;
 
 #[cfg(test)]
 mod tests;
 
 pub(crate) use failover::FailoverOptions;
-pub(crate) use replicas::{Stage, WithoutKeys};
-pub(crate) use role::Reason;
-pub(crate) use snapshot_receive::LoadKind;
-pub(crate) use wait::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
+pub(crate) use primary::{Primary, Replica, WithoutKeys};
+pub(crate) use replica::{LoadKind, Stop, Upstream};
+pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
-use crate::node::Node;
+use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
+use crate::persistence::{Persistence, Restored};
 use failover::Failover;
-use guard::Guard;
-use refused_snapshot::RefusedSnapshots;
-use replica::{Link, Upstream};
-use replicas::ReplicaTable;
-use shoal_protocol::command::Flags;
-use shoal_protocol::{Command, CommandId, ErrorReply, errors};
-use shoal_replication::{History, ReplicationId, Resume, Stream};
-use shoal_server_core::{ClientKind, Close, Handle, Session};
-use shoal_state_machine::{Monotonic, Rng};
+use replica::{Answer, Guard, Standing};
+use shoal_cluster::{NodeId, NodeStatus, PrimaryLink};
+use shoal_config::Config;
+use shoal_protocol::{ErrorReply, Reply, errors};
+use shoal_replication::{Introduction, ReplicationId};
+use shoal_server_core::{Close, Handle, Identity, Session};
+use shoal_state_machine::Monotonic;
+use std::fmt::Write as _;
+use waits::Waits;
 
-/// The number of bytes after which the backlog size and the output limits of replicas are checked again.
-const FEED_CHECK_BYTES: u64 = 64 * 1024;
+/// The time between two runs of the tasks.
+const CRON_INTERVAL_MS: u64 = 1000;
 
-/// A ticket that no connection attempt has.
-const NO_TICKET: u64 = 0;
+/// The origin of a role change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason {
+    /// A user command. The configuration changes too.
+    User,
+    /// The cluster state machine.
+    Cluster,
+}
 
-/// The replication state of a node.
-#[derive(Debug)]
 pub(crate) struct Replication {
-    /// The effects of writes, for replicas and for partial synchronisations.
-    pub stream: Stream,
-    pub id: ReplicationId,
-    /// The previous replication ID, and the first offset for which it is not valid.
-    pub second_id: Option<(ReplicationId, u64)>,
-    /// The stream is recorded. Recording starts when the stream is first needed.
-    pub has_backlog: bool,
-    /// The replicas of this node, and clients that are about to become one.
-    pub replicas: ReplicaTable,
-    pub refused_snapshots: RefusedSnapshots,
-    /// The time since which there have been no replicas.
-    pub no_replicas_since: Monotonic,
-    /// The number of replicas that count for `min-replicas-to-write`. The periodic tasks update it.
-    pub good_replicas: usize,
+    /// The replicas of this node.
+    pub primary: Primary,
+    pub waits: Waits,
     /// The primary that this node follows.
-    pub upstream: Option<Upstream>,
-    pub guard: Guard,
-    /// The files had keys when the process started. Sentinels tell from it whether a primary has lost its data.
-    pub has_started_with_keys: bool,
-    /// A random number by which this process recognises itself at the other end of a link.
-    process: u64,
-    /// The ticket of the last attempt to connect to the primary.
-    last_ticket: u64,
-    /// A connection to the primary that the shell must not read for now.
-    pub held_input: Option<Handle>,
-    /// The dataset matches the end of the stream, so a primary can continue the stream from there.
-    pub can_resume: bool,
-    /// The database that was selected at the end of the last primary's stream.
-    pub resume_database: usize,
+    upstream: Option<Upstream>,
+    guard: Guard,
     /// The running failover to a replica, if there is one.
-    pub failover: Option<Failover>,
-    pub waits: Vec<Wait>,
-    /// The earliest deadline in `waits`, or an earlier time. `None` without a deadline.
-    pub next_wait_deadline: Option<Monotonic>,
-    /// The end of the stream after the last `REPLCONF GETACK`.
-    pub asked_at: u64,
-    /// The mark that ends the current streamed snapshot.
-    pub mark: [u8; shoal_replication::MARK_BYTES],
-    /// The time of the next periodic tasks. `cron_count` counts their runs.
-    pub next_cron_at: Monotonic,
-    pub cron_count: u64,
-    /// The end of the stream at which the sizes are checked again.
-    next_check_at: u64,
+    failover: Option<Failover>,
+    /// The time of the next periodic tasks.
+    next_cron_at: Monotonic,
 }
 
 impl Replication {
-    /// Creates the state with an empty stream. `primary` is the value of the directive `replicaof`.
-    pub fn new(rng: &mut Rng, now: Monotonic, primary: Option<&(String, u16)>) -> Self {
+    pub fn new(base: &Base, now: Monotonic) -> Self {
         Self {
-            stream: Stream::new(1),
-            id: ReplicationId::random(rng),
-            second_id: None,
-            has_backlog: false,
-            replicas: ReplicaTable::default(),
-            refused_snapshots: RefusedSnapshots::default(),
-            no_replicas_since: now,
-            good_replicas: 0,
-            upstream: primary.map(|(host, port)| Upstream::new(host, *port, now)),
-            guard: Guard::default(),
-            has_started_with_keys: false,
-            process: rng.clone().fork().next_u64(),
-            last_ticket: NO_TICKET,
-            held_input: None,
-            can_resume: false,
-            resume_database: 0,
+            primary: Primary::new(now),
+            waits: Waits::default(),
+            upstream: base
+                .core
+                .config
+                .replica_of
+                .0
+                .as_ref()
+                .map(|(host, port)| Upstream::new(host, *port, now)),
+            guard: Guard::new(base.rng.clone().fork().next_u64()),
             failover: None,
-            waits: Vec::new(),
-            next_wait_deadline: None,
-            asked_at: 0,
-            mark: [0; shoal_replication::MARK_BYTES],
             next_cron_at: now,
-            cron_count: 0,
-            next_check_at: 0,
         }
     }
 
-    /// Returns the ticket for a new connection attempt.
-    fn new_ticket(&mut self) -> u64 {
-        self.last_ticket += 1;
-        self.last_ticket
+    /// Whether a write needs no step beyond those of the fast path.
+    pub fn is_idle(&self, config: &Config) -> bool {
+        self.upstream.is_none() && !wants_good_replicas(config)
     }
 
-    /// The position from which a primary can continue the stream.
-    pub fn resume(&self) -> Option<Resume> {
-        self.can_resume.then(|| Resume { id: self.id, next_offset: self.stream.end() })
+    #[inline]
+    pub fn upstream(&self) -> Option<&Upstream> {
+        self.upstream.as_ref()
     }
 
-    /// Describes the available part of the stream. This part has the last `backlog_bytes` bytes, and older bytes that a slow
-    /// replica still needs.
-    pub fn history(&self, backlog_bytes: u64) -> History {
-        let end = self.stream.end();
-        let needed = self.replicas.oldest_position().unwrap_or(end);
-        let first = self.stream.kept_from().max(end.saturating_sub(backlog_bytes).min(needed));
-        History { id: self.id, second: self.second_id, first: self.has_backlog.then_some(first), end }
-    }
-
-    /// Starts a new history with an empty stream and a new replication ID.
-    pub fn begin_history(&mut self, rng: &mut Rng) {
-        self.id = ReplicationId::random(rng).descending_from(self.id);
-        self.second_id = None;
-        self.stream.clear();
-        self.asked_at = 0;
-    }
-
-    /// Changes the replication ID. The old ID becomes the second ID and stays valid for the stream up to now.
-    pub fn rename_history(&mut self, id: ReplicationId) {
-        self.second_id = Some((self.id, self.stream.end()));
-        self.id = id;
+    pub fn upstream_mut(&mut self) -> Option<&mut Upstream> {
+        self.upstream.as_mut()
     }
 
     /// Whether the link to the primary is up. Always true for a primary.
     pub fn is_link_up(&self) -> bool {
-        self.upstream.as_ref().is_none_or(|upstream| matches!(upstream.link, Link::Up(_)))
-    }
-}
-
-impl Node {
-    /// Whether this node follows a primary.
-    #[inline]
-    pub fn is_replica(&self) -> bool {
-        self.replication.upstream.is_some()
-    }
-
-    /// Whether this is a replica that lets clients write.
-    #[inline]
-    pub(crate) fn is_writable_replica(&self) -> bool {
-        self.is_replica() && !self.core.config.replica_read_only
-    }
-
-    /// Whether the effects of commands must be added to the stream.
-    #[inline]
-    pub(crate) fn replication_is_active(&self) -> bool {
-        self.replication.has_backlog && self.replication.upstream.is_none()
-    }
-
-    /// The offset of the stream's last byte.
-    #[inline]
-    pub(crate) fn replication_offset(&self) -> u64 {
-        self.replication.stream.end() - 1
-    }
-
-    /// Appends bytes to the stream, and marks the replicas that receive it as pending.
-    pub(crate) fn feed_stream(&mut self, bytes: &[u8]) {
-        self.replication.stream.append(bytes);
-        for &handle in self.replication.replicas.online() {
-            self.core.clients.mark_pending(handle);
-        }
-        if self.replication.stream.end() >= self.replication.next_check_at {
-            self.trim_stream();
-            self.close_replicas_over_hard_limit();
-        }
-    }
-
-    /// Discards the part of the stream that exceeds the backlog size and that no replica needs.
-    pub(crate) fn trim_stream(&mut self) {
-        let replication = &mut self.replication;
-        let end = replication.stream.end();
-        replication.next_check_at = end + FEED_CHECK_BYTES;
-        let backlog_start = end.saturating_sub(self.core.config.repl_backlog_size_bytes).max(1);
-        let needed = replication.replicas.oldest_position().unwrap_or(end);
-        replication.stream.trim(backlog_start.min(needed));
-    }
-
-    /// The database that is selected at the end of the stream.
-    pub(crate) fn stream_database(&self) -> usize {
-        match self.replication.upstream.as_ref().map(|upstream| &upstream.link) {
-            None => self.open_transaction.selected_database.unwrap_or(0),
-            Some(Link::Up(up)) => self
-                .core
-                .clients
-                .session(up.handle)
-                .map_or(self.replication.resume_database, |session| session.database),
-            Some(_) => self.replication.resume_database,
-        }
-    }
-
-    /// Checks whether replication allows this command. Writes need a writable node and enough replicas. Replica connections
-    /// cannot access keys.
-    pub(crate) fn check_replication(
-        &self,
-        session: &Session,
-        command: &Command,
-        flags: Flags,
-        writes: bool,
-    ) -> Result<(), ErrorReply> {
-        if session.kind == ClientKind::Replica
-            && (writes || flags.contains(Flags::READONLY) || crate::pause::may_write(command, flags))
-            && command.id != CommandId::Exec
-        {
-            return Err(ErrorReply::new("ERR Replica can't interact with the keyspace"));
-        }
-        if writes { self.check_writable() } else { Ok(()) }
-    }
-
-    /// Refuses writes on a read-only replica, and on a primary with too few good replicas.
-    pub(crate) fn check_writable(&self) -> Result<(), ErrorReply> {
-        if self.is_replica() {
-            return if self.core.config.replica_read_only { Err(errors::READ_ONLY) } else { Ok(()) };
-        }
-        let wanted = self.core.config.min_replicas_to_write as usize;
-        if self.wants_good_replicas() && self.replication.good_replicas < wanted {
-            return Err(errors::NO_REPLICAS);
-        }
-        Ok(())
-    }
-
-    /// Whether writes require a minimum number of good replicas.
-    pub(crate) fn wants_good_replicas(&self) -> bool {
-        self.core.config.min_replicas_to_write > 0 && self.core.config.min_replicas_max_lag_seconds > 0
-    }
-
-    /// Checks whether a command may run while the link to the primary is down and the data may be old.
-    pub(crate) fn check_stale(
-        &self,
-        session: &Session,
-        command: &Command,
-        flags: Flags,
-    ) -> Result<(), ErrorReply> {
-        if !self.is_stale() {
-            return Ok(());
-        }
-        let queue_is_fine = command.id != CommandId::Exec
-            || session
-                .transaction
-                .as_ref()
-                .is_none_or(|transaction| transaction.common_flags.contains(Flags::STALE));
-        if flags.contains(Flags::STALE) && queue_is_fine { Ok(()) } else { Err(errors::MASTER_DOWN) }
+        self.upstream.as_ref().is_none_or(Upstream::is_up)
     }
 
     /// Whether the data may be old and must not be served.
-    pub(crate) fn is_stale(&self) -> bool {
-        !self.core.config.replica_serve_stale_data && !self.replication.is_link_up()
+    pub fn is_stale(&self, config: &Config) -> bool {
+        !config.replica_serve_stale_data && !self.is_link_up()
     }
 
-    /// Counts the replicas that have responded within `min-replicas-max-lag`.
-    pub(crate) fn count_good_replicas(&mut self, now: Monotonic) {
-        let lag_ms = u64::from(self.core.config.min_replicas_max_lag_seconds).saturating_mul(1000);
-        // The lag is counted in whole seconds, as INFO shows it.
-        let oldest = Monotonic(now.0.saturating_sub(lag_ms.saturating_add(999).saturating_mul(1000)));
-        self.replication.good_replicas = self.replication.replicas.heard_since(oldest);
+    /// The effect on clients of the snapshot that is being loaded.
+    #[inline]
+    pub fn load_kind(&self) -> LoadKind {
+        self.upstream.as_ref().map_or(LoadKind::Hidden, Upstream::load_kind)
     }
 
-    /// Disconnects all replicas. They reconnect and learn about the change.
-    pub(crate) fn disconnect_replicas(&mut self, now: Monotonic) {
-        for handle in self.replication.replicas.in_stage(|_| true) {
-            self.replication.replicas.remove(handle);
-            self.core.close(handle, Close::Now);
+    /// Refuses writes on a read-only replica, and on a primary with too few good replicas.
+    pub fn check_writable(&self, config: &Config) -> Result<(), ErrorReply> {
+        match self.upstream {
+            Some(_) if config.replica_read_only => Err(errors::READ_ONLY),
+            None if wants_good_replicas(config)
+                && self.primary.good_replicas() < config.min_replicas_to_write as usize =>
+            {
+                Err(errors::NO_REPLICAS)
+            }
+            _ => Ok(()),
         }
-        self.replication.no_replicas_since = now;
-        self.replication.good_replicas = 0;
     }
 
-    /// Writes bytes to the output of a client. `own` is the client whose command is running.
-    pub(crate) fn write_to(
+    /// The facts by which a replica recognises this server.
+    pub fn introduction(&self, base: &Base) -> Introduction {
+        self.guard.introduction(base, self.upstream.as_ref().map(Upstream::standing))
+    }
+
+    /// Whether the shell must not read a connection to the primary now. [`Action::Resume`] ends this.
+    #[inline]
+    pub fn holds_input(&self, handle: Handle) -> bool {
+        self.upstream.as_ref().is_some_and(|upstream| upstream.holds(handle))
+    }
+
+    /// Accepts the connection that [`Action::ConnectPrimary`] asked for. Returns `None` if the node has given up this attempt.
+    pub fn primary_connected(
         &mut self,
+        below: &mut Below<'_>,
+        ticket: u64,
+        identity: Identity,
+    ) -> Option<Handle> {
+        let is_failover = self.failover.as_ref().is_some_and(Failover::is_in_progress);
+        self.upstream.as_mut()?.connected(below, &mut self.guard, ticket, identity, is_failover)
+    }
+
+    /// Handles a failed connection that [`Action::ConnectPrimary`] asked for. `reason` is the error text of the system.
+    pub fn primary_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
+        if self.upstream.as_mut().is_some_and(|upstream| upstream.give_up(ticket)) {
+            self.guard.record_unreachable();
+            below.warn(&format!("Error condition on socket for SYNC: {reason}"));
+        }
+    }
+
+    /// Handles bytes from a connection to the primary. The caller applies the commands of the stream afterwards.
+    pub fn primary_input(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
         handle: Handle,
-        own: &mut Option<(Handle, &mut Session)>,
         bytes: &[u8],
     ) {
-        match own {
-            Some((own_handle, session)) if *own_handle == handle => session.output.extend(bytes),
-            _ => {
-                if let Some(session) = self.core.clients.session_mut(handle) {
-                    session.output.extend(bytes);
-                    self.core.clients.mark_pending(handle);
-                }
+        below.stats.replication_input_bytes += bytes.len() as u64;
+        let Some(upstream) = &mut self.upstream else { return };
+        let answer = upstream.input(below, persistence, &mut self.guard, handle, bytes);
+        let is_failover = self.failover.as_ref().is_some_and(Failover::is_in_progress);
+        match answer {
+            // Paused writes are now answered as on any replica.
+            Some(Answer::Accepted) if is_failover => {
+                self.failover = None;
+                below.end_pause(PauseReason::Failover);
             }
+            Some(Answer::Refused) if is_failover => {
+                self.abort_failover(below, "Failover target rejected psync request")
+            }
+            Some(Answer::Objected) if is_failover => {
+                self.abort_failover(below, "Failover target is not the expected server")
+            }
+            Some(Answer::Objected) if self.guard.should_stay_primary() => {
+                self.unset_primary(below, Reason::User)
+            }
+            _ => {}
         }
     }
+
+    /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered meanwhile.
+    pub fn load_piece(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
+        if let Some(upstream) = self.upstream.as_mut().filter(|_| !below.pauses.is_script_running()) {
+            upstream.load_piece(below, persistence, &mut self.guard);
+        }
+    }
+
+    /// Handles the end of a connection, whichever side has closed it.
+    pub fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) {
+        if !self.upstream.as_mut().is_some_and(|upstream| upstream.disconnected(below, handle, session)) {
+            self.guard.record_client(below.now.monotonic, session);
+            self.primary.forget(below, handle, session);
+        }
+    }
+
+    /// Runs the tasks that are due. Once a second, the node checks timeouts, sends keep-alives and acknowledgements, and starts
+    /// due snapshots.
+    pub fn tick(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
+        self.waits.expire(below, &self.primary, &persistence.aof);
+        self.advance_failover(below);
+        self.primary.close_replicas_over_soft_limit(below);
+        if below.now.monotonic < self.next_cron_at {
+            return;
+        }
+        self.next_cron_at = below.now.monotonic.plus_ms(CRON_INTERVAL_MS);
+        if let Some(upstream) = &mut self.upstream {
+            upstream.each_second(below, &persistence.aof);
+        }
+        self.primary.each_second(below, persistence);
+    }
+
+    /// Takes over the results of loading the files at the start.
+    pub fn restore(&mut self, below: &mut Below<'_>, restored: Restored) {
+        self.guard.record_start(!below.dataset.keys().is_empty());
+        let Some((place, expired)) = restored else { return };
+        // Without its selected database, the stream cannot be continued.
+        let database = usize::try_from(place.database)
+            .ok()
+            .filter(|index| *index < below.dataset.keys().database_count());
+        if let (Some(id), Some(database)) = (ReplicationId::parse(&place.id), database) {
+            below.changes.stream.restore(id, place.offset, database);
+            self.primary.keep_backlog(below.now.monotonic);
+        }
+        let word: &[u8] = if below.dataset.options().lazy_expire { b"UNLINK" } else { b"DEL" };
+        expired.iter().for_each(|(database, key)| below.changes.add_own(*database, [word, key]));
+    }
+
+    /// Follows a primary, as the cluster state machine has ordered. Does nothing if this node follows it already.
+    pub fn follow(&mut self, below: &mut Below<'_>, node: NodeId, address: &str, port: u16) {
+        let is_same_node = self.guard.node() == Some(node);
+        self.guard.expect_node(node);
+        match self.upstream.as_mut().filter(|_| is_same_node) {
+            None => self.set_primary(below, address, port, Reason::Cluster),
+            Some(upstream) if upstream.is_at(address, port) => {}
+            Some(upstream) => upstream.move_to(below, address, port),
+        }
+    }
+
+    /// Handles REPLICAOF with an address. `caller` is the name of the client. Returns `None` for a new primary. For the present
+    /// one, returns whether this ends a refusal or a pause.
+    pub fn follow_by_user(
+        &mut self,
+        below: &mut Below<'_>,
+        address: &str,
+        port: u16,
+        caller: &[u8],
+    ) -> Option<bool> {
+        let present = self.upstream.as_mut().filter(|upstream| upstream.is_at(address, port));
+        let is_retried = present.map(|upstream| upstream.confirm(below, &mut self.guard));
+        if is_retried.is_none() {
+            self.set_primary(below, address, port, Reason::User);
+        }
+        if is_retried != Some(false) {
+            self.guard.record_caller(below.now.monotonic, caller);
+        }
+        is_retried
+    }
+
+    /// Becomes a primary with a new replication ID. Does nothing on a primary.
+    pub fn unset_primary(&mut self, below: &mut Below<'_>, reason: Reason) {
+        let Some(mut upstream) = self.upstream.take() else { return };
+        below.dataset.own_keys().clear();
+        upstream.drop_link(below);
+        let stream = &mut below.base.changes.stream;
+        let (old, end) = (stream.id(), stream.end());
+        stream.promote(&mut below.base.rng);
+        let id = stream.id();
+        below.warn(&format!(
+            "Setting secondary replication ID to {old}, valid up to offset: {end}. New replication ID is {id}"
+        ));
+        self.primary.disconnect_replicas(below);
+        if reason == Reason::User {
+            below.core.config.replica_of.0 = None;
+        }
+    }
+
+    /// The replication status for the cluster state machine.
+    pub fn status(&self, below: &Below<'_>) -> NodeStatus {
+        let (now, started_at) = (below.now.monotonic, below.core.started_at.monotonic);
+        let upstream = self.upstream.as_ref();
+        let standing = upstream.map(Upstream::standing);
+        // During a full synchronisation, the node has no usable dataset. With offset 0, it receives no clients and cannot win
+        // an election.
+        let is_filling = upstream.is_some_and(Upstream::is_synchronising);
+        let never_up = PrimaryLink::Down { since_ms: now.ms_since(started_at) };
+        NodeStatus {
+            replication_offset: if is_filling { 0 } else { below.changes.stream.offset() },
+            primary_link: upstream.and_then(|upstream| upstream.link_status(now)).unwrap_or(never_up),
+            has_been_in_step: standing.is_some_and(|standing| standing != Standing::NeverUp),
+            is_without_data: below.dataset.is_loading()
+                || !below.changes.stream.has_backlog() && below.dataset.keys().is_empty(),
+            has_keys_of_shard: self.guard.has_keys_of_shard(below, standing),
+        }
+    }
+
+    pub fn is_failing_over(&self) -> bool {
+        self.failover.is_some()
+    }
+
+    /// # Errors
+    /// Returns an error if a failover is not possible now, or not to this target.
+    pub fn begin_failover(
+        &mut self,
+        below: &mut Below<'_>,
+        options: FailoverOptions,
+    ) -> Result<(), ErrorReply> {
+        if self.is_failing_over() {
+            return Err(ErrorReply::new("ERR FAILOVER already in progress."));
+        }
+        self.failover = Some(Failover::begin(below, &self.primary, options)?);
+        Ok(())
+    }
+
+    /// Aborts a failover. This node is a primary again.
+    pub fn abort_failover(&mut self, below: &mut Below<'_>, reason: &str) {
+        let Some(failover) = self.failover.take() else { return };
+        below.notice(&format!("FAILOVER to {} aborted: {reason}", failover.goal()));
+        if failover.is_in_progress() {
+            self.unset_primary(below, Reason::User);
+        }
+        below.end_pause(PauseReason::Failover);
+    }
+
+    /// Appends the lines of INFO's section `Replication`, without its heading.
+    pub fn info(&self, below: &Below<'_>, text: &mut String) {
+        let _ = write!(text, "role:{}\r\n", if self.upstream.is_some() { "slave" } else { "master" });
+        if let Some(upstream) = &self.upstream {
+            upstream.info(below, &self.guard, text);
+        }
+        info::replicas_info(below, &self.primary, text);
+        info::stream_info(
+            below,
+            &self.primary,
+            self.failover.as_ref().map_or("no-failover", Failover::state),
+            text,
+        );
+        let has_started_empty = !self.guard.has_started_with_keys() && !below.dataset.is_loading();
+        let _ = write!(text, "started_empty:{}\r\n", i32::from(has_started_empty));
+    }
+
+    pub fn reply_role(&self, base: &Base, reply: &mut Reply<'_>) {
+        match &self.upstream {
+            Some(upstream) => upstream.reply_role(base, reply),
+            None => info::reply_role(base, &self.primary, reply),
+        }
+    }
+
+    fn advance_failover(&mut self, below: &mut Below<'_>) {
+        match self.failover.as_mut().and_then(|failover| failover.advance(below, &self.primary)) {
+            Some(Ok((address, port))) => self.set_primary(below, &address, port, Reason::User),
+            Some(Err(reason)) => self.abort_failover(below, reason),
+            None => {}
+        }
+    }
+
+    /// Follows a primary, or switches to another one. Waiting clients get an error, and their connections are closed.
+    fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
+        let was_primary = self.upstream.take().map(|mut upstream| upstream.drop_link(below)).is_none();
+        let blocked: Vec<Handle> = below.observers.blocking.iter().map(|(handle, ..)| handle).collect();
+        for handle in blocked {
+            end_blocking(below, handle, Some(ROLE_CHANGED));
+            below.core.close(handle, Close::AfterReply);
+        }
+        self.waits.abort(below);
+        if was_primary {
+            below.notice(
+                "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be \
+                 able to synchronize with the new master with just a partial transfer.",
+            );
+            below.changes.stream.demote(self.primary.replicas().count() > 0);
+        }
+        if reason == Reason::User {
+            self.guard.consent(was_primary);
+            below.core.config.replica_of.0 = Some((address.to_owned(), port));
+        }
+        self.upstream.insert(Upstream::new(address, port, below.now.monotonic)).connect(below, "Connecting");
+    }
+}
+
+/// Whether writes require a minimum number of good replicas.
+fn wants_good_replicas(config: &Config) -> bool {
+    config.min_replicas_to_write > 0 && config.min_replicas_max_lag_seconds > 0
 }

@@ -1,61 +1,160 @@
-//! Scripts (EVAL) and functions (FCALL). This module stores them, checks what they may do, and runs them.
+//! The running script or function: what it may do, and its state while it is suspended.
 //!
 //! ```text
-//! cache.rs, libraries.rs   the stored scripts and functions
-//! flags.rs                 the flags that scripts and functions declare
-//! checks.rs                checks whether a script, and each command in it, may run
-//! run.rs                   runs a script; suspends a slow script, so that other clients can end it
+//! EVAL ─▶ begin ─▶ drive ──┬─ ended ─▶ finish ─▶ reply, effects as one transaction
+//!                          └─ after `busy-reply-threshold` ─▶ Suspended: other clients get BUSY
+//!                                     ▲                            │ each tick
+//!                                     └────────── drive ◀──────────┘
 //! ```
+//!
+//! Scripts from the primary, from a file or from another node of the cluster are never suspended, because the next commands
+//! depend on them. `commands/running.rs` drives a script.
 
-mod cache;
-mod checks;
-mod flags;
-mod libraries;
-mod run;
-
+mod rules;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use cache::{Digest, digest_of, digest_text, parse_digest};
-pub(crate) use libraries::{Function, Joining, Libraries, Library};
-pub(crate) use run::{Rest, ScriptName};
+pub(crate) use rules::{Conditions, Rules};
 
-use crate::node::Node;
-use cache::ScriptCache;
-use run::Suspended;
-use shoal_config::{Config, REDIS_VERSION};
+use crate::base::Base;
+use crate::clients::NOBODY;
+use crate::dataset::{Digest, digest_text};
 use shoal_protocol::command::Flags;
-use shoal_protocol::{Command, CommandId, ErrorReply, Request};
-use shoal_script::{Environment, Interpreter, MemoryLimit};
-use shoal_server_core::Session;
+use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request};
+use shoal_script::Interpreter;
+use shoal_server_core::{Handle, Identity, Session};
+use shoal_state_machine::Now;
 
-/// The state of all scripts and functions.
+/// The script or function that is run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ScriptName {
+    Script(Digest),
+    Function(Vec<u8>),
+}
+
+impl ScriptName {
+    /// The name in error messages and in FUNCTION STATS.
+    pub fn text(&self) -> String {
+        match self {
+            Self::Script(digest) => digest_text(digest),
+            Self::Function(name) => String::from_utf8_lossy(name).into_owned(),
+        }
+    }
+
+    /// The error that other clients get while the script is running.
+    pub fn busy_error(&self) -> ErrorReply {
+        ErrorReply::new(match self {
+            Self::Script(_) => {
+                "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
+            }
+            Self::Function(_) => {
+                "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
+            }
+        })
+    }
+}
+
+/// A script that has begun.
+pub(crate) struct Run {
+    pub name: ScriptName,
+    pub caller: Handle,
+    /// The time for all commands of the script. It does not advance while the script runs.
+    pub now: Now,
+    pub rules: Rules,
+    pub session: Box<Session>,
+    /// The start time, as read from the stopwatch.
+    pub began_us: u64,
+    /// The time at which the script must be suspended, as read from the stopwatch.
+    pub deadline_us: u64,
+    /// The error with which the script must end.
+    pub stop: Option<&'static str>,
+}
+
+pub(crate) struct Suspended {
+    pub interpreter: Box<Interpreter>,
+    pub run: Run,
+    pub command: &'static Command,
+    pub request: OwnedRequest,
+    /// Messages for the caller that follow the reply.
+    pub pushes: OutputBuffer,
+    /// The effects of the script form a transaction of their own.
+    pub closes_transaction: bool,
+    /// The rest of the transaction, which runs afterwards.
+    pub rest: Option<Rest>,
+}
+
+/// The part of a transaction that has not run yet.
+pub(crate) struct Rest {
+    pub queue: std::vec::IntoIter<(&'static Command, OwnedRequest)>,
+    /// The time at which EXEC arrived.
+    pub now: Now,
+    /// The replies so far.
+    pub replies: Vec<u8>,
+    /// EXEC itself, for the statistics.
+    pub command: &'static Command,
+    /// The effects end with this transaction.
+    pub closes_transaction: bool,
+}
+
+/// The data of a running script for FUNCTION STATS.
+pub(crate) struct RunningScript<'a> {
+    pub name: &'a ScriptName,
+    pub request: &'a OwnedRequest,
+    pub duration_ms: u64,
+}
+
 #[derive(Default)]
 pub(crate) struct Scripts {
-    /// The scripts of EVAL and SCRIPT LOAD.
-    pub cache: ScriptCache,
-    /// The functions of FUNCTION LOAD.
-    pub libraries: Libraries,
-    /// Memory was used up when the running command of a client began.
-    pub is_out_of_memory: bool,
-    /// Scripts may call commands that are not allowed in scripts. This is a debugging aid.
-    pub may_call_all: bool,
     /// A slow script. Each tick runs a part of it.
     suspended: Option<Box<Suspended>>,
     /// The session in which the commands of scripts run.
     session: Option<Box<Session>>,
+    /// Memory was used up when the running command of a client began.
+    is_out_of_memory: bool,
+    /// Scripts may call commands that are not allowed in scripts. This is a debugging aid.
+    may_call_all: bool,
 }
 
 impl Scripts {
-    /// Whether a script is suspended. The data may be half changed, so other commands must not use it.
     #[inline]
-    pub fn is_suspended(&self) -> bool {
-        self.suspended.is_some()
+    pub fn set_out_of_memory(&mut self, is_out_of_memory: bool) {
+        self.is_out_of_memory = is_out_of_memory;
     }
 
-    /// The memory of both interpreters.
-    pub fn held_bytes(&self) -> u64 {
-        (self.cache.held_bytes() + self.libraries.held_bytes()) as u64
+    pub fn allow_all_commands(&mut self, may_call_all: bool) {
+        self.may_call_all = may_call_all;
+    }
+
+    /// The session for a script of this client.
+    pub fn take_session(&mut self, now: Now, caller: &Session) -> Box<Session> {
+        let identity = || Identity { address: "lua".to_owned(), ..Identity::default() };
+        let mut session = self.session.take().unwrap_or_else(|| Box::new(Session::new(0, identity(), now)));
+        session.kind = caller.kind;
+        session.is_internal = caller.is_internal;
+        session.is_script = true;
+        session.is_authenticated = true;
+        session.user = caller.user;
+        session.database = caller.database;
+        session.no_touch = caller.no_touch;
+        session.is_readonly = caller.is_readonly;
+        session.is_asking = caller.is_asking;
+        session
+    }
+
+    /// Keeps the session of a script for the next one.
+    pub fn keep_session(&mut self, session: Box<Session>) {
+        self.session = Some(session);
+    }
+
+    pub fn suspend(&mut self, base: &mut Base, script: Box<Suspended>) {
+        self.suspended = Some(script);
+        base.pauses.set_script_running(true);
+    }
+
+    /// Takes the suspended script out to continue it.
+    pub fn resume(&mut self, base: &mut Base) -> Option<Box<Suspended>> {
+        base.pauses.set_script_running(false);
+        self.suspended.take()
     }
 
     /// Checks whether a client may run this command while a slow script is running.
@@ -65,59 +164,54 @@ impl Scripts {
             CommandId::Shutdown => request.iter().any(|word| word.eq_ignore_ascii_case(b"nosave")),
             _ => command.flags.contains(Flags::ALLOW_BUSY),
         };
-        if is_allowed { Ok(()) } else { Err(suspended.busy_error()) }
-    }
-}
-
-/// The least memory that scripts can use by default.
-const MEMORY_MIN_BYTES: u64 = 64 * 1024 * 1024;
-
-/// The memory that scripts can use. By default it is as much as data.
-pub(crate) fn configured_limit(config: &Config) -> MemoryLimit {
-    let bytes = match (config.lua_memory_limit_bytes, config.maxmemory_bytes) {
-        (0, 0) => u64::MAX,
-        (0, data) => data.max(MEMORY_MIN_BYTES),
-        (own, _) => own,
-    };
-    MemoryLimit {
-        bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
-        is_strict: config.lua_memory_limit_bytes != 0,
-    }
-}
-
-/// Creates an interpreter. It is in a box, because it is moved for every script.
-fn new_interpreter(environment: Environment) -> Result<Box<Interpreter>, ErrorReply> {
-    let interpreter = Interpreter::new(environment, REDIS_VERSION);
-    interpreter.map(Box::new).map_err(|reason| ErrorReply::from(format!("ERR {reason}")))
-}
-
-/// Whether a command runs a script or a function.
-pub(crate) fn is_script(command: CommandId) -> bool {
-    use CommandId::{Eval, EvalRo, Evalsha, EvalshaRo, Fcall, FcallRo};
-    matches!(command, Eval | EvalRo | Evalsha | EvalshaRo | Fcall | FcallRo)
-}
-
-impl Node {
-    /// Whether a slow script is running. Messages of the cluster wait until it ends, as they change the data.
-    pub(crate) fn has_slow_script(&self) -> bool {
-        self.scripts.is_suspended()
+        if is_allowed { Ok(()) } else { Err(suspended.run.name.busy_error()) }
     }
 
-    /// The flags of a request. The flags that a script declares replace those of its command.
-    #[inline]
-    pub(crate) fn flags_of(&self, command: &Command, request: &Request<'_>) -> Flags {
-        if is_script(command.id) { self.flags_of_script(command, request) } else { command.flags }
+    pub fn running(&self, now_us: u64) -> Option<RunningScript<'_>> {
+        let suspended = self.suspended.as_ref()?;
+        let duration_ms = now_us.saturating_sub(suspended.run.began_us) / 1000;
+        Some(RunningScript { name: &suspended.run.name, request: &suspended.request, duration_ms })
     }
 
-    fn flags_of_script(&self, command: &Command, request: &Request<'_>) -> Flags {
-        use CommandId::{Eval, EvalRo, Evalsha, EvalshaRo};
-        let source = request.argument(1);
-        let flags = match command.id {
-            // Only the shebang matters, so the script need not be in the cache.
-            Eval | EvalRo => flags::Shebang::read(source).ok().map(|shebang| shebang.flags),
-            Evalsha | EvalshaRo => parse_digest(source).and_then(|digest| self.scripts.cache.flags(&digest)),
-            _ => self.scripts.libraries.function(source).map(|function| function.flags),
+    /// Ends the suspended script. `is_function` is true for FUNCTION KILL.
+    pub fn kill(&mut self, is_function: bool) -> Result<(), ErrorReply> {
+        let Some(suspended) = &mut self.suspended else {
+            return Err(ErrorReply::new("NOTBUSY No scripts in execution right now."));
         };
-        flags.map_or(command.flags, |flags| flags.of_command(command.flags))
+        if suspended.run.rules.has_written() {
+            return Err(ErrorReply::new(
+                "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait the \
+                 script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.",
+            ));
+        }
+        if is_function != matches!(suspended.run.name, ScriptName::Function(_)) {
+            return Err(suspended.run.name.busy_error());
+        }
+        suspended.run.stop = Some(match is_function {
+            false => "ERR Script killed by user with SCRIPT KILL.",
+            true => "ERR Script killed by user with FUNCTION KILL.",
+        });
+        Ok(())
+    }
+
+    /// Ends the suspended script for a shutdown, unless it has written something.
+    pub fn give_way_to_shutdown(&mut self) {
+        if let Some(suspended) = self.suspended.as_mut().filter(|script| !script.run.rules.has_written()) {
+            suspended.run.stop = Some("ERR Script killed by shutdown.");
+        }
+    }
+
+    /// Handles the end of a connection. A script of this client continues, because it may have changed data already.
+    pub fn forget_client(&mut self, handle: Handle) {
+        if let Some(suspended) = self.suspended.as_mut().filter(|script| script.run.caller == handle) {
+            suspended.run.caller = NOBODY;
+        }
+    }
+
+    /// Stores the rest of a transaction whose script is suspended.
+    pub fn put_off(&mut self, rest: Rest) {
+        if let Some(suspended) = &mut self.suspended {
+            suspended.rest = Some(rest);
+        }
     }
 }

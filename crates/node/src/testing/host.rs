@@ -406,7 +406,7 @@ impl Process for TestHost {
 }
 
 impl TestHost {
-    pub(super) fn advance_us(&mut self, duration_us: u64) {
+    pub(crate) fn advance_us(&mut self, duration_us: u64) {
         let Now { monotonic, unix_us } = self.clock;
         self.clock = Now::new(Monotonic(monotonic.0 + duration_us), unix_us + duration_us);
     }

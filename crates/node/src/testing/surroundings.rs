@@ -1,12 +1,12 @@
 //! The outside world of the node in a test: its host, and the clients without sockets.
 
 use super::TestHost;
-use crate::action::Action;
+use crate::host::Action;
 use crate::host::Host;
 use crate::node::Node;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::value::Decoder;
-use shoal_server_core::{Close, Committed, Handle, Io, RequestStatus, own_bytes};
+use shoal_server_core::{ClientService as _, Close, Committed, Handle, Io, RequestStatus, own_bytes};
 use shoal_store::testing::small_digest;
 use std::collections::BTreeMap;
 
@@ -56,7 +56,7 @@ impl Io<Node> for Surroundings<'_> {
             if !self.clients.contains_key(&client) {
                 continue;
             }
-            let close = node.core.close_of(client);
+            let close = node.base.core.close_of(client);
             if close == Close::AfterReply {
                 self.collect(node, client);
             }
@@ -81,21 +81,22 @@ impl Surroundings<'_> {
     pub fn execute(&mut self, node: &mut Node, client: Handle, request: OwnedRequest) {
         /// The counters that each recorded change increases.
         fn recorded_changes(node: &Node) -> [u64; 3] {
-            [node.changes_since_save, node.stats.expired_keys, node.stats.evicted_keys]
+            [node.base.dataset.unsaved_changes(), node.base.stats.expired_keys, node.base.stats.evicted_keys]
         }
 
         self.measure_memory(node);
-        let before = (small_digest(&node.keyspace), recorded_changes(node));
-        node.batch_begins(client);
+        let before = (small_digest(node.keyspace()), recorded_changes(node));
+        node.requests.set_batch(Some(client));
+        node.check_fast_path(client);
         let status = node.execute(self.host.clock, self.host, client, request.as_request());
-        node.batch_ends();
+        node.requests.set_batch(None);
         let name = request.as_request().argument(0).to_ascii_uppercase();
         // These commands replace the dataset or reset the counter.
         let is_special =
             matches!(name.as_slice(), b"DEBUG" | b"CLUSTER" | b"SAVE" | b"SHUTDOWN" | b"REPLICAOF");
         if before.0.is_some() && before.1 == recorded_changes(node) && !is_special {
             let name = String::from_utf8_lossy(&name);
-            assert_eq!(small_digest(&node.keyspace), before.0, "{name} changes data without recording it");
+            assert_eq!(small_digest(node.keyspace()), before.0, "{name} changes data without recording it");
         }
         if let Some(client_side) = self.clients.get_mut(&client).filter(|_| status == RequestStatus::Deferred)
         {
@@ -105,7 +106,7 @@ impl Surroundings<'_> {
 
     /// Moves the output of the node to the client.
     pub fn collect(&mut self, node: &mut Node, client: Handle) {
-        let Some(output) = node.core.output_mut(client) else { return };
+        let Some(output) = node.base.core.output_mut(client) else { return };
         let bytes = output.to_vec();
         output.consume(bytes.len());
         if let Some(client_side) = self.clients.get_mut(&client) {
@@ -117,10 +118,11 @@ impl Surroundings<'_> {
     pub fn measure_memory(&mut self, node: &Node) {
         if let Some(base_bytes) = self.base_memory_bytes {
             let mut key_bytes = 0;
-            for database in node.keyspace.databases() {
+            for database in node.keyspace().databases() {
                 database.for_each(|entry| key_bytes += entry.size_bytes(0));
             }
-            let client_bytes: usize = node.core.clients.iter().map(|(_, session)| own_bytes(session)).sum();
+            let client_bytes: usize =
+                node.base.core.clients.iter().map(|(_, session)| own_bytes(session)).sum();
             self.host.facts.used_memory_bytes = base_bytes + (key_bytes + client_bytes) as u64;
         }
     }

@@ -1,6 +1,7 @@
 //! A complete node with a simulated shell. Snapshots are written piece by piece, and files are sent. After a crash, the node
 //! has its last complete snapshot.
 
+use shoal_node::ClientService as _;
 use shoal_node::testing::Fixture;
 use shoal_node::{Action, Handle, SnapshotReport, SnapshotTarget};
 use shoal_state_machine::{Now, Rng};

@@ -1,6 +1,7 @@
 //! A connection between a replica and its primary, with delay, limited speed and silence.
 
 use super::member::Member;
+use shoal_node::NodeLink;
 use shoal_node::testing::Fixture;
 use shoal_node::{ClientService, Handle, RequestStatus};
 use shoal_protocol::request::{Limits, RequestReader};
@@ -89,7 +90,7 @@ impl Wire {
         let mut left = self.pace;
         while left > 0 && self.to_replica.front().is_some_and(|(due_ms, _)| *due_ms <= now_ms) {
             let Some(Fixture { node, host, .. }) = &mut members[replica].fixture else { break };
-            if !node.wants_primary_input(self.at_replica) {
+            if !node.wants_link_input(NodeLink::Primary(0), self.at_replica) {
                 break;
             }
             let Some((due_ms, mut bytes)) = self.to_replica.pop_front() else { break };
@@ -97,7 +98,7 @@ impl Wire {
                 self.to_replica.push_front((due_ms, bytes.split_off(left)));
             }
             left -= bytes.len();
-            node.primary_input(host.clock, host, self.at_replica, &bytes);
+            node.link_input(host.clock, host, NodeLink::Primary(0), self.at_replica, &bytes);
         }
         !is_closing(&members[replica], self.at_replica) && !is_closing(&members[primary], self.at_primary)
     }

@@ -4,6 +4,8 @@ use super::ReplicationReport;
 use super::history::{Histories, Point};
 use super::member::{Facts, Member};
 use super::wire::{Change, Wire};
+use shoal_node::NodeLink;
+use shoal_node::testing::refused;
 use shoal_node::testing::{Fixture, START_UNIX_US};
 use shoal_node::{Action, ClientService};
 use shoal_server_core::Identity;
@@ -303,16 +305,16 @@ impl World {
         let Some(Fixture { node, host, .. }) = &mut self.members[replica].fixture else { return };
         let Some(at_primary) = handle else {
             if is_channel {
-                node.snapshot_channel_unreachable(host.clock, host, ticket, "Connection refused");
+                node.link_failed(host.clock, host, NodeLink::SnapshotChannel(ticket), &refused());
             } else {
-                node.primary_unreachable(host.clock, host, ticket, "Connection refused");
+                node.link_failed(host.clock, host, NodeLink::Primary(ticket), &refused());
             }
             return;
         };
         let at_replica = if is_channel {
-            node.snapshot_channel_connected(host.clock, host, ticket, identity(port))
+            node.link_opened(host.clock, host, NodeLink::SnapshotChannel(ticket), identity(port))
         } else {
-            node.primary_connected(host.clock, host, ticket, identity(port))
+            node.link_opened(host.clock, host, NodeLink::Primary(ticket), identity(port))
         };
         let Some(at_replica) = at_replica else {
             self.report.given_up_attempts += 1;

@@ -2,6 +2,8 @@
 
 use super::net::{Net, answer_attempt};
 use super::synchronisation::{assert_equal, fill};
+use crate::ClientService as _;
+use crate::NodeLink;
 use crate::testing::Fixture;
 
 const DIRECTIVES: [(&str, &str); 3] = [
@@ -139,17 +141,23 @@ fn a_refused_second_connection_is_not_requested_again() {
     let greeting = |fixture: &mut Fixture| {
         let main = answer_attempt(fixture);
         let Fixture { node, host, .. } = fixture;
-        node.primary_input(host.clock, host, main, b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n");
+        node.link_input(host.clock, host, NodeLink::Primary(0), main, b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n");
         let slices = node.output_slices(main, 10);
         (main, slices.iter().map(|slice| String::from_utf8_lossy(slice).into_owned()).collect::<String>())
     };
     let (main, said) = greeting(&mut fixture);
     assert!(said.contains("dual-channel"), "{said}");
     let Fixture { node, host, .. } = &mut fixture;
-    node.primary_input(host.clock, host, main, b"+DUALCHANNELSYNC\r\n");
+    node.link_input(host.clock, host, NodeLink::Primary(0), main, b"+DUALCHANNELSYNC\r\n");
     let channel = answer_attempt(&mut fixture);
     let Fixture { node, host, .. } = &mut fixture;
-    node.primary_input(host.clock, host, channel, b"-ERR Unrecognized REPLCONF option: rdb-channel\r\n");
+    node.link_input(
+        host.clock,
+        host,
+        NodeLink::Primary(0),
+        channel,
+        b"-ERR Unrecognized REPLCONF option: rdb-channel\r\n",
+    );
     fixture.advance_ms(1100);
     let (_, said) = greeting(&mut fixture);
     assert!(said.contains("psync2") && !said.contains("dual-channel"), "{said}");

@@ -1,5 +1,6 @@
 //! Tests for the snapshot formats that replicas of different servers get.
 
+use crate::ClientService as _;
 use crate::testing::Fixture;
 use shoal_server_core::Handle;
 

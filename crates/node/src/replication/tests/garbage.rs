@@ -1,6 +1,8 @@
 //! Tests that a node survives any input on a replication link.
 
 use super::net::answer_attempt;
+use crate::ClientService as _;
+use crate::NodeLink;
 use crate::testing::Fixture;
 use shoal_state_machine::Rng;
 
@@ -46,7 +48,13 @@ fn a_primary_can_send_anything() {
             let Fixture { node, host, .. } = &mut fixture;
             // Half of the attempts complete the handshake.
             if rng.chance(1, 2) {
-                node.primary_input(host.clock, host, handle, b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n");
+                node.link_input(
+                    host.clock,
+                    host,
+                    NodeLink::Primary(0),
+                    handle,
+                    b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n",
+                );
             }
             for _ in 0..12 {
                 let mut piece = rng.choose(PIECES).copied().unwrap_or_default().to_vec();
@@ -54,7 +62,7 @@ fn a_primary_can_send_anything() {
                     let at = rng.index(piece.len());
                     piece[at] = rng.next_u64() as u8;
                 }
-                node.primary_input(host.clock, host, handle, &piece);
+                node.link_input(host.clock, host, NodeLink::Primary(0), handle, &piece);
             }
             node.disconnected(host.clock, host, handle);
         }

@@ -1,8 +1,11 @@
 //! Several nodes in one process. The tests carry bytes between them in pieces of random size.
 
-use crate::action::Action;
+use crate::ClientService as _;
+use crate::NodeLink;
+use crate::host::Action;
 use crate::host::{SnapshotReport, SnapshotTarget};
 use crate::testing::Fixture;
+use crate::testing::refused;
 use shoal_protocol::request::{Limits, RequestReader};
 use shoal_server_core::{Close, Handle, Identity};
 use shoal_state_machine::Rng;
@@ -148,7 +151,7 @@ impl Net {
     pub fn restart_with_aof(&mut self, index: usize, directives: &[(&str, &str)], is_clean: bool) {
         let Fixture { node, host, .. } = &mut self.members[index].fixture;
         if is_clean {
-            node.finish_aof(host);
+            node.persistence.aof.finish(&mut node.base.below(host.clock, host));
         } else {
             node.flush_aof(host);
         }
@@ -281,7 +284,7 @@ impl Net {
 
     fn carry_out_actions(&mut self, index: usize) -> bool {
         let fixture = &mut self.members[index].fixture;
-        let loads = fixture.node.has_snapshot_to_load();
+        let loads = fixture.node.has_piece_to_load();
         fixture.settle();
         let actions = std::mem::take(&mut fixture.actions);
         let is_busy = loads || !actions.is_empty();
@@ -316,21 +319,21 @@ impl Net {
         let Fixture { node, host, .. } = &mut self.members[replica].fixture;
         let Some(primary) = primary else {
             if is_channel {
-                node.snapshot_channel_unreachable(host.clock, host, ticket, "Connection refused");
+                node.link_failed(host.clock, host, NodeLink::SnapshotChannel(ticket), &refused());
             } else {
-                node.primary_unreachable(host.clock, host, ticket, "Connection refused");
+                node.link_failed(host.clock, host, NodeLink::Primary(ticket), &refused());
             }
             return;
         };
         let at_replica = if is_channel {
-            node.snapshot_channel_connected(host.clock, host, ticket, identity(port))
+            node.link_opened(host.clock, host, NodeLink::SnapshotChannel(ticket), identity(port))
         } else {
-            node.primary_connected(host.clock, host, ticket, identity(port))
+            node.link_opened(host.clock, host, NodeLink::Primary(ticket), identity(port))
         };
         let Some(at_replica) = at_replica else { return };
         let Fixture { node, host, .. } = &mut self.members[primary].fixture;
         let at_primary =
-            node.core.connect(host.clock, identity(40_000 + replica as u16)).expect("there is room");
+            node.base.core.connect(host.clock, identity(40_000 + replica as u16)).expect("there is room");
         self.wires.push(Wire {
             replica,
             primary,
@@ -411,7 +414,8 @@ impl Net {
         let (replica, at_replica) = (self.wires[index].replica, self.wires[index].at_replica);
         let (primary, at_primary) = (self.wires[index].primary, self.wires[index].at_primary);
         let to_primary = self.take_output(replica, at_replica, piece);
-        let wants_input = self.members[replica].fixture.node.wants_primary_input(at_replica);
+        let wants_input =
+            self.members[replica].fixture.node.wants_link_input(NodeLink::Primary(0), at_replica);
         let to_replica = if wants_input { self.take_output(primary, at_primary, piece) } else { Vec::new() };
         let is_busy = !to_primary.is_empty() || !to_replica.is_empty();
         let wire = &mut self.wires[index];
@@ -423,7 +427,7 @@ impl Net {
         }
         let Fixture { node, host, .. } = &mut self.members[replica].fixture;
         if !to_replica.is_empty() {
-            node.primary_input(host.clock, host, at_replica, &to_replica);
+            node.link_input(host.clock, host, NodeLink::Primary(0), at_replica, &to_replica);
         }
         is_busy | self.end_if_closed(index)
     }
@@ -443,7 +447,7 @@ impl Net {
         let Some(wire) = self.wires.get(index) else { return false };
         let (replica, at_replica) = (wire.replica, wire.at_replica);
         let (primary, at_primary) = (wire.primary, wire.at_primary);
-        let is_closed = |member: &Member, handle| match member.fixture.node.core.close_of(handle) {
+        let is_closed = |member: &Member, handle| match member.fixture.node.base.core.close_of(handle) {
             Close::No => false,
             Close::Now => true,
             Close::AfterReply => !member.fixture.node.has_output(handle),
@@ -473,8 +477,9 @@ pub fn attempt(fixture: &mut Fixture) -> u64 {
 pub fn answer_attempt(fixture: &mut Fixture) -> Handle {
     let ticket = attempt(fixture);
     let Fixture { node, host, .. } = fixture;
-    let main = node.primary_connected(host.clock, host, ticket, Identity::default());
-    let made =
-        main.or_else(|| node.snapshot_channel_connected(host.clock, host, ticket, Identity::default()));
+    let main = node.link_opened(host.clock, host, NodeLink::Primary(ticket), Identity::default());
+    let made = main.or_else(|| {
+        node.link_opened(host.clock, host, NodeLink::SnapshotChannel(ticket), Identity::default())
+    });
     made.expect("the connection is wanted")
 }

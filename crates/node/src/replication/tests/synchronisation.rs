@@ -1,7 +1,10 @@
 //! Tests for full and partial synchronisation, for chains of replicas, and for promotion.
 
 use super::net::{Net, answer_attempt, attempt};
+use crate::ClientService as _;
+use crate::NodeLink;
 use crate::testing::Fixture;
+use crate::testing::refused;
 use shoal_server_core::Identity;
 
 /// Creates keys in several databases of a node. Some of the keys expire.
@@ -364,15 +367,15 @@ fn the_result_of_a_replaced_attempt_is_ignored() {
     fixture.check("REPLICAOF 127.0.0.1 7001", "+OK");
     let second = attempt(&mut fixture);
     let Fixture { node, host, .. } = &mut fixture;
-    assert_eq!(node.primary_connected(host.clock, host, first, Identity::default()), None);
-    node.primary_unreachable(host.clock, host, first, "Connection refused");
+    assert_eq!(node.link_opened(host.clock, host, NodeLink::Primary(first), Identity::default()), None);
+    node.link_failed(host.clock, host, NodeLink::Primary(first), &refused());
     assert!(!fixture.host.has_logged("Connection refused"));
     fixture.check("ROLE", "[\"slave\", \"127.0.0.1\", :7001, \"connecting\", :-1]");
     let Fixture { node, host, .. } = &mut fixture;
-    let handle = node.primary_connected(host.clock, host, second, Identity::default());
+    let handle = node.link_opened(host.clock, host, NodeLink::Primary(second), Identity::default());
     assert!(handle.is_some());
     // This connection is already open, so a late failure is ignored.
-    node.primary_unreachable(host.clock, host, second, "Connection refused");
+    node.link_failed(host.clock, host, NodeLink::Primary(second), &refused());
     assert!(!fixture.host.has_logged("Connection refused"));
 }
 
@@ -385,7 +388,13 @@ fn the_result_of_a_replaced_snapshot_connection_is_ignored() {
     for _ in 0..2 {
         let main = answer_attempt(&mut fixture);
         let Fixture { node, host, .. } = &mut fixture;
-        node.primary_input(host.clock, host, main, b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+DUALCHANNELSYNC\r\n");
+        node.link_input(
+            host.clock,
+            host,
+            NodeLink::Primary(0),
+            main,
+            b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+DUALCHANNELSYNC\r\n",
+        );
         channels.push(attempt(&mut fixture));
         if channels.len() == 1 {
             let Fixture { node, host, .. } = &mut fixture;
@@ -394,9 +403,15 @@ fn the_result_of_a_replaced_snapshot_connection_is_ignored() {
         }
     }
     let Fixture { node, host, .. } = &mut fixture;
-    assert_eq!(node.snapshot_channel_connected(host.clock, host, channels[0], Identity::default()), None);
-    node.snapshot_channel_unreachable(host.clock, host, channels[0], "Connection refused");
+    assert_eq!(
+        node.link_opened(host.clock, host, NodeLink::SnapshotChannel(channels[0]), Identity::default()),
+        None
+    );
+    node.link_failed(host.clock, host, NodeLink::SnapshotChannel(channels[0]), &refused());
     assert!(!fixture.host.has_logged("Connection refused"));
     let Fixture { node, host, .. } = &mut fixture;
-    assert!(node.snapshot_channel_connected(host.clock, host, channels[1], Identity::default()).is_some());
+    assert!(
+        node.link_opened(host.clock, host, NodeLink::SnapshotChannel(channels[1]), Identity::default())
+            .is_some()
+    );
 }

@@ -1,0 +1,206 @@
+//! The limit `maxmemory`: deletes keys before a command runs. If this takes too long, the rest is deleted between commands.
+//!
+//! ```text
+//!  command ──▶ used memory over the limit? ──▶ delete keys, one by one ──┬─ enough memory ──▶ Fine: run the command
+//!                                                                        ├─ time limit ─────▶ Running: run the command, and
+//!                                                                        │                    delete more keys after it
+//!                                                                        └─ no more keys ───▶ Failed: refuse the command if
+//!                                                                                             it needs memory
+//! ```
+
+use super::expiry::{Deletion, delete_by_server};
+use super::{Base, Below};
+use crate::clients::{Own, reborrow};
+use shoal_config::{Config, MaxmemoryPolicy};
+use shoal_state_machine::Monotonic;
+use shoal_store::context::EventClass;
+use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Ranking};
+
+/// The node checks the time and the used memory after this number of keys.
+const KEYS_PER_LOOK: usize = 16;
+
+/// The length of one wait for memory that another thread frees.
+const WAIT_STEP_US: u64 = 100;
+
+/// The result of an attempt to free memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pressure {
+    /// There is enough memory, or this node must not delete keys itself.
+    Fine,
+    /// There is not enough memory yet. The node continues to delete keys.
+    Running,
+    /// There is not enough memory, and no key can be deleted.
+    Failed,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Eviction {
+    pool: EvictionPool,
+    /// The node must delete more keys between commands.
+    is_running: bool,
+    /// The time since which the memory has been over the limit.
+    exceeded_since: Option<Monotonic>,
+}
+
+impl Eviction {
+    pub fn has_work(&self) -> bool {
+        self.is_running
+    }
+
+    /// Starts eviction after a change of the limit, if there is a limit.
+    pub fn limit_changed(&mut self, config: &Config) {
+        self.is_running = config.maxmemory_bytes > 0;
+    }
+
+    /// The time over the memory limit in microseconds: in total, and since the limit was exceeded last.
+    pub fn exceeded_us(&self, below: &Below<'_>) -> (u64, u64) {
+        let current = self.exceeded_since.map_or(0, |since| below.now.monotonic.0.saturating_sub(since.0));
+        (below.stats.eviction_exceeded_us + current, current)
+    }
+
+    /// Frees memory if the limit is exceeded. `own` is the client whose command is about to run.
+    pub fn evict(&mut self, below: &mut Below<'_>, mut own: Own<'_>) -> Pressure {
+        let ignores = below.is_replica() && below.core.config.replica_ignore_maxmemory;
+        if below.dataset.is_loading() || ignores || below.pauses.holds_data() {
+            self.is_running = false;
+            return Pressure::Fine;
+        }
+        let used_bytes = below.host.used_memory_bytes();
+        if used_bytes > below.core.config.maxmemory_bytes {
+            below.base.core.measure_clients(below.now, own.as_mut());
+        }
+        let excess_bytes = excess_bytes(below, used_bytes);
+        let pressure = match policy_of(below.core.config.maxmemory_policy) {
+            _ if excess_bytes == 0 => Pressure::Fine,
+            None => Pressure::Failed,
+            Some(policy) => self.make_room(below, own, policy, excess_bytes),
+        };
+        self.is_running = pressure == Pressure::Running;
+        if pressure != Pressure::Fine {
+            self.exceeded_since.get_or_insert(below.now.monotonic);
+        } else if let Some(since) = self.exceeded_since.take() {
+            below.base.stats.eviction_exceeded_us += below.now.monotonic.0.saturating_sub(since.0);
+        }
+        pressure
+    }
+
+    fn make_room(
+        &mut self,
+        below: &mut Below<'_>,
+        mut own: Own<'_>,
+        policy: EvictionPolicy,
+        excess_bytes: u64,
+    ) -> Pressure {
+        let began_us = below.host.stopwatch_us();
+        let limit_us = time_limit_us(below.core.config.maxmemory_eviction_tenacity);
+        let mut freed_bytes = 0;
+        let mut keys = 0;
+        let mut pressure = Pressure::Fine;
+        while freed_bytes < excess_bytes {
+            let mut context = EvictionContext {
+                policy,
+                samples: below.core.config.maxmemory_samples as usize,
+                now: below.now,
+                options: below.base.dataset.options(),
+                rng: &mut below.base.rng,
+            };
+            let Some((database, key)) = self.pool.choose(below.base.dataset.keys(), &mut context) else {
+                pressure = wait_for_freeing(below, began_us, limit_us);
+                break;
+            };
+            freed_bytes += evict_key(below, database, &key, reborrow(&mut own));
+            keys += 1;
+            if keys % KEYS_PER_LOOK != 0 {
+                continue;
+            }
+            if is_within_limit(below) {
+                break;
+            }
+            if below.host.stopwatch_us().saturating_sub(began_us) > limit_us {
+                pressure = Pressure::Running;
+                break;
+            }
+        }
+        below.free_garbage();
+        let duration_us = below.host.stopwatch_us().saturating_sub(began_us);
+        below.base.core.record_latency(below.now, "eviction-cycle", duration_us);
+        pressure
+    }
+}
+
+/// The part of the used memory over the limit, in bytes. Memory that eviction cannot free does not count: the data of clients,
+/// the output for slow replicas beyond the backlog, the data that waits for the append-only file, and Lua.
+fn excess_bytes(base: &Base, used: u64) -> u64 {
+    let limit = base.core.config.maxmemory_bytes;
+    if limit == 0 || used <= limit {
+        return 0;
+    }
+    let of_lua = (base.dataset.scripts.held_bytes() + base.dataset.libraries.held_bytes()) as u64;
+    let uncounted =
+        base.core.client_data_bytes() + base.core.leaving_bytes() + base.unevictable_bytes() + of_lua;
+    used.saturating_sub(uncounted).saturating_sub(limit)
+}
+
+fn is_within_limit(below: &mut Below<'_>) -> bool {
+    excess_bytes(below.base, below.host.used_memory_bytes()) == 0
+}
+
+/// Deletes a key. Returns an estimate of the freed bytes.
+fn evict_key(below: &mut Below<'_>, database: usize, key: &[u8], own: Own<'_>) -> u64 {
+    /// The number of elements that are measured to estimate the size of a collection.
+    const SAMPLES: usize = 5;
+    let keys = below.dataset.keys().database(database);
+    let bytes = keys.find(key).map_or(0, |found| keys.memory_usage(found, SAMPLES));
+    below.stats.evicted_keys += 1;
+    let deletion = Deletion {
+        class: EventClass::Evicted,
+        event: "evicted",
+        is_lazy: below.core.config.lazyfree_lazy_eviction,
+        frees_elsewhere: below.core.config.lazyfree_lazy_eviction,
+    };
+    delete_by_server(below, database, key, deletion, own);
+    bytes as u64
+}
+
+/// Waits for memory that another thread is still freeing. The node calls this function when no keys are left to
+/// evict.
+fn wait_for_freeing(below: &mut Below<'_>, began_us: u64, limit_us: u64) -> Pressure {
+    below.free_garbage();
+    while below.host.process().stats().pending_objects > 0
+        && below.host.stopwatch_us().saturating_sub(began_us) < limit_us
+    {
+        below.host.process().sleep_us(WAIT_STEP_US, true);
+        if is_within_limit(below) {
+            return Pressure::Fine;
+        }
+    }
+    Pressure::Failed
+}
+
+/// The form of a policy for the store, or `None` if the policy forbids eviction.
+fn policy_of(policy: MaxmemoryPolicy) -> Option<EvictionPolicy> {
+    let (ranking, volatile_only) = match policy {
+        MaxmemoryPolicy::NoEviction => return None,
+        MaxmemoryPolicy::AllkeysLru => (Ranking::LeastRecentlyUsed, false),
+        MaxmemoryPolicy::AllkeysLfu => (Ranking::LeastFrequentlyUsed, false),
+        MaxmemoryPolicy::AllkeysRandom => (Ranking::Random, false),
+        MaxmemoryPolicy::VolatileLru => (Ranking::LeastRecentlyUsed, true),
+        MaxmemoryPolicy::VolatileLfu => (Ranking::LeastFrequentlyUsed, true),
+        MaxmemoryPolicy::VolatileRandom => (Ranking::Random, true),
+        MaxmemoryPolicy::VolatileTtl => (Ranking::EarliestExpiry, true),
+    };
+    Some(EvictionPolicy { ranking, volatile_only })
+}
+
+/// The maximum time for eviction before a command. Each point up to 10 adds 50 µs. Each further point adds 15 %. At 100
+/// no limit is set.
+fn time_limit_us(tenacity: u32) -> u64 {
+    match tenacity {
+        0..=10 => 50 * u64::from(tenacity),
+        11..=99 => (500.0 * 1.15_f64.powf(f64::from(tenacity) - 10.0)) as u64,
+        _ => u64::MAX,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,335 @@
+//! The parts that all subsystems of a node use: clients, data, the change log, the observers of keys, and pauses.
+//!
+//! A subsystem receives them as [`Below`], together with the shell and the time. It never calls a subsystem above itself. It
+//! raises an [`Event`] instead, or the other one reads the change log.
+
+mod eviction;
+mod expiry;
+mod pause;
+mod record;
+mod stats;
+mod unblocking;
+
+pub(crate) use eviction::{Eviction, Pressure};
+pub(crate) use expiry::Expiry;
+pub(crate) use pause::{Hold, PauseKind, PauseReason, is_paused, may_write};
+pub(crate) use record::Cause;
+pub use stats::NodeStats;
+pub(crate) use unblocking::{ROLE_CHANGED, UNBLOCKED_BY_CLIENT, end_blocking};
+
+use crate::change_log::ChangeLog;
+use crate::clients::{Own, session_of};
+use crate::dataset::Dataset;
+use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
+use crate::key_observers::{Audience, KeyObservers};
+use crate::snapshots::Snapshots;
+use pause::Pauses;
+use shoal_cluster::ClusterView;
+use shoal_config::{LogLevel, MaxmemoryPolicy};
+use shoal_protocol::request::SharedBytes;
+use shoal_replication::ReplicationId;
+use shoal_server_core::{ClientCore, Close, Handle};
+use shoal_state_machine::{Now, Rng};
+use shoal_store::snapshot::Loaded;
+use shoal_store::snapshot::{AccessNotes, SnapshotOptions};
+use shoal_store::{Effects, Hasher};
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+/// A fact for a subsystem above the one that has found it. `Node::settle` delivers it before the next input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    /// More of the append-only file may have reached the disk.
+    Synced,
+    /// A replica has acknowledged a part of the stream.
+    Acknowledged,
+    /// The replicas of this node cannot continue its stream, or must learn its new ID.
+    HistoryChanged,
+    /// A snapshot begins to arrive. The cluster must know it at once, because the node sends no reports while it loads.
+    SynchronisationBegan,
+}
+
+pub(crate) struct Base {
+    pub core: ClientCore,
+    pub dataset: Dataset,
+    pub changes: ChangeLog,
+    pub observers: KeyObservers,
+    pub snapshots: Snapshots,
+    pub pauses: Pauses,
+    pub stats: NodeStats,
+    pub rng: Rng,
+    /// The effects of the running command, until [`Base::record`].
+    pub effects: Effects,
+    /// Reusable `Effects` for nested commands.
+    spare_effects: Vec<Effects>,
+    /// The newest view of the cluster, or `None` before the cluster state machine has started.
+    view: Option<Arc<ClusterView>>,
+    actions: Vec<Action>,
+    /// Each event is listed at most once.
+    events: Vec<Event>,
+    last_ticket: u64,
+}
+
+/// All that is below a subsystem during one call.
+pub(crate) struct Below<'a> {
+    pub base: &'a mut Base,
+    pub host: &'a mut dyn Host,
+    pub now: Now,
+}
+
+impl Base {
+    pub fn new(core: ClientCore, mut rng: Rng, hasher: Hasher) -> Self {
+        let mut base = Self {
+            dataset: Dataset::new(&core.config, hasher),
+            changes: ChangeLog::new(ReplicationId::random(&mut rng), core.config.replica_of.0.is_some()),
+            observers: KeyObservers::new(hasher),
+            snapshots: Snapshots::default(),
+            pauses: Pauses::default(),
+            stats: NodeStats::default(),
+            effects: Effects::default(),
+            spare_effects: Vec::new(),
+            view: None,
+            actions: Vec::new(),
+            events: Vec::new(),
+            last_ticket: 0,
+            core,
+            rng,
+        };
+        base.configure();
+        base
+    }
+
+    #[inline]
+    pub fn below<'a>(&'a mut self, now: Now, host: &'a mut dyn Host) -> Below<'a> {
+        Below { base: self, host, now }
+    }
+
+    /// Updates the state that is derived from the configuration.
+    pub fn configure(&mut self) {
+        self.dataset.configure(&self.core.config);
+        self.effects.track_events = self.core.config.notify_keyspace_events.0 != 0;
+        self.core.client_limit_changed();
+    }
+
+    /// Whether a command on keys needs no step beyond those of the fast path.
+    pub fn is_idle(&self) -> bool {
+        let Self {
+            core,
+            dataset,
+            changes,
+            observers,
+            pauses,
+            snapshots: _,
+            stats: _,
+            rng: _,
+            effects: _,
+            spare_effects: _,
+            view: _,
+            actions: _,
+            events: _,
+            last_ticket: _,
+        } = self;
+        let counts_little = core.config.maxmemory_bytes == 0 && !core.client_memory_is_limited();
+        let is_unobserved =
+            observers.is_idle() && core.monitors.is_empty() && core.pushes_after_reply.is_empty();
+        counts_little
+            && is_unobserved
+            && !dataset.is_loading()
+            && !changes.is_collecting()
+            && !pauses.holds_data()
+    }
+
+    #[inline]
+    pub fn is_replica(&self) -> bool {
+        self.changes.stream.is_following()
+    }
+
+    #[inline]
+    pub fn is_cluster(&self) -> bool {
+        self.core.config.cluster_enabled
+    }
+
+    #[inline]
+    pub fn view(&self) -> Option<&Arc<ClusterView>> {
+        self.view.as_ref()
+    }
+
+    /// Returns the previous view.
+    pub fn set_view(&mut self, view: Arc<ClusterView>) -> Option<Arc<ClusterView>> {
+        self.view.replace(view)
+    }
+
+    /// Asks the shell to do something after the current input.
+    pub fn ask(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+
+    pub fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
+    }
+
+    pub fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
+    }
+
+    pub fn raise(&mut self, event: Event) {
+        if !self.events.contains(&event) {
+            self.events.push(event);
+        }
+    }
+
+    /// The oldest event that is not delivered yet.
+    #[inline]
+    pub fn next_event(&mut self) -> Option<Event> {
+        (!self.events.is_empty()).then(|| self.events.remove(0))
+    }
+
+    /// A new number for a request whose answer arrives later. It is never 0.
+    pub fn new_ticket(&mut self) -> u64 {
+        self.last_ticket += 1;
+        self.last_ticket
+    }
+
+    /// The observers of keys, with what they need. `own` is the client whose command is running.
+    #[inline]
+    pub fn observers<'a>(&'a mut self, own: Own<'a>) -> (&'a mut KeyObservers, Audience<'a>) {
+        let Self { observers, core, dataset, rng, .. } = self;
+        (observers, Audience { core, own, keys: dataset.keys_mut(), rng })
+    }
+
+    /// Writes bytes to the output of a client. `own` is the client whose command is running.
+    pub fn write_to(&mut self, handle: Handle, own: &mut Own<'_>, bytes: &[u8]) {
+        if let Some(session) = session_of(&mut self.core, own, handle) {
+            session.output.extend(bytes);
+            self.core.clients.mark_pending(handle);
+        }
+    }
+
+    /// Adds bytes to the output of a client without a copy.
+    pub fn share_with(&mut self, handle: Handle, bytes: &SharedBytes) {
+        if let Some(session) = self.core.clients.session_mut(handle) {
+            session.output.extend_shared(bytes);
+            self.core.clients.mark_pending(handle);
+        }
+    }
+
+    /// Closes a connection after its output was sent. `own` is the client whose command is running.
+    pub fn close_after_output(&mut self, handle: Handle, own: &mut Own<'_>) {
+        if let Some(session) = session_of(&mut self.core, own, handle) {
+            session.close = Close::AfterReply;
+            self.core.clients.mark_pending(handle);
+        }
+    }
+
+    /// The number of waiting bytes in a client's own output, without the stream. `None` if the client does not exist.
+    pub fn waiting_bytes(&self, handle: Handle) -> Option<usize> {
+        self.core.clients.session(handle).map(|session| session.output.len())
+    }
+
+    /// The memory that is kept for slow replicas beyond the backlog.
+    pub fn replica_output_bytes(&self) -> u64 {
+        (self.changes.stream.bytes().size_bytes() as u64)
+            .saturating_sub(self.core.config.repl_backlog_size_bytes)
+    }
+
+    /// The part of the memory for replicas and the append-only file that does not count for `maxmemory`, as INFO shows it.
+    pub fn unevictable_bytes(&self) -> u64 {
+        self.replica_output_bytes() + self.changes.aof.waiting_bytes()
+    }
+
+    /// Resumes the clients whose command was deferred. If another pause still applies, their commands are deferred again.
+    pub fn resume_deferred(&mut self) {
+        for handle in self.pauses.take_deferred() {
+            if let Some(session) = self.core.clients.session_mut(handle) {
+                session.is_deferred = false;
+                self.ask(Action::Resume(handle));
+            }
+        }
+    }
+
+    pub fn end_pause(&mut self, reason: PauseReason) {
+        if self.pauses.end(reason) {
+            self.resume_deferred();
+        }
+    }
+}
+
+impl Below<'_> {
+    pub fn notice(&mut self, text: &str) {
+        self.host.log(LogLevel::Notice, text);
+    }
+
+    pub fn warn(&mut self, text: &str) {
+        self.host.log(LogLevel::Warning, text);
+    }
+
+    /// Passes memory to the shell that takes long to free.
+    #[inline]
+    pub fn free_garbage(&mut self) {
+        if self.dataset.keys().has_garbage() {
+            let garbage = self.dataset.keys_mut().take_garbage();
+            self.stats.lazily_freed_objects += garbage.iter().map(|part| part.objects() as u64).sum::<u64>();
+            self.host.process().free(garbage);
+        }
+    }
+
+    /// See [`Dataset::keep_beside_keys`].
+    pub fn keep_beside_keys(&mut self, loaded: &Loaded, joins: bool) {
+        self.base.dataset.keep_beside_keys(&self.base.core.config, self.host, loaded, joins);
+    }
+
+    /// The settings of a snapshot that starts now, including the data of its header.
+    pub fn snapshot_context(&mut self) -> SnapshotContext {
+        let mut options = SnapshotOptions::new(self.now, *self.dataset.options());
+        options.checksum = self.core.config.rdbchecksum;
+        options.used_memory_bytes = self.host.process().stats().used_memory_bytes;
+        options.replication = self.changes.stream.place();
+        options.functions = self.dataset.libraries.codes();
+        options.imports = self.dataset.imports().to_vec();
+        options.access = match self.core.config.maxmemory_policy {
+            MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => AccessNotes::Idle,
+            MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu => AccessNotes::Frequency,
+            _ => AccessNotes::None,
+        };
+        let key_delay_us = u64::try_from(self.core.config.rdb_key_save_delay_us).unwrap_or(0);
+        SnapshotContext { options, key_delay_us, sync_often: self.core.config.rdb_save_incremental_fsync }
+    }
+
+    /// Starts a background snapshot.
+    ///
+    /// # Errors
+    /// A description of the failure, for the log.
+    pub fn begin_snapshot(
+        &mut self,
+        target: SnapshotTarget,
+        context: &SnapshotContext,
+    ) -> Result<SnapshotStart, String> {
+        if self.pauses.is_script_running() {
+            return Err("a script has changed a part of the data".to_owned());
+        }
+        let start = self.base.snapshots.begin(self.host, self.base.dataset.keys_mut(), target, context)?;
+        self.stats.forks += 1;
+        self.stats.last_fork_us = start.fork_us;
+        Ok(start)
+    }
+
+    pub fn cancel_snapshot(&mut self) {
+        self.base.snapshots.cancel(self.host);
+    }
+}
+
+impl Deref for Below<'_> {
+    type Target = Base;
+
+    #[inline]
+    fn deref(&self) -> &Base {
+        self.base
+    }
+}
+
+impl DerefMut for Below<'_> {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Base {
+        self.base
+    }
+}

@@ -1,0 +1,171 @@
+//! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots and slow scripts.
+
+use crate::dataset::is_script;
+use shoal_cluster::SlotSet;
+use shoal_protocol::command::Flags;
+use shoal_protocol::{Command, CommandId};
+use shoal_server_core::{Handle, Session};
+use shoal_state_machine::Monotonic;
+
+/// The commands that a pause defers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PauseKind {
+    /// Commands that may write.
+    Writes,
+    /// All commands of clients.
+    All,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PauseReason {
+    ByClient,
+    /// A shutdown that waits for replicas.
+    Shutdown,
+    /// A failover that waits for a replica.
+    Failover,
+}
+
+const REASONS: usize = 3;
+
+/// The commands on a slot that must wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hold {
+    Writes,
+    All,
+}
+
+#[derive(Debug, Default)]
+pub struct Pauses {
+    entries: [Option<(PauseKind, Monotonic)>; REASONS],
+    /// Slots for which writes must wait.
+    held_writes: Option<Box<SlotSet>>,
+    /// Slots for which all commands must wait.
+    held_all: Option<Box<SlotSet>>,
+    is_script_running: bool,
+    /// The clients whose command is deferred.
+    deferred: Vec<Handle>,
+}
+
+impl Pauses {
+    /// Starts or extends a pause. The new pause cannot shorten or narrow an existing pause with the same reason.
+    pub fn begin(&mut self, reason: PauseReason, kind: PauseKind, until: Monotonic) {
+        let entry = &mut self.entries[reason as usize];
+        let (kind, until) =
+            entry.map_or((kind, until), |(old_kind, old)| (kind.max(old_kind), until.max(old)));
+        *entry = Some((kind, until));
+    }
+
+    /// Ends a pause. Returns true if the pause existed.
+    pub fn end(&mut self, reason: PauseReason) -> bool {
+        self.entries[reason as usize].take().is_some()
+    }
+
+    /// Ends the pauses whose time has passed. Returns true if there were any.
+    pub fn expire(&mut self, now: Monotonic) -> bool {
+        let mut ended = false;
+        for entry in &mut self.entries {
+            if entry.is_some_and(|(_, until)| until <= now) {
+                *entry = None;
+                ended = true;
+            }
+        }
+        ended
+    }
+
+    /// The widest pause in force.
+    #[inline]
+    pub fn kind(&self) -> Option<PauseKind> {
+        self.entries.iter().flatten().map(|&(kind, _)| kind).max()
+    }
+
+    /// The reason and the end of the widest pause in force.
+    pub fn reason(&self) -> Option<(PauseReason, Monotonic)> {
+        let reasons = [PauseReason::ByClient, PauseReason::Shutdown, PauseReason::Failover];
+        let entries =
+            reasons.iter().zip(&self.entries).filter_map(|(&reason, entry)| Some((reason, (*entry)?)));
+        entries.max_by_key(|(_, (kind, _))| *kind).map(|(reason, (_, until))| (reason, until))
+    }
+
+    /// The time when the next pause ends.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.entries.iter().flatten().map(|&(_, until)| until).min()
+    }
+
+    /// Whether the data must not change. Keys must not expire or be evicted then.
+    #[inline]
+    pub fn holds_data(&self) -> bool {
+        self.kind().is_some() || self.holds_slots() || self.is_script_running
+    }
+
+    /// Whether a slow script is suspended. The data may be half changed, so other commands must not use it.
+    #[inline]
+    pub fn is_script_running(&self) -> bool {
+        self.is_script_running
+    }
+
+    pub fn set_script_running(&mut self, is_running: bool) {
+        self.is_script_running = is_running;
+    }
+
+    /// Whether the commands on some slots must wait.
+    #[inline]
+    pub fn holds_slots(&self) -> bool {
+        self.held_writes.is_some() || self.held_all.is_some()
+    }
+
+    /// The commands on this slot that must wait.
+    pub fn hold_of(&self, slot: u16) -> Option<Hold> {
+        let has = |set: &Option<Box<SlotSet>>| set.as_ref().is_some_and(|set| set.contains(slot));
+        if has(&self.held_all) { Some(Hold::All) } else { has(&self.held_writes).then_some(Hold::Writes) }
+    }
+
+    pub fn hold_slots(&mut self, writes: Option<Box<SlotSet>>, all: Option<Box<SlotSet>>) {
+        (self.held_writes, self.held_all) = (writes, all);
+    }
+
+    pub fn defer(&mut self, handle: Handle, session: &mut Session) {
+        session.is_deferred = true;
+        self.deferred.push(handle);
+    }
+
+    pub(super) fn take_deferred(&mut self) -> Vec<Handle> {
+        std::mem::take(&mut self.deferred)
+    }
+
+    /// Removes a client that has disconnected.
+    pub fn forget(&mut self, handle: Handle) {
+        self.deferred.retain(|&other| other != handle);
+    }
+}
+
+/// Whether a pause of this kind defers a command.
+pub fn is_paused(kind: PauseKind, session: &Session, command: &Command, flags: Flags) -> bool {
+    let has_write = || session.transaction.as_ref().is_some_and(|transaction| transaction.has_write);
+    kind == PauseKind::All || may_write(command, flags) && (command.id != CommandId::Exec || has_write())
+}
+
+/// Whether a pause of writes defers a command. `flags` are the flags of this request (see `Dataset::flags_of`).
+pub fn may_write(command: &Command, flags: Flags) -> bool {
+    use shoal_protocol::CommandId::{Exec, Pfcount, Publish, Spublish};
+    flags.contains(Flags::WRITE)
+        || matches!(command.id, Publish | Spublish | Pfcount | Exec)
+        || is_script(command.id) && !flags.contains(Flags::READONLY)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_overlap() {
+        let mut pauses = Pauses::default();
+        assert_eq!(pauses.kind(), None);
+        pauses.begin(PauseReason::ByClient, PauseKind::Writes, Monotonic(10));
+        pauses.begin(PauseReason::Failover, PauseKind::All, Monotonic(5));
+        pauses.begin(PauseReason::ByClient, PauseKind::Writes, Monotonic(7));
+        assert_eq!((pauses.kind(), pauses.next_deadline()), (Some(PauseKind::All), Some(Monotonic(5))));
+        assert!(pauses.expire(Monotonic(5)) && !pauses.expire(Monotonic(9)));
+        assert_eq!(pauses.kind(), Some(PauseKind::Writes));
+        assert!(pauses.end(PauseReason::ByClient) && pauses.kind().is_none());
+    }
+}

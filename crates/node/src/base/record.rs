@@ -1,0 +1,191 @@
+//! The one place that records changes of keys: in the counters, for the observers of keys, and in the change log.
+
+use super::Base;
+use crate::clients::{Own, reborrow};
+use crate::key_observers::{Audience, KeyObservers, publish_events};
+use shoal_protocol::{Command, OutputBuffer, Reply, Request};
+use shoal_server_core::{ClientKind, Session};
+use shoal_state_machine::Now;
+use shoal_store::context::Effects;
+use shoal_store::{Access, KeyContext};
+
+/// The origin of the changes in [`Base::effects`].
+#[derive(Clone, Copy)]
+pub(crate) enum Cause<'a> {
+    Command(&'static Command, &'a Request<'a>),
+    /// Expiry or eviction.
+    Server,
+    /// The keys belong to another node. Tracking clients were informed when the keys were hidden.
+    LostSlot,
+}
+
+impl Base {
+    /// Whether [`Base::record`] needs the names of the keys that a command of this client changes.
+    pub fn needs_changed_keys(&self, session: &Session) -> bool {
+        !self.observers.is_idle() || self.makes_own_keys(session)
+    }
+
+    /// Records [`Base::effects`]. `own` is the client whose command has run, or is about to run.
+    #[inline]
+    pub fn record(&mut self, cause: Cause<'_>, mut own: Own<'_>) {
+        self.stats.keyspace_hits += self.effects.hits;
+        self.stats.keyspace_misses += self.effects.misses;
+        self.stats.expired_keys += self.effects.expired;
+        self.stats.expired_fields += self.effects.expired_fields;
+        self.dataset.count_changes(self.effects.dirty);
+        if self.effects.track_changed_keys || !self.observers.tracking.is_empty() {
+            self.inform_observers(cause, reborrow(&mut own));
+        }
+        if !self.effects.events.is_empty() {
+            publish_events(&mut self.core, &mut own, &std::mem::take(&mut self.effects.events));
+        }
+        match (cause, own) {
+            (Cause::Command(command, request), Some((_, session))) => {
+                // Replicas receive the original bytes of the primary. The append-only file receives effects.
+                if self.changes.has_consumers()
+                    && !session.is_internal
+                    && (session.kind != ClientKind::Primary || self.changes.aof.is_open())
+                {
+                    self.changes.add_command(&mut self.effects, session.database, command, request);
+                }
+            }
+            _ => {
+                for (database, request) in self.effects.expired_deletions.drain(..) {
+                    self.changes.add_own(database, request.as_request().iter());
+                }
+            }
+        }
+    }
+
+    /// Changes keys on behalf of the server, and records it. `change` notes the changed keys and the events in the context. It puts
+    /// the commands for the change log into `expired_deletions`.
+    pub fn change<R>(
+        &mut self,
+        now: Now,
+        cause: Cause<'_>,
+        own: Own<'_>,
+        change: impl FnOnce(&mut KeyContext<'_, '_>) -> R,
+    ) -> R {
+        let outer = self.begin_nested();
+        self.effects.reset();
+        self.effects.track_changed_keys = !self.observers.is_idle();
+        let result = self.with_keys(
+            now,
+            0,
+            &mut Reply::new(&mut OutputBuffer::new(), false),
+            Access::default(),
+            change,
+        );
+        self.record(cause, own);
+        self.end_nested(outer);
+        result
+    }
+
+    /// Runs a function on the keys with the context of data commands. The caller records its effects.
+    #[inline]
+    pub fn with_keys<R>(
+        &mut self,
+        now: Now,
+        database_index: usize,
+        reply: &mut Reply<'_>,
+        access: Access,
+        run: impl FnOnce(&mut KeyContext<'_, '_>) -> R,
+    ) -> R {
+        self.effects.skip_propagation = !self.changes.has_consumers();
+        let (keyspace, options) = self.dataset.keys_and_options();
+        let (effects, rng) = (&mut self.effects, &mut self.rng);
+        run(&mut KeyContext { now, keyspace, database_index, reply, effects, access, options, rng })
+    }
+
+    /// The conditions under which a client accesses the keys.
+    pub fn access(&self, session: &Session, respects_no_touch: bool) -> Access {
+        Access {
+            // A pause also stops the deletion of expired keys, because the dataset must not change.
+            on_replica: self.is_replica() || self.pauses.holds_data(),
+            from_primary: is_fed_by_primary(session),
+            no_touch: session.no_touch && respects_no_touch,
+            deny_blocking: self.changes.is_collecting() || is_fed_by_primary(session),
+            in_script: session.is_script,
+            denies_other_keys: false,
+            reply_max_bytes: if session.is_script {
+                0
+            } else {
+                self.core.output_limit(session).hard_bytes as usize
+            },
+        }
+    }
+
+    /// Tells waiting and tracking clients that all keys may have changed.
+    pub fn record_all_keys(&mut self, own: Own<'_>) {
+        let (observers, mut audience) = self.observers(own);
+        observers.blocking.record_all();
+        observers.tracking.invalidate_all(&mut audience);
+    }
+
+    /// Stores the effects of the running command while nested commands run: those of EXEC, a script or a function.
+    /// [`Base::end_nested`] restores the effects.
+    pub fn begin_nested(&mut self) -> Effects {
+        let mut inner = self.spare_effects.pop().unwrap_or_default();
+        inner.track_events = self.effects.track_events;
+        std::mem::replace(&mut self.effects, inner)
+    }
+
+    /// Restores the effects of the outer command after nested commands have run.
+    pub fn end_nested(&mut self, outer: Effects) {
+        let inner = std::mem::replace(&mut self.effects, outer);
+        // CONFIG SET may have turned keyspace events on or off.
+        self.effects.track_events = inner.track_events;
+        self.spare_effects.push(inner);
+    }
+
+    fn inform_observers(&mut self, cause: Cause<'_>, own: Own<'_>) {
+        if own
+            .as_ref()
+            .is_some_and(|(_, session)| matches!(cause, Cause::Command(..)) && self.makes_own_keys(session))
+        {
+            for place in &self.effects.changed_keys {
+                if self.dataset.expiry_ms(place.0, &place.1).is_some() {
+                    self.dataset.own_keys().add(place);
+                }
+            }
+        }
+        let Self {
+            observers: KeyObservers { watchers, blocking, tracking },
+            core,
+            dataset,
+            rng,
+            effects,
+            changes,
+            ..
+        } = self;
+        let mut own = own;
+        let audience = &mut Audience { core, own: reborrow(&mut own), keys: dataset.keys_mut(), rng };
+        for place in &effects.changed_keys {
+            blocking.record(place.0, &place.1);
+            watchers.touch(audience, place);
+        }
+        effects.changed_databases.iter().for_each(|&database| blocking.record_database(database));
+        match cause {
+            Cause::Command(command, request) if !tracking.is_empty() => {
+                tracking.track(audience, effects, command, request);
+                if !changes.is_collecting() {
+                    tracking.end_command(audience, command);
+                }
+            }
+            Cause::Server => {
+                effects.changed_keys.iter().for_each(|(_, key)| tracking.invalidate(audience, key, None))
+            }
+            Cause::Command(..) | Cause::LostSlot => {}
+        }
+    }
+
+    /// Whether this is a client of a writable replica.
+    fn makes_own_keys(&self, session: &Session) -> bool {
+        self.is_replica() && !self.core.config.replica_read_only && session.kind != ClientKind::Primary
+    }
+}
+
+/// Whether a client is a primary whose commands run unchanged.
+fn is_fed_by_primary(session: &Session) -> bool {
+    matches!(session.kind, ClientKind::Primary | ClientKind::Import)
+}

@@ -1,0 +1,136 @@
+//! The commands for the append-only file that the shell has not received yet.
+
+use super::encoded;
+use shoal_config::Config;
+use shoal_formats::ReplicationPlace;
+use shoal_state_machine::Now;
+
+/// The maximum capacity that the buffer keeps after a flush.
+const BUFFER_KEPT_BYTES: usize = 1024 * 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct AofBuffer {
+    /// A file is open and receives the effects.
+    is_open: bool,
+    buffer: Vec<u8>,
+    /// The total number of bytes that were taken from the buffer.
+    taken_bytes: u64,
+    /// The bytes among them that wait for the disk.
+    queued_bytes: u64,
+    /// The last database that a `SELECT` in the file has selected.
+    selected_database: Option<usize>,
+    /// The time for the timestamp of the next command, in seconds since 1970. `None` if `aof-timestamp-enabled` is off.
+    now_s: Option<u64>,
+    /// The last timestamp in the file, in seconds since 1970.
+    noted_s: u64,
+    /// The position in the replication stream that a reader of the file computes for its end.
+    place: Option<ReplicationPlace>,
+    /// The open file is older than this process, and states a position. It can be wrong for the next command.
+    has_old_place: bool,
+}
+
+impl AofBuffer {
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.buffer.is_empty()
+    }
+
+    /// The total number of recorded bytes, including those in the buffer.
+    #[inline]
+    pub fn position(&self) -> u64 {
+        self.taken_bytes + self.buffer.len() as u64
+    }
+
+    /// The bytes that are not in the file yet.
+    pub fn waiting_bytes(&self) -> u64 {
+        self.buffer.len() as u64 + self.queued_bytes
+    }
+
+    /// Sets the time for the timestamps of the commands that follow.
+    #[inline]
+    pub fn set_time(&mut self, config: &Config, now: Now) {
+        self.now_s = config.aof_timestamp_enabled.then(|| now.unix_s());
+    }
+
+    /// Takes effects for the file that was loaded at the start.
+    pub fn open(&mut self) {
+        self.is_open = true;
+    }
+
+    /// Records that the loaded file states a position in the replication stream.
+    pub fn set_old_place(&mut self, has_old_place: bool) {
+        self.has_old_place = has_old_place;
+    }
+
+    /// Takes effects for an empty file.
+    pub fn open_empty(&mut self) {
+        self.close();
+        (self.is_open, self.noted_s) = (true, 0);
+    }
+
+    /// Takes no more effects, and discards the buffer. Returns whether a file was open.
+    pub fn close(&mut self) -> bool {
+        (self.buffer, self.selected_database, self.place, self.has_old_place) =
+            (Vec::new(), None, None, false);
+        std::mem::take(&mut self.is_open)
+    }
+
+    /// Removes the bytes for the shell. The caller returns them with [`AofBuffer::written`].
+    pub fn take(&mut self) -> Vec<u8> {
+        self.taken_bytes = self.position();
+        std::mem::take(&mut self.buffer)
+    }
+
+    /// Reuses the memory of bytes that the shell has received. `queued_bytes` still wait for the disk.
+    pub fn written(&mut self, mut bytes: Vec<u8>, queued_bytes: u64) {
+        self.queued_bytes = queued_bytes;
+        if bytes.capacity() <= BUFFER_KEPT_BYTES {
+            bytes.clear();
+            self.buffer = bytes;
+        }
+    }
+
+    /// Adds a command to the buffer. `command` is the command in the format of the file.
+    pub(super) fn append(&mut self, database: usize, command: &[u8]) {
+        if let Some(now_s) = self.now_s.filter(|now_s| *now_s > self.noted_s) {
+            self.noted_s = now_s;
+            self.buffer.extend_from_slice(format!("#TS:{now_s}\r\n").as_bytes());
+        }
+        let start = self.buffer.len();
+        if self.selected_database != Some(database) {
+            self.selected_database = Some(database);
+            self.buffer.extend(encoded(&["SELECT", &database.to_string()]));
+        }
+        self.buffer.extend_from_slice(command);
+        if let Some(place) = &mut self.place {
+            place.offset += (self.buffer.len() - start) as u64;
+        }
+    }
+
+    /// Notes the position in the replication stream, unless a reader of the file can compute it. After a restart, replication can
+    /// then continue from there. Call it only between commands: all effects in the buffer must also be in the stream.
+    pub(super) fn note_place(&mut self, place: Option<ReplicationPlace>) {
+        if !self.is_open {
+            return;
+        }
+
+        let had_old_place = std::mem::take(&mut self.has_old_place);
+        let computed = std::mem::replace(&mut self.place, place);
+        if computed == place && !had_old_place {
+            return;
+        }
+        let is_replaced = self.buffer.is_empty() && place.is_some();
+        if (computed.is_some() || had_old_place) && !is_replaced {
+            // The old position ends before the commands in the buffer, because a crash can cut the file after any of them.
+            self.buffer.splice(..0, ReplicationPlace::END.iter().copied());
+        }
+        if let Some(place) = place {
+            self.buffer.extend_from_slice(place.to_string().as_bytes());
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! The log of all changes. Replication, the append-only file and slot migrations read it; it calls none of them.
+//!
+//! ```text
+//!                                            ┌─▶ StreamLog ───────▶ replicas
+//!  effects ─▶ the open transaction, if any ──┼─▶ AofBuffer ───────▶ the append-only file
+//!                                            └─▶ ExportedChanges ─▶ the targets of moving slots
+//! ```
+
+mod aof_buffer;
+mod exported;
+mod failed_effect;
+mod stream;
+
+pub(crate) use failed_effect::FailedEffect;
+
+use aof_buffer::AofBuffer;
+use exported::ExportedChanges;
+use shoal_protocol::value::encode_request;
+use shoal_protocol::{Command, CommandId, OwnedRequest, Request};
+use shoal_replication::ReplicationId;
+use shoal_store::Effects;
+use shoal_store::context::Propagation;
+use stream::StreamLog;
+
+/// The maximum capacity of the reusable buffer. A larger buffer is freed.
+const SCRATCH_KEPT_BYTES: usize = 64 * 1024;
+
+/// The receivers of an effect. A script can exclude some of them with `redis.set_repl`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Recipients {
+    /// The append-only file.
+    pub aof: bool,
+    /// Replicas, and nodes that receive slots from this node.
+    pub replicas: bool,
+}
+
+impl Recipients {
+    pub const ALL: Self = Self { aof: true, replicas: true };
+}
+
+/// An effect that waits for the end of the transaction, script or command.
+#[derive(Debug)]
+struct Collected {
+    database: usize,
+    request: OwnedRequest,
+    recipients: Recipients,
+}
+
+#[derive(Debug)]
+pub(crate) struct ChangeLog {
+    pub stream: StreamLog,
+    pub aof: AofBuffer,
+    pub exported: ExportedChanges,
+    /// A transaction or a script is running, so its effects are collected.
+    is_collecting: bool,
+    /// The receivers of the effects that are collected now.
+    recipients: Recipients,
+    collected: Vec<Collected>,
+    /// A reusable buffer for encoding commands.
+    scratch: Vec<u8>,
+}
+
+impl ChangeLog {
+    pub fn new(id: ReplicationId, is_following: bool) -> Self {
+        Self {
+            stream: StreamLog::new(id, is_following),
+            aof: AofBuffer::default(),
+            exported: ExportedChanges::default(),
+            is_collecting: false,
+            recipients: Recipients::ALL,
+            collected: Vec::new(),
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Whether there is any receiver of effects.
+    #[inline]
+    pub fn has_consumers(&self) -> bool {
+        self.stream.takes_effects() || self.aof.is_open() || self.exported.takes_effects()
+    }
+
+    /// The offset of the stream and the position of the append-only file after the last change.
+    #[inline]
+    pub fn positions(&self) -> (u64, u64) {
+        (self.stream.offset(), self.aof.position())
+    }
+
+    /// Whether a transaction or a script is running.
+    #[inline]
+    pub fn is_collecting(&self) -> bool {
+        self.is_collecting
+    }
+
+    /// Whether the running transaction has effects. They reach the receivers only at its end.
+    pub fn has_collected(&self) -> bool {
+        !self.collected.is_empty()
+    }
+
+    /// Collects effects until [`ChangeLog::close_transaction`]. Returns false if an outer transaction does so already.
+    pub fn open_transaction(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_collecting, true)
+    }
+
+    pub fn set_recipients(&mut self, recipients: Recipients) {
+        self.recipients = recipients;
+    }
+
+    /// Adds the effects of a command. `request` is the request of the client.
+    #[inline]
+    pub fn add_command(
+        &mut self,
+        effects: &mut Effects,
+        database: usize,
+        command: &Command,
+        request: &Request<'_>,
+    ) {
+        if (effects.dirty > 0 || !effects.expired_deletions.is_empty()) && self.has_consumers() {
+            self.pass_on_effects(effects, database, command, request);
+        }
+    }
+
+    fn pass_on_effects(
+        &mut self,
+        effects: &mut Effects,
+        database: usize,
+        command: &Command,
+        request: &Request<'_>,
+    ) {
+        let is_verbatim = matches!(effects.propagation, Propagation::Verbatim);
+        if !self.is_collecting && effects.expired_deletions.is_empty() && is_verbatim {
+            self.feed(database, request, Recipients::ALL);
+            return;
+        }
+        let recipients = self.recipients;
+        let mut collected = std::mem::take(&mut self.collected);
+        // All receivers get the deletion of expired keys, even if a script excludes receivers for its own effects.
+        let expired = effects.expired_deletions.drain(..);
+        collected.extend(expired.map(|(database, request)| Collected {
+            database,
+            request,
+            recipients: Recipients::ALL,
+        }));
+        if effects.dirty > 0 {
+            let mut add = |request| collected.push(Collected { database, request, recipients });
+            match std::mem::take(&mut effects.propagation) {
+                Propagation::Verbatim => add(OwnedRequest::copy(request)),
+                Propagation::Instead(requests) => requests.into_iter().for_each(add),
+            }
+        }
+        if !self.is_collecting && matches!(command.id, CommandId::Scan | CommandId::Randomkey) {
+            // The expired keys that SCAN and RANDOMKEY find are independent of each other. So they need no transaction.
+            for effect in &collected {
+                self.feed(effect.database, &effect.request.as_request(), effect.recipients);
+            }
+            return;
+        }
+        self.collected = collected;
+        if !self.is_collecting {
+            self.close_transaction();
+        }
+    }
+
+    /// Propagates the collected effects. Several effects become a transaction.
+    pub fn close_transaction(&mut self) {
+        self.is_collecting = false;
+        self.recipients = Recipients::ALL;
+        let collected = std::mem::take(&mut self.collected);
+        let (Some(first), Some(last)) = (collected.first(), collected.last()) else { return };
+        let has_several = |gets: fn(&Recipients) -> bool| {
+            collected.iter().filter(|effect| gets(&effect.recipients)).count() > 1
+        };
+        let of_transaction =
+            Recipients { aof: has_several(|to| to.aof), replicas: has_several(|to| to.replicas) };
+        let is_transaction = of_transaction.aof || of_transaction.replicas;
+        if is_transaction {
+            self.feed(first.database, &OwnedRequest::new(["MULTI"]).as_request(), of_transaction);
+        }
+        for effect in &collected {
+            self.feed(effect.database, &effect.request.as_request(), effect.recipients);
+        }
+        if is_transaction {
+            self.feed(last.database, &OwnedRequest::new(["EXEC"]).as_request(), of_transaction);
+        }
+    }
+
+    /// Propagates a command that no client has sent.
+    pub fn add_own<I>(&mut self, database: usize, words: I)
+    where
+        I: IntoIterator,
+        I::Item: AsRef<[u8]>,
+    {
+        if self.has_consumers() {
+            let request = OwnedRequest::new(words);
+            if self.is_collecting {
+                let recipients = self.recipients;
+                self.collected.push(Collected { database, request, recipients });
+            } else {
+                self.feed(database, &request.as_request(), Recipients::ALL);
+            }
+        }
+    }
+
+    /// Notes the position of the stream in the append-only file. Call it only between commands.
+    pub fn note_place(&mut self) {
+        self.aof.note_place(self.stream.place());
+    }
+
+    /// Passes a command to its receivers. Each of them has its own selected database.
+    fn feed(&mut self, database: usize, request: &Request<'_>, recipients: Recipients) {
+        self.scratch.clear();
+        encode(request, &mut self.scratch);
+        if recipients.replicas && self.stream.takes_effects() {
+            self.stream.append(database, &self.scratch);
+        }
+        if recipients.aof && self.aof.is_open() {
+            self.aof.append(database, &self.scratch);
+        }
+        if recipients.replicas && self.exported.takes_effects() {
+            self.exported.append(request, &self.scratch);
+        }
+        if self.scratch.capacity() > SCRATCH_KEPT_BYTES {
+            self.scratch = Vec::new();
+        }
+    }
+}
+
+/// Encodes a command in the format of client requests.
+pub(crate) fn encoded(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_request(words, &mut bytes);
+    bytes
+}
+
+/// Appends a command in the format of client requests.
+fn encode(request: &Request<'_>, bytes: &mut Vec<u8>) {
+    let mut digits = itoa::Buffer::new();
+    bytes.push(b'*');
+    bytes.extend_from_slice(digits.format(request.len()).as_bytes());
+    bytes.extend_from_slice(b"\r\n");
+    for word in request.iter() {
+        bytes.push(b'$');
+        bytes.extend_from_slice(digits.format(word.len()).as_bytes());
+        bytes.extend_from_slice(b"\r\n");
+        bytes.extend_from_slice(word);
+        bytes.extend_from_slice(b"\r\n");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_receiver_gets_its_own_effects_as_one_transaction() {
+        let mut log = ChangeLog::new(ReplicationId::NONE, false);
+        log.stream.begin_history(&mut shoal_state_machine::Rng::new(1));
+        log.aof.open();
+        assert!(log.open_transaction() && !log.open_transaction());
+        log.add_own(2, ["A"]);
+        log.set_recipients(Recipients { aof: false, replicas: true });
+        log.add_own(2, ["B"]);
+        assert_eq!(log.positions(), (0, 0));
+        log.close_transaction();
+        let select = encoded(&["SELECT", "2"]);
+        let [multi, a, b, exec] = ["MULTI", "A", "B", "EXEC"].map(|word| encoded(&[word]));
+        assert_eq!(log.aof.take(), [&select[..], &a].concat());
+        assert_eq!(*log.stream.bytes().slices(1, 1)[0], [select, multi, a, b, exec].concat());
+    }
+}

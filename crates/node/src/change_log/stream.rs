@@ -1,0 +1,226 @@
+//! The replication stream and its history.
+//!
+//! A node has one stream with one replication ID. A primary appends the effects of its clients' commands. A replica appends
+//! the bytes of its primary's stream, unchanged, after it has applied them. So the end of the stream is both the offset that
+//! the replica acknowledges and the offset that a partial synchronisation requests. Sub-replicas receive the same stream.
+//!
+//! These events change the replication IDs:
+//!
+//! | event | ID | second ID |
+//! |---|---|---|
+//! | first replica of a primary | new | none |
+//! | full synchronisation | the primary's | none |
+//! | partial synchronisation under another ID | the primary's | the old one, up to this offset |
+//! | promotion | new | the old one, up to this offset |
+//! | demotion, no writes or replicas since the promotion | the second one | none |
+//! | a replica loads its data | from the file | none |
+//! | a primary loads its data | new | from the file, up to its offset |
+//! | no replicas for `repl-backlog-ttl` seconds | new | none |
+
+use super::encoded;
+use shoal_formats::ReplicationPlace;
+use shoal_replication::{ReplicationId, Resume, Stream};
+use shoal_state_machine::Rng;
+
+#[derive(Debug)]
+pub(crate) struct StreamLog {
+    bytes: Stream,
+    id: ReplicationId,
+    /// The previous replication ID, and the first offset for which it is not valid.
+    second_id: Option<(ReplicationId, u64)>,
+    /// The stream is recorded. Recording starts when the stream is first needed.
+    has_backlog: bool,
+    /// The node is a replica, so the bytes come from its primary.
+    is_following: bool,
+    /// The dataset matches the end of the stream, so a primary can continue the stream from there.
+    can_resume: bool,
+    /// The database that this node has selected last in its own stream.
+    selected_database: Option<usize>,
+    /// The database that is selected at the end of the last primary's stream.
+    followed_database: usize,
+    /// The end of the stream after the last `REPLCONF GETACK`.
+    asked_at: u64,
+}
+
+impl StreamLog {
+    pub(super) fn new(id: ReplicationId, is_following: bool) -> Self {
+        Self {
+            bytes: Stream::new(1),
+            id,
+            second_id: None,
+            has_backlog: false,
+            is_following,
+            can_resume: false,
+            selected_database: None,
+            followed_database: 0,
+            asked_at: 0,
+        }
+    }
+
+    pub fn bytes(&self) -> &Stream {
+        &self.bytes
+    }
+
+    /// The offset of the next byte.
+    #[inline]
+    pub fn end(&self) -> u64 {
+        self.bytes.end()
+    }
+
+    /// The offset of the last byte.
+    #[inline]
+    pub fn offset(&self) -> u64 {
+        self.bytes.end() - 1
+    }
+
+    pub fn id(&self) -> ReplicationId {
+        self.id
+    }
+
+    pub fn second_id(&self) -> Option<(ReplicationId, u64)> {
+        self.second_id
+    }
+
+    pub fn has_backlog(&self) -> bool {
+        self.has_backlog
+    }
+
+    #[inline]
+    pub fn is_following(&self) -> bool {
+        self.is_following
+    }
+
+    /// Whether the effects of commands must be added.
+    #[inline]
+    pub fn takes_effects(&self) -> bool {
+        self.has_backlog && !self.is_following
+    }
+
+    /// The database that is selected at the end of the stream.
+    pub fn database(&self) -> usize {
+        if self.is_following { self.followed_database } else { self.selected_database.unwrap_or(0) }
+    }
+
+    /// The current position, for files. `None` if writes are not recorded.
+    pub fn place(&self) -> Option<ReplicationPlace> {
+        let (offset, database) = (self.offset(), self.database() as u64);
+        self.has_backlog.then(|| ReplicationPlace { id: self.id.to_bytes(), offset, database })
+    }
+
+    /// The position from which a primary can continue the stream.
+    pub fn resume(&self) -> Option<Resume> {
+        self.can_resume.then(|| Resume { id: self.id, next_offset: self.end() })
+    }
+
+    pub fn set_resumable(&mut self, can_resume: bool) {
+        self.can_resume = can_resume;
+    }
+
+    pub(super) fn append(&mut self, database: usize, command: &[u8]) {
+        if self.selected_database.replace(database) != Some(database) {
+            self.append_words(&["SELECT", &database.to_string()]);
+        }
+        self.bytes.append(command);
+    }
+
+    /// Appends a command that does not touch keys. No database is selected for it.
+    pub fn append_words(&mut self, words: &[&str]) {
+        self.bytes.append(&encoded(words));
+    }
+
+    /// Appends applied bytes of the primary's stream. `database` is selected after them.
+    pub fn append_followed(&mut self, bytes: &[u8], database: usize) {
+        self.bytes.append(bytes);
+        self.followed_database = database;
+    }
+
+    /// Asks all replicas for their offsets, unless there is nothing new since the last request.
+    pub fn ask_replicas(&mut self) {
+        if self.takes_effects() && self.asked_at != self.end() {
+            self.append_words(&["REPLCONF", "GETACK", "*"]);
+            self.asked_at = self.end();
+        }
+    }
+
+    /// Makes the next effect select its database, because a new replica begins here.
+    pub fn select_again(&mut self) {
+        self.selected_database = None;
+    }
+
+    /// Discards the bytes before this offset.
+    pub fn trim(&mut self, offset: u64) {
+        self.bytes.trim(offset);
+    }
+
+    /// Starts to record. A stream with a gap cannot be continued, so a new history begins.
+    pub fn begin_history(&mut self, rng: &mut Rng) {
+        self.free_backlog(rng);
+        self.has_backlog = true;
+    }
+
+    /// Stops recording, and discards the bytes.
+    pub fn free_backlog(&mut self, rng: &mut Rng) {
+        self.set_id(ReplicationId::random(rng).descending_from(self.id));
+        self.bytes.clear();
+        (self.asked_at, self.has_backlog) = (0, false);
+    }
+
+    pub fn set_id(&mut self, id: ReplicationId) {
+        (self.id, self.second_id) = (id, None);
+    }
+
+    /// Continues the primary's history. Another ID becomes the first one, and the old one stays valid up to now.
+    pub fn continue_as(&mut self, id: ReplicationId) {
+        if id != self.id {
+            self.rename(id);
+        }
+        self.has_backlog = true;
+    }
+
+    /// Ends the history, because new data belongs to another one. Neither a replica nor this node can continue it.
+    pub fn leave_history(&mut self) {
+        (self.can_resume, self.has_backlog) = (false, false);
+    }
+
+    /// Begins behind a snapshot of the primary that ends at this offset, with this selected database.
+    pub fn adopt(&mut self, id: ReplicationId, offset: u64, database: usize) {
+        self.set_id(id);
+        self.bytes.restart(offset.saturating_add(1));
+        (self.has_backlog, self.followed_database) = (true, database);
+    }
+
+    /// Restores the position from a file at the start. A replica continues from there. The replicas of a primary can continue
+    /// if they have exactly this offset.
+    pub fn restore(&mut self, id: ReplicationId, offset: u64, database: usize) {
+        let own = self.id.descending_from(id);
+        self.adopt(id, offset, database);
+        if self.is_following {
+            self.can_resume = true;
+        } else {
+            self.rename(own);
+        }
+    }
+
+    /// Makes a primary a replica. Its data may be an earlier state of the new primary's data, so it can try to resume.
+    pub fn demote(&mut self, has_replicas: bool) {
+        (self.is_following, self.can_resume) = (true, true);
+        // Without a backlog, writes do not change the end of the stream.
+        match self.second_id.filter(|(_, end)| self.has_backlog && *end == self.end() && !has_replicas) {
+            // Nothing was written since the promotion, and more nodes know the previous ID. The new primary is in the middle of
+            // that stream, so the database stays selected.
+            Some((old, _)) => self.set_id(old),
+            // If the new primary continues from here, its stream begins with SELECT.
+            None => self.followed_database = 0,
+        }
+    }
+
+    /// Makes a replica a primary. The old ID stays valid up to now, so other replicas of the old primary can continue here.
+    pub fn promote(&mut self, rng: &mut Rng) {
+        (self.is_following, self.can_resume, self.selected_database) = (false, false, None);
+        self.rename(ReplicationId::random(rng).descending_from(self.id));
+    }
+
+    fn rename(&mut self, id: ReplicationId) {
+        (self.id, self.second_id) = (id, Some((self.id, self.end())));
+    }
+}

@@ -1,0 +1,351 @@
+//! The node's side of a cluster. It exchanges messages with the cluster state machine, and carries out its orders. Outside a
+//! cluster it only remembers the targets of MIGRATE, and the imports of a primary or a file.
+
+mod events;
+mod routing;
+mod slot_migration;
+mod slot_stats;
+mod targets;
+
+pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint};
+pub(crate) use slot_migration::{EpochBounds, JobFacts};
+pub(crate) use slot_stats::{SlotCost, SlotStats};
+pub use targets::TARGETS_MAX;
+
+use crate::base::{Below, PauseKind, PauseReason, end_blocking};
+use crate::host::{ClusterAnswer, NO_PACKET_FILTER, cluster_config};
+use crate::persistence::Persistence;
+use crate::replication::{Reason, Replication};
+use events::ClusterEvents;
+use routing::{Router, refusal_to_wait};
+use shoal_cluster::interface::STATUS_INTERVAL_MS;
+use shoal_cluster::{
+    ClusterCommand, ClusterConfig, ClusterView, CommandResult, MachineMessage, NodeMessage, NodeOrder,
+    NodeStatus, SlotSet,
+};
+use shoal_config::Config;
+use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+use shoal_server_core::{Channel, ClientCore};
+use shoal_state_machine::Monotonic;
+use slot_migration::Migrations;
+use std::sync::Arc;
+use targets::Targets;
+
+/// The shortest time between two reports to the cluster state machine.
+const REPORT_MIN_INTERVAL_MS: u64 = 100;
+
+#[derive(Debug, Default)]
+pub(crate) struct ClusterState {
+    pub router: Router,
+    /// The slots that are moving from or to this node.
+    pub migrations: Migrations,
+    pub targets: Targets,
+    /// The last report to the cluster state machine, and its time.
+    reported: Option<(NodeStatus, Monotonic)>,
+    /// The replication offset at which the cluster state machine wants the next report.
+    report_at_offset: Option<u64>,
+    /// Orders that arrived while the dataset was being loaded.
+    orders_after_load: Vec<NodeOrder>,
+    /// `DEBUG DROP-CLUSTER-PACKET-FILTER`.
+    drop_packet_filter: Option<i32>,
+    /// The recent changes of the cluster, for `CLUSTER EVENTS`.
+    events: ClusterEvents,
+    /// The cost of commands by slot, or `None` if counting is off.
+    slot_stats: Option<SlotStats>,
+}
+
+impl ClusterState {
+    /// Whether a command needs no step beyond those of the fast path.
+    pub fn is_idle(&self) -> bool {
+        self.slot_stats.is_none()
+    }
+
+    pub fn events(&self) -> &ClusterEvents {
+        &self.events
+    }
+
+    pub fn slot_stats(&self) -> Option<&SlotStats> {
+        self.slot_stats.as_ref()
+    }
+
+    #[inline]
+    pub fn slot_stats_mut(&mut self) -> Option<&mut SlotStats> {
+        self.slot_stats.as_mut()
+    }
+
+    /// The configuration of the cluster state machine.
+    pub fn machine_config(&self, config: &Config) -> ClusterConfig {
+        ClusterConfig {
+            drop_packet_filter: self.drop_packet_filter.unwrap_or(NO_PACKET_FILTER),
+            ..cluster_config(config)
+        }
+    }
+
+    /// Sends the cluster state machine its part of the changed configuration.
+    pub fn configure(&mut self, below: &mut Below<'_>) {
+        if below.is_cluster() {
+            self.count_slots(&below.core.config);
+            let config = Arc::new(self.machine_config(&below.core.config));
+            below.host.cluster_bus().notify(NodeMessage::ConfigChanged(config));
+        }
+    }
+
+    /// Makes the bus drop the messages of this type.
+    pub fn drop_packets(&mut self, below: &mut Below<'_>, message_type: i32) {
+        self.drop_packet_filter = Some(message_type);
+        self.configure(below);
+    }
+
+    /// Handles a message from the cluster state machine.
+    pub fn receive(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+        message: MachineMessage,
+    ) {
+        match message {
+            MachineMessage::View { view, orders } => {
+                self.apply_view(below, persistence, replication, view, orders)
+            }
+            MachineMessage::PauseWrites { ticket, for_ms } => {
+                let until = below.now.monotonic.plus_ms(for_ms);
+                below.pauses.begin(PauseReason::Failover, PauseKind::Writes, until);
+                below
+                    .host
+                    .cluster_bus()
+                    .notify(NodeMessage::Paused { ticket, offset: below.base.changes.stream.offset() });
+            }
+            MachineMessage::Unpause => below.end_pause(PauseReason::Failover),
+            MachineMessage::EpochAgreed { ticket, epoch } => {
+                self.migrations.epoch_agreed(below, ticket, epoch)
+            }
+            MachineMessage::Reclaimed { slots } => self.migrations.slots_reclaimed(below, &slots),
+            MachineMessage::DeliverPublish { publication, sharded } => {
+                below.core.deliver(&publication.channel, &publication.message, sharded, None);
+            }
+            MachineMessage::ReportOffset { reach } => {
+                self.report_at_offset = Some(reach);
+                self.report(below, replication);
+            }
+        }
+    }
+
+    /// Runs a CLUSTER command that changes state. Handles the messages that the cluster state machine sends meanwhile.
+    pub fn run_command(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+        command: ClusterCommand,
+    ) -> CommandResult {
+        let ticket = below.host.cluster_bus().begin_command(command);
+        loop {
+            match below.host.cluster_bus().wait(ticket) {
+                ClusterAnswer::First(message) => self.receive(below, persistence, replication, *message),
+                ClusterAnswer::Done(result) => return result,
+            }
+        }
+    }
+
+    /// Runs the commands that migrations have for the cluster state machine. Returns false if there were none.
+    #[inline]
+    pub fn run_migration_commands(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+    ) -> bool {
+        let Some((job, command)) = self.migrations.take_command() else { return false };
+        let result = self.run_command(below, persistence, replication, command);
+        self.migrations.command_ended(below, job, result);
+        true
+    }
+
+    /// Reports the replication status to the cluster state machine, if the status has changed or a report is due.
+    pub fn report(&mut self, below: &mut Below<'_>, replication: &Replication) {
+        if !below.is_cluster() {
+            return;
+        }
+        let status = replication.status(below);
+        let interval_ms = STATUS_INTERVAL_MS.min(below.core.config.cluster_node_timeout_ms / 8);
+
+        let has_reached = self.report_at_offset.is_some_and(|offset| status.replication_offset >= offset);
+        let is_wanted = match self.reported {
+            None => true,
+            Some((last, at)) => {
+                let age_ms = below.now.monotonic.ms_since(at);
+                has_reached || age_ms >= interval_ms || last != status && age_ms >= REPORT_MIN_INTERVAL_MS
+            }
+        };
+        if is_wanted {
+            self.reported = Some((status, below.now.monotonic));
+            if has_reached {
+                self.report_at_offset = None;
+            }
+            below.host.cluster_bus().notify(NodeMessage::Status(status));
+        }
+    }
+
+    /// Reports the replication status immediately, even if the last report is recent.
+    pub fn report_at_once(&mut self, below: &mut Below<'_>, replication: &Replication) {
+        self.reported = None;
+        self.report(below, replication);
+    }
+
+    /// Runs the orders that arrived while the dataset was being loaded. Then reports the slots that have keys. The cluster
+    /// state machine checks whether these keys match the slots of this node.
+    pub fn data_loaded(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+    ) {
+        if !below.is_cluster() {
+            return;
+        }
+        let orders = std::mem::take(&mut self.orders_after_load);
+        self.carry_out_orders(below, persistence, replication, orders);
+        self.migrations.after_loading(below);
+        let mut slots = SlotSet::default();
+        let database = below.dataset.keys().database(0);
+        for slot in (0..SLOT_COUNT).filter(|&slot| database.slot_len(slot) > 0) {
+            slots.insert(slot);
+        }
+        self.report_at_once(below, replication);
+        below.host.cluster_bus().notify(NodeMessage::Loaded { slots_with_keys: Box::new(slots) });
+    }
+
+    fn apply_view(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+        view: Arc<ClusterView>,
+        orders: Vec<NodeOrder>,
+    ) {
+        self.count_slots(&below.core.config);
+        self.router = Router::new(&view);
+        if let Some(old) = below.set_view(Arc::clone(&view)) {
+            self.events.record(below.now, &old, &view);
+            if let Some(stats) = self.slot_stats.as_mut().filter(|_| !Arc::ptr_eq(&old.owners, &view.owners))
+            {
+                stats.reset(|slot| !view.owns(slot));
+            }
+        }
+        self.migrations.finish_drops_of_own_slots(below, &view);
+        redirect_blocked(below, &view);
+        if below.dataset.is_loading() {
+            self.orders_after_load.extend(orders);
+        } else {
+            self.carry_out_orders(below, persistence, replication, orders);
+        }
+        self.migrations.see_view(below, &view);
+        end_lost_subscriptions(&mut below.core, &view);
+        below.host.cluster_bus().notify(NodeMessage::Applied { version: view.version });
+        self.report(below, replication);
+    }
+
+    fn carry_out_orders(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+        orders: Vec<NodeOrder>,
+    ) {
+        for order in orders {
+            match order {
+                NodeOrder::Follow { primary, host: address, port } => {
+                    replication.follow(below, primary, &address, port);
+                    self.migrations.forget_drops(below);
+                }
+                NodeOrder::BecomePrimary => {
+                    replication.unset_primary(below, Reason::Cluster);
+                    self.migrations.drop_keys_of_others(below);
+                }
+                NodeOrder::HideSlots { slots } => self.migrations.keep_hidden(below, &slots),
+                NodeOrder::DropSlots { slots } => self.migrations.drop_slots(below, &slots),
+                NodeOrder::DropAllKeys => {
+                    below.record_all_keys(None);
+                    below.dataset.keys_mut().clear_all();
+                    // The files must not bring the keys back at the next start.
+                    below.changes.add_own(0, ["FLUSHALL"]);
+                    persistence.save_emptiness(below);
+                }
+            }
+        }
+    }
+
+    /// Starts or stops counting the cost of commands by slot.
+    fn count_slots(&mut self, config: &Config) {
+        if config.cluster_slot_stats_enabled != self.slot_stats.is_some() {
+            self.slot_stats = config.cluster_slot_stats_enabled.then(SlotStats::default);
+        }
+    }
+}
+
+/// Redirects waiting clients if this node no longer serves the slots of their keys.
+fn redirect_blocked(below: &mut Below<'_>, view: &ClusterView) {
+    let lost = below.observers.blocking.iter().filter_map(|(handle, command, key)| {
+        let session = below.core.clients.session(handle)?;
+        Some((handle, refusal_to_wait(view, below.now, session, command, key)?.reply(below, session)))
+    });
+    for (handle, error) in lost.collect::<Vec<_>>() {
+        end_blocking(below, handle, Some(error));
+    }
+}
+
+/// Ends the subscriptions to channels of slots that this node no longer serves.
+fn end_lost_subscriptions(core: &mut ClientCore, view: &ClusterView) {
+    let is_lost = |name: &&[u8]| {
+        let route = view.route(key_slot(name));
+        !route.is_mine && !route.is_my_primarys
+    };
+    let names = core.subscribers.names(Channel::Shard);
+    let lost: Vec<Vec<u8>> = names.filter(is_lost).map(<[u8]>::to_vec).collect();
+    for name in &lost {
+        for handle in core.subscribers.listeners(Channel::Shard, name) {
+            // The client of the running CLUSTER command is not in the table. It is informed with the next view.
+            let Some(session) = core.clients.session_mut(handle) else { continue };
+            core.subscribers.unsubscribe(Channel::Shard, name, handle, &mut session.subscriptions);
+            let count = session.subscriptions.count(Channel::Shard);
+            let mut reply = session.reply();
+            reply.push(3);
+            reply.bulk(b"sunsubscribe");
+            reply.bulk(name);
+            reply.integer(count as i64);
+            core.clients.mark_pending(handle);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Fixture, cluster_view};
+    use shoal_cluster::NodeFlags;
+    use shoal_cluster::view::SlotOwners;
+
+    /// The first copy for several replicas does not wait for `repl-diskless-sync-delay`, nor for a failed replica.
+    #[test]
+    fn a_copy_begins_when_all_replicas_of_the_shard_wait() {
+        let (up, down) = (NodeFlags::REPLICA, NodeFlags::REPLICA | NodeFlags::FAILED);
+        for (replicas, wanted) in [([up, up], 2), ([up, down], 1)] {
+            let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
+            let mut view = cluster_view(3, SlotOwners::none());
+            view.published_at = fixture.host.clock.monotonic;
+            for (node, flags) in view.nodes[1..].iter_mut().zip(replicas) {
+                (node.flags, node.primary) = (flags, Some(view.myself));
+            }
+            let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+            fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
+            for count in 1..=wanted {
+                let replica = fixture.connect();
+                fixture.check_as(replica, "REPLCONF capa eof capa psync2", "+OK");
+                fixture.send_as(replica, &["PSYNC", "?", "-1"]);
+                let has_begun = fixture.text("INFO persistence").contains("rdb_bgsave_in_progress:1");
+                assert_eq!(has_begun, count == wanted, "{count} of {wanted}");
+            }
+        }
+    }
+}

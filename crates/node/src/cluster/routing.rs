@@ -1,0 +1,346 @@
+//! Routing: decides whether this node can serve the keys of a request. The decision uses the last view of the cluster state
+//! machine.
+//!
+//! ```text
+//!  keys ── none ─────────────────────────────────────────────▶ serve
+//!    └── slot ── without an owner ───────────────────────────▶ CLUSTERDOWN Hash slot not served
+//!          └── keys in several slots ────────────────────────▶ CROSSSLOT
+//!                └── cluster down, or no recent view ────────▶ CLUSTERDOWN
+//!                      ├── own slot, stable ─────────────────▶ serve
+//!                      ├── own slot, migrating ──────────────▶ all keys here: serve; none: ASK; some: TRYAGAIN
+//!                      ├── importing, after ASKING ──────────▶ serve; TRYAGAIN if some of several keys are missing
+//!                      ├── slot of the primary, READONLY ────▶ serve reads
+//!                      └── otherwise ────────────────────────▶ MOVED
+//! ```
+//!
+//! The rules are those of Redis 7.2 (`getNodeByQuery`), with two stricter exceptions. If the cluster state machine has been
+//! silent for too long, the cluster counts as down. If a cluster that is down serves reads, a transaction with a write
+//! counts as a write.
+
+use crate::base::Base;
+use shoal_cluster::view::{NodeFacts, NodeKey};
+use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
+use shoal_config::Config;
+use shoal_protocol::command::Flags;
+use shoal_protocol::keys;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
+use shoal_server_core::Session;
+use shoal_state_machine::{Monotonic, Now};
+use shoal_store::database::Database;
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+/// The reason why this node does not serve a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Misroute {
+    /// Another node serves the slot. With `is_ask`, only for this request.
+    Elsewhere {
+        slot: u16,
+        node: NodeKey,
+        is_ask: bool,
+    },
+    /// The keys are in several slots.
+    Split,
+    /// The slot is moving, and only some of the keys are here.
+    HalfMoved,
+    /// The slot has no owner.
+    Unserved,
+    Down,
+    /// The cluster is down, but serves reads.
+    DownForWrites,
+}
+
+/// The keys of a request. Their slots are calculated once, when a check first needs them.
+pub(crate) struct RequestKeys<'a> {
+    pub command: &'static Command,
+    pub request: Request<'a>,
+    summary: OnceCell<Summary>,
+}
+
+/// A summary of the keys of a request.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Summary {
+    /// The slot of the first key, or `None` without keys.
+    slot: Option<u16>,
+    /// At least one key is in another slot.
+    crosses_slots: bool,
+    /// At least two keys are different.
+    has_several: bool,
+}
+
+/// The slots that this node serves under all circumstances: it owns them, they do not move, and the cluster is up. They are in a
+/// form that is fast to read, with the time after which their view is too old.
+#[derive(Debug, Default)]
+pub(crate) struct Router(Option<(Arc<SlotSet>, Monotonic)>);
+
+impl Router {
+    pub(super) fn new(view: &ClusterView) -> Self {
+        let is_settled = view.is_ok && view.migrating.is_empty() && view.importing.is_empty();
+        let until = view.published_at.plus_ms(view.config.stuck_after_ms());
+        Self(
+            view.nodes
+                .iter()
+                .find(|node| is_settled && node.key == view.myself)
+                .map(|myself| (myself.slots.clone(), until)),
+        )
+    }
+
+    /// Checks whether this node of a cluster can serve the keys of a request.
+    #[inline]
+    pub fn check(
+        &self,
+        base: &Base,
+        now: Now,
+        session: &Session,
+        keys: &RequestKeys<'_>,
+        flags: Flags,
+    ) -> Result<(), Misroute> {
+        if has_one_key(keys.command, &keys.request)
+            && let Some((slots, until)) = &self.0
+            && slots
+                .contains(base.dataset.keys().database(session.database).slot_of(keys.request.argument(1)))
+            && now.monotonic <= *until
+        {
+            return Ok(());
+        }
+        check_route(base, now, session, keys, flags)
+    }
+}
+
+impl Misroute {
+    /// The error for a client. Without an address of the other node, the client must try again later.
+    pub fn reply(self, base: &Base, session: &Session) -> ErrorReply {
+        match self {
+            Self::Elsewhere { slot, node, is_ask } => {
+                let has_address = |node: &&NodeFacts| {
+                    !node.flags.has(NodeFlags::NO_ADDRESS) && (node.port != 0 || node.other_port != 0)
+                };
+                let place = base.view().and_then(|view| Some((view, view.node(node).filter(has_address)?)));
+                let Some((view, node)) = place else { return errors::CLUSTER_DOWN_UNBOUND };
+                let (word, network) = (if is_ask { "ASK" } else { "MOVED" }, client_network(session));
+                let port = node.port_for(network, view.config.tls_cluster);
+                ErrorReply::from(format!("{word} {slot} {}:{port}", endpoint(node, view, network)))
+            }
+            Self::Split => errors::CROSS_SLOT,
+            Self::HalfMoved => errors::TRY_AGAIN,
+            Self::Unserved => errors::CLUSTER_DOWN_UNBOUND,
+            Self::Down => errors::CLUSTER_DOWN,
+            Self::DownForWrites => {
+                ErrorReply::new("CLUSTERDOWN The cluster is down and only accepts read commands")
+            }
+        }
+    }
+}
+
+impl<'a> RequestKeys<'a> {
+    #[inline]
+    pub fn new(command: &'static Command, request: Request<'a>) -> Self {
+        Self { command, request, summary: OnceCell::new() }
+    }
+
+    /// The slot of the first key, or `None` without keys.
+    pub fn slot(&self, base: &Base, session: &Session) -> Option<u16> {
+        self.summary(base, session).slot
+    }
+
+    /// Whether the command writes. For EXEC, whether a queued command writes.
+    pub fn writes(&self, session: &Session, flags: Flags) -> bool {
+        let transaction = session.transaction.as_ref().filter(|_| self.command.id == CommandId::Exec);
+        flags.contains(Flags::WRITE)
+            || transaction.is_some_and(|transaction| transaction.any_flags.contains(Flags::WRITE))
+    }
+
+    fn summary(&self, base: &Base, session: &Session) -> &Summary {
+        self.summary.get_or_init(|| {
+            let database = base.dataset.keys().database(session.database);
+            let (mut summary, mut first) = (Summary::default(), None);
+            self.for_each(session, true, |key| summary.add(&mut first, key, database));
+            summary
+        })
+    }
+
+    /// Visits the keys. For EXEC, these are the keys of all queued commands. Shard channels have slots too.
+    fn for_each<'k>(&'k self, session: &'k Session, with_channels: bool, mut visit: impl FnMut(&'k [u8])) {
+        if self.command.id == CommandId::Exec {
+            for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
+                for_each_key(command, &request.as_request(), &mut visit);
+            }
+        } else if with_channels || !has_shard_channels(self.command) {
+            for_each_key(self.command, &self.request, visit);
+        }
+    }
+
+    /// The number of existing keys and the number of missing keys. Expired keys count as missing. Shard channels do not count,
+    /// because the owner of a slot serves them until the whole slot has moved.
+    fn count(&self, database: &Database, now: Now, session: &Session) -> (usize, usize) {
+        let (mut here, mut missing) = (0, 0);
+        self.for_each(session, false, |key| {
+            match database.find(key).map(|found| database.entry(found).expiry_ms()) {
+                Some(expiry_ms) if expiry_ms.is_none_or(|at| at > now.unix_ms()) => here += 1,
+                _ => missing += 1,
+            }
+        });
+        (here, missing)
+    }
+}
+
+impl Summary {
+    fn add<'a>(&mut self, first: &mut Option<&'a [u8]>, key: &'a [u8], database: &Database) {
+        match (self.slot, *first) {
+            (Some(_), Some(known)) if known == key => {}
+            (Some(slot), _) => {
+                self.has_several = true;
+                self.crosses_slots |= database.slot_of(key) != slot;
+            }
+            (None, _) => {
+                self.slot = Some(database.slot_of(key));
+                *first = Some(key);
+            }
+        }
+    }
+}
+
+/// Like [`Router::check`], for requests that this node might not serve.
+#[inline(never)]
+fn check_route(
+    base: &Base,
+    now: Now,
+    session: &Session,
+    keys: &RequestKeys<'_>,
+    flags: Flags,
+) -> Result<(), Misroute> {
+    let command = keys.command;
+    let Some(view) = base.view() else {
+        return if command.key_specs.is_empty() { Ok(()) } else { Err(Misroute::Down) };
+    };
+    let summary = keys.summary(base, session);
+    let Some(slot) = summary.slot else { return Ok(()) };
+    let route = view.route(slot);
+    let Some(owner) = route.owner else { return Err(Misroute::Unserved) };
+    if summary.crosses_slots {
+        return Err(Misroute::Split);
+    }
+    check_view(&base.core.config, view, now, command, keys.writes(session, flags))?;
+    let target = route.migrating_to.filter(|_| route.is_mine);
+    let is_importing = target.is_none() && route.importing_from.is_some();
+    let is_open = target.is_some() || is_importing;
+    // MIGRATE can move keys in both directions while a slot is migrating.
+    if is_open && command.id == CommandId::Migrate {
+        return Ok(());
+    }
+    let (here, missing) =
+        if is_open { keys.count(base.dataset.keys().database(0), now, session) } else { (0, 0) };
+    if let Some(target) = target
+        && missing > 0
+    {
+        return Err(if here > 0 {
+            Misroute::HalfMoved
+        } else {
+            Misroute::Elsewhere { slot, node: target.key, is_ask: true }
+        });
+    }
+    if is_importing && (session.is_asking || command.flags.contains(Flags::ASKING)) {
+        return if summary.has_several && missing > 0 { Err(Misroute::HalfMoved) } else { Ok(()) };
+    }
+    let may_read_here = session.is_readonly || has_shard_channels(command);
+    if route.is_mine || route.is_my_primarys && may_read_here && !keys.writes(session, flags) {
+        return Ok(());
+    }
+    Err(Misroute::Elsewhere { slot, node: owner.key, is_ask: false })
+}
+
+/// The error for a client that waits for a key in a slot that this node no longer serves. Such a client also receives an
+/// error when the cluster is down, even if the cluster still serves reads. No write could end its wait.
+pub(super) fn refusal_to_wait(
+    view: &ClusterView,
+    now: Now,
+    session: &Session,
+    command: &Command,
+    key: &[u8],
+) -> Option<Misroute> {
+    if !view.is_ok || view.is_stale(now.monotonic) {
+        return Some(Misroute::Down);
+    }
+    let slot = key_slot(key);
+    let route = view.route(slot);
+    let may_read_here = session.is_readonly && command.flags.contains(Flags::READONLY);
+    if route.is_mine || route.is_my_primarys && may_read_here || route.importing_from.is_some() {
+        return None;
+    }
+    Some(match route.owner {
+        Some(owner) => Misroute::Elsewhere { slot, node: owner.key, is_ask: false },
+        None => Misroute::Unserved,
+    })
+}
+
+/// Checks whether the state of the cluster allows this command.
+fn check_view(
+    config: &Config,
+    view: &ClusterView,
+    now: Now,
+    command: &Command,
+    writes: bool,
+) -> Result<(), Misroute> {
+    if view.is_stale(now.monotonic) {
+        return Err(Misroute::Down);
+    }
+    if view.is_ok {
+        return Ok(());
+    }
+    if has_shard_channels(command) {
+        let is_allowed = config.cluster_allow_pubsubshard_when_down;
+        return if is_allowed { Ok(()) } else { Err(Misroute::Down) };
+    }
+    if !config.cluster_allow_reads_when_down {
+        return Err(Misroute::Down);
+    }
+    if writes { Err(Misroute::DownForWrites) } else { Ok(()) }
+}
+
+/// Visits the keys or the shard channels of a request.
+fn for_each_key<'a>(command: &Command, request: &Request<'a>, mut visit: impl FnMut(&'a [u8])) {
+    if has_shard_channels(command) {
+        let end = if command.id == CommandId::Spublish { 2 } else { request.len() };
+        (1..end).for_each(|index| visit(request.argument(index)));
+    } else if !command.key_specs.is_empty() {
+        keys::for_each(command, request, visit);
+    }
+}
+
+/// Whether the only key of a request is its first argument.
+#[inline]
+fn has_one_key(command: &Command, request: &Request<'_>) -> bool {
+    (command.first_key, command.last_key) == (1, 1)
+        && !command.flags.contains(Flags::MOVABLEKEYS)
+        && request.len() > 1
+}
+
+fn has_shard_channels(command: &Command) -> bool {
+    matches!(command.id, CommandId::Spublish | CommandId::Ssubscribe | CommandId::Sunsubscribe)
+}
+
+/// The kind of a client's network. It determines which node addresses the client receives.
+pub(crate) fn client_network(session: &Session) -> ClientNetwork {
+    // The address is `[address]:port` or `address:port`. An IPv6 address contains colons itself.
+    let host = session.identity.address.rsplit_once(':').map_or("", |(host, _)| host);
+    ClientNetwork { is_ipv6: host.contains(':'), is_tls: session.identity.is_tls }
+}
+
+/// The address or hostname by which clients reach a node. If it is empty, the client uses the address that it is already
+/// connected to.
+pub(crate) fn endpoint<'a>(
+    node: &'a NodeFacts,
+    view: &ClusterView,
+    client_network: ClientNetwork,
+) -> &'a str {
+    match view.config.preferred_endpoint {
+        EndpointKind::Ip => node.host_for(client_network),
+        EndpointKind::Hostname => node.hostname.as_deref().unwrap_or("?"),
+        EndpointKind::Unknown => "",
+    }
+}
+
+#[cfg(test)]
+#[path = "routing_tests.rs"]
+mod tests;

@@ -1,0 +1,458 @@
+//! The source side of a slot migration.
+//!
+//! The snapshots of several migrations follow each other, because a server has one child process at a time. The slots are served
+//! meanwhile. A shared child would let a slow target delay the others. Different sources send at the same time.
+
+use super::facts::JobFacts;
+use super::import::{message_of, word_of};
+use crate::base::{Base, Below, Hold};
+use crate::change_log::encoded;
+use crate::host::{Action, SnapshotReport, SnapshotTarget};
+use shoal_cluster::slot_migration::{
+    Export, ExportInput, ExportOutput, ExportState, JobName, LinkMessage, SlotsOf,
+};
+use shoal_cluster::view::{NodeKey, ViewRole};
+use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
+use shoal_protocol::value::{Decoder, Value};
+use shoal_server_core::{Close, Handle};
+use shoal_state_machine::Monotonic;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// If this much output is waiting, no more of the snapshot is read from the child.
+const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
+
+/// The maximum size of the changes that wait while the child writes, if `client-output-buffer-limit replica` has no hard
+/// limit.
+const UNLIMITED_CHANGES_MAX_BYTES: u64 = 256 * 1024 * 1024;
+
+const TOO_MANY_CHANGES: &str = "Too many changes came while the keys were sent";
+
+const NO_EPOCH: &str = "The machine of the cluster does not say its epoch";
+
+/// The size of the blocks in which changes wait.
+const CHANGES_BLOCK_BYTES: usize = 64 * 1024;
+
+#[derive(Debug)]
+pub(super) struct ExportJob {
+    facts: JobFacts,
+    machine: Export,
+    target: NodeId,
+    /// The ticket of the connection that is being made.
+    ticket: u64,
+    handle: Option<Handle>,
+    decoder: Decoder,
+    /// Changes that wait for the end of the snapshot.
+    changes: VecDeque<Vec<u8>>,
+    changes_bytes: u64,
+    /// Too many changes wait.
+    is_over_limit: bool,
+    /// The current child writes the keys for this job.
+    has_child: bool,
+    /// The rate limit allows no more reads from the child before this time.
+    slowed_until: Option<Monotonic>,
+    /// The commands on these slots that must wait.
+    hold: Option<Hold>,
+    /// The cluster state machine must give up the slots.
+    wants_grant: bool,
+    /// The cluster state machine was told to claim the granted slots again.
+    is_reclaiming: bool,
+    has_ended: bool,
+}
+
+impl ExportJob {
+    pub fn begin(below: &mut Below<'_>, view: &ClusterView, slots: SlotRanges, target: NodeId) -> Self {
+        let mut facts = JobFacts::new(below.now, JobName::random(&mut below.rng), slots, false);
+        let mut outputs = Vec::new();
+        let machine = Export::new(
+            below.now.monotonic,
+            u64::from(below.core.config.repl_timeout_seconds) * 1000,
+            &mut outputs,
+        );
+        (facts.source, facts.target, facts.state) =
+            (view.my_facts().map(|node| node.id), Some(target), machine.state_word());
+        below.notice(&format!(
+            "Slot migration initiated through CLUSTER MIGRATESLOTS command: {}",
+            facts.describe()
+        ));
+        let mut job = Self {
+            facts,
+            machine,
+            target,
+            ticket: 0,
+            handle: None,
+            decoder: Decoder::new(),
+            changes: VecDeque::new(),
+            changes_bytes: 0,
+            is_over_limit: false,
+            has_child: false,
+            slowed_until: None,
+            hold: None,
+            wants_grant: false,
+            is_reclaiming: false,
+            has_ended: false,
+        };
+        job.carry_out(below, outputs);
+        job.see_view(below, view);
+        job
+    }
+
+    pub fn facts(&self) -> &JobFacts {
+        &self.facts
+    }
+
+    pub fn hold(&self) -> Option<Hold> {
+        self.hold
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    pub fn has_child(&self) -> bool {
+        self.has_child
+    }
+
+    pub fn has_link(&self, handle: Handle) -> bool {
+        self.handle == Some(handle)
+    }
+
+    pub fn has_ticket(&self, ticket: u64) -> bool {
+        self.ticket == ticket
+    }
+
+    pub fn waits_for_output_of(&self, handle: Handle) -> bool {
+        self.has_link(handle) && self.machine.state() == ExportState::WaitingToPause
+    }
+
+    pub fn takes_changes(&self) -> bool {
+        self.machine.takes_changes()
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        [self.machine.next_deadline(), self.slowed_until].into_iter().flatten().min()
+    }
+
+    pub fn take_command(&mut self) -> Option<ClusterCommand> {
+        std::mem::take(&mut self.wants_grant)
+            .then(|| ClusterCommand::GrantSlots { slots: self.facts.slots.clone() })
+    }
+
+    /// The slots that must not be served until the cluster state machine has claimed them again.
+    pub fn take_reclaimed(&mut self) -> Option<SlotRanges> {
+        std::mem::take(&mut self.is_reclaiming).then(|| self.facts.slots.clone())
+    }
+
+    pub fn input(&mut self, below: &mut Below<'_>, input: ExportInput) {
+        if !self.has_ended {
+            let mut outputs = Vec::new();
+            self.machine.handle(below.now.monotonic, input, &mut outputs);
+            self.carry_out(below, outputs);
+        }
+    }
+
+    pub fn connected(&mut self, below: &mut Below<'_>, handle: Handle) {
+        self.handle = Some(handle);
+        self.input(below, ExportInput::Connected { sends_auth: !below.core.config.primary_auth.is_empty() });
+    }
+
+    pub fn link_lost(&mut self, below: &mut Below<'_>) {
+        self.handle = None;
+        self.input(below, ExportInput::LinkLost);
+    }
+
+    pub fn receive(&mut self, below: &mut Below<'_>, bytes: &[u8]) {
+        self.decoder.feed(bytes);
+        while let Some(next) = self.decoder.next_value().transpose().filter(|_| !self.has_ended) {
+            let Ok(value) = next else {
+                return self.handle.into_iter().for_each(|handle| below.core.close(handle, Close::Now));
+            };
+            self.facts.acknowledged_s = below.now.unix_s();
+            self.input(
+                below,
+                read_value(&value).unwrap_or(ExportInput::Abort("Unknown SYNCSLOTS subcommand used")),
+            );
+        }
+    }
+
+    pub fn tick(&mut self, below: &mut Below<'_>) {
+        self.slowed_until.take_if(|until| *until <= below.now.monotonic);
+        if self.has_child {
+            self.facts.progress.keys = below.host.snapshots().progress().keys;
+        }
+        let mut outputs = Vec::new();
+        self.machine.tick(below.now.monotonic, &mut outputs);
+        let waiting = self.waiting_bytes(below);
+        self.carry_out(below, outputs);
+        if self.is_over_limit {
+            self.input(below, ExportInput::Abort(TOO_MANY_CHANGES));
+        } else if let Some(waiting) = waiting {
+            self.input(below, ExportInput::Waiting(waiting));
+        }
+    }
+
+    pub fn see_view(&mut self, below: &mut Below<'_>, view: &ClusterView) {
+        let input = ExportInput::View {
+            slots_of: owner_of(view, &self.facts.slots, self.target),
+            epoch: view.current_epoch,
+            is_target_gone: is_gone(view, self.target),
+            is_primary: view.role == ViewRole::Primary,
+        };
+        self.input(below, input);
+    }
+
+    /// Whether the job can take more bytes of the keys.
+    pub fn wants_bytes(&self, base: &Base) -> bool {
+        self.slowed_until.is_none() && self.waiting_bytes(base).unwrap_or(0) < SNAPSHOT_AHEAD_BYTES
+    }
+
+    /// Sends bytes of the keys to the target.
+    pub fn send_chunk(&mut self, below: &mut Below<'_>, bytes: &[u8]) {
+        let rate = below.core.config.cluster_slot_migration_max_rate_bytes;
+
+        let progress = &mut self.facts.progress;
+        progress.bytes += bytes.len() as u64;
+        // The earliest time at which the rate limit allows this number of bytes.
+        if let Some(due_us) = progress.bytes.saturating_mul(1_000_000).checked_div(rate)
+            && let Some(began) = progress.began
+        {
+            let due = Monotonic(began.0.saturating_add(due_us));
+            self.slowed_until = (due > below.now.monotonic).then_some(due);
+        }
+        if let Some(handle) = self.handle {
+            below.share_with(handle, &Arc::new(bytes.to_vec()));
+        }
+    }
+
+    /// Handles the end of the child. The link has received all of its bytes.
+    pub fn snapshot_ended(&mut self, below: &mut Below<'_>, result: &Result<SnapshotReport, String>) {
+        self.has_child = false;
+        self.slowed_until = None;
+
+        let input = match result {
+            Ok(report) => {
+                self.facts.copied_bytes = report.copied_bytes;
+                self.facts.progress.complete();
+                ExportInput::SnapshotSent
+            }
+            Err(reason) => ExportInput::SnapshotFailed(reason.clone()),
+        };
+        self.input(below, input);
+        self.send_changes(below);
+    }
+
+    /// Sends a change, or keeps it until the end of the snapshot. Returns false if too many changes wait.
+    pub fn send_change(&mut self, base: &mut Base, bytes: &[u8]) -> bool {
+        self.facts.progress.bytes += bytes.len() as u64;
+        if let Some(handle) = self.handle.filter(|_| self.machine.state() != ExportState::Snapshotting) {
+            base.write_to(handle, &mut None, bytes);
+            base.core.record_output(handle, self.waiting_bytes(base).unwrap_or(0));
+        } else {
+            let limit = base.core.config.client_output_buffer_limit.replica.hard_bytes;
+            self.add_changes(bytes);
+            self.is_over_limit |=
+                self.changes_bytes > if limit == 0 { UNLIMITED_CHANGES_MAX_BYTES } else { limit };
+        }
+        !self.is_over_limit
+    }
+
+    fn carry_out(&mut self, below: &mut Below<'_>, outputs: Vec<ExportOutput>) {
+        self.facts.record_state(below, self.machine.state_word());
+        let name = self.facts.name.to_string();
+        for output in outputs {
+            match output {
+                ExportOutput::Connect => self.connect(below),
+                ExportOutput::SendAuth => {
+                    let (user, password) =
+                        (below.core.config.primary_user.clone(), below.core.config.primary_auth.clone());
+                    let words =
+                        [Some(b"AUTH".to_vec()), Some(user).filter(|user| !user.is_empty()), Some(password)];
+                    self.send(below, &words.into_iter().flatten().collect::<Vec<_>>());
+                }
+                ExportOutput::SendEstablish => {
+                    let source = self.facts.source.map(|id| id.to_string()).unwrap_or_default();
+                    let words =
+                        ["CLUSTER", "SYNCSLOTS", "ESTABLISH", "SOURCE", &source, "NAME", &name, "SLOTSRANGE"];
+                    self.send(
+                        below,
+                        &words
+                            .map(str::to_owned)
+                            .into_iter()
+                            .chain(self.facts.range_words())
+                            .collect::<Vec<_>>(),
+                    );
+                }
+                ExportOutput::SendStatus => {
+                    self.send(below, &["CLUSTER", "SYNCSLOTS", "STATUS", "NAME", &name])
+                }
+                ExportOutput::Send(message) => self.send_message(below, message),
+                ExportOutput::BeginSnapshot => self.begin_snapshot(below),
+                ExportOutput::CancelSnapshot if std::mem::take(&mut self.has_child) => {
+                    below.cancel_snapshot()
+                }
+                ExportOutput::CancelSnapshot => {}
+                ExportOutput::PauseWrites => self.hold = Some(Hold::Writes),
+                ExportOutput::PauseAll => (self.hold, self.wants_grant) = (Some(Hold::All), true),
+                ExportOutput::Release => {
+                    self.reclaim(below, None);
+                    (self.hold, self.wants_grant) = (None, false);
+                    below.resume_deferred();
+                }
+                ExportOutput::Revoke { epoch_max } => {
+                    below.warn("A granted slot migration is revoked.");
+                    self.reclaim(below, Some(epoch_max));
+                }
+                ExportOutput::Close => {
+                    self.handle.take().into_iter().for_each(|handle| below.core.close(handle, Close::Now))
+                }
+                ExportOutput::Ended(outcome, message) => {
+                    self.facts.record_end(below, outcome, message);
+                    self.has_ended = true;
+                }
+            }
+        }
+    }
+
+    /// Tells the cluster state machine to claim granted slots again, if they still belong to this node.
+    fn reclaim(&mut self, below: &mut Below<'_>, above_epoch: Option<u64>) {
+        if self.hold == Some(Hold::All) && !std::mem::replace(&mut self.is_reclaiming, true) {
+            below
+                .host
+                .cluster_bus()
+                .notify(NodeMessage::Reclaim { slots: self.facts.slots.clone(), above_epoch });
+        }
+    }
+
+    fn connect(&mut self, below: &mut Below<'_>) {
+        (self.ticket, self.decoder) = (below.new_ticket(), Decoder::new());
+        let node = below
+            .view()
+            .and_then(|view| view.node_by_name(self.target.as_bytes()))
+            .filter(|node| !node.host.is_empty());
+        match node.map(|node| (node.host.to_string(), node.client_port(false))) {
+            Some((host, port)) => below.ask(Action::ConnectTarget { ticket: self.ticket, host, port }),
+            None => self.input(below, ExportInput::Unreachable("target node not found".to_owned())),
+        }
+    }
+
+    fn waiting_bytes(&self, base: &Base) -> Option<usize> {
+        base.waiting_bytes(self.handle?)
+    }
+
+    fn send(&self, base: &mut Base, words: &[impl AsRef<[u8]>]) {
+        if let Some(handle) = self.handle {
+            base.write_to(handle, &mut None, &encoded(words));
+        }
+    }
+
+    fn send_message(&mut self, below: &mut Below<'_>, message: LinkMessage) {
+        self.send_changes(below);
+        if message == LinkMessage::Paused {
+            // The libraries go last, so that those of the meantime are included.
+            for code in
+                below.dataset.libraries.iter().map(|(_, library)| library.code.clone()).collect::<Vec<_>>()
+            {
+                self.send(below, &[b"FUNCTION".as_slice(), b"LOAD", b"REPLACE", &code]);
+            }
+        }
+        let mut words = vec!["CLUSTER", "SYNCSLOTS", word_of(message)];
+        let (most, least);
+        if let LinkMessage::FailoverGranted { epoch_max, above } = message {
+            (most, least) = (epoch_max.to_string(), above.to_string());
+            words.extend(["EPOCH", &most, "ABOVE", &least]);
+        }
+        self.send(below, &words);
+    }
+
+    /// Sends the changes that have waited for the end of the snapshot.
+    fn send_changes(&mut self, base: &mut Base) {
+        if self.machine.state() != ExportState::Snapshotting {
+            let (Some(handle), changes) = (self.handle, std::mem::take(&mut self.changes)) else { return };
+            self.changes_bytes = 0;
+            changes.into_iter().for_each(|block| base.share_with(handle, &Arc::new(block)));
+        }
+    }
+
+    fn add_changes(&mut self, bytes: &[u8]) {
+        self.changes_bytes += bytes.len() as u64;
+        match self.changes.back_mut() {
+            Some(block) if block.len() + bytes.len() <= CHANGES_BLOCK_BYTES => block.extend_from_slice(bytes),
+            _ => {
+                let mut block = Vec::with_capacity(bytes.len().max(CHANGES_BLOCK_BYTES));
+                block.extend_from_slice(bytes);
+                self.changes.push_back(block);
+            }
+        }
+    }
+
+    fn begin_snapshot(&mut self, below: &mut Below<'_>) {
+        if below.snapshots.running().is_some() || below.dataset.is_loading() {
+            return;
+        }
+
+        let database = below.dataset.keys().database(0);
+        let keys_total = self.facts.slots.iter().map(|slot| database.slot_len(slot) as u64).sum();
+        self.facts.progress.keys_total = keys_total;
+        self.facts.progress.began = Some(below.now.monotonic);
+        self.has_child = true;
+        // Targets ignore capabilities that they do not know.
+        self.send(below, &["CLUSTER", "SYNCSLOTS", "CAPA", "KEYS", &keys_total.to_string()]);
+        let mut context = below.snapshot_context();
+        (context.options.as_commands, context.options.only_slots) =
+            (true, Some(self.facts.slots.as_slice().to_vec()));
+        match below.begin_snapshot(SnapshotTarget::Slots, &context) {
+            Ok(_) => self.input(below, ExportInput::SnapshotBegan),
+            Err(reason) => self.input(below, ExportInput::SnapshotFailed(reason)),
+        }
+    }
+}
+
+/// Converts the answer of the cluster state machine to a grant.
+pub(super) fn input_after_grant(result: CommandResult) -> ExportInput {
+    match result.map(|reply| reply.number()) {
+        Ok(Some(config_epoch)) => ExportInput::GrantMade { config_epoch },
+        Ok(None) => ExportInput::NotGranted(NO_EPOCH.to_owned()),
+        Err(reason) => ExportInput::NotGranted(reason.into_owned()),
+    }
+}
+
+fn owner_of(view: &ClusterView, slots: &SlotRanges, target: NodeId) -> SlotsOf {
+    let target = view.node_by_name(target.as_bytes()).map(|node| node.key);
+    let owners = || slots.iter().map(|slot| view.owners.get(slot));
+    let is_mine = |owner: Option<NodeKey>| owner == Some(view.myself);
+    if owners().all(is_mine) {
+        SlotsOf::Mine
+    } else if owners().any(is_mine) {
+        SlotsOf::Partly
+    } else if target.is_some() && owners().all(|owner| owner == target) {
+        SlotsOf::Target
+    } else {
+        SlotsOf::Others
+    }
+}
+
+/// Whether a target is unknown, is not a primary any more, or has failed without a replica that can replace it.
+fn is_gone(view: &ClusterView, target: NodeId) -> bool {
+    let Some(node) = view.node_by_name(target.as_bytes()) else { return true };
+    if !node.flags.has(NodeFlags::PRIMARY) {
+        return true;
+    }
+    let may_be_replaced = view.replicas_of(node.key).any(|replica| !replica.flags.has(NodeFlags::FAILED));
+    node.flags.has(NodeFlags::FAILED) && !may_be_replaced
+}
+
+/// Converts a reply or a command of the target.
+fn read_value(value: &Value) -> Option<ExportInput> {
+    if let Some(error) = value.as_error() {
+        return Some(ExportInput::Reply(Err(error.into_owned())));
+    }
+    let Some(words) = value.as_elements() else {
+        return value.as_text().map(|text| ExportInput::Reply(Ok(text.into_owned())));
+    };
+    let words: Vec<&[u8]> = words.iter().filter_map(Value::as_bytes).collect();
+    let [cluster, syncslots, word, ..] = words.as_slice() else { return None };
+    if !cluster.eq_ignore_ascii_case(b"CLUSTER") || !syncslots.eq_ignore_ascii_case(b"SYNCSLOTS") {
+        return None;
+    }
+    message_of(word, None).map(ExportInput::Message)
+}

@@ -1,0 +1,141 @@
+//! The facts about a migration that operators see, in CLUSTER GETSLOTMIGRATIONS and in the log.
+
+use crate::base::Below;
+use shoal_cluster::slot_migration::JobName;
+use shoal_cluster::slot_migration::Outcome;
+use shoal_cluster::{NodeId, SlotRanges, SlotSet};
+use shoal_config::LogLevel;
+use shoal_state_machine::{Monotonic, Now};
+
+/// The data of a migration, for CLUSTER GETSLOTMIGRATIONS.
+#[derive(Clone, Debug)]
+pub(crate) struct JobFacts {
+    pub name: JobName,
+    pub is_import: bool,
+    pub slots: SlotRanges,
+    /// The same slots as a set, for fast lookup.
+    pub set: Box<SlotSet>,
+    /// The source node. `None` for an import that runs on another node.
+    pub source: Option<NodeId>,
+    pub target: Option<NodeId>,
+    pub created_s: u64,
+    pub updated_s: u64,
+    pub acknowledged_s: u64,
+    pub state: &'static str,
+    pub message: String,
+    /// The number of bytes that were copied while the child wrote.
+    pub copied_bytes: u64,
+    pub progress: Progress,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    /// The number of keys when the export began. 0 at a target whose source does not tell it.
+    pub keys_total: u64,
+    /// The number of keys that the child has written, or that have arrived.
+    pub keys: u64,
+    /// All keys of the snapshot were sent, or have arrived.
+    pub is_complete: bool,
+    /// The number of bytes that were sent or received.
+    pub bytes: u64,
+    /// The start time of the snapshot.
+    pub began: Option<Monotonic>,
+}
+
+impl Progress {
+    pub(super) fn complete(&mut self) {
+        self.keys_total = self.keys_total.max(self.keys);
+        (self.keys, self.is_complete) = (self.keys_total, true);
+    }
+
+    /// The share of the keys that has been sent, in percent.
+    pub fn percent(self) -> u64 {
+        if self.is_complete {
+            100
+        } else {
+            (self.keys * 100).checked_div(self.keys_total).unwrap_or(0).min(99)
+        }
+    }
+
+    /// The estimated time for the remaining keys. `None` before the first key was written.
+    pub fn remaining_ms(self, now: Monotonic) -> Option<u64> {
+        let elapsed_ms = now.ms_since(self.began?);
+        let left = self.keys_total.saturating_sub(self.keys);
+        left.saturating_mul(elapsed_ms).checked_div(self.keys).filter(|_| self.keys_total > 0)
+    }
+}
+
+impl JobFacts {
+    pub(super) fn new(now: Now, name: JobName, slots: SlotRanges, is_import: bool) -> Self {
+        let set = Box::new(slots.to_set());
+        Self {
+            name,
+            is_import,
+            slots,
+            set,
+            source: None,
+            target: None,
+            created_s: now.unix_s(),
+            updated_s: now.unix_s(),
+            acknowledged_s: now.unix_s(),
+            state: "",
+            message: String::new(),
+            copied_bytes: 0,
+            progress: Progress::default(),
+        }
+    }
+
+    /// Describes the migration for the log.
+    pub(super) fn describe(&self) -> String {
+        let (operation, role, other) = match self.is_import {
+            true => ("import", "source_node_id", self.source),
+            false => ("export", "target_node_id", self.target),
+        };
+        let other = other.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
+        format!(
+            "{{name: {}, operation: {operation}, {role}: {other}, slots: {}}}",
+            self.name,
+            self.slots_text()
+        )
+    }
+
+    /// The slot ranges in the format of Valkey, such as `0-99 200-200`.
+    pub fn slots_text(&self) -> String {
+        let ranges = self.slots.as_slice().iter().map(|(first, last)| format!("{first}-{last}"));
+        ranges.collect::<Vec<_>>().join(" ")
+    }
+
+    /// Returns the first and the last slot of each range as text.
+    pub(super) fn range_words(&self) -> impl Iterator<Item = String> {
+        self.slots.as_slice().iter().flat_map(|(first, last)| [first.to_string(), last.to_string()])
+    }
+
+    /// Records the state of a job. Logs the change and saves its time.
+    pub fn record_state(&mut self, below: &mut Below<'_>, state: &'static str) {
+        if self.state == state {
+            return;
+        }
+        if !self.state.is_empty() {
+            let text =
+                format!("Slot migration {} state transition: {} -> {state}", self.describe(), self.state);
+            below.notice(&text);
+        }
+        self.state = state;
+        self.updated_s = below.now.unix_s();
+    }
+
+    pub fn record_end(&mut self, below: &mut Below<'_>, outcome: Outcome, message: String) {
+        let level = if outcome == Outcome::Failed { LogLevel::Warning } else { LogLevel::Notice };
+        let shown = if message.is_empty() { "none" } else { &message };
+        let text = format!(
+            "Slot migration {} finished. State: {}, Message: {shown}",
+            self.describe(),
+            outcome.word()
+        );
+        below.host.log(level, &text);
+        if outcome == Outcome::Success {
+            self.progress.complete();
+        }
+        self.message = message;
+    }
+}

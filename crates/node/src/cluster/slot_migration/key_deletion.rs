@@ -1,0 +1,120 @@
+//! Deletes the keys of slots that belong to other nodes now. Each turn of the event loop deletes only a few keys, so that
+//! clients do not wait. The keys are hidden from clients until then. A slot is not used again before all of its old keys are
+//! deleted.
+
+use crate::base::{Base, Below, Cause};
+use shoal_cluster::{SlotRanges, SlotSet};
+use shoal_protocol::OwnedRequest;
+use shoal_store::table::Item;
+
+/// The maximum number of keys that are deleted in one turn of the event loop. This takes a fraction of a millisecond.
+const KEYS_PER_TURN: usize = 256;
+
+/// The maximum number of keys in one command of the stream.
+const KEYS_PER_COMMAND: usize = 64;
+
+/// The slots whose keys must be deleted or hidden.
+#[derive(Debug, Default)]
+pub(super) struct Drops {
+    slots: Option<Box<SlotSet>>,
+    /// Slots whose keys are hidden, but not deleted yet. A replica may still win an election and claim these slots.
+    kept: SlotSet,
+}
+
+impl Drops {
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_none()
+    }
+
+    pub fn add(&mut self, slots: &SlotRanges) {
+        if slots.is_empty() {
+            return;
+        }
+        let set = self.slots.get_or_insert_default();
+        for slot in slots.iter() {
+            set.insert(slot);
+            self.kept.remove(slot);
+        }
+    }
+
+    pub fn keep(&mut self, slots: &SlotRanges) {
+        for slot in slots.iter() {
+            if !self.slots.as_ref().is_some_and(|set| set.contains(slot)) {
+                self.kept.insert(slot);
+            }
+        }
+    }
+
+    /// All slots whose keys are hidden from clients.
+    pub fn hidden(&self) -> impl Iterator<Item = u16> + '_ {
+        self.slots().chain(self.kept.iter())
+    }
+
+    pub fn slots(&self) -> impl Iterator<Item = u16> + '_ {
+        self.slots.iter().flat_map(|set| set.iter())
+    }
+
+    pub fn contains_any(&self, slots: &SlotRanges) -> bool {
+        self.slots.as_ref().is_some_and(|set| slots.iter().any(|slot| set.contains(slot)))
+    }
+
+    /// Deletes the keys of one turn. Returns whether a slot has become empty.
+    pub fn delete_some(&mut self, below: &mut Below<'_>) -> bool {
+        let (mut left, mut has_emptied) = (KEYS_PER_TURN, false);
+        while left > 0 {
+            let Some(slot) = self.slots().next() else { break };
+            left -= delete_keys(below, slot, left).min(left);
+            if below.dataset.keys().database(0).slot_len(slot) == 0 {
+                self.remove(slot);
+                has_emptied = true;
+            }
+        }
+        has_emptied
+    }
+
+    /// Deletes all keys of some slots immediately, because the slots will be used again.
+    pub fn delete_now(&mut self, below: &mut Below<'_>, slots: &SlotRanges) {
+        for slot in slots.iter() {
+            delete_keys(below, slot, usize::MAX);
+            self.remove(slot);
+        }
+    }
+
+    fn remove(&mut self, slot: u16) {
+        self.kept.remove(slot);
+        if let Some(set) = &mut self.slots {
+            set.remove(slot);
+            if set.is_empty() {
+                self.slots = None;
+            }
+        }
+    }
+}
+
+/// Reports the keys of slots that this node no longer serves to tracking clients.
+pub(super) fn invalidate_slots(base: &mut Base, slots: &SlotRanges) {
+    let (observers, mut audience) = base.observers(None);
+    observers.tracking.invalidate_slots(&mut audience, slots);
+}
+
+/// Deletes at most `limit` keys of a slot, also on the replicas. Returns the number of deleted keys.
+fn delete_keys(below: &mut Below<'_>, slot: u16, limit: usize) -> usize {
+    invalidate_slots(below, &[slot].into_iter().collect());
+    below.base.change(below.now, Cause::LostSlot, None, |context| {
+        let mut keys: Vec<Vec<u8>> = Vec::new();
+        context.database().slot_entries(slot, limit, |entry| keys.push(entry.key().to_vec()));
+        if context.database().slot_len(slot) <= limit {
+            let garbage = context.database_mut().clear_slot(slot);
+            context.keyspace.discard(garbage);
+        }
+        for key in &keys {
+            context.database().find(key).into_iter().for_each(|found| context.remove(found));
+            context.changed(key);
+        }
+        for part in keys.chunks(KEYS_PER_COMMAND).filter(|_| !context.effects.skip_propagation) {
+            let words = std::iter::once(b"DEL".as_slice()).chain(part.iter().map(Vec::as_slice));
+            context.effects.expired_deletions.push((0, OwnedRequest::new(words)));
+        }
+        keys.len()
+    })
+}

@@ -1,0 +1,546 @@
+//! Atomic slot migration, the part for keys and clients. It carries out the outputs of the state machines in
+//! [`shoal_cluster::slot_migration`].
+//!
+//! ```text
+//!  export.rs        a child writes the keys of the slots ─▶ pipe ─▶ link     changes wait meanwhile, then follow
+//!  import.rs        commands of the link run as those of a primary; the keys are hidden until this node owns the slots
+//!  key_deletion.rs  the keys of lost slots and of failed imports are deleted piece by piece
+//! ```
+//!
+//! Two commands in the stream tell replicas about an import. They are also in the append-only file. CLUSTER SYNCSLOTS
+//! ESTABLISH begins the import, and CLUSTER SYNCSLOTS FINISH ends it. A snapshot lists the running imports. So a node that
+//! is promoted or restarted during an import knows which keys it must delete.
+//!
+//! | node | recovery |
+//! |---|---|
+//! | promoted replica of the target | It deletes the keys of slots that it does not own. |
+//! | restarted target | It deletes these keys before it serves clients. |
+//! | restarted source | It forgets the migration; nodes.conf has its slots. It deletes the loaded keys of `givenSlots`. |
+//! | elected replica | `givenSlots` names the slots of others. After a crash, the next start deletes their remaining keys. |
+
+mod export;
+mod facts;
+mod import;
+mod key_deletion;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use facts::JobFacts;
+pub(crate) use import::EpochBounds;
+
+use crate::base::{Base, Below, Hold};
+use crate::dataset::ImportMark;
+use crate::host::SnapshotReport;
+use export::{ExportJob, input_after_grant};
+use import::ImportJob;
+use key_deletion::{Drops, invalidate_slots};
+use shoal_cluster::slot_migration::{ExportInput, ImportInput, JobName, Outcome};
+use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeId, SlotRanges, SlotSet};
+use shoal_protocol::slot::SLOT_COUNT;
+use shoal_server_core::{ClientKind, Close, Handle, Identity, Session};
+use shoal_state_machine::Monotonic;
+use shoal_store::Keyspace;
+use std::collections::VecDeque;
+
+/// The maximum number of running migrations on one node. Further migrations are refused.
+pub const JOBS_MAX: usize = 16;
+
+/// A job, by its name and whether it is an import.
+pub(crate) type JobKey = (JobName, bool);
+
+#[derive(Debug, Default)]
+pub(crate) struct Migrations {
+    exports: Vec<ExportJob>,
+    imports: Vec<ImportJob>,
+    /// The finished migrations, the newest first.
+    past: VecDeque<JobFacts>,
+    /// Slots that were granted, but stay with this node. They are not served until the cluster state machine has claimed them
+    /// again.
+    reclaiming: Vec<SlotRanges>,
+    drops: Drops,
+    /// [`Migrations::tick`] must run soon.
+    is_urgent: bool,
+}
+
+impl Migrations {
+    /// All migrations. The order is running exports, running imports, and finished migrations. The newest ones come first in
+    /// each group.
+    pub fn facts(&mut self, keys: &Keyspace) -> impl Iterator<Item = &JobFacts> {
+        self.imports.iter_mut().for_each(|job| job.count_keys(keys));
+        self.exports
+            .iter()
+            .rev()
+            .map(ExportJob::facts)
+            .chain(self.imports.iter().rev().map(ImportJob::facts))
+            .chain(&self.past)
+    }
+
+    pub fn is_exporting(&self, slot: u16) -> bool {
+        self.exports.iter().any(|job| job.facts().set.contains(slot))
+    }
+
+    pub fn is_importing(&self, slot: u16) -> bool {
+        self.imports.iter().any(|job| job.facts().set.contains(slot))
+    }
+
+    /// Whether `count` more migrations can begin.
+    pub fn has_room(&self, count: usize) -> bool {
+        self.exports.len() + self.imports.len() + count <= JOBS_MAX
+    }
+
+    /// The time at which [`Migrations::tick`] must run next.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        let urgent = self.is_urgent.then_some(Monotonic(0));
+        let exports = self.exports.iter().filter_map(ExportJob::next_deadline);
+        let imports = self.imports.iter().filter_map(ImportJob::next_deadline);
+        exports.chain(imports).chain(urgent).min()
+    }
+
+    /// Takes the changes of exported slots from the change log, and the imports of a snapshot that was loaded.
+    #[inline]
+    pub fn read_changes(&mut self, below: &mut Below<'_>) {
+        if !below.changes.exported.is_empty() {
+            self.pass_on_changes(below);
+        }
+        if let Some((marks, joins)) = below.dataset.take_loaded_imports() {
+            self.follow_imports(below, marks, joins);
+        }
+    }
+
+    /// Runs the tasks that are due. `has_acknowledged` tells whether all replicas have an offset.
+    pub fn tick(&mut self, below: &mut Below<'_>, has_acknowledged: impl Fn(u64) -> bool) {
+        self.is_urgent = false;
+        self.each_export(below, |_| true, ExportJob::tick);
+        self.each_import(below, |_| true, |job, below, drops| job.tick(below, drops, &has_acknowledged));
+    }
+
+    /// Records an acknowledgement of a replica. An import may have waited for it.
+    pub fn record_acknowledged(&mut self) {
+        self.is_urgent |= self.imports.iter().any(|job| job.next_deadline().is_some());
+    }
+
+    /// Records that data was sent to a client. An export may have waited for this.
+    #[inline]
+    pub fn record_sent(&mut self, handle: Handle) {
+        self.is_urgent |= self.exports.iter().any(|job| job.waits_for_output_of(handle));
+    }
+
+    /// Aborts all migrations, because all keys were deleted.
+    pub fn see_flush(&mut self, below: &mut Below<'_>) {
+        const REASON: &str = "Data was flushed";
+        self.export_input(below, |_| true, &ExportInput::Abort(REASON));
+        self.import_input(below, |_| true, &ImportInput::Abort(REASON.to_owned()));
+    }
+
+    /// Handles the end of a link to a source or a target, whichever side has closed it.
+    pub fn link_lost(&mut self, below: &mut Below<'_>, handle: Handle) {
+        self.each_export(below, |job| job.has_link(handle), ExportJob::link_lost);
+        self.each_import(below, |job| job.has_link(handle), ImportJob::link_lost);
+    }
+
+    /// Begins to move slots to another primary. The caller has checked the arguments.
+    pub fn begin_export(
+        &mut self,
+        below: &mut Below<'_>,
+        view: &ClusterView,
+        slots: SlotRanges,
+        target: NodeId,
+    ) {
+        self.exports.push(ExportJob::begin(below, view, slots, target));
+        self.refresh(below);
+    }
+
+    /// Cancels all exports. Returns false if there are none.
+    pub fn cancel_exports(&mut self, below: &mut Below<'_>) -> bool {
+        self.export_input(below, |_| true, &ExportInput::Cancel)
+    }
+
+    /// Accepts the connection that [`Action::ConnectTarget`] asked for.
+    pub fn target_connected(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Handle {
+        let mut session = below.base.core.new_session(below.now, identity);
+        (session.kind, session.is_authenticated, session.no_evict) = (ClientKind::Export, true, true);
+        let handle = below.core.clients.insert(session);
+        if !self.each_export(below, |job| job.has_ticket(ticket), |job, below| job.connected(below, handle)) {
+            below.core.close(handle, Close::Now);
+        }
+        handle
+    }
+
+    /// Handles a failed connection that [`Action::ConnectTarget`] asked for. `reason` is the error text of the system.
+    pub fn target_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
+        self.export_input(below, |job| job.has_ticket(ticket), &ExportInput::Unreachable(reason.to_owned()));
+    }
+
+    /// Handles bytes from the target of a migration. The target sends replies and commands.
+    pub fn target_input(&mut self, below: &mut Below<'_>, handle: Handle, bytes: &[u8]) {
+        self.is_urgent |=
+            self.each_export(below, |job| job.has_link(handle), |job, below| job.receive(below, bytes));
+    }
+
+    /// Whether the node can take more bytes of the keys.
+    pub fn wants_snapshot_bytes(&self, base: &Base) -> bool {
+        self.exports.iter().all(|job| !job.has_child() || job.wants_bytes(base))
+    }
+
+    /// Sends bytes of the keys to the target.
+    pub fn snapshot_chunk(&mut self, below: &mut Below<'_>, bytes: &[u8]) {
+        self.exports.iter_mut().filter(|job| job.has_child()).for_each(|job| job.send_chunk(below, bytes));
+    }
+
+    /// Handles the end of any snapshot. The next export may have waited for it.
+    pub fn snapshot_ended(&mut self, below: &mut Below<'_>, result: &Result<SnapshotReport, String>) {
+        self.each_export(below, ExportJob::has_child, |job, below| job.snapshot_ended(below, result));
+        self.is_urgent = true;
+    }
+
+    /// Begins an import that its source has announced on this connection. The caller has checked the arguments.
+    pub fn begin_import(
+        &mut self,
+        below: &mut Below<'_>,
+        (handle, session): (Handle, &mut Session),
+        (name, source): (JobName, NodeId),
+        slots: SlotRanges,
+    ) {
+        // Existing keys in these slots are left over from earlier.
+        self.drop_at_once(below, &slots);
+        (session.kind, session.no_evict) = (ClientKind::Import, true);
+        self.imports.push(ImportJob::begin(below, name, slots, Some((source, handle))));
+        self.hide_slots(below);
+    }
+
+    /// Records an import that runs on this node's primary, or that a file describes.
+    pub fn follow_import(&mut self, below: &mut Below<'_>, name: JobName, slots: SlotRanges) {
+        if self.has_room(1) && self.imports.iter().all(|job| job.facts().name != name) {
+            self.imports.push(ImportJob::begin(below, name, slots, None));
+            self.hide_slots(below);
+        }
+    }
+
+    /// The status of an import, as its source receives it.
+    pub fn import_status(&self, name: JobName) -> &'static str {
+        if let Some(job) = self.imports.iter().find(|job| job.facts().name == name) {
+            return job.status();
+        }
+        let past = self.past.iter().find(|facts| facts.is_import && facts.name == name);
+        match past {
+            Some(facts) if facts.state == Outcome::Success.word() => "success",
+            Some(_) => "failed",
+            None => "unknown",
+        }
+    }
+
+    /// Handles the end of an import on the primary.
+    pub fn import_finished(
+        &mut self,
+        below: &mut Below<'_>,
+        name: JobName,
+        is_success: bool,
+        message: String,
+    ) {
+        self.import_input(
+            below,
+            |job| job.facts().name == name,
+            &ImportInput::Finished { is_success, message },
+        );
+    }
+
+    /// The facts of the import whose source has this connection.
+    pub fn import_of(&mut self, handle: Handle) -> Option<&mut JobFacts> {
+        self.imports.iter_mut().find(|job| job.has_link(handle)).map(ImportJob::facts_mut)
+    }
+
+    /// Handles a message of a source. Returns false if this connection has no import.
+    pub fn import_message(
+        &mut self,
+        below: &mut Below<'_>,
+        (handle, session): (Handle, &mut Session),
+        word: &[u8],
+        bounds: Option<EpochBounds>,
+    ) -> bool {
+        let own = &mut Some((handle, session));
+        self.each_import(
+            below,
+            |job| job.has_link(handle),
+            |job, below, drops| job.receive(below, drops, own, word, bounds),
+        )
+    }
+
+    /// Aborts the import of a source whose command has failed.
+    pub fn abort_import(
+        &mut self,
+        below: &mut Below<'_>,
+        (handle, session): (Handle, &mut Session),
+        reason: &str,
+    ) {
+        let (own, input) = (&mut Some((handle, session)), ImportInput::Abort(reason.to_owned()));
+        self.each_import(
+            below,
+            |job| job.has_link(handle),
+            |job, below, drops| job.input(below, drops, input.clone(), own),
+        );
+    }
+
+    pub fn has_keys_to_drop(&self) -> bool {
+        !self.drops.is_empty()
+    }
+
+    /// Deletes some keys of lost slots. Must be called once in each turn of the event loop.
+    pub fn drop_keys(&mut self, below: &mut Below<'_>) {
+        if self.drops.is_empty() || below.pauses.is_script_running() {
+            return;
+        }
+        if below.is_replica() {
+            self.forget_drops(below);
+        } else if self.drops.delete_some(below) {
+            self.record_dropped(below);
+        }
+    }
+
+    /// The next command that a job has for the cluster state machine. Its result goes to [`Migrations::command_ended`].
+    #[inline]
+    pub(super) fn take_command(&mut self) -> Option<(JobKey, ClusterCommand)> {
+        let of_export =
+            self.exports.iter_mut().find_map(|job| Some(((job.facts().name, false), job.take_command()?)));
+        of_export.or_else(|| {
+            self.imports.iter_mut().find_map(|job| Some(((job.facts().name, true), job.take_command()?)))
+        })
+    }
+
+    pub(super) fn command_ended(
+        &mut self,
+        below: &mut Below<'_>,
+        (name, is_import): JobKey,
+        result: CommandResult,
+    ) {
+        if is_import {
+            self.each_import(
+                below,
+                |job| job.facts().name == name,
+                |job, below, drops| job.claimed(below, drops, &result),
+            );
+        } else {
+            self.export_input(below, |job| job.facts().name == name, &input_after_grant(result));
+        }
+    }
+
+    /// Handles a requested epoch, after a majority of the primaries knows it.
+    pub(super) fn epoch_agreed(&mut self, below: &mut Below<'_>, ticket: u64, epoch: u64) {
+        self.import_input(below, |job| job.has_ticket(ticket), &ImportInput::EpochAgreed(epoch));
+    }
+
+    /// Serves slots again that were granted. The cluster state machine has claimed them again.
+    pub(super) fn slots_reclaimed(&mut self, below: &mut Below<'_>, slots: &SlotRanges) {
+        if let Some(index) = self.reclaiming.iter().position(|other| other == slots) {
+            self.reclaiming.swap_remove(index);
+            self.refresh(below);
+            below.resume_deferred();
+        }
+    }
+
+    pub(super) fn see_view(&mut self, below: &mut Below<'_>, view: &ClusterView) {
+        self.each_export(below, |_| true, |job, below| job.see_view(below, view));
+        if !below.dataset.is_loading() {
+            self.each_import(below, |_| true, |job, below, drops| job.see_view(below, drops, view));
+        }
+    }
+
+    /// Handles imports that were running when the loaded data was saved. A primary deletes their keys immediately. A replica
+    /// waits for its primary.
+    pub(super) fn after_loading(&mut self, below: &mut Below<'_>) {
+        if let Some(view) = below.view().cloned() {
+            self.see_view(below, &view);
+        }
+        if !self.drops.is_empty() && !below.is_replica() {
+            self.drop_at_once(below, &self.drops.slots().collect());
+        }
+    }
+
+    /// Discards the list of slots, because this node is a replica now. Its primary deletes the keys.
+    pub(super) fn forget_drops(&mut self, base: &mut Base) {
+        self.drops = Drops::default();
+        self.hide_slots(base);
+    }
+
+    /// Hides the keys of slots that belong to other nodes now.
+    pub(super) fn keep_hidden(&mut self, base: &mut Base, slots: &SlotRanges) {
+        invalidate_slots(base, slots);
+        self.drops.keep(slots);
+        self.hide_slots(base);
+    }
+
+    /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped, because they were
+    /// emptied before their first key arrived.
+    pub(super) fn drop_slots(&mut self, base: &mut Base, slots: &SlotRanges) {
+        let slots = slots.iter().filter(|&slot| !self.is_importing(slot)).collect();
+        invalidate_slots(base, &slots);
+        self.drops.add(&slots);
+        self.hide_slots(base);
+    }
+
+    /// Deletes the keys of slots that belong to other nodes, after this replica was promoted. Its primary may have given slots
+    /// away without deleting their keys on its replicas. Slots that are being imported manually stay.
+    pub(super) fn drop_keys_of_others(&mut self, base: &mut Base) {
+        let Some(view) = base.view() else { return };
+        let is_anothers = |slot: &u16| {
+            view.owners.get(*slot).is_some_and(|owner| owner != view.myself)
+                && !view.importing.contains_key(slot)
+        };
+        let slots = (0..SLOT_COUNT).filter(|&slot| base.dataset.keys().database(0).slot_len(slot) > 0);
+        self.drop_slots(base, &slots.filter(is_anothers).collect());
+    }
+
+    /// Deletes old keys of slots that have returned or are being imported manually. They must be deleted now, because the slots
+    /// are used again.
+    pub(super) fn finish_drops_of_own_slots(&mut self, below: &mut Below<'_>, view: &ClusterView) {
+        let own: SlotRanges = self
+            .drops
+            .hidden()
+            .filter(|slot| view.owns(*slot) || view.importing.contains_key(slot))
+            .collect();
+        if !own.is_empty() {
+            self.drop_at_once(below, &own);
+        }
+    }
+
+    fn drop_at_once(&mut self, below: &mut Below<'_>, slots: &SlotRanges) {
+        self.drops.delete_now(below, slots);
+        self.record_dropped(below);
+    }
+
+    /// Continues imports that have waited for the deletion of keys.
+    fn record_dropped(&mut self, below: &mut Below<'_>) {
+        self.each_import(below, |_| true, ImportJob::see_drops);
+        self.hide_slots(below);
+    }
+
+    /// Records the imports that a snapshot describes. If `joins` is false, they replace the recorded imports of the old dataset.
+    fn follow_imports(&mut self, below: &mut Below<'_>, marks: Vec<ImportMark>, joins: bool) {
+        self.imports.retain(|job| joins || !job.is_elsewhere());
+        for (name, ranges) in marks {
+            if let Some(name) = JobName::parse(name.as_bytes()) {
+                self.follow_import(
+                    below,
+                    name,
+                    ranges.into_iter().flat_map(|(first, last)| first..=last).collect(),
+                );
+            }
+        }
+        self.hide_slots(below);
+    }
+
+    fn pass_on_changes(&mut self, base: &mut Base) {
+        for (slot, bytes) in base.changes.exported.take() {
+            if let Some(job) =
+                self.exports.iter_mut().find(|job| job.takes_changes() && job.facts().set.contains(slot))
+            {
+                self.is_urgent |= !job.send_change(base, &bytes);
+            }
+        }
+    }
+
+    fn export_input(
+        &mut self,
+        below: &mut Below<'_>,
+        is_meant: impl Fn(&ExportJob) -> bool,
+        input: &ExportInput,
+    ) -> bool {
+        self.each_export(below, is_meant, |job, below| job.input(below, input.clone()))
+    }
+
+    fn import_input(
+        &mut self,
+        below: &mut Below<'_>,
+        is_meant: impl Fn(&ImportJob) -> bool,
+        input: &ImportInput,
+    ) {
+        self.each_import(below, is_meant, |job, below, drops| {
+            job.input(below, drops, input.clone(), &mut None)
+        });
+    }
+
+    /// Lets some exports act. They first get all earlier changes, which must precede their next messages. Returns false if no
+    /// export was meant.
+    fn each_export(
+        &mut self,
+        below: &mut Below<'_>,
+        is_meant: impl Fn(&ExportJob) -> bool,
+        mut act: impl FnMut(&mut ExportJob, &mut Below<'_>),
+    ) -> bool {
+        self.pass_on_changes(below);
+        let is_any =
+            self.exports.iter_mut().filter(|job| is_meant(job)).map(|job| act(job, below)).count() > 0;
+        if is_any {
+            self.refresh(below);
+        }
+        is_any
+    }
+
+    /// Lets some imports act. Returns false if no import was meant.
+    fn each_import(
+        &mut self,
+        below: &mut Below<'_>,
+        is_meant: impl Fn(&ImportJob) -> bool,
+        mut act: impl FnMut(&mut ImportJob, &mut Below<'_>, &mut Drops),
+    ) -> bool {
+        let is_any = self
+            .imports
+            .iter_mut()
+            .filter(|job| is_meant(job))
+            .map(|job| act(job, below, &mut self.drops))
+            .count()
+            > 0;
+        self.is_urgent |= self
+            .imports
+            .iter_mut()
+            .map(ImportJob::take_urgency)
+            .fold(false, |any, is_urgent| any | is_urgent);
+        while let Some(index) = self.imports.iter().position(ImportJob::has_ended) {
+            let job = self.imports.remove(index);
+            self.remember(below, job.facts());
+            self.hide_slots(below);
+        }
+        is_any
+    }
+
+    /// Removes the exports that have ended. Tells the change log and the pauses what the others need.
+    fn refresh(&mut self, base: &mut Base) {
+        self.reclaiming.extend(self.exports.iter_mut().filter_map(ExportJob::take_reclaimed));
+        while let Some(index) = self.exports.iter().position(ExportJob::has_ended) {
+            let job = self.exports.remove(index);
+            self.remember(base, job.facts());
+        }
+        let slots_of = |is_meant: &dyn Fn(&ExportJob) -> bool, more: &[SlotRanges]| {
+            let mut set = None::<Box<SlotSet>>;
+            for slot in self
+                .exports
+                .iter()
+                .filter(|job| is_meant(job))
+                .map(|job| &job.facts().slots)
+                .chain(more)
+                .flat_map(SlotRanges::iter)
+            {
+                set.get_or_insert_default().insert(slot);
+            }
+            set
+        };
+        base.changes.exported.set_slots(slots_of(&ExportJob::takes_changes, &[]));
+        let writes = slots_of(&|job| job.hold() == Some(Hold::Writes), &[]);
+        base.pauses.hold_slots(writes, slots_of(&|job| job.hold() == Some(Hold::All), &self.reclaiming));
+    }
+
+    fn remember(&mut self, base: &Base, facts: &JobFacts) {
+        self.past.push_front(facts.clone());
+        self.past.truncate(base.core.config.cluster_slot_migration_log_max_len as usize);
+    }
+
+    /// Hides the keys of slots that do not belong to this node yet, or not any more. Lists the imports for snapshots.
+    fn hide_slots(&self, base: &mut Base) {
+        let mark = |facts: &JobFacts| (facts.name.to_string(), facts.slots.as_slice().to_vec());
+        base.dataset.set_imports(self.imports.iter().map(ImportJob::facts).map(mark).collect());
+        if base.is_cluster() {
+            let imported = base.dataset.imports().iter().flat_map(|(_, ranges)| ranges).copied();
+            let ranges: Vec<_> = imported.chain(self.drops.hidden().map(|slot| (slot, slot))).collect();
+            base.dataset.keys_mut().database_mut(0).hide_slots(&ranges);
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! The requests of connections: clients, the links between primaries and replicas, and the sources of slot migrations.
+//!
+//! The replies on links are not sent. An error reply means that the datasets may differ. A reply to a replica would corrupt the
+//! stream.
+
+use crate::base::Base;
+use crate::context::{Caller, Source};
+use crate::dataset::Libraries;
+use crate::host::{Crash, Host};
+use crate::node::Node;
+use shoal_config::{LogLevel, PropagationErrorBehavior};
+use shoal_protocol::{CommandId, Request};
+use shoal_server_core::{ClientKind, Close, Handle, RequestStatus, Session};
+use shoal_state_machine::Now;
+
+/// The maximum length of an error in the log.
+const ERROR_MAX_BYTES: usize = 4096;
+
+const OUT_OF_MEMORY: &str = "Ran out of memory (OOM) during slot import";
+
+const FAILED_COMMAND: &str =
+    "Failed to process command during slot migration. Check logs for more information";
+
+impl Node {
+    /// Carries out a client's request. Replies go to the session's output.
+    pub fn execute(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        handle: Handle,
+        request: Request<'_>,
+    ) -> RequestStatus {
+        let Some(mut session) = self.base.core.clients.take(handle) else { return RequestStatus::Done };
+        if self.requests.uses_fast_path(handle)
+            && let Some(command) = self.requests.fast_path_command(&self.base.core.names, &request)
+        {
+            return self.execute_on_fast_path(now, host, handle, session, command, request);
+        }
+        let mark = session.output.mark();
+        let status = match session.kind {
+            ClientKind::Normal => self.dispatch(now, host, connection(handle, &mut session), request),
+            ClientKind::Import => self.process_import(now, host, handle, &mut session, request),
+            _ => self.process_link(now, host, handle, &mut session, request),
+        };
+        let is_closing = self.base.core.put_back(now, host, handle, session, mark);
+        self.settle(now, host);
+        self.check_fast_path(handle);
+        if is_closing { RequestStatus::Blocked } else { status }
+    }
+
+    /// Runs a request that arrived on a link.
+    fn process_link(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        handle: Handle,
+        session: &mut Session,
+        request: Request<'_>,
+    ) -> RequestStatus {
+        let mark = session.output.mark();
+        let kind = session.kind;
+        let command = self.base.core.names.find(&request).ok().map_or("<unknown>", |command| command.name);
+        let verdict = self.dispatch(now, host, connection(handle, session), request);
+        let reply = session.output.written_after(mark);
+        if reply.is_empty() {
+            return verdict;
+        }
+        let error = error_in(reply);
+        if kind == ClientKind::Replica {
+            session.output.truncate(mark);
+            session.close = Close::Now;
+            let text = format!(
+                "Replica generated a reply to command '{command}', disconnecting it: {}",
+                String::from_utf8_lossy(&self.base.core.line_for_log(now, session))
+            );
+            host.log(LogLevel::Warning, &text);
+        }
+        if let Some(error) = error {
+            record_link_error(&mut self.base, host, kind, &error, command);
+        }
+        verdict
+    }
+
+    /// Runs a request of a source.
+    fn process_import(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        handle: Handle,
+        session: &mut Session,
+        request: Request<'_>,
+    ) -> RequestStatus {
+        let mark = session.output.mark();
+        let size_bytes: usize = request.iter().map(<[u8]>::len).sum();
+        let is_library =
+            self.base.core.names.find(&request).is_ok_and(|command| command.id == CommandId::FunctionLoad);
+        if is_library
+            && has_own_library(&self.base.dataset.libraries, host, request.argument(request.len() - 1))
+        {
+            return RequestStatus::Done;
+        }
+        let status = self.dispatch(now, host, connection(handle, session), request);
+        if status == RequestStatus::Deferred {
+            return status;
+        }
+        let Some(facts) = self.cluster.migrations.import_of(handle) else { return status };
+        facts.progress.bytes += size_bytes as u64;
+        let name = facts.name;
+        let error = error_in(session.output.written_after(mark));
+        if session.last_command.is_none_or(|command| command.id != CommandId::ClusterSyncslots)
+            || error.is_some()
+        {
+            session.output.truncate(mark);
+        }
+
+        if let Some(error) = error.as_ref().filter(|_| is_library) {
+            host.log(
+                LogLevel::Warning,
+                &format!("A library of slot migration {name} cannot be loaded: {error}"),
+            );
+        } else if let Some(error) = error {
+            let text = format!("A command of slot migration {name} has failed: {error}");
+            host.log(LogLevel::Warning, &text);
+            let reason = if error.starts_with("OOM") { OUT_OF_MEMORY } else { FAILED_COMMAND };
+            self.cluster.migrations.abort_import(&mut self.base.below(now, host), (handle, session), reason);
+        }
+        status
+    }
+}
+
+fn connection(handle: Handle, session: &mut Session) -> Caller<'_> {
+    Caller { handle, session, source: Source::Connection }
+}
+
+/// Whether this node has a library of this name. It stays, because the keys of other slots rely on it.
+fn has_own_library(libraries: &Libraries, host: &mut dyn Host, code: &[u8]) -> bool {
+    let Err(error) = libraries.check_is_new(code) else { return false };
+    if libraries.iter().all(|(_, library)| library.code != code) {
+        let reason = String::from_utf8_lossy(error.reason());
+        host.log(
+            LogLevel::Warning,
+            &format!("{reason} with other code than the source of a slot migration has. It stays as it is."),
+        );
+    }
+    true
+}
+
+/// Logs and counts the error of a command on a link.
+fn record_link_error(base: &mut Base, host: &mut dyn Host, kind: ClientKind, error: &str, command: &str) {
+    let (from, to) = if kind == ClientKind::Primary { ("replica", "master") } else { ("master", "replica") };
+    base.stats.unexpected_errors += 1;
+    let text = format!(
+        "== CRITICAL == This {from} is sending an error to its {to}: '{error}' after processing the command \
+             '{command}'"
+    );
+    host.log(LogLevel::Warning, &text);
+    let gives_up = matches!(
+        base.core.config.propagation_error_behavior,
+        PropagationErrorBehavior::Panic | PropagationErrorBehavior::PanicOnReplicas
+    );
+    if gives_up && kind == ClientKind::Primary && base.core.config.replica_read_only {
+        host.process().crash(Crash::Panic);
+    }
+}
+
+/// Returns the text of an error reply, at most [`ERROR_MAX_BYTES`] long. `None` if the reply is not an error.
+fn error_in(reply: &[u8]) -> Option<String> {
+    let text = reply.strip_prefix(b"-")?;
+    let line = text.split(|&byte| byte == b'\r').next().unwrap_or_default();
+    Some(String::from_utf8_lossy(&line[..line.len().min(ERROR_MAX_BYTES)]).into_owned())
+}

@@ -1,0 +1,87 @@
+//! Loads the snapshot or the append-only file at the start. The shell calls these functions.
+
+use crate::commands::replay_piece;
+use crate::host::Host;
+use crate::node::{Node, Parts};
+use crate::persistence::StartupLoad;
+use shoal_state_machine::Now;
+use shoal_store::snapshot::LoadError;
+
+impl Node {
+    /// Begins to load a snapshot of this size into the empty keyspace.
+    pub fn begin_startup_load(&mut self, now: Now, total_bytes: u64) {
+        let load = StartupLoad::of_snapshot(&self.base, now, total_bytes);
+        self.persistence.begin_load(&mut self.base, load);
+    }
+
+    /// Loads the next bytes of the file. Returns true at the end of the file. Further bytes are ignored.
+    ///
+    /// # Errors
+    /// The bytes are not a valid snapshot. The caller must discard the node with the keys that were loaded so far.
+    pub fn feed_startup_load(&mut self, bytes: &[u8]) -> Result<bool, LoadError> {
+        self.persistence
+            .startup_load()
+            .as_mut()
+            .map_or(Ok(true), |load| load.feed(self.base.dataset.keys_mut(), bytes))
+    }
+
+    /// Starts to load the append-only file into the empty keyspace. Returns false if the files hold no data.
+    ///
+    /// # Errors
+    /// The reason why the files cannot be used.
+    pub fn begin_startup_aof(&mut self, now: Now, host: &mut dyn Host) -> Result<bool, String> {
+        let Some(load) = self.persistence.aof.begin_load(&mut self.base.below(now, host))? else {
+            return Ok(false);
+        };
+        self.persistence.begin_load(&mut self.base, StartupLoad::of_aof(load, now));
+        Ok(true)
+    }
+
+    /// Loads at most as many bytes as `buffer` holds. Returns true after the last file.
+    ///
+    /// # Errors
+    /// The reason why the files cannot be loaded.
+    pub fn load_startup_aof(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        buffer: &mut [u8],
+    ) -> Result<bool, String> {
+        let Some(mut load) = self.persistence.startup_load().take() else { return Ok(true) };
+        let outcome =
+            load.aof().map_or(Ok(true), |files| replay_piece(self, now, host, Self::dispatch, files, buffer));
+        *self.persistence.startup_load() = Some(load);
+        self.settle(now, host);
+        outcome
+    }
+
+    /// Ends loading, and logs a summary.
+    ///
+    /// # Errors
+    /// The file is incomplete. The error is the offset at which more data was expected.
+    pub fn finish_startup_load(&mut self, now: Now, host: &mut dyn Host) -> Result<(), u64> {
+        let Some(load) = self.persistence.startup_load().take() else { return Ok(()) };
+        self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
+            let restored = load.finish(below, &mut persistence.saves, &mut persistence.aof)?;
+            // The imports are in the file already, so they must not enter the restored stream.
+            cluster.migrations.read_changes(below);
+            replication.restore(below, restored);
+            Ok(())
+        })
+    }
+
+    /// Opens the append-only file, after its content was loaded.
+    ///
+    /// # Errors
+    /// Returns the reason if the files cannot be opened or created. The server must not start then.
+    pub fn open_aof(&mut self, now: Now, host: &mut dyn Host) -> Result<(), String> {
+        self.persistence.aof.open(&mut self.base.below(now, host))
+    }
+
+    /// Runs the orders of the cluster that arrived while the files were being loaded, and reports the slots that have keys.
+    pub fn cluster_data_loaded(&mut self, now: Now, host: &mut dyn Host) {
+        self.with_parts(now, host, |parts| {
+            parts.cluster.data_loaded(&mut parts.below, parts.persistence, parts.replication)
+        });
+    }
+}

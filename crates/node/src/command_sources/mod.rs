@@ -1,0 +1,55 @@
+//! The sources of commands: connections, the primary's stream, files, and commands that have waited. [`Node::settle`] follows each
+//! input.
+
+mod connections;
+mod files;
+mod primary;
+mod waiting;
+
+use crate::base::Event;
+use crate::host::Host;
+use crate::node::{Node, Parts};
+use shoal_state_machine::Now;
+
+impl Node {
+    /// Brings all subsystems up to date after an input. It delivers their events, serves blocked clients, lets the readers of the
+    /// change log catch up, and frees memory.
+    pub(crate) fn settle(&mut self, now: Now, host: &mut dyn Host) {
+        loop {
+            let Parts { below, persistence, replication, cluster, .. } = &mut self.parts(now, host);
+            while let Some(event) = below.next_event() {
+                match event {
+                    Event::Synced | Event::Acknowledged => {
+                        cluster.migrations.record_acknowledged();
+                        replication.waits.serve(below, &replication.primary, &persistence.aof);
+                    }
+                    Event::HistoryChanged => replication.primary.disconnect_replicas(below),
+                    Event::SynchronisationBegan => cluster.report_at_once(below, replication),
+                }
+            }
+            // A job has one command for each of its inputs, so the loop ends.
+            if !cluster.run_migration_commands(below, persistence, replication) {
+                break;
+            }
+        }
+        if self.base.observers.blocking.has_ready() {
+            self.serve_blocked(host);
+        }
+        let below = &mut self.base.below(now, host);
+        self.cluster.migrations.read_changes(below);
+        self.replication.primary.read_changes(below);
+        below.free_garbage();
+    }
+
+    /// Passes an input to the subsystems, and settles afterwards.
+    pub(crate) fn with_parts<R>(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        input: impl FnOnce(&mut Parts<'_>) -> R,
+    ) -> R {
+        let result = input(&mut self.parts(now, host));
+        self.settle(now, host);
+        result
+    }
+}

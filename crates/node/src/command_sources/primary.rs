@@ -1,0 +1,80 @@
+//! Applies the stream of the primary.
+
+use crate::base::{Base, Below};
+use crate::host::Host;
+use crate::node::Node;
+use crate::persistence::Aof;
+use crate::replication::{Stop, Upstream};
+use shoal_protocol::request::Limits;
+use shoal_protocol::{CommandId, Request};
+use shoal_server_core::{Handle, RequestStatus};
+use shoal_state_machine::Now;
+
+impl Node {
+    /// Runs the commands that have arrived, and adds their bytes to this node's own stream. During a pause, the commands wait in
+    /// the reader.
+    pub(crate) fn apply_stream(&mut self, now: Now, host: &mut dyn Host) {
+        let lent = self.with_upstream(now, host, Upstream::lend_reader);
+        let Some((handle, mut reader)) = lent.flatten() else { return };
+        let max_bulk_bytes = i64::try_from(self.config().proto_max_bulk_len_bytes).unwrap_or(i64::MAX);
+        let limits = Limits { max_bulk_bytes, max_buffer_bytes: usize::MAX, authenticated: true };
+        // The number of bytes that were left after the last complete request or transaction.
+        let mut incomplete = None;
+        let outcome = loop {
+            let request = match reader.next(&limits) {
+                Ok(Some(request)) => request,
+                Ok(None) => break Ok(false),
+                Err(error) => break Err(Stop::Malformed(error)),
+            };
+            let asks_for_ack = is_getack(&request);
+            if self.execute(now, host, handle, request) == RequestStatus::Deferred {
+                reader.put_back();
+                break Ok(true);
+            }
+            reader.release();
+            if let Some(failure) = self.requests.take_failed_effect()
+                && (self.config().replica_read_only || !failure.can_depend_on_data())
+            {
+                break Err(Stop::Failed(failure));
+            }
+            if is_between_transactions(&self.base, handle) {
+                incomplete = Some(reader.buffered_bytes());
+            }
+            if asks_for_ack {
+                self.with_upstream(now, host, |upstream, below, aof| {
+                    incomplete.take().into_iter().for_each(|bytes| upstream.applied(below, handle, bytes));
+                    upstream.send_ack(below, aof);
+                });
+            }
+        };
+        // Empty lines count as applied, too.
+        if reader.buffered_bytes() == 0 && is_between_transactions(&self.base, handle) {
+            incomplete = Some(0);
+        }
+        self.with_upstream(now, host, |upstream, below, aof| {
+            incomplete.into_iter().for_each(|bytes| upstream.applied(below, handle, bytes));
+            upstream.return_reader(below, aof, (handle, reader), outcome);
+        });
+        self.settle(now, host);
+    }
+
+    /// Does nothing on a primary.
+    pub(crate) fn with_upstream<R>(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        call: impl FnOnce(&mut Upstream, &mut Below<'_>, &Aof) -> R,
+    ) -> Option<R> {
+        Some(call(self.replication.upstream_mut()?, &mut self.base.below(now, host), &self.persistence.aof))
+    }
+}
+
+fn is_between_transactions(base: &Base, handle: Handle) -> bool {
+    base.core.clients.session(handle).is_some_and(|session| session.transaction.is_none())
+}
+
+/// Whether a request is `REPLCONF GETACK *`, which requires an acknowledgement.
+fn is_getack(request: &Request<'_>) -> bool {
+    request.argument(0).eq_ignore_ascii_case(CommandId::Replconf.row().name.as_bytes())
+        && request.argument(1).eq_ignore_ascii_case(b"getack")
+}

@@ -1,0 +1,147 @@
+//! The section Memory, and the same facts for MEMORY STATS.
+
+use super::Facts;
+use crate::dataset::Dataset;
+use crate::host::{Host, ProcessStats};
+use crate::node::Node;
+use shoal_server_core::info::{Lines, human, percent};
+use shoal_server_core::{ClientType, Session, held_bytes};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MemoryUse {
+    /// The figures of the system and the allocator.
+    pub process: ProcessStats,
+    /// The maximum of the used memory since the start.
+    pub peak_bytes: u64,
+    /// The used memory when the node started.
+    pub startup_bytes: u64,
+    /// All memory except keys and values.
+    pub overhead_bytes: u64,
+    /// Keys and values.
+    pub dataset_bytes: u64,
+    pub table_bytes: u64,
+    pub backlog_bytes: u64,
+    pub normal_client_bytes: u64,
+    /// The memory that is kept for slow replicas beyond the backlog.
+    pub replica_client_bytes: u64,
+    /// The memory that does not count for `maxmemory`.
+    pub uncounted_bytes: u64,
+    /// The data that waits to be written to the append-only file.
+    pub aof_bytes: u64,
+    pub script_bytes: u64,
+    /// The code of function libraries.
+    pub function_bytes: u64,
+}
+
+impl MemoryUse {
+    /// The share of the dataset in the memory that was allocated since the start, in percent.
+    pub(crate) fn dataset_percent(&self) -> f64 {
+        let net = self.process.used_memory_bytes.saturating_sub(self.startup_bytes);
+        if net == 0 { 0.0 } else { self.dataset_bytes as f64 * 100.0 / net as f64 }
+    }
+}
+
+/// Measures the memory in use. `own` is the client whose command is running.
+pub(crate) fn memory_use(node: &mut Node, host: &mut dyn Host, own: &Session) -> MemoryUse {
+    let process = host.process().stats();
+    let ((startup_bytes, peak_bytes), base) =
+        (node.cron.record_memory(process.used_memory_bytes), &node.base);
+    // Without replicas, the memory beyond the backlog is freed soon, so it does not count.
+    let has_replicas = !node.replication.primary.replicas().online().is_empty();
+    let replica_output_bytes = if has_replicas { base.replica_output_bytes() } else { 0 };
+    let mut found = MemoryUse {
+        peak_bytes,
+        startup_bytes,
+        table_bytes: base.dataset.keys().databases().map(|database| database.table_bytes() as u64).sum(),
+        backlog_bytes: base.changes.stream.bytes().size_bytes() as u64 - replica_output_bytes,
+        replica_client_bytes: replica_output_bytes,
+        uncounted_bytes: base.unevictable_bytes(),
+        aof_bytes: base.changes.aof.waiting_bytes(),
+        script_bytes: base.dataset.scripts.bytes() as u64,
+        function_bytes: base.dataset.libraries.bytes() as u64,
+        process,
+        ..MemoryUse::default()
+    };
+    for session in base.core.clients.iter().map(|(_, session)| session).chain(std::iter::once(own)) {
+        // The output for replicas is a part of the replication stream, and counts there.
+        if ClientType::of(session) != ClientType::Replica {
+            found.normal_client_bytes += held_bytes(session) as u64;
+        }
+    }
+    found.overhead_bytes = found.startup_bytes
+        + found.table_bytes
+        + found.backlog_bytes
+        + found.normal_client_bytes
+        + found.replica_client_bytes
+        + found.aof_bytes
+        + found.script_bytes
+        + found.function_bytes;
+    found.dataset_bytes = found.process.used_memory_bytes.saturating_sub(found.overhead_bytes);
+    found
+}
+
+/// `part / whole` with two decimals, and the difference.
+fn ratio(lines: &mut Lines, name: &str, part: u64, whole: u64) {
+    let value = if whole == 0 { 0.0 } else { part as f64 / whole as f64 };
+    lines.field(&format!("{name}_ratio"), format!("{value:.2}"));
+    lines.field(&format!("{name}_bytes"), i128::from(part) - i128::from(whole));
+}
+
+pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let Facts { node, host, session, .. } = facts;
+    let found = memory_use(node, &mut **host, session);
+    let process = &found.process;
+    let used = process.used_memory_bytes;
+    lines.bytes("used_memory", used);
+    lines.bytes("used_memory_rss", process.resident_bytes);
+    lines.bytes("used_memory_peak", found.peak_bytes);
+    lines.field("used_memory_peak_perc", percent(used, found.peak_bytes));
+    lines.field("used_memory_overhead", found.overhead_bytes);
+    lines.field("used_memory_startup", found.startup_bytes);
+    lines.field("used_memory_dataset", found.dataset_bytes);
+    lines.field("used_memory_dataset_perc", format!("{:.2}%", found.dataset_percent()));
+    lines.field("allocator_allocated", used);
+    lines.field("allocator_active", process.allocator_active_bytes);
+    lines.field("allocator_resident", process.allocator_resident_bytes);
+    lines.bytes("total_system_memory", process.system_memory_bytes);
+    write_scripts(&node.base.dataset, lines);
+    lines.bytes("maxmemory", node.base.core.config.maxmemory_bytes);
+    let policy = node.base.core.config.value_of(b"maxmemory-policy").unwrap_or_default();
+    lines.field("maxmemory_policy", String::from_utf8_lossy(&policy));
+    ratio(lines, "allocator_frag", process.allocator_active_bytes, used);
+    ratio(lines, "allocator_rss", process.allocator_resident_bytes, process.allocator_active_bytes);
+    ratio(lines, "rss_overhead", process.resident_bytes, process.allocator_resident_bytes);
+    ratio(lines, "mem_fragmentation", process.resident_bytes, used);
+    lines.field("mem_not_counted_for_evict", found.uncounted_bytes);
+    lines.field("mem_replication_backlog", found.backlog_bytes);
+    lines.field("mem_total_replication_buffers", node.base.changes.stream.bytes().size_bytes());
+    lines.field("mem_clients_slaves", found.replica_client_bytes);
+    lines.field("mem_clients_normal", found.normal_client_bytes);
+    lines.field("mem_cluster_links", process.cluster_link_bytes);
+    lines.field("mem_aof_buffer", found.aof_bytes);
+    lines.field("mem_allocator", &process.allocator);
+    lines.field("active_defrag_running", 0);
+    lines.field("lazyfree_pending_objects", process.pending_objects);
+    lines.field(
+        "lazyfreed_objects",
+        node.base.stats.lazily_freed_objects.saturating_sub(process.pending_objects),
+    );
+}
+
+/// Writes the memory of scripts and functions. The fields with `vm` are the memory of the interpreters.
+fn write_scripts(dataset: &Dataset, lines: &mut Lines) {
+    let (cache, libraries) = (&dataset.scripts, &dataset.libraries);
+    let (eval_bytes, function_bytes) =
+        (cache.interpreter_bytes() as u64, libraries.interpreter_bytes() as u64);
+    lines.field("used_memory_lua", eval_bytes);
+    lines.field("used_memory_vm_eval", eval_bytes);
+    lines.field("used_memory_lua_human", human(eval_bytes));
+    lines.field("used_memory_scripts_eval", cache.bytes());
+    lines.field("number_of_cached_scripts", cache.len());
+    lines.field("number_of_functions", libraries.function_count());
+    lines.field("number_of_libraries", libraries.iter().len());
+    lines.field("used_memory_vm_functions", function_bytes);
+    lines.bytes("used_memory_vm_total", eval_bytes + function_bytes);
+    lines.field("used_memory_functions", libraries.bytes());
+    lines.bytes("used_memory_scripts", (cache.bytes() + libraries.bytes()) as u64);
+}

@@ -1,0 +1,220 @@
+//! INFO: its sections, in the order of Redis 7.2.
+
+mod memory;
+mod server;
+mod statistics;
+
+pub(super) use memory::{MemoryUse, memory_use};
+
+use crate::context::{NodeContext, NodeHandler};
+use crate::host::Host;
+use crate::node::Node;
+use shoal_protocol::{Arguments, CommandId, Outcome};
+use shoal_server_core::Session;
+use shoal_server_core::info::{Lines, is_wanted};
+use shoal_state_machine::Now;
+
+pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[(CommandId::Info, command)];
+
+struct Section {
+    name: &'static str,
+    title: &'static str,
+    /// The section is shown if the client names no sections.
+    is_default: bool,
+    write: fn(&mut Facts<'_>, &mut Lines),
+}
+
+const SECTIONS: &[Section] = &[
+    Section { name: "server", title: "Server", is_default: true, write: server::server },
+    Section { name: "tls", title: "TLS", is_default: true, write: server::certificates },
+    Section { name: "clients", title: "Clients", is_default: true, write: server::clients },
+    Section { name: "memory", title: "Memory", is_default: true, write: memory::memory },
+    Section { name: "persistence", title: "Persistence", is_default: true, write: statistics::persistence },
+    Section { name: "stats", title: "Stats", is_default: true, write: statistics::stats },
+    Section { name: "replication", title: "Replication", is_default: true, write: replication },
+    Section { name: "cpu", title: "CPU", is_default: true, write: server::cpu },
+    Section { name: "module_list", title: "Modules", is_default: true, write: |_, _| {} },
+    Section {
+        name: "commandstats",
+        title: "Commandstats",
+        is_default: false,
+        write: |facts, lines| facts.node.base.core.command_stats_info(lines),
+    },
+    Section {
+        name: "errorstats",
+        title: "Errorstats",
+        is_default: true,
+        write: |facts, lines| facts.node.base.core.error_stats_info(lines),
+    },
+    Section {
+        name: "latencystats",
+        title: "Latencystats",
+        is_default: false,
+        write: |facts, lines| facts.node.base.core.latency_stats_info(lines),
+    },
+    Section { name: "cluster", title: "Cluster", is_default: true, write: server::cluster },
+    Section { name: "keyspace", title: "Keyspace", is_default: true, write: server::keyspace },
+];
+
+struct Facts<'a> {
+    node: &'a mut Node,
+    host: &'a mut dyn Host,
+    /// The client that sent the command. This client is not in the table of clients.
+    session: &'a Session,
+    now: Now,
+}
+
+fn command(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+    let sections: Vec<&[u8]> = arguments.rest().collect();
+    let text = info(context.node, context.now, context.host, context.session, &sections);
+    context.reply().verbatim("txt", text.as_bytes());
+    Ok(())
+}
+
+/// The text of INFO with the given sections, or with the default sections if none are given.
+pub(crate) fn info(
+    node: &mut Node,
+    now: Now,
+    host: &mut dyn Host,
+    session: &Session,
+    wanted: &[&[u8]],
+) -> String {
+    let mut facts = Facts { node, host, session, now };
+    let mut lines = Lines::default();
+    for section in SECTIONS {
+        // Without TLS, its section is missing, as in Redis 7.2.
+        let is_missing = section.name == "tls" && facts.host.process().certificates().is_empty();
+        if is_wanted(wanted, section.name, section.is_default) && !is_missing {
+            lines.section(section.title);
+            (section.write)(&mut facts, &mut lines);
+        }
+    }
+    lines.0
+}
+
+fn replication(facts: &mut Facts<'_>, lines: &mut Lines) {
+    facts.node.replication.info(&facts.node.base.below(facts.now, facts.host), &mut lines.0);
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Fixture;
+
+    /// The names of the fields of each section, from a redis-server 7.2.4.
+    const REFERENCE: &str = include_str!("../../../testdata/info-7.2.json");
+    /// Fields that depend on what has happened.
+    const VARYING: &[&str] = &["Commandstats", "Errorstats", "Latencystats", "Keyspace"];
+
+    fn names(text: &str) -> Vec<(String, Vec<String>)> {
+        let mut sections: Vec<(String, Vec<String>)> = Vec::new();
+        for line in text.lines().filter(|line| !line.is_empty()) {
+            match line.strip_prefix("# ") {
+                Some(title) => sections.push((title.to_owned(), Vec::new())),
+                None => {
+                    let name = line.split(':').next().unwrap_or_default();
+                    sections.last_mut().unwrap().1.push(name.to_owned());
+                }
+            }
+        }
+        sections
+    }
+
+    /// Parses the reference file: a JSON object of arrays of strings, with one string per line.
+    fn reference() -> Vec<(String, Vec<String>)> {
+        let mut sections: Vec<(String, Vec<String>)> = Vec::new();
+        for line in REFERENCE.lines() {
+            let Some(text) = line.split('"').nth(1) else { continue };
+            if line.contains("\": [") {
+                sections.push((text.to_owned(), Vec::new()));
+            } else {
+                sections.last_mut().unwrap().1.push(text.to_owned());
+            }
+        }
+        sections
+    }
+
+    #[test]
+    fn sections_and_fields_are_those_of_redis() {
+        let mut fixture = Fixture::new();
+        let shown = names(&fixture.text("INFO everything"));
+        let mut expected = reference();
+        expected[0].1.insert(1, "shoal_version".to_owned());
+        // This field came with expiring hash fields in Redis 7.4.
+        let stats = expected.iter_mut().find(|(title, _)| title == "Stats").unwrap();
+        let expired = stats.1.iter().position(|name| name == "expired_keys").unwrap();
+        stats.1.insert(expired + 1, "expired_subkeys".to_owned());
+        expected
+            .iter_mut()
+            .find(|(title, _)| title == "Replication")
+            .unwrap()
+            .1
+            .push("started_empty".to_owned());
+        assert_eq!(shown.len(), expected.len());
+        for ((title, fields), (expected_title, expected_fields)) in shown.iter().zip(&expected) {
+            assert_eq!(title, expected_title);
+            if !VARYING.contains(&title.as_str()) {
+                assert_eq!(fields, expected_fields, "section {title}");
+            }
+        }
+    }
+
+    #[test]
+    fn sections_are_chosen() {
+        let titles = |fixture: &mut Fixture, line: &str| -> Vec<String> {
+            names(&fixture.text(line)).into_iter().map(|(title, _)| title).collect()
+        };
+        let mut fixture = Fixture::new();
+        assert_eq!(titles(&mut fixture, "INFO KEYSPACE server"), ["Server", "Keyspace"]);
+        assert_eq!(titles(&mut fixture, "INFO nosuch"), [""; 0]);
+        let standard = titles(&mut fixture, "INFO");
+        assert_eq!(standard.len(), 11);
+        assert_eq!(titles(&mut fixture, "INFO default"), standard);
+        assert_eq!(titles(&mut fixture, "INFO default commandstats").len(), 12);
+        assert_eq!(titles(&mut fixture, "INFO all").len(), 13);
+    }
+
+    #[test]
+    fn values_are_current() {
+        let mut fixture = Fixture::new();
+        fixture.advance_ms(86_400_000 + 5000);
+        fixture.run("DEBUG POPULATE 10");
+        fixture.run("PSUBSCRIBE a*");
+        fixture.run("PUNSUBSCRIBE");
+        fixture.run("NOSUCH");
+        fixture.run("GET");
+        fixture.run("GET key:1");
+        fixture.run("GET nothing");
+        fixture.run("DEBUG SLEEP 0.001");
+        let text = fixture.text("INFO all");
+        for line in [
+            "redis_version:7.2.4",
+            "uptime_in_seconds:86405",
+            "uptime_in_days:1",
+            "process_id:4242",
+            "tcp_port:6379",
+            "listener0:name=tcp,bind=*,bind=-::*,port=6379",
+            "connected_clients:1",
+            "maxclients:10000",
+            "used_memory:2097152",
+            "used_memory_human:2.00M",
+            "used_memory_rss:6291456",
+            "total_system_memory_human:8.00G",
+            "mem_fragmentation_ratio:3.00",
+            "total_connections_received:1",
+            "keyspace_hits:1",
+            "keyspace_misses:1",
+            "total_error_replies:2",
+            "used_cpu_sys:1.500000",
+            "used_cpu_user_main_thread:2.250000",
+            "role:master",
+            "cmdstat_get:calls=2,usec=0,usec_per_call=0.00,rejected_calls=1,failed_calls=0",
+            "cmdstat_debug:calls=2,usec=1000,usec_per_call=500.00,rejected_calls=0,failed_calls=0",
+            "errorstat_ERR:count=2",
+            "latency_percentiles_usec_debug:p50=0.001,p99=1003.519,p99.9=1003.519",
+            "cluster_enabled:0",
+            "db0:keys=10,expires=0,avg_ttl=0",
+        ] {
+            assert!(text.contains(&format!("\r\n{line}\r\n")), "{line} is missing in {text}");
+        }
+    }
+}

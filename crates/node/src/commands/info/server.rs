@@ -1,0 +1,77 @@
+//! The sections Server, Clients, CPU, Cluster and Keyspace.
+
+use super::Facts;
+use crate::host::CertificateInfo;
+use shoal_cluster::view::NodeFacts;
+use shoal_server_core::info::{Lines, WaitingClients, cpu_info};
+use shoal_state_machine::Rng;
+use shoal_store::Database;
+
+/// The number of expiring keys that are sampled to estimate the average time to live.
+const EXPIRY_SAMPLES: usize = 32;
+
+pub(super) fn server(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let remaining_ms = facts.node.shutdown.remaining_ms(facts.now);
+    facts.node.base.core.server_info(facts.now, remaining_ms, lines);
+}
+
+pub(super) fn clients(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let node = &facts.node;
+    let (_, with_deadline) = node.replication.waits.count();
+    let links =
+        |node: &NodeFacts| usize::from(node.link_to.is_some()) + usize::from(node.link_from.is_some());
+    let (keys, keys_until_gone) = node.base.observers.blocking.key_counts();
+    let waiting = WaitingClients {
+        cluster_connections: node.base.view().map_or(0, |view| view.nodes.iter().map(links).sum()),
+        tracking_clients: node.base.observers.tracking.client_count(),
+        with_deadline: with_deadline + node.base.observers.blocking.deadline_count(),
+        keys,
+        keys_until_gone,
+    };
+    node.base.core.client_info(facts.session, &waiting, lines);
+}
+
+pub(super) fn cpu(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let process = facts.host.process().stats();
+    cpu_info(process.system_cpu_us, process.user_cpu_us, lines);
+}
+
+pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
+    lines.field("cluster_enabled", u8::from(facts.node.base.is_cluster()));
+}
+
+pub(super) fn keyspace(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let Facts { node, now, .. } = facts;
+    let mut rng = node.base.rng.fork();
+    for (index, database) in node.keyspace().databases().enumerate() {
+        if database.visible_len().0 == 0 {
+            continue;
+        }
+        let value = format!(
+            "keys={},expires={},avg_ttl={}",
+            database.visible_len().0,
+            database.visible_len().1,
+            average_ttl_ms(database, now.unix_ms(), &mut rng)
+        );
+        lines.field(&format!("db{index}"), value);
+    }
+}
+
+fn average_ttl_ms(database: &Database, now_ms: u64, rng: &mut Rng) -> u64 {
+    let samples = database.expiring_len().min(EXPIRY_SAMPLES);
+    let sum: u64 = (0..samples)
+        .filter_map(|_| database.random(rng, true))
+        .filter_map(|entry| entry.expiry_ms())
+        .map(|at| at.saturating_sub(now_ms))
+        .fold(0, u64::saturating_add);
+    sum / samples.max(1) as u64
+}
+
+pub(super) fn certificates(facts: &mut Facts<'_>, lines: &mut Lines) {
+    for CertificateInfo { role, serial, expires_in_s } in facts.host.process().certificates() {
+        let serial = serial.as_deref().unwrap_or("none");
+        lines.0.push_str(&format!(
+            "tls_{role}_cert_serial:{serial}\r\ntls_{role}_cert_expires_in_seconds:{expires_in_s}\r\n"
+        ));
+    }
+}

@@ -1,0 +1,80 @@
+//! The sections Persistence and Stats.
+
+use super::Facts;
+use crate::persistence::StartupLoad;
+use crate::replication::LoadKind;
+use shoal_server_core::Channel;
+use shoal_server_core::info::{Lines, PeerTraffic};
+
+pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let Facts { node, host, now, .. } = facts;
+    let load_kind = node.replication.load_kind();
+    lines.field("loading", u8::from(node.base.dataset.is_loading() || load_kind == LoadKind::Blocking));
+    lines.field("async_loading", u8::from(load_kind == LoadKind::Async));
+    node.persistence.info(&mut node.base.below(*now, *host), lines);
+    let at_start = node.persistence.startup_load().as_ref().map(StartupLoad::progress);
+    if let Some(progress) = at_start.or_else(|| node.replication.upstream()?.load_progress()) {
+        lines.field("loading_start_time", progress.began_unix_s);
+        lines.field("loading_total_bytes", progress.total_bytes);
+        lines.field("loading_rdb_used_mem", progress.saved_memory_bytes);
+        lines.field("loading_loaded_bytes", progress.loaded_bytes);
+        lines.field("loading_loaded_perc", format!("{:.2}", progress.percent()));
+        lines.field("loading_eta_seconds", progress.remaining_s(*now));
+    }
+}
+
+pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let own_keys = facts.node.base.dataset.own_keys().len();
+    let (exceeded_us, now_exceeded_us) =
+        facts.node.eviction.exceeded_us(&facts.node.base.below(facts.now, facts.host));
+    let node = &facts.node;
+    let (stats, clients) = (&node.base.stats, &node.base.core.stats);
+    let peers = PeerTraffic {
+        input_bytes: stats.replication_input_bytes,
+        output_bytes: stats.replication_output_bytes,
+        input_rate: stats.replication_input_rate,
+        output_rate: stats.replication_output_rate,
+    };
+    node.base.core.traffic_info(&peers, lines);
+    lines.field("rejected_connections", clients.rejected_connections);
+    lines.field("sync_full", stats.full_syncs);
+    lines.field("sync_partial_ok", stats.partial_syncs);
+    lines.field("sync_partial_err", stats.refused_partial_syncs);
+    lines.field("expired_keys", stats.expired_keys);
+    lines.field("expired_subkeys", stats.expired_fields);
+    lines.field("expired_stale_perc", format!("{:.2}", stats.expired_stale_percent));
+    lines.field("expired_time_cap_reached_count", stats.expired_time_cap_reached);
+    lines.field("expire_cycle_cpu_milliseconds", stats.expire_cycle_us / 1000);
+    lines.field("evicted_keys", stats.evicted_keys);
+    lines.field("evicted_clients", clients.evicted_clients);
+
+    lines.field("total_eviction_exceeded_time", exceeded_us / 1000);
+    lines.field("current_eviction_exceeded_time", now_exceeded_us / 1000);
+    lines.field("keyspace_hits", stats.keyspace_hits);
+    lines.field("keyspace_misses", stats.keyspace_misses);
+    lines.field("pubsub_channels", node.base.core.subscribers.name_count(Channel::Plain));
+    lines.field("pubsub_patterns", node.base.core.subscribers.name_count(Channel::Pattern));
+    lines.field("pubsubshard_channels", node.base.core.subscribers.name_count(Channel::Shard));
+    lines.field("latest_fork_usec", stats.last_fork_us);
+    lines.field("total_forks", stats.forks);
+    lines.field("migrate_cached_sockets", facts.host.process().stats().exchange_connections);
+    lines.field("slave_expires_tracked_keys", own_keys);
+    for name in [
+        "active_defrag_hits",
+        "active_defrag_misses",
+        "active_defrag_key_hits",
+        "active_defrag_key_misses",
+        "total_active_defrag_time",
+        "current_active_defrag_time",
+    ] {
+        lines.field(name, 0);
+    }
+    let (keys, items, prefixes) = node.base.observers.tracking.counts();
+    lines.field("tracking_total_keys", keys);
+    lines.field("tracking_total_items", items);
+    lines.field("tracking_total_prefixes", prefixes);
+    lines.field("unexpected_error_replies", stats.unexpected_errors);
+    lines.field("total_error_replies", clients.total_errors);
+    lines.field("dump_payload_sanitizations", 0);
+    node.base.core.work_info(lines);
+}

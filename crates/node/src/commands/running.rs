@@ -1,0 +1,276 @@
+//! Runs scripts and transactions, until they end or a slow script is suspended.
+
+use crate::change_log::Recipients;
+use crate::clients::is_obeyed;
+use crate::cluster::RequestKeys;
+use crate::context::{Caller, Dispatch, NodeContext, Source};
+use crate::dataset::{configured_limit, log_of_script};
+use crate::host::Host;
+use crate::node::Node;
+use crate::scripts::{Conditions, Rest, Rules, Run, ScriptName, Suspended};
+use shoal_config::LogLevel;
+use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
+use shoal_script::Progress;
+use shoal_script::Turn;
+use shoal_script::{Interpreter, Invocation, MemoryLimit, Server};
+use shoal_server_core::Session;
+
+/// The time that a suspended script may run in each tick.
+const SLICE_US: u64 = 5000;
+
+/// Runs a script or a function. `arguments` begins with the number of keys.
+pub(super) fn run_script(
+    context: &mut NodeContext<'_>,
+    name: ScriptName,
+    mut arguments: Arguments<'_>,
+) -> Outcome {
+    let key_count = take_key_count(&name, &mut arguments)?;
+    let (mut run, mut interpreter) = begin_script(context, name, key_count, &arguments)?;
+    let closes_transaction = context.node.base.changes.open_transaction();
+    if drive(context, &mut interpreter, &mut run) == Progress::Ended {
+        finish_script(context, interpreter, run, closes_transaction);
+        return Ok(());
+    }
+    let NodeContext { node, session, host, command, .. } = context;
+    log_slowness(*host, &run.name, node.config().busy_reply_threshold_ms);
+    session.is_blocked = true;
+    let (request, pushes) =
+        (OwnedRequest::copy(&arguments.request()), std::mem::take(&mut node.base.core.pushes_after_reply));
+    node.scripts.suspend(
+        &mut node.base,
+        Box::new(Suspended { interpreter, run, command, request, pushes, closes_transaction, rest: None }),
+    );
+    Ok(())
+}
+
+/// Continues a suspended script for a short time, and then the rest of its transaction. Returns false if a script is suspended
+/// again.
+pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Suspended>) -> bool {
+    context.node.base.core.pushes_after_reply.append(&mut script.pushes);
+    // Other clients may have watched keys since the script was suspended.
+    script.run.rules.allow_fast_path(false);
+    script.run.deadline_us = context.host.stopwatch_us().saturating_add(SLICE_US);
+    if drive(context, &mut script.interpreter, &mut script.run) == Progress::Waits {
+        std::mem::swap(&mut script.pushes, &mut context.node.base.core.pushes_after_reply);
+        context.node.scripts.suspend(&mut context.node.base, script);
+        return false;
+    }
+    let Suspended { interpreter, run, command, request, closes_transaction, mut rest, .. } = *script;
+    let (mark, duration_us) =
+        (context.session.output.mark(), context.host.stopwatch_us().saturating_sub(run.began_us));
+    context.session.is_blocked = false;
+    rest.iter_mut().for_each(|rest| context.session.output.extend(&std::mem::take(&mut rest.replies)));
+    finish_script(context, interpreter, run, closes_transaction);
+    context.node.base.core.account(command, duration_us);
+    context.node.base.core.record_duration(
+        context.now,
+        context.session,
+        command,
+        &request.as_request(),
+        duration_us,
+    );
+    let Some(mut rest) = rest else { return true };
+    let exec = rest.command;
+    rest.replies = context.session.output.split_off(mark);
+    run_transaction(context, rest);
+    context.session.is_blocked = context.node.base.pauses.is_script_running();
+    if !context.session.is_blocked {
+        context.node.base.core.account(exec, duration_us);
+    }
+    !context.session.is_blocked
+}
+
+/// Runs the commands of a transaction, or the rest of them.
+pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest) {
+    let NodeContext { node, session, handle, host, dispatch, .. } = context;
+    let mark = session.output.mark();
+    session.output.extend(&std::mem::take(&mut rest.replies));
+    let outer = node.base.begin_nested();
+    session.is_in_exec = true;
+    while !node.base.pauses.is_script_running()
+        && let Some((command, request)) = rest.queue.next()
+    {
+        let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
+        dispatch(node, rest.now, *host, caller, request.as_request());
+    }
+    session.is_in_exec = false;
+    node.base.end_nested(outer);
+    if node.base.pauses.is_script_running() {
+        rest.replies = session.output.split_off(mark);
+        node.scripts.put_off(rest);
+    } else if rest.closes_transaction {
+        node.base.changes.close_transaction();
+    }
+}
+
+/// Checks whether a script may run, and begins it.
+fn begin_script(
+    context: &mut NodeContext<'_>,
+    name: ScriptName,
+    key_count: usize,
+    arguments: &Arguments<'_>,
+) -> Result<(Run, Box<Interpreter>), ErrorReply> {
+    let (session, now) = (&*context.session, context.now);
+    let Node { base, persistence, replication, cluster, scripts, requests, .. } = context.node;
+    let flags = match &name {
+        ScriptName::Script(digest) => base.dataset.scripts.flags(digest),
+        ScriptName::Function(name) => base.dataset.libraries.function(name).map(|function| function.flags),
+    };
+    let (conditions, keys) = (
+        Conditions { persistence, replication, cluster },
+        RequestKeys::new(context.command, arguments.request()),
+    );
+    let mut rules = Rules::new(
+        &base.below(now, context.host),
+        conditions,
+        scripts,
+        (session, &keys),
+        flags.ok_or(errors::NO_SCRIPT)?,
+    )?;
+    rules.allow_fast_path(requests.uses_fast_path(context.handle));
+    let words = arguments.rest();
+    let invocation = Invocation {
+        keys: words.clone().take(key_count),
+        arguments: words.skip(key_count),
+        is_resp3: session.is_resp3,
+    };
+    let limit = if is_obeyed(session) { MemoryLimit::NONE } else { configured_limit(&base.core.config) };
+    let begun = match &name {
+        ScriptName::Script(digest) => base.dataset.scripts.begin(digest, invocation, limit),
+        ScriptName::Function(name) => base.dataset.libraries.begin(name, invocation, limit),
+    };
+    let interpreter = begun.ok_or(errors::NO_SCRIPT)?;
+    let (began_us, threshold_ms) = (context.host.stopwatch_us(), base.core.config.busy_reply_threshold_ms);
+    let must_end = threshold_ms == 0 || is_obeyed(session);
+    let deadline_us =
+        if must_end { u64::MAX } else { began_us.saturating_add(threshold_ms.saturating_mul(1000)) };
+    let session = scripts.take_session(now, session);
+    Ok((
+        Run { name, caller: context.handle, now, rules, session, began_us, deadline_us, stop: None },
+        interpreter,
+    ))
+}
+
+/// Runs a script until it ends or must be suspended.
+fn drive(context: &mut NodeContext<'_>, interpreter: &mut Interpreter, run: &mut Run) -> Progress {
+    let NodeContext { node, session, host, dispatch, .. } = context;
+    exchange_watches(session, &mut run.session);
+    let outer = node.base.begin_nested();
+    let progress = interpreter.run(&mut ScriptServer { node, host: *host, run, dispatch: *dispatch });
+    node.base.end_nested(outer);
+    exchange_watches(session, &mut run.session);
+    node.base.changes.set_recipients(Recipients::ALL);
+    progress
+}
+
+/// Sends the reply to the caller, and keeps the interpreter and the session for the next script.
+fn finish_script(
+    context: &mut NodeContext<'_>,
+    mut interpreter: Box<Interpreter>,
+    run: Run,
+    closes_transaction: bool,
+) {
+    let base = &mut context.node.base;
+    if let Some(failure) = interpreter.finish(|| run.name.text(), &mut context.session.output) {
+        base.core.stats.command(context.command.id).failed_calls += 1;
+        if !failure.is_counted {
+            base.core.stats.count_error(&failure.code());
+        }
+    }
+    match run.name {
+        ScriptName::Script(_) => base.dataset.scripts.put_back(interpreter),
+        ScriptName::Function(_) => base.dataset.libraries.put_back(interpreter),
+    }
+    context.node.scripts.keep_session(run.session);
+    if closes_transaction {
+        base.changes.close_transaction();
+    }
+}
+
+fn log_slowness(host: &mut dyn Host, name: &ScriptName, threshold_ms: u64) {
+    let killer = if matches!(name, ScriptName::Script(_)) { "SCRIPT KILL" } else { "FUNCTION KILL" };
+    let text = format!(
+        "Slow script detected: still in execution after {threshold_ms} milliseconds. You can try killing the script using the \
+         {killer} command. Script name is: {}.",
+        name.text()
+    );
+    host.log(LogLevel::Warning, &text);
+}
+
+/// Reads the number of keys. At least this many words must follow.
+fn take_key_count(name: &ScriptName, arguments: &mut Arguments<'_>) -> Result<usize, ErrorReply> {
+    let count = arguments.take_i64().map_err(|error| match name {
+        ScriptName::Script(_) => error,
+        ScriptName::Function(_) => ErrorReply::new("ERR Bad number of keys provided"),
+    })?;
+    let count =
+        usize::try_from(count).map_err(|_| ErrorReply::new("ERR Number of keys can't be negative"))?;
+    if count > arguments.remaining() {
+        return Err(ErrorReply::new("ERR Number of keys can't be greater than number of args"));
+    }
+    Ok(count)
+}
+
+/// Swaps the watched keys of two sessions. A script may change keys that its own caller watches.
+fn exchange_watches(one: &mut Session, other: &mut Session) {
+    if !(one.watched.is_empty() && other.watched.is_empty()) {
+        std::mem::swap(&mut one.watched, &mut other.watched);
+        std::mem::swap(&mut one.watched_expired, &mut other.watched_expired);
+        std::mem::swap(&mut one.is_watch_broken, &mut other.is_watch_broken);
+    }
+}
+
+/// Serves a running script.
+struct ScriptServer<'a> {
+    node: &'a mut Node,
+    host: &'a mut dyn Host,
+    run: &'a mut Run,
+    dispatch: Dispatch,
+}
+
+impl Server for ScriptServer<'_> {
+    fn call(&mut self, asked: &mut shoal_script::Command) -> Turn {
+        let Self { node, host, run, dispatch } = self;
+        let session = &mut *run.session;
+        std::mem::swap(&mut session.output, &mut asked.reply);
+        session.is_resp3 = asked.is_resp3;
+        node.base.changes.set_recipients(Recipients { aof: asked.feeds_aof, replicas: asked.feeds_replicas });
+        // The time since the last command belongs to the script.
+        node.requests.interrupt();
+        let caller = Caller { handle: run.caller, session, source: Source::Script(&mut run.rules) };
+        dispatch(node, run.now, *host, caller, asked.request.as_request());
+        std::mem::swap(&mut session.output, &mut asked.reply);
+        let now_us = self.node.requests.ended_us().unwrap_or(0);
+        self.turn(now_us)
+    }
+
+    fn may_run(&mut self, request: &Request<'_>) -> Option<bool> {
+        // A wrong number of arguments is an error only when the command runs.
+        let command = match self.node.base.core.names.find(request) {
+            Ok(command) | Err((Some(command), _)) => command,
+            Err((None, _)) => return None,
+        };
+        Some(self.node.base.core.find_denial(&self.run.session, command, request).is_none())
+    }
+
+    fn log(&mut self, level: u8, text: &[u8]) {
+        log_of_script(self.host, level, text);
+    }
+
+    fn clock_seconds(&mut self) -> f64 {
+        self.host.stopwatch_us() as f64 / 1e6
+    }
+
+    fn pause(&mut self) -> Turn {
+        let now_us = self.host.stopwatch_us();
+        self.run.stop.map_or_else(|| self.turn(now_us), Turn::Stop)
+    }
+}
+
+impl ScriptServer<'_> {
+    /// Decides whether the script continues or is suspended.
+    fn turn(&self, now_us: u64) -> Turn {
+        let is_over = now_us >= self.run.deadline_us && self.run.stop.is_none();
+        if is_over { Turn::Wait } else { Turn::Continue }
+    }
+}

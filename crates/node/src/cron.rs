@@ -1,0 +1,60 @@
+//! The regular timer, which runs `hz` times per second, and the samples that it takes for INFO.
+
+use crate::base::{Base, Below};
+use shoal_state_machine::Monotonic;
+
+/// The interval between samples of the rates.
+const SAMPLE_INTERVAL_MS: u64 = 100;
+
+/// The interval between measurements of the used memory, for its peak.
+const MEMORY_SAMPLE_INTERVAL_MS: u64 = 1000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Cron {
+    next_at: Monotonic,
+    /// `DEBUG PAUSE-CRON` is active, so ticks do only what clients wait for.
+    is_paused: bool,
+    next_sample_at: Monotonic,
+    next_memory_sample_at: Monotonic,
+    /// The used memory at the first measurement, and its maximum since.
+    memory_bytes: Option<(u64, u64)>,
+}
+
+impl Cron {
+    pub fn next_at(&self) -> Monotonic {
+        self.next_at
+    }
+
+    pub fn run_at(&mut self, time: Monotonic) {
+        self.next_at = time;
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    pub fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    /// Records the used memory. Returns its value at the start, and its peak.
+    pub fn record_memory(&mut self, used_bytes: u64) -> (u64, u64) {
+        let (start, peak) = self.memory_bytes.unwrap_or((used_bytes, 0));
+        *self.memory_bytes.insert((start, peak.max(used_bytes)))
+    }
+
+    pub fn sample(&mut self, below: &mut Below<'_>) {
+        let (now, Base { core, stats, .. }) = (below.now.monotonic, &mut *below.base);
+        if now >= self.next_sample_at {
+            self.next_sample_at = now.plus_ms(SAMPLE_INTERVAL_MS);
+            let (input, output) = (stats.replication_input_bytes, stats.replication_output_bytes);
+            core.stats.sample(now.as_ms(), input, output);
+            stats.replication_input_rate.sample(input, now.as_ms());
+            stats.replication_output_rate.sample(output, now.as_ms());
+        }
+        if now >= self.next_memory_sample_at {
+            self.next_memory_sample_at = now.plus_ms(MEMORY_SAMPLE_INTERVAL_MS);
+            self.record_memory(below.host.process().stats().used_memory_bytes);
+        }
+    }
+}

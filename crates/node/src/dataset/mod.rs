@@ -1,0 +1,268 @@
+//! The data of a node: keys, scripts and functions, and the facts that its files record about them.
+
+mod own_keys;
+mod scripts;
+
+pub(crate) use scripts::{
+    Digest, Function, Joining, Libraries, Library, ScriptCache, ScriptFlags, configured_limit, digest_of,
+    digest_text, is_script, log_of_script, parse_digest,
+};
+
+use crate::host::Host;
+use own_keys::OwnKeys;
+use shoal_config::{Config, LogLevel};
+use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4, module_name};
+use shoal_protocol::command::Flags;
+use shoal_protocol::{Command, CommandId, Request};
+use shoal_state_machine::Now;
+use shoal_store::snapshot::Loaded;
+use shoal_store::snapshot::{BuildOptions, LoadOptions};
+use shoal_store::{EncodingLimits, Hasher, Keyspace, Layout, StoreOptions};
+
+/// The name and the slot ranges of a running import.
+pub(crate) type ImportMark = (String, Vec<(u16, u16)>);
+
+pub(crate) struct Dataset {
+    /// The scripts of EVAL and SCRIPT LOAD.
+    pub scripts: ScriptCache,
+    /// The functions of FUNCTION LOAD.
+    pub libraries: Libraries,
+    keyspace: Keyspace,
+    options: StoreOptions,
+    own_keys: OwnKeys,
+    /// The number of changes since the last snapshot.
+    unsaved_changes: u64,
+    /// The files are being loaded at the start.
+    is_loading: bool,
+    /// The data came from a snapshot of Redis 7.4 or later. New snapshots stay readable for it.
+    is_from_redis: bool,
+    /// The imports whose keys are incomplete. Each snapshot lists them.
+    imports: Vec<ImportMark>,
+    /// The imports of a snapshot that was just loaded, and whether they join the earlier ones.
+    loaded_imports: Option<(Vec<ImportMark>, bool)>,
+}
+
+impl Dataset {
+    pub fn new(config: &Config, hasher: Hasher) -> Self {
+        let (layout, databases) = if config.cluster_enabled {
+            (Layout::PerSlot, 1)
+        } else {
+            (Layout::Single, config.databases as usize)
+        };
+        Self {
+            scripts: ScriptCache::default(),
+            libraries: Libraries::default(),
+            keyspace: Keyspace::new(databases, layout, hasher),
+            options: StoreOptions::default(),
+            own_keys: OwnKeys::default(),
+            unsaved_changes: 0,
+            is_loading: false,
+            is_from_redis: false,
+            imports: Vec::new(),
+            loaded_imports: None,
+        }
+    }
+
+    #[inline]
+    pub fn keys(&self) -> &Keyspace {
+        &self.keyspace
+    }
+
+    /// The keys, for a change that the caller records.
+    #[inline]
+    pub fn keys_mut(&mut self) -> &mut Keyspace {
+        &mut self.keyspace
+    }
+
+    #[inline]
+    pub fn keys_and_options(&mut self) -> (&mut Keyspace, &StoreOptions) {
+        (&mut self.keyspace, &self.options)
+    }
+
+    pub fn options(&self) -> &StoreOptions {
+        &self.options
+    }
+
+    /// The options, for DEBUG. [`Dataset::configure`] overwrites those that have a directive.
+    pub fn options_mut(&mut self) -> &mut StoreOptions {
+        &mut self.options
+    }
+
+    /// The expiry of a key. `None` if the key does not exist, or does not expire.
+    pub fn expiry_ms(&self, database: usize, key: &[u8]) -> Option<u64> {
+        let database = self.keyspace.database(database);
+        database.entry(database.find(key)?).expiry_ms()
+    }
+
+    /// Replaces all keys. Returns the old ones.
+    pub fn replace_keys(&mut self, keyspace: Keyspace) -> Keyspace {
+        let old = std::mem::replace(&mut self.keyspace, keyspace);
+        self.keyspace.frozen_pages = old.frozen_pages;
+        self.keyspace.forbids_shrinking = old.forbids_shrinking;
+        self.own_keys = OwnKeys::default();
+        self.unsaved_changes += 1;
+        old
+    }
+
+    pub fn own_keys(&mut self) -> &mut OwnKeys {
+        &mut self.own_keys
+    }
+
+    pub fn unsaved_changes(&self) -> u64 {
+        self.unsaved_changes
+    }
+
+    #[inline]
+    pub fn count_changes(&mut self, count: u64) {
+        self.unsaved_changes += count;
+    }
+
+    /// Records that a file holds this number of changes. `u64::MAX` means all.
+    pub fn count_saved(&mut self, count: u64) {
+        self.unsaved_changes = self.unsaved_changes.saturating_sub(count);
+    }
+
+    #[inline]
+    pub fn is_loading(&self) -> bool {
+        self.is_loading
+    }
+
+    pub fn set_loading(&mut self, is_loading: bool) {
+        self.is_loading = is_loading;
+    }
+
+    pub fn imports(&self) -> &[ImportMark] {
+        &self.imports
+    }
+
+    pub fn set_imports(&mut self, imports: Vec<ImportMark>) {
+        self.imports = imports;
+    }
+
+    /// The imports of the snapshot that was loaded since the last call, and whether they join the earlier ones.
+    #[inline]
+    pub fn take_loaded_imports(&mut self) -> Option<(Vec<ImportMark>, bool)> {
+        self.loaded_imports.take()
+    }
+
+    /// The options for loading a file. Expired keys are loaded too, because only a primary may delete them.
+    pub fn load_options(&self, now: Now) -> LoadOptions {
+        let build = BuildOptions::new(&self.options, self.keyspace.hasher());
+        LoadOptions { drop_expired: false, lfu: self.options.lfu, ..LoadOptions::new(now, build) }
+    }
+
+    /// Takes over the data of a file in addition to its keys, such as function libraries. With `joins`, they are added to the
+    /// existing ones. Otherwise they replace them.
+    pub fn keep_beside_keys(&mut self, config: &Config, host: &mut dyn Host, loaded: &Loaded, joins: bool) {
+        // Versions that all servers use say nothing about the origin.
+        if loaded.version > VERSION {
+            self.is_from_redis = loaded.version < VALKEY_VERSION_MIN;
+            self.options.rdb_version = self.newest_rdb_version(config);
+        }
+        self.imports.retain(|_| joins);
+        self.imports.extend(loaded.imports());
+        self.loaded_imports = Some((loaded.imports(), joins));
+        self.libraries.take_from_snapshot(host, &loaded.functions, joins);
+        for key in &loaded.empty_keys {
+            let key = String::from_utf8_lossy(key);
+            host.log(LogLevel::Notice, &format!("Loading the RDB: skipping empty key: {key}"));
+        }
+        for name in loaded.modules.iter().copied().map(module_name) {
+            let text = format!("Ignored AUX data of module '{name}': modules are not supported");
+            host.log(LogLevel::Warning, &text);
+        }
+    }
+
+    /// The flags of a request. The flags that a script declares replace those of its command.
+    #[inline]
+    pub fn flags_of(&self, command: &Command, request: &Request<'_>) -> Flags {
+        if is_script(command.id) { self.flags_of_script(command, request) } else { command.flags }
+    }
+
+    fn flags_of_script(&self, command: &Command, request: &Request<'_>) -> Flags {
+        use CommandId::{Eval, EvalRo, Evalsha, EvalshaRo};
+        let source = request.argument(1);
+        let flags = match command.id {
+            // Only the shebang matters, so the script need not be in the cache.
+            Eval | EvalRo => scripts::Shebang::read(source).ok().map(|shebang| shebang.flags),
+            Evalsha | EvalshaRo => parse_digest(source).and_then(|digest| self.scripts.flags(&digest)),
+            _ => self.libraries.function(source).map(|function| function.flags),
+        };
+        flags.map_or(command.flags, |flags| flags.of_command(command.flags))
+    }
+
+    /// Derives the options of the store from the configuration.
+    pub fn configure(&mut self, config: &Config) {
+        use shoal_config::{MaxmemoryPolicy, SanitizePayload};
+
+        let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        self.options = StoreOptions {
+            lfu: matches!(
+                config.maxmemory_policy,
+                MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu
+            ),
+            own_integers: config.maxmemory_bytes > 0
+                && matches!(
+                    config.maxmemory_policy,
+                    MaxmemoryPolicy::AllkeysLru
+                        | MaxmemoryPolicy::AllkeysLfu
+                        | MaxmemoryPolicy::VolatileLru
+                        | MaxmemoryPolicy::VolatileLfu
+                ),
+            lfu_log_factor: config.lfu_log_factor,
+            lfu_decay_minutes: config.lfu_decay_time_minutes,
+            max_string_bytes: size(config.proto_max_bulk_len_bytes),
+            rdb_version: self.newest_rdb_version(config),
+            sanitize_payload: config.sanitize_dump_payload != SanitizePayload::No,
+            compress: config.rdbcompression,
+            lazy_user_del: config.lazyfree_lazy_user_del,
+            lazy_user_flush: config.lazyfree_lazy_user_flush,
+            lazy_expire: config.lazyfree_lazy_expire,
+            lazy_server_del: config.lazyfree_lazy_server_del,
+            skip_checksum: self.options.skip_checksum,
+            limits: EncodingLimits {
+                list_max_listpack_size: config.list_max_listpack_size,
+                list_compress_depth: config.list_compress_depth,
+                set_max_intset_entries: size(config.set_max_intset_entries),
+                set_max_listpack_entries: size(config.set_max_listpack_entries),
+                set_max_listpack_value_bytes: size(config.set_max_listpack_value_bytes),
+                hash_max_listpack_entries: size(config.hash_max_listpack_entries),
+                hash_max_listpack_value_bytes: size(config.hash_max_listpack_value_bytes),
+                zset_max_listpack_entries: size(config.zset_max_listpack_entries),
+                zset_max_listpack_value_bytes: size(config.zset_max_listpack_value_bytes),
+                stream_node_max_bytes: size(config.stream_node_max_bytes),
+                stream_node_max_entries: size(config.stream_node_max_entries),
+                hll_sparse_max_bytes: size(config.hll_sparse_max_bytes),
+                quicklist_packed_threshold_bytes: self.options.limits.quicklist_packed_threshold_bytes,
+            },
+        };
+    }
+
+    /// The newest RDB version that files and payloads may have. Redis 7.4 and Valkey 9 have different formats for expiring hash
+    /// fields. By default, data from Redis keep the format of Redis, and other data get that of Valkey.
+    fn newest_rdb_version(&self, config: &Config) -> u16 {
+        match config.rdb_version_compat {
+            VERSION if self.is_from_redis => VERSION_OF_REDIS_7_4,
+            VERSION => VALKEY_VERSION_MIN,
+            chosen => chosen,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_of_redis_decides_the_format_of_later_ones() {
+        let (config, mut host) = (Config::default(), crate::testing::TestHost::default());
+        let mut dataset = Dataset::new(&config, Hasher::new(1, 2));
+        dataset.configure(&config);
+        for (version, expected) in [(VERSION, 80), (12, 12), (VERSION, 12), (80, 80)] {
+            let mut loaded = Loaded::default();
+            loaded.version = version;
+            dataset.keep_beside_keys(&config, &mut host, &loaded, false);
+            assert_eq!(dataset.options().rdb_version, expected, "after version {version}");
+        }
+    }
+}

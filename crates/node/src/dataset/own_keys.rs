@@ -1,0 +1,47 @@
+//! Keys with an expiry that were written by clients of a writable replica. The primary will not delete these keys.
+
+use std::collections::BTreeSet;
+
+/// The maximum number of keys in [`OwnKeys`]. Further keys look expired after their time, but they stay in memory until a
+/// client reads them.
+const OWN_KEYS_MAX: usize = 1_000_000;
+
+const OWN_KEYS_PER_STEP: usize = 256;
+
+/// A database and a key.
+type Place = (usize, Vec<u8>);
+
+#[derive(Debug, Default)]
+pub(crate) struct OwnKeys {
+    keys: BTreeSet<Place>,
+    /// The position at which the next step continues.
+    next: Place,
+}
+
+impl OwnKeys {
+    pub fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    pub fn add(&mut self, place: &Place) {
+        if self.keys.len() < OWN_KEYS_MAX {
+            self.keys.insert(place.clone());
+        }
+    }
+
+    pub fn remove(&mut self, place: &Place) {
+        self.keys.remove(place);
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// The keys that the next step of expiry checks.
+    pub fn next_step(&mut self) -> Vec<Place> {
+        let mut keys = self.keys.range(std::mem::take(&mut self.next)..).cloned();
+        let step = keys.by_ref().take(OWN_KEYS_PER_STEP).collect();
+        self.next = keys.next().unwrap_or_default();
+        step
+    }
+}

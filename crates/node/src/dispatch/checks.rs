@@ -1,0 +1,253 @@
+//! Decides whether a command can run now. The order of the checks is the same as in Redis.
+
+use super::{Admission, Refusal};
+use crate::base::{Base, Hold, PauseKind, Pressure, is_paused, may_write};
+use crate::cluster::RequestKeys;
+use crate::commands::waits_for_name;
+use crate::context::{Caller, Source};
+use crate::host::Host;
+use crate::node::Node;
+use crate::replication::LoadKind;
+use crate::scripts::Conditions;
+use shoal_acl::{DenialReason, LogContext};
+use shoal_config::Config;
+use shoal_protocol::command::Flags;
+use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request, errors};
+use shoal_server_core::{ClientCore, ClientKind, Close, Handle, ReplyMode, Session, check_subscriber};
+use shoal_state_machine::Now;
+
+impl Node {
+    /// Applies the checks of the caller's source.
+    pub(super) fn admit(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        caller: &mut Caller<'_>,
+        keys: &RequestKeys<'_>,
+    ) -> Result<Admission, Refusal> {
+        let (command, session) = (keys.command, &mut *caller.session);
+        match &mut caller.source {
+            Source::Connection => return self.admit_connection(now, host, (caller.handle, session), keys),
+            Source::File => return Ok(run_or_queue(session, command, command.flags)),
+            Source::Unblocked(..) => self.check(now, session, keys, command.flags, false)?,
+            Source::Transaction(_) => {
+                check_queued_rights(&mut self.base.core, now, session, command, &keys.request)?
+            }
+            Source::Script(rules) => {
+                let conditions = Conditions {
+                    persistence: &self.persistence,
+                    replication: &self.replication,
+                    cluster: &self.cluster,
+                };
+                rules.check(&mut self.base, conditions, now, session, keys)?;
+            }
+        }
+        Ok(Admission::Run)
+    }
+
+    fn admit_connection(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        (handle, session): (Handle, &mut Session),
+        keys: &RequestKeys<'_>,
+    ) -> Result<Admission, Refusal> {
+        let (command, base) = (keys.command, &mut self.base);
+        base.core.check_place(session, command)?;
+        if base.core.client_memory_is_limited() {
+            base.core.record_own_memory(session);
+            base.core.evict_clients(now, host, Some((handle, session)));
+            if session.close != Close::No {
+                return Ok(Admission::Closed);
+            }
+        }
+        let may_evict = base.core.config.maxmemory_bytes > 0 && !base.pauses.is_script_running();
+        let is_out_of_memory = may_evict
+            && self.eviction.evict(&mut base.below(now, host), Some((handle, session))) == Pressure::Failed;
+        if !base.observers.tracking.is_empty() {
+            prepare_tracking(base, handle, session, command);
+        }
+        self.scripts.set_out_of_memory(is_out_of_memory);
+        let flags = base.dataset.flags_of(command, &keys.request);
+        self.check(now, session, keys, flags, is_out_of_memory)?;
+        let pauses = &self.base.pauses;
+        let must_wait = pauses.kind().is_some_and(|kind| {
+            session.kind != ClientKind::Replica && is_paused(kind, session, command, flags)
+        }) || pauses.is_script_running() && session.kind == ClientKind::Import
+            || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
+            || pauses.holds_slots() && is_held(&self.base, session, keys, flags);
+        Ok(if must_wait { Admission::Defer } else { run_or_queue(session, command, flags) })
+    }
+
+    fn check(
+        &mut self,
+        now: Now,
+        session: &Session,
+        keys: &RequestKeys<'_>,
+        flags: Flags,
+        is_out_of_memory: bool,
+    ) -> Result<(), Refusal> {
+        let command = keys.command;
+        self.base.core.check_login(session, flags)?;
+        check_protected(self.config(), session, command)?;
+        self.base.core.check_rights(now, session, command, &keys.request)?;
+        let lacks_memory = is_out_of_memory && wants_memory(session, command, flags);
+        match session.kind {
+            ClientKind::Import if lacks_memory => return Err(errors::OUT_OF_MEMORY.into()),
+            ClientKind::Primary | ClientKind::Import => return Ok(()),
+            _ => {}
+        }
+        if self.base.is_cluster() {
+            self.cluster.router.check(&self.base, now, session, keys, flags).map_err(Refusal::Route)?;
+        }
+        if lacks_memory {
+            return Err(errors::OUT_OF_MEMORY.into());
+        }
+        Ok(self.check_state(session, keys, flags)?)
+    }
+
+    /// Checks the disk, the role, and work that keeps the node busy.
+    fn check_state(&self, session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> Outcome {
+        let (command, config, writes) = (keys.command, self.config(), keys.writes(session, flags));
+        if writes || command.id == CommandId::Ping {
+            self.persistence.check_disk(config)?;
+        }
+        if session.kind == ClientKind::Replica
+            && command.id != CommandId::Exec
+            && (flags.contains(Flags::READONLY) || may_write(command, flags))
+        {
+            return Err(ErrorReply::new("ERR Replica can't interact with the keyspace"));
+        }
+        if writes {
+            self.replication.check_writable(config)?;
+        }
+        check_subscriber(session, command)?;
+        if self.replication.is_stale(config) {
+            let queued = session.transaction.as_ref().filter(|_| command.id == CommandId::Exec);
+            if !flags.contains(Flags::STALE)
+                || queued.is_some_and(|queued| !queued.common_flags.contains(Flags::STALE))
+            {
+                return Err(errors::MASTER_DOWN);
+            }
+        }
+        let refuses_while_loading = match self.replication.load_kind() {
+            LoadKind::Hidden => self.base.dataset.is_loading() && !flags.contains(Flags::LOADING),
+            LoadKind::Blocking => !flags.contains(Flags::LOADING),
+            LoadKind::Async => flags.contains(Flags::NO_ASYNC_LOADING),
+        };
+        if refuses_while_loading {
+            return Err(errors::LOADING);
+        }
+        self.scripts.check_busy(command, &keys.request)?;
+        if session.transaction.is_some() && flags.contains(Flags::NO_MULTI) {
+            return Err(ErrorReply::new("ERR Command not allowed inside a transaction"));
+        }
+        Ok(())
+    }
+}
+
+fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission {
+    if session.transaction.is_some() && !runs_inside_transaction(command.id) {
+        Admission::Queue(flags)
+    } else {
+        Admission::Run
+    }
+}
+
+/// Checks a queued command again when EXEC runs it, because the rules may have changed since the transaction began.
+fn check_queued_rights(
+    core: &mut ClientCore,
+    now: Now,
+    session: &Session,
+    command: &'static Command,
+    request: &Request<'_>,
+) -> Outcome {
+    let Some(denial) = core.find_denial(session, command, request) else { return Ok(()) };
+    let client = core.line_for_log(now, session);
+    core.record_denial(now, session, (command, request), denial, LogContext::Multi, client);
+    let reason = match denial.reason {
+        DenialReason::Command => "no permission to execute the command or subcommand",
+        DenialReason::Key => "no permission to touch the specified keys",
+        DenialReason::Channel => "no permission to access one of the channels used as arguments",
+    };
+    Err(ErrorReply::from(format!(
+        "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command \
+             is no longer allowed for the following reason: {reason}"
+    )))
+}
+
+fn check_protected(config: &Config, session: &Session, command: &Command) -> Result<(), ErrorReply> {
+    use shoal_config::ProtectedAction;
+    let (name, setting) = match command.id {
+        CommandId::Debug => ("DEBUG", config.enable_debug_command),
+        CommandId::ModuleLoad | CommandId::ModuleLoadex | CommandId::ModuleUnload => {
+            ("MODULE", config.enable_module_command)
+        }
+        _ => return Ok(()),
+    };
+    let is_allowed = match setting {
+        ProtectedAction::Yes => true,
+        ProtectedAction::Local => session.identity.is_local,
+        ProtectedAction::No => false,
+    };
+    if is_allowed {
+        return Ok(());
+    }
+    Err(ErrorReply::from(format!(
+        "ERR {name} command not allowed. If the enable-{}-command option is set to \"local\", you can run it from a \
+             local connection, otherwise you need to set this option in the configuration file, and then restart the \
+             server.",
+        name.to_lowercase()
+    )))
+}
+
+/// Applies the limit of the table of tracked keys before a command, because `CONFIG SET` may have lowered it. As in Redis, the messages
+/// about keys that were removed by this step or by eviction precede the reply.
+fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Session, command: &Command) {
+    let (observers, mut audience) = base.observers(Some((handle, session)));
+    observers.tracking.apply_limit(&mut audience);
+    // A suppressed reply takes all output since the beginning of the command with it. Then the messages follow later.
+    let may_suppress_reply =
+        session.reply_mode != ReplyMode::On || matches!(command.id, CommandId::ClientReply | CommandId::Exec);
+    if !base.core.pushes_after_reply.is_empty() && !may_suppress_reply {
+        session.output.append(&mut base.core.pushes_after_reply);
+    }
+}
+
+/// Whether a command must wait because the slot of its keys is about to move to another node.
+fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> bool {
+    let command = keys.command;
+    if session.kind != ClientKind::Normal {
+        return false;
+    }
+    // FLUSHALL and FLUSHDB would also delete keys in slots whose last changes were already sent to the target.
+    if matches!(command.id, CommandId::Flushall | CommandId::Flushdb) {
+        return true;
+    }
+    // Queued commands are checked at EXEC.
+    if session.transaction.is_some() && command.id != CommandId::Exec {
+        return false;
+    }
+    match keys.slot(base, session).and_then(|slot| base.pauses.hold_of(slot)) {
+        Some(Hold::All) => true,
+        Some(Hold::Writes) => is_paused(PauseKind::Writes, session, command, flags),
+        None => false,
+    }
+}
+
+/// Commands that are not queued in a transaction.
+fn runs_inside_transaction(id: CommandId) -> bool {
+    use CommandId::{Discard, Exec, Multi, Quit, Reset, Watch};
+    matches!(id, Exec | Discard | Multi | Watch | Quit | Reset)
+}
+
+/// Whether a command is refused while the memory is full. Such a command needs more memory, or is queued in memory until
+/// EXEC.
+fn wants_memory(session: &Session, command: &Command, flags: Flags) -> bool {
+    let Some(transaction) = &session.transaction else { return flags.contains(Flags::DENYOOM) };
+    match command.id {
+        CommandId::Exec => transaction.any_flags.contains(Flags::DENYOOM),
+        CommandId::Discard | CommandId::Quit | CommandId::Reset => false,
+        _ => true,
+    }
+}

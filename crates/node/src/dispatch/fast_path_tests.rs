@@ -1,0 +1,170 @@
+//! Compares the fast path with the full path. Two nodes run the same random commands, several in each batch. One of them
+//! never uses the fast path.
+
+use crate::testing::Fixture;
+use shoal_protocol::OwnedRequest;
+use shoal_protocol::quoting::split_arguments;
+use shoal_server_core::Handle;
+use shoal_state_machine::Rng;
+
+const SEEDS: u64 = 20;
+const BATCHES: usize = 150;
+const BATCH_MAX: u64 = 12;
+
+/// Commands with placeholders: `K` is a key, `V` a value, `F` a field or member, and `N` a small number.
+const COMMANDS: &[&str] = &[
+    "SET K V",
+    "SET K V EX N",
+    "SET K V NX GET",
+    "GET K",
+    "GETDEL K",
+    "GETEX K PX N",
+    "APPEND K V",
+    "INCR K",
+    "INCRBYFLOAT K 1.5",
+    "SETRANGE K N V",
+    "MSET K V K V",
+    "MGET K K K",
+    "DEL K K",
+    "UNLINK K",
+    "EXISTS K K",
+    "TYPE K",
+    "EXPIRE K N",
+    "PERSIST K",
+    "TTL K",
+    "RENAME K K",
+    "COPY K K REPLACE",
+    "TOUCH K",
+    "OBJECT ENCODING K",
+    "LPUSH K V V",
+    "RPOP K",
+    "LRANGE K 0 -1",
+    "LMOVE K K LEFT RIGHT",
+    "BLPOP K 0.001",
+    "SADD K F F",
+    "SREM K F",
+    "SPOP K",
+    "SRANDMEMBER K",
+    "SINTERSTORE K K K",
+    "ZADD K N F N F",
+    "ZINCRBY K N F",
+    "ZPOPMIN K",
+    "ZRANGE K 0 -1 WITHSCORES",
+    "HSET K F V F V",
+    "HINCRBY K F N",
+    "HDEL K F",
+    "HGETALL K",
+    "HPEXPIRE K N FIELDS 1 F",
+    "XADD K * F V",
+    "XLEN K",
+    "XTRIM K MAXLEN N",
+    "SETBIT K N 1",
+    "PFADD K F",
+    "PFCOUNT K",
+    "GEOADD K 13 38 F",
+    "SORT K ALPHA",
+    "SCAN 0",
+    "RANDOMKEY",
+    "DBSIZE",
+    "FLUSHDB",
+    "GET",
+    "INCR K K",
+    "UNKNOWN K",
+    "SELECT N",
+    "MULTI",
+    "EXEC",
+    "DISCARD",
+    "WATCH K",
+    "UNWATCH",
+    "EVAL \"return redis.call('INCR', KEYS[1])\" 1 K",
+    "PING",
+    "PUBLISH channel V",
+    "CLIENT REPLY ON",
+    "WAIT 0 0",
+];
+
+fn random_request(rng: &mut Rng) -> OwnedRequest {
+    let template = COMMANDS[rng.index(COMMANDS.len())];
+    let words = split_arguments(template.as_bytes()).expect("the quotes match");
+    OwnedRequest::new(words.into_iter().map(|word| match word.as_slice() {
+        b"K" => format!("key:{}", rng.below(6)).into_bytes(),
+        b"F" => format!("field:{}", rng.below(4)).into_bytes(),
+        b"N" => rng.below(4).to_string().into_bytes(),
+        b"V" => match rng.below(3) {
+            0 => rng.below(100).to_string().into_bytes(),
+            1 => b"text".to_vec(),
+            _ => vec![b'x'; 80],
+        },
+        _ => word,
+    }))
+}
+
+/// A node whose effects are all visible: it records the replication stream, and one client receives all keyspace events.
+fn observed_node(seed: u64) -> (Fixture, Handle) {
+    let directives = [("notify-keyspace-events", "KEA"), ("databases", "4")];
+    let mut fixture = Fixture::with_configuration_and_seed(&directives, seed);
+    let subscriber = fixture.connect();
+    fixture.run_as(subscriber, "PSUBSCRIBE *");
+    fixture.node.base.changes.stream.begin_history(&mut fixture.node.base.rng);
+    (fixture, subscriber)
+}
+
+fn stream_bytes(fixture: &Fixture) -> Vec<u8> {
+    fixture
+        .node
+        .base
+        .changes
+        .stream
+        .bytes()
+        .slices(1, usize::MAX)
+        .iter()
+        .flat_map(|part| part.to_vec())
+        .collect()
+}
+
+/// The statistics without times.
+fn counters(fixture: &Fixture) -> String {
+    let (stats, clients) = (&fixture.node.base.stats, &fixture.node.base.core.stats);
+    let commands: Vec<_> = clients
+        .commands
+        .iter()
+        .map(|command| (command.calls, command.failed_calls, command.rejected_calls))
+        .collect();
+    format!(
+        "{commands:?} {:?} {} {} {} {} {}",
+        clients.errors,
+        clients.total_commands,
+        stats.keyspace_hits,
+        stats.keyspace_misses,
+        stats.expired_keys,
+        fixture.node.base.dataset.unsaved_changes()
+    )
+}
+
+#[test]
+fn both_paths_have_the_same_effects() {
+    for seed in 0..SEEDS {
+        let mut rng = Rng::new(seed);
+        let mut nodes = [observed_node(seed), observed_node(seed)];
+        let mut fast_batches = 0;
+        for batch in 0..BATCHES {
+            let requests: Vec<_> = (0..=rng.below(BATCH_MAX)).map(|_| random_request(&mut rng)).collect();
+            // BLPOP ends before the next batch.
+            let pause_ms = 10 + if rng.chance(1, 4) { rng.below(3000) } else { 0 };
+            let [fast, full] = &mut nodes;
+            fast_batches += usize::from(fast.0.send_batch(&requests, true));
+            assert!(!full.0.send_batch(&requests, false));
+            let shown = format!("seed {seed}, batch {batch}: {requests:?}");
+            for (fixture, _) in [&mut *fast, &mut *full] {
+                fixture.advance_ms(pause_ms);
+            }
+            let (fast_client, full_client) = (fast.0.first(), full.0.first());
+            assert_eq!(fast.0.received(fast_client), full.0.received(full_client), "replies of {shown}");
+            assert_eq!(fast.0.received(fast.1), full.0.received(full.1), "events of {shown}");
+            assert_eq!(counters(&fast.0), counters(&full.0), "statistics after {shown}");
+            assert_eq!(stream_bytes(&fast.0), stream_bytes(&full.0), "replication stream after {shown}");
+        }
+        assert!(!stream_bytes(&nodes[0].0).is_empty());
+        assert!(fast_batches > BATCHES / 10, "seed {seed}: {fast_batches} batches");
+    }
+}

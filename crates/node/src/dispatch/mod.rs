@@ -1,0 +1,184 @@
+//! Takes the requests of all sources: finds the command, checks whether it can run now, and queues or runs it.
+
+mod checks;
+mod fast_path;
+mod run;
+
+use crate::base::may_write;
+use crate::clients::end_asking;
+use crate::cluster::{Misroute, RequestKeys};
+use crate::context::{Caller, Source};
+use crate::host::Host;
+use crate::node::Node;
+use shoal_protocol::command::Flags;
+use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
+use shoal_server_core::{ClientKind, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
+use shoal_state_machine::Now;
+
+/// The reason why a command does not run.
+enum Refusal {
+    Route(Misroute),
+    Error(ErrorReply),
+}
+
+/// The decision about a command that is not refused.
+enum Admission {
+    Run,
+    /// The command belongs to an open transaction. The value has the flags of the request.
+    Queue(Flags),
+    Defer,
+    /// The client was disconnected to save memory.
+    Closed,
+}
+
+impl From<ErrorReply> for Refusal {
+    fn from(error: ErrorReply) -> Self {
+        Self::Error(error)
+    }
+}
+
+impl Node {
+    /// Carries out a request. The reply goes to the session's output.
+    pub(crate) fn dispatch(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        mut caller: Caller<'_>,
+        request: Request<'_>,
+    ) -> RequestStatus {
+        let (command, refusal) = match self.find(&caller, &request) {
+            Ok(command) => {
+                let keys = RequestKeys::new(command, request);
+                match self.admit(now, host, &mut caller, &keys) {
+                    Ok(admission) => return self.proceed(now, host, caller, &keys, admission),
+                    Err(refusal) => (Some(command), refusal),
+                }
+            }
+            Err((command, error)) => (command, Refusal::Error(error)),
+        };
+        self.refuse(caller, command, refusal);
+        RequestStatus::Done
+    }
+
+    fn find(
+        &mut self,
+        caller: &Caller<'_>,
+        request: &Request<'_>,
+    ) -> Result<&'static Command, (Option<&'static Command>, ErrorReply)> {
+        if let Source::Unblocked(command, _) | Source::Transaction(command) = caller.source {
+            return Ok(command);
+        }
+        self.base.core.names.find(request).map_err(|(command, error)| {
+            self.requests.record_failed_effect(caller.session, command, request, &error);
+            match (&caller.source, command) {
+                (Source::Script(_), Some(_)) => {
+                    (command, ErrorReply::new("ERR Wrong number of args calling Redis command from script"))
+                }
+                (Source::Script(_), None) => {
+                    (command, ErrorReply::new("ERR Unknown Redis command called from script"))
+                }
+                _ => (command, error),
+            }
+        })
+    }
+
+    fn proceed(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        mut caller: Caller<'_>,
+        keys: &RequestKeys<'_>,
+        admission: Admission,
+    ) -> RequestStatus {
+        match admission {
+            Admission::Run => {
+                let is_fast = if let Source::Script(rules) = &mut caller.source {
+                    rules.keeps_fast_path(keys.command)
+                } else {
+                    false
+                };
+                if is_fast {
+                    self.run_on_fast_path(
+                        now,
+                        host,
+                        (caller.handle, caller.session),
+                        keys.command,
+                        keys.request,
+                    );
+                } else {
+                    self.run(now, host, &mut caller, keys);
+                }
+            }
+            Admission::Queue(flags) => {
+                queue(caller.session, keys.command, flags, &keys.request);
+                self.base.core.check_queue(now, host, caller.session);
+            }
+            // The reader of the primary's stream keeps the request and retries it.
+            Admission::Defer if caller.session.kind == ClientKind::Primary => return RequestStatus::Deferred,
+            Admission::Defer => {
+                self.base.pauses.defer(caller.handle, caller.session);
+                return RequestStatus::Deferred;
+            }
+            Admission::Closed => {}
+        }
+        if caller.session.is_blocked { RequestStatus::Blocked } else { RequestStatus::Done }
+    }
+
+    /// Answers a command that does not run.
+    #[cold]
+    fn refuse(
+        &mut self,
+        Caller { handle, session, source }: Caller<'_>,
+        command: Option<&'static Command>,
+        refusal: Refusal,
+    ) {
+        let (mut error, is_misroute) = match refusal {
+            Refusal::Route(misroute) => (misroute.reply(&self.base, session), true),
+            Refusal::Error(error) => (error, false),
+        };
+        if matches!(source, Source::File) {
+            return;
+        }
+        self.base.core.stats.count_error(&error.code());
+        if matches!(source, Source::Transaction(_)) {
+            return session.reply().error(&error);
+        }
+        session.spoil_transaction();
+        if !self.base.changes.is_collecting() {
+            self.base.observers.tracking.end_caching_word(handle, session, command);
+        }
+        if let Some(command) = command {
+            self.base.core.stats.command(command.id).rejected_calls += 1;
+        }
+        // A refused EXEC ends the transaction. The reply says so, unless it is about the location of keys.
+        if command.is_some_and(|command| command.id == CommandId::Exec) {
+            session.transaction = None;
+            self.base.observers.watchers.forget(handle, session);
+            if !is_misroute {
+                // The error code is left out, because the reason is now a part of a sentence.
+                error = ErrorReply::with_words(
+                    "EXECABORT Transaction discarded because of: {}",
+                    &[error.reason()],
+                );
+            }
+        }
+        session.reply().error(&error);
+        if !session.is_script {
+            end_asking(session);
+        }
+    }
+}
+
+fn queue(session: &mut Session, command: &'static Command, flags: Flags, request: &Request<'_>) {
+    let Some(transaction) = &mut session.transaction else { return };
+    // A transaction that can no longer run does not store further commands.
+    if !transaction.is_spoilt && !session.is_watch_broken {
+        let owned = OwnedRequest::copy(request);
+        transaction.size_bytes += owned.size_bytes() + QUEUED_COMMAND_OVERHEAD_BYTES;
+        transaction.has_write |= may_write(command, flags);
+        transaction.any_flags.0 |= flags.0;
+        transaction.common_flags.0 &= flags.0;
+        transaction.queue.push((command, owned));
+    }
+    session.reply().simple("QUEUED");
+}

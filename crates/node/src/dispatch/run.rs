@@ -1,0 +1,210 @@
+//! Runs a command that has passed all checks, and records its effects.
+
+use crate::base::{Base, Cause};
+use crate::clients::end_asking;
+use crate::cluster::{RequestKeys, SlotCost};
+use crate::commands;
+use crate::context::{Caller, NodeContext, Source};
+use crate::host::Host;
+use crate::key_observers::{Watchers, databases_to_be_emptied};
+use crate::node::{Node, Parts};
+use shoal_config::LogLevel;
+use shoal_protocol::command::Flags;
+use shoal_protocol::{Arguments, Command, CommandId, Outcome, Request, errors};
+use shoal_server_core::{ClientKind, Handle, Session};
+use shoal_state_machine::Now;
+use shoal_store::Access;
+use shoal_store::commands::Handler;
+
+impl Node {
+    pub(super) fn run(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        caller: &mut Caller<'_>,
+        keys: &RequestKeys<'_>,
+    ) {
+        let (command, request) = (keys.command, keys.request);
+        let (handle, session): (Handle, &mut Session) = (caller.handle, caller.session);
+        let began_us = self.requests.begin_command(host);
+        let (is_outermost, before) = (!self.base.changes.is_collecting(), self.base.changes.positions());
+        self.base.changes.aof.set_time(&self.base.core.config, now);
+        self.base.effects.reset();
+        self.base.effects.track_changed_keys = self.base.needs_changed_keys(session);
+        let watch_changes = (!self.base.observers.watchers.is_empty()).then(|| {
+            let emptied =
+                databases_to_be_emptied(self.keyspace().database_count(), session, command.id, &request);
+            let (observers, mut audience) = self.base.observers(Some((handle, session)));
+            observers.watchers.foresee(&mut audience, now, &emptied)
+        });
+        let is_counted =
+            !self.cluster.is_idle() && session.kind != ClientKind::Primary && !command.key_specs.is_empty();
+        let (slot, waiting_bytes) =
+            (is_counted.then(|| keys.slot(&self.base, session)).flatten(), session.output.len());
+        let is_good = match shoal_store::commands::handler(command.id) {
+            Some(handler) => {
+                let reads_other_keys = matches!(command.id, CommandId::Sort | CommandId::SortRo);
+                let denies_other_keys =
+                    reads_other_keys && !self.base.core.allows_every_key(session, command, &request);
+                let access =
+                    Access { denies_other_keys, ..self.base.access(session, command.id != CommandId::Touch) };
+                self.run_on_keys(now, host, session, (command, request), handler, access)
+            }
+            None => self.run_on_node(now, host, (handle, session), command, request),
+        };
+        if let Some(changes) = watch_changes.filter(|_| is_good) {
+            Watchers::apply(&mut self.base.observers(Some((handle, session))).1, changes);
+        }
+        let earlier_us =
+            if let Source::Unblocked(_, spent_us) = caller.source { Some(spent_us) } else { None };
+        let duration_us = self.requests.end_command(host, began_us) + earlier_us.unwrap_or(0);
+        if let (Some(slot), Some(stats)) = (slot, self.cluster.slot_stats_mut()) {
+            stats.count(
+                slot,
+                SlotCost::of(&request, session.output.len().saturating_sub(waiting_bytes), duration_us),
+            );
+        }
+        self.account_or_wait(now, (handle, session), keys, duration_us, earlier_us.is_some());
+        if is_outermost && command.id != CommandId::Asking && !session.is_blocked {
+            end_asking(session);
+        }
+        self.record(handle, session, command, &request, is_outermost.then_some(before));
+        if is_good && matches!(command.id, CommandId::Flushall | CommandId::Flushdb) {
+            let Parts { below, persistence, cluster, .. } = &mut self.parts(now, host);
+            let is_saved = command.id == CommandId::Flushall && !session.is_internal;
+            let (observers, mut audience) = below.observers(Some((handle, session)));
+            observers.tracking.invalidate_all(&mut audience);
+            if is_saved {
+                persistence.save_emptiness(below);
+            }
+            cluster.migrations.see_flush(below);
+        }
+    }
+
+    /// Calls the handler of a data command. Returns false if the command has failed.
+    #[inline(always)]
+    pub(super) fn run_on_keys(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        session: &mut Session,
+        (command, request): (&'static Command, Request<'_>),
+        handler: Handler,
+        access: Access,
+    ) -> bool {
+        let (database, mut reply) = (session.database, session.reply());
+        let outcome = self.base.with_keys(now, database, &mut reply, access, |context| {
+            handler(context, arguments(command, request))
+        });
+        let (error_count, code) = reply.errors();
+        if outcome.is_ok() && error_count == 0 {
+            return true;
+        }
+        code.into_iter().for_each(|code| self.base.core.stats.count_error(code));
+        self.record_failure(host, session, command, &request, outcome);
+        false
+    }
+
+    /// Records the effects of a command. `before` has the positions of the change log before it, unless it is nested.
+    #[inline(always)]
+    pub(super) fn record(
+        &mut self,
+        handle: Handle,
+        session: &mut Session,
+        command: &'static Command,
+        request: &Request<'_>,
+        before: Option<(u64, u64)>,
+    ) {
+        session.last_command = Some(command);
+        self.base.record(Cause::Command(command, request), Some((handle, session)));
+        // WAIT and WAITAOF need these positions. The effects of a transaction reach the change log only at its end.
+        let after = self.base.changes.positions();
+        if let Some(before) = before.filter(|before| *before != after) {
+            session.last_write_offset = after.0;
+            if after.1 != before.1 {
+                session.last_aof_position = after.1;
+            }
+        }
+    }
+
+    fn run_on_node(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        (handle, session): (Handle, &mut Session),
+        command: &'static Command,
+        request: Request<'_>,
+    ) -> bool {
+        let mut context =
+            NodeContext { node: self, session, handle, host, now, command, dispatch: Self::dispatch };
+        let outcome = if let Some(handler) = commands::handler(command.id) {
+            handler(&mut context, arguments(command, request))
+        } else if let Some(handler) = shoal_server_core::commands::handler(command.id) {
+            handler(&mut context.connection(), arguments(command, request))
+        } else {
+            Err(errors::unknown_command(command.name.as_bytes(), &[]))
+        };
+        let is_good = outcome.is_ok();
+        if !is_good {
+            self.record_failure(host, session, command, &request, outcome);
+        }
+        is_good
+    }
+
+    #[cold]
+    fn record_failure(
+        &mut self,
+        host: &mut dyn Host,
+        session: &mut Session,
+        command: &'static Command,
+        request: &Request<'_>,
+        outcome: Outcome,
+    ) {
+        if let Err(error) = outcome {
+            session.reply().error(&error);
+            self.base.core.stats.count_error(&error.code());
+            self.requests.record_failed_effect(session, Some(command), request, &error);
+        }
+        if let Some(problem) = self.base.effects.refusal.take() {
+            host.log(LogLevel::Verbose, &format!("A payload was refused: {problem}"));
+        }
+        self.base.core.stats.command(command.id).failed_calls += 1;
+    }
+
+    /// Updates the statistics of a command, or blocks the client if the command has to wait. Shows the command to the clients in
+    /// MONITOR, unless it was shown before it waited.
+    fn account_or_wait(
+        &mut self,
+        now: Now,
+        (handle, session): (Handle, &mut Session),
+        keys: &RequestKeys<'_>,
+        duration_us: u64,
+        has_waited: bool,
+    ) {
+        let (command, request, Base { core, observers, effects, pauses, dataset, .. }) =
+            (keys.command, &keys.request, &mut self.base);
+        // A suspended script counts when it has finished.
+        if session.is_internal || pauses.is_script_running() && session.is_blocked {
+            return;
+        }
+        match effects.block.take() {
+            Some(block) => {
+                observers.blocking.begin(now, (handle, session), command, request, block, duration_us)
+            }
+            None => core.account(command, duration_us),
+        }
+        let is_shown = !command.flags.intersects(Flags(Flags::SKIP_MONITOR.0 | Flags::ADMIN.0));
+        if is_shown && !has_waited && !dataset.is_loading() {
+            core.show_to_monitors(now, handle, session, command, request);
+        }
+        if !session.is_blocked {
+            core.record_duration(now, session, command, request, duration_us);
+        }
+    }
+}
+
+/// The arguments after the name of the command or subcommand.
+#[inline]
+fn arguments<'a>(command: &Command, request: Request<'a>) -> Arguments<'a> {
+    Arguments::new(request, if command.parent.is_some() { 2 } else { 1 })
+}

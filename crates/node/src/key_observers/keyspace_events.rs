@@ -1,0 +1,147 @@
+//! Sends keyspace notifications.
+
+use crate::clients::{Own, reborrow};
+use shoal_config::KeyspaceEvents;
+use shoal_server_core::ClientCore;
+use shoal_store::context::{EventClass, KeyEvent};
+
+/// Publishes the events that `notify-keyspace-events` chooses.
+pub(crate) fn publish_events(core: &mut ClientCore, own: &mut Own<'_>, events: &[KeyEvent]) {
+    let wanted = core.config.notify_keyspace_events;
+    for KeyEvent { database, key, name, .. } in
+        events.iter().filter(|event| wanted.contains(class_bit(event.class)))
+    {
+        if wanted.contains(KeyspaceEvents::KEYSPACE) {
+            let channel = [format!("__keyspace@{database}__:").as_bytes(), key].concat();
+            core.deliver(&channel, name.as_bytes(), false, reborrow(own));
+        }
+        if wanted.contains(KeyspaceEvents::KEYEVENT) {
+            core.deliver(format!("__keyevent@{database}__:{name}").as_bytes(), key, false, reborrow(own));
+        }
+    }
+}
+
+/// The bit of `notify-keyspace-events` that chooses a class.
+const fn class_bit(class: EventClass) -> u16 {
+    match class {
+        EventClass::Generic => KeyspaceEvents::GENERIC,
+        EventClass::String => KeyspaceEvents::STRING,
+        EventClass::List => KeyspaceEvents::LIST,
+        EventClass::Set => KeyspaceEvents::SET,
+        EventClass::Hash => KeyspaceEvents::HASH,
+        EventClass::SortedSet => KeyspaceEvents::SORTED_SET,
+        EventClass::Expired => KeyspaceEvents::EXPIRED,
+        EventClass::Evicted => KeyspaceEvents::EVICTED,
+        EventClass::Stream => KeyspaceEvents::STREAM,
+        EventClass::KeyMiss => KeyspaceEvents::KEY_MISS,
+        EventClass::New => KeyspaceEvents::NEW,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Fixture;
+    use shoal_cluster::messages::MESSAGE_TYPES;
+    use shoal_cluster::view::{NodeFacts, NodeKey, SlotOwners, ViewRole};
+    use shoal_cluster::{ClusterConfig, ClusterView, MachineMessage, NodeFlags, NodeId};
+    use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+    use std::sync::Arc;
+
+    /// The view of a primary that owns all slots but these.
+    fn view_without(version: u64, lost: &[u16], fixture: &Fixture) -> MachineMessage {
+        let myself = NodeKey(1);
+        let mut owners = SlotOwners::none();
+        for slot in (0..SLOT_COUNT).filter(|slot| !lost.contains(slot)) {
+            owners.set(slot, Some(myself));
+        }
+        let id = NodeId::parse(&[b'1'; 40]).unwrap();
+        let me = NodeFacts {
+            key: myself,
+            id,
+            shard_id: id,
+            host: "127.0.0.1".into(),
+            hostname: None,
+            human_name: None,
+            client: None,
+            port: 6379,
+            other_port: 0,
+            bus_port: 16379,
+            flags: NodeFlags::default(),
+            primary: None,
+            ping_sent_ms: 0,
+            pong_received_ms: 0,
+            config_epoch: 1,
+            slots: Arc::default(),
+            replication_offset: 0,
+            failure_reports: 0,
+            takes_slots: true,
+            link_to: None,
+            link_from: None,
+        };
+        let view = ClusterView {
+            version,
+            published_at: fixture.host.clock.monotonic,
+            myself,
+            role: ViewRole::Primary,
+            is_ok: true,
+            nodes: vec![me],
+            owners: Arc::new(owners),
+            migrating: Arc::default(),
+            importing: Arc::default(),
+            current_epoch: 1,
+            last_vote_epoch: 0,
+            size: 1,
+            messages_sent: [0; MESSAGE_TYPES],
+            messages_received: [0; MESSAGE_TYPES],
+            links_over_limit: 0,
+            manual_failover: false,
+            restart: shoal_cluster::view::RestartStage::Settled,
+            config: Arc::new(ClusterConfig::default()),
+        };
+        MachineMessage::View { view: Arc::new(view), orders: Vec::new() }
+    }
+
+    #[test]
+    fn subscriptions_end_when_their_slots_move() {
+        let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
+        let first = fixture.first();
+        let message = view_without(1, &[], &fixture);
+        fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
+        fixture.check("SSUBSCRIBE a {a}b", "[\"ssubscribe\", \"a\", :1] ; [\"ssubscribe\", \"{a}b\", :2]");
+        fixture.run("SSUBSCRIBE c");
+        let message = view_without(2, &[key_slot(b"a")], &fixture);
+        fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
+        assert_eq!(
+            fixture.received(first),
+            ["[\"sunsubscribe\", \"a\", :2]", "[\"sunsubscribe\", \"{a}b\", :1]"]
+        );
+    }
+
+    #[test]
+    fn a_transaction_can_turn_events_on() {
+        let mut fixture = Fixture::new();
+        let listener = fixture.connect();
+        fixture.run_as(listener, "PSUBSCRIBE *");
+        for line in ["MULTI", "CONFIG SET notify-keyspace-events KA", "EXEC", "SET k v"] {
+            fixture.run(line);
+        }
+        assert_eq!(fixture.received(listener), ["[\"pmessage\", \"*\", \"__keyspace@0__:k\", \"set\"]"]);
+    }
+
+    #[test]
+    fn keyspace_events_are_published() {
+        let mut fixture = Fixture::new();
+        let listener = fixture.connect();
+        fixture.run_as(listener, "PSUBSCRIBE *");
+        fixture.run("SET k v");
+        assert!(fixture.received(listener).is_empty());
+        fixture.check("CONFIG SET notify-keyspace-events K$", "+OK");
+        fixture.run("SET k v");
+        fixture.run("DEL k");
+        assert_eq!(fixture.received(listener), ["[\"pmessage\", \"*\", \"__keyspace@0__:k\", \"set\"]"]);
+        fixture.check("CONFIG SET notify-keyspace-events Eg", "+OK");
+        fixture.run("SET k v");
+        fixture.run("DEL k");
+        assert_eq!(fixture.received(listener), ["[\"pmessage\", \"*\", \"__keyevent@0__:del\", \"k\"]"]);
+    }
+}

@@ -1,0 +1,58 @@
+//! The clients that want to know about changed keys. They watch keys, wait for them, or cache them. Others subscribe to
+//! keyspace events.
+
+mod blocking;
+mod keyspace_events;
+mod tracking;
+mod watch;
+
+pub(crate) use blocking::{Blocking, Waiter};
+pub(crate) use keyspace_events::publish_events;
+pub(crate) use tracking::{Redirect, Tracking, TrackingOptions};
+pub(crate) use watch::{Watchers, databases_to_be_emptied};
+
+use crate::clients::{Own, session_of};
+use shoal_server_core::{ClientCore, Handle, Session};
+use shoal_state_machine::Rng;
+use shoal_store::{Hasher, Keyspace};
+
+#[derive(Debug)]
+pub(crate) struct KeyObservers {
+    pub watchers: Watchers,
+    pub blocking: Blocking,
+    pub tracking: Tracking,
+}
+
+/// The clients and the keys, as observers need them.
+pub(crate) struct Audience<'a> {
+    pub core: &'a mut ClientCore,
+    pub own: Own<'a>,
+    pub keys: &'a mut Keyspace,
+    pub rng: &'a mut Rng,
+}
+
+impl Audience<'_> {
+    fn session(&mut self, handle: Handle) -> Option<&mut Session> {
+        session_of(self.core, &mut self.own, handle)
+    }
+}
+
+impl KeyObservers {
+    pub fn new(hasher: Hasher) -> Self {
+        Self { watchers: Watchers::default(), blocking: Blocking::default(), tracking: Tracking::new(hasher) }
+    }
+
+    /// Whether no client needs the names of changed keys.
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        let Self { watchers, blocking, tracking } = self;
+        watchers.is_empty() && blocking.is_empty() && tracking.is_empty()
+    }
+
+    /// Removes a client that has disconnected.
+    pub fn forget(&mut self, keys: &mut Keyspace, handle: Handle, session: &mut Session) {
+        self.watchers.forget(handle, session);
+        self.tracking.forget(keys, handle, session.id);
+        self.blocking.remove(handle);
+    }
+}

@@ -1,0 +1,358 @@
+//! Loads an append-only file. The base comes first, then the commands that were recorded after it.
+
+use super::Aof;
+use crate::base::{Base, Below};
+use crate::change_log::FailedEffect;
+use crate::persistence::saves::Saves;
+use shoal_formats::ReplicationPlace;
+use shoal_formats::aof::{CommandReader, MalformedCommand, Manifest};
+use shoal_formats::rdb::is_snapshot;
+use shoal_protocol::OwnedRequest;
+use shoal_server_core::{ClientKind, Identity, Session};
+use shoal_state_machine::Monotonic;
+use shoal_store::snapshot::{LoadOptions, Loader};
+use std::collections::VecDeque;
+
+/// The smallest unit that a disk writes completely or not at all.
+const SECTOR_BYTES: u64 = 512;
+
+/// The maximum amount of unsynced data that a power cut can damage. Damage further from the end of the file has another
+/// cause.
+const TORN_END_MAX_BYTES: u64 = 64 * 1024 * 1024;
+
+/// The maximum number of bytes of an unreadable command that are searched for lost sectors.
+const LOST_SECTORS_SOUGHT_BYTES: u64 = 1024 * 1024;
+
+/// The state of an append-only file that is being loaded.
+pub(crate) struct AofLoad {
+    /// The files that are not completely loaded yet. The current file is the first one.
+    files: VecDeque<String>,
+    /// The number of bytes that were read from the current file.
+    position: u64,
+    part: Part,
+    /// The session that runs the commands.
+    session: Box<Session>,
+    /// The names of the base and of the last file of commands.
+    base: Option<String>,
+    last_increment: Option<String>,
+    /// The number of keys in the base, and of the expired ones among them.
+    base_keys: Option<(u64, u64)>,
+    /// The end of the last command of the current file that is not inside a transaction.
+    valid_bytes: u64,
+    file_began: Monotonic,
+    /// The total size of all files.
+    total_bytes: u64,
+    loaded_bytes: u64,
+    base_bytes: u64,
+    /// The position in the replication stream after the loaded commands. `None` if the files do not state it, or if their end was
+    /// lost.
+    place: Option<ReplicationPlace>,
+    /// The files state a position, also if it does not hold any more.
+    states_place: bool,
+    /// A command has failed, and this is logged.
+    has_failures: bool,
+}
+
+/// The type of the current file, as far as it is known.
+enum Part {
+    Unknown(Vec<u8>),
+    Base(Box<Loader>),
+    Commands(CommandReader),
+}
+
+impl std::fmt::Debug for AofLoad {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("AofLoad").field("files", &self.files).finish_non_exhaustive()
+    }
+}
+
+impl AofLoad {
+    /// Prepares loading the files of a manifest. Returns `None` if they are empty.
+    pub(super) fn new(below: &mut Below<'_>, manifest: &Manifest) -> Result<Option<Self>, String> {
+        let mut session = Box::new(Session::new(0, Identity::default(), below.now));
+        (session.kind, session.is_authenticated, session.is_internal) = (ClientKind::Primary, true, true);
+        let mut load = Self {
+            files: manifest.files().map(|file| file.name.clone()).collect(),
+            position: 0,
+            part: Part::Unknown(Vec::new()),
+            session,
+            base: manifest.base.as_ref().map(|file| file.name.clone()),
+            last_increment: manifest.increments.last().map(|file| file.name.clone()),
+            base_keys: None,
+            valid_bytes: 0,
+            file_began: below.now.monotonic,
+            total_bytes: 0,
+            loaded_bytes: 0,
+            base_bytes: 0,
+            place: None,
+            states_place: false,
+            has_failures: false,
+        };
+        for name in &load.files {
+            let size = below.host.aof_files().size(name)?;
+            load.total_bytes += size;
+            if load.base.as_ref() == Some(name) {
+                load.base_bytes = size;
+            }
+        }
+        Ok((load.total_bytes > 0).then_some(load))
+    }
+
+    pub fn total_bytes(&self) -> u64 {
+        self.total_bytes
+    }
+
+    pub fn loaded_bytes(&self) -> u64 {
+        self.loaded_bytes
+    }
+
+    pub fn session(&mut self) -> &mut Session {
+        &mut self.session
+    }
+
+    /// The loader of the base, while the base is being loaded.
+    pub fn loader(&self) -> Option<&Loader> {
+        match &self.part {
+            Part::Base(loader) => Some(loader),
+            _ => None,
+        }
+    }
+
+    /// Reads at most as many bytes as `buffer` holds. Returns true after the last file. Otherwise the caller runs the commands of
+    /// [`AofLoad::next_command`].
+    ///
+    /// # Errors
+    /// Returns the reason if the files cannot be loaded.
+    pub fn read_piece(&mut self, below: &mut Below<'_>, buffer: &mut [u8]) -> Result<bool, String> {
+        let Some(name) = self.files.front().cloned() else { return Ok(true) };
+        let count =
+            below.host.aof_files().read_piece(&name, self.position, buffer).map_err(|reason| {
+                format!("Unrecoverable error reading the append only file {name}: {reason}")
+            })?;
+        if count == 0 {
+            self.end_aof_file(below, &name)?;
+            self.files.pop_front();
+            self.begin_file(below.host.now().monotonic);
+            return Ok(self.files.is_empty());
+        }
+        self.position += count as u64;
+        self.loaded_bytes += count as u64;
+        self.feed(below, &name, &buffer[..count])?;
+        Ok(false)
+    }
+
+    /// The next complete command. The caller runs it in [`AofLoad::session`], and calls [`AofLoad::command_ended`].
+    pub fn next_command(&mut self, below: &mut Below<'_>) -> Result<Option<OwnedRequest>, String> {
+        let Part::Commands(reader) = &mut self.part else { return Ok(None) };
+        let next = reader.next();
+        if !matches!(next, Ok(Some(_))) {
+            self.place = reader.place();
+            self.states_place |= self.place.is_some();
+        }
+        next.or_else(|error| self.cut_lost_sectors(below, &self.name(), &error).map(|()| None))
+    }
+
+    /// Decides about a command that has run. One that is not understood is an error, because its data would be missing. Other
+    /// failures are ignored, so that the rest of an inconsistent file can be used. The first one is logged.
+    pub fn command_ended(
+        &mut self,
+        below: &mut Below<'_>,
+        failure: Option<FailedEffect>,
+    ) -> Result<(), String> {
+        self.session.output.clear();
+        if let (Part::Commands(reader), None) = (&self.part, &self.session.transaction) {
+            self.valid_bytes = reader.offset();
+        }
+        let Some(failure) = failure else { return Ok(()) };
+        let text = format!("{failure} reading the append only file {}.", self.name());
+        if failure.is_unknown() {
+            return Err(format!(
+                "{text} A newer server may have written it. Start that server again, and move its data with replication."
+            ));
+        }
+        if !std::mem::replace(&mut self.has_failures, true) {
+            below.warn(&format!("{text} Similar failures are not logged."));
+        }
+        Ok(())
+    }
+
+    /// Resets the change counter and records the file sizes after all files are loaded. Returns the position in the replication
+    /// stream.
+    pub fn finish(self, base: &mut Base, saves: &mut Saves, aof: &mut Aof) -> Option<ReplicationPlace> {
+        base.dataset.count_saved(u64::MAX);
+        base.changes.aof.set_old_place(self.states_place);
+        self.base_keys.into_iter().for_each(|counts| saves.record_loaded(counts));
+        (aof.current_size, aof.base_size) = (self.total_bytes, self.base_bytes);
+        self.place
+    }
+
+    fn name(&self) -> String {
+        self.files.front().cloned().unwrap_or_default()
+    }
+
+    fn begin_file(&mut self, now: Monotonic) {
+        self.position = 0;
+        self.valid_bytes = 0;
+        self.part = Part::Unknown(Vec::new());
+        self.file_began = now;
+        self.session.transaction = None;
+        self.session.database = 0;
+    }
+
+    fn feed(&mut self, below: &mut Below<'_>, name: &str, bytes: &[u8]) -> Result<(), String> {
+        let mut rest: Vec<u8>;
+        let mut bytes = bytes;
+        loop {
+            match &mut self.part {
+                Part::Unknown(start) => {
+                    start.extend_from_slice(bytes);
+                    let Some(is_snapshot) = is_snapshot(start) else { return Ok(()) };
+                    rest = std::mem::take(start);
+                    self.part = if is_snapshot {
+                        below.notice("Reading RDB base file on AOF loading...");
+                        // A later command in the files deletes the expired keys.
+                        let check_checksum = below.core.config.rdbchecksum;
+                        let options = LoadOptions { check_checksum, ..below.dataset.load_options(below.now) };
+                        Part::Base(Box::new(Loader::new(options)))
+                    } else {
+                        Part::Commands(CommandReader::new(0, self.place))
+                    };
+                    bytes = &rest;
+                }
+                Part::Base(loader) => {
+                    let is_done = loader.feed(below.dataset.keys_mut(), bytes).map_err(|error| {
+                        format!("Error reading the RDB base file {name}, AOF loading aborted: {error}")
+                    })?;
+                    if !is_done {
+                        return Ok(());
+                    }
+                    // In files of Redis 4 to 6, commands follow the RDB part.
+                    self.valid_bytes = loader.offset();
+                    rest = loader.take_rest();
+                    let loaded = loader.loaded();
+                    (self.base_keys, self.place) =
+                        (Some((loaded.keys, loaded.expired)), loaded.replication());
+                    below.keep_beside_keys(loaded, false);
+                    below
+                        .notice(&format!("Done loading RDB, keys loaded: {}, keys expired: 0.", loaded.keys));
+                    self.part = Part::Commands(CommandReader::new(self.valid_bytes, self.place));
+                    bytes = &rest;
+                }
+                Part::Commands(reader) => {
+                    reader.feed(bytes);
+
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn end_aof_file(&mut self, below: &mut Below<'_>, name: &str) -> Result<(), String> {
+        let is_whole = match &self.part {
+            Part::Unknown(start) => start.is_empty(),
+            Part::Base(_) => {
+                let text =
+                    format!("Error reading the RDB base file {name}, AOF loading aborted: it ends too early");
+                return Err(text);
+            }
+            Part::Commands(reader) => reader.is_at_boundary() && self.session.transaction.is_none(),
+        };
+        let is_base = self.base.as_deref() == Some(name);
+        if !is_whole {
+            self.cut_torn_file(below, name)?;
+        }
+        let seconds = below.now.monotonic.since(self.file_began).as_secs_f64();
+        let kind = if is_base { "base" } else { "incr" };
+        below.notice(&format!("DB loaded from {kind} file {name}: {seconds:.3} seconds"));
+        Ok(())
+    }
+
+    /// Truncates the last file if it ends in the middle of a command. A killed server leaves such an end. `aof-load-truncated`
+    /// must allow the truncation.
+    fn cut_torn_file(&mut self, below: &mut Below<'_>, name: &str) -> Result<(), String> {
+        if self.session.transaction.is_some() {
+            let text = format!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
+            below.warn(&text);
+        }
+        if !below.core.config.aof_load_truncated {
+            return Err(format!(
+                "Unexpected end of file reading the append only file {name}. You can: 1) Make a backup of your AOF file, \
+                 then use ./redis-check-aof --fix <filename.manifest>. 2) Alternatively you can set the \
+                 'aof-load-truncated' configuration option to yes and restart the server."
+            ));
+        }
+        if self.files.len() > 1 {
+            return Err(format!("Fatal error: the truncated file {name} is not the last file"));
+        }
+        self.place = None;
+        let offset = self.valid_bytes;
+        let text = format!("!!! Warning: short read while loading the AOF file {name}!!!");
+        below.warn(&text);
+        below.warn(&format!("!!! Truncating the AOF {name} at offset {offset} !!!"));
+        below
+            .host
+            .aof_files()
+            .truncate(name, offset)
+            .map_err(|reason| format!("Error truncating the AOF file {name}: {reason}"))?;
+        let text = format!("AOF {name} loaded anyway because aof-load-truncated is enabled");
+        below.warn(&text);
+        Ok(())
+    }
+
+    /// Handles bytes that are not a command. After a power cut, sectors that did not reach the disk are zeros, while later
+    /// sectors may be intact. Such an end is truncated like an incomplete command.
+    fn cut_lost_sectors(
+        &mut self,
+        below: &mut Below<'_>,
+        name: &str,
+        error: &MalformedCommand,
+    ) -> Result<(), String> {
+        let refused = format!(
+            "Bad file format reading the append only file {name}: make a backup of your AOF file, then use \
+             ./redis-check-aof --fix <filename.manifest> ({error})"
+        );
+        let size = below.host.aof_files().size(name)?;
+        let is_last = self.files.len() == 1 && self.last_increment.as_deref() == Some(name);
+        let is_near_end = size.saturating_sub(error.offset) <= TORN_END_MAX_BYTES;
+        if !is_last || !is_near_end || !below.core.config.aof_load_truncated {
+            return Err(refused);
+        }
+        // The range ends at a sector boundary, because zeros can continue after the position of the error.
+        let end = error.position.min(error.offset + LOST_SECTORS_SOUGHT_BYTES).next_multiple_of(SECTOR_BYTES);
+        let length = end + SECTOR_BYTES - error.offset;
+        let mut bytes = vec![0; length as usize];
+        let mut count = 0;
+        while count < bytes.len() {
+            match below.host.aof_files().read_piece(name, error.offset + count as u64, &mut bytes[count..])? {
+                0 => break,
+                more => count += more,
+            }
+        }
+        if !has_lost_sector(&bytes[..count], error.offset, size) {
+            return Err(refused);
+        }
+        below.warn(&format!("Sectors of the AOF file {name} never reached the disk ({error})"));
+        self.cut_torn_file(below, name)?;
+        self.position = self.valid_bytes;
+        self.session.transaction = None;
+        self.part = Part::Commands(CommandReader::new(self.valid_bytes, None));
+        Ok(())
+    }
+}
+
+/// Whether `bytes` contain zeros up to the end of a sector or of the file. `offset` is the position of `bytes` in the file,
+/// and `size` is the size of the file.
+fn has_lost_sector(bytes: &[u8], offset: u64, size: u64) -> bool {
+    let ends = |end: usize| {
+        let end = offset + end as u64;
+        end.is_multiple_of(SECTOR_BYTES) || end == size
+    };
+    // Arguments can contain zeros. A few zeros at the end of a sector do not prove that a sector is lost.
+    const ZEROS_MIN: usize = 8;
+    let mut zeros = 0;
+    bytes.iter().enumerate().any(|(index, byte)| {
+        zeros = if *byte == 0 { zeros + 1 } else { 0 };
+        let is_over = bytes.get(index + 1).is_none_or(|next| *next != 0);
+        zeros > 0 && is_over && ends(index + 1) && (zeros >= ZEROS_MIN || zeros == index + 1)
+    })
+}

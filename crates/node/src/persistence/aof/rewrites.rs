@@ -1,0 +1,127 @@
+//! The running rewrite of the append-only file, the results of earlier ones, and the time of the next one.
+
+use crate::base::Below;
+use crate::host::{SnapshotContext, SnapshotTarget};
+use crate::persistence::{seconds, status};
+use shoal_formats::aof::BaseForm;
+use shoal_server_core::info::Lines;
+use shoal_state_machine::{Monotonic, Now};
+
+/// The number of consecutive failures after which the next attempt is delayed.
+const FAILURES_BEFORE_DELAY: u32 = 3;
+
+const DELAY_MAX_MINUTES: u64 = 60;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rewrite {
+    pub since: Monotonic,
+    pub process_id: u32,
+    /// The format of the new base.
+    pub form: BaseForm,
+    /// The node has cancelled the rewrite. This does not count as a failure.
+    pub is_cancelled: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Rewrites {
+    running: Option<Rewrite>,
+    /// A rewrite starts as soon as possible.
+    is_scheduled: bool,
+    count: u64,
+    has_last_failed: bool,
+    /// The number of consecutive failed rewrites.
+    failures: u32,
+    /// The earliest time of the next automatic rewrite, after repeated failures.
+    retry_at: Option<Monotonic>,
+    /// The current delay is already logged.
+    is_limit_logged: bool,
+    last_duration_s: Option<u64>,
+}
+
+impl Rewrites {
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub fn schedule(&mut self, is_scheduled: bool) {
+        self.is_scheduled = is_scheduled;
+    }
+
+    /// Lets the next rewrite start without the delay for earlier failures.
+    pub fn forget_failures(&mut self) {
+        (self.failures, self.retry_at) = (0, None);
+    }
+
+    /// Starts a child that writes the current dataset as a base.
+    pub fn begin(
+        &mut self,
+        below: &mut Below<'_>,
+        (context, form): (SnapshotContext, BaseForm),
+    ) -> Result<(), String> {
+        self.count += 1;
+        let process_id = below.begin_snapshot(SnapshotTarget::AofBase, &context)?.process_id;
+        self.running = Some(Rewrite { since: below.now.monotonic, process_id, form, is_cancelled: false });
+        below.notice(&format!("Background append only file rewriting started by pid {process_id}"));
+        Ok(())
+    }
+
+    /// Cancels a rewrite that is no longer needed.
+    pub fn cancel(&mut self, below: &mut Below<'_>) {
+        if let Some(rewrite) = &mut self.running {
+            rewrite.is_cancelled = true;
+            let text = format!("Killing running AOF rewrite child: {}", rewrite.process_id);
+            below.notice(&text);
+            below.cancel_snapshot();
+        }
+    }
+
+    /// Records the end of the child.
+    pub fn end(&mut self, now: Monotonic) -> Option<Rewrite> {
+        let rewrite = self.running.take()?;
+        self.last_duration_s = Some(now.ms_since(rewrite.since) / 1000);
+        Some(rewrite)
+    }
+
+    pub fn record_success(&mut self) {
+        self.has_last_failed = false;
+        self.forget_failures();
+    }
+
+    pub fn record_failure(&mut self, now: Now) {
+        self.has_last_failed = true;
+        self.failures = self.failures.saturating_add(1);
+        let doublings = self.failures.checked_sub(FAILURES_BEFORE_DELAY);
+        self.is_limit_logged = false;
+        self.retry_at = doublings.map(|doublings| {
+            let minutes = 1_u64.checked_shl(doublings).unwrap_or(u64::MAX).min(DELAY_MAX_MINUTES);
+            now.monotonic.plus_ms(minutes * 60_000)
+        });
+    }
+
+    /// Whether a rewrite must start now. Repeated failures delay it, and each delay is logged once.
+    pub fn is_due(&mut self, below: &mut Below<'_>, has_grown: bool) -> bool {
+        if !has_grown && !self.is_scheduled {
+            return false;
+        }
+        let Some(at) = self.retry_at.filter(|at| below.now.monotonic < *at) else { return true };
+        if !std::mem::replace(&mut self.is_limit_logged, true) {
+            let minutes = at.ms_since(below.now.monotonic).div_ceil(60_000);
+            let text = format!(
+                "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {minutes} minutes"
+            );
+            below.warn(&text);
+        }
+        false
+    }
+
+    pub fn info(&self, now: Monotonic, lines: &mut Lines) {
+        let running_s = self.running.map(|rewrite| now.ms_since(rewrite.since) / 1000);
+        lines.field("aof_rewrite_in_progress", u8::from(running_s.is_some()));
+        lines.field("aof_rewrite_scheduled", u8::from(self.is_scheduled));
+        lines.field("aof_last_rewrite_time_sec", seconds(self.last_duration_s));
+        lines.field("aof_current_rewrite_time_sec", seconds(running_s));
+        lines.field("aof_last_bgrewrite_status", status(!self.has_last_failed));
+        lines.field("aof_rewrites", self.count);
+        lines.field("aof_rewrites_consecutive_failures", self.failures);
+    }
+}

@@ -1,0 +1,39 @@
+//! Writes the configuration in force to its file.
+
+use crate::base::Below;
+use shoal_server_core::ClientCore;
+
+pub(crate) struct ConfigFile {
+    /// The users at the start or after the last CONFIG REWRITE, as lines.
+    saved_users: Vec<Vec<u8>>,
+}
+
+impl ConfigFile {
+    pub(super) fn new(core: &ClientCore) -> Self {
+        Self { saved_users: core.users.lines().collect() }
+    }
+
+    /// Writes the active configuration to its file. With `all`, the file also contains the directives that have their default
+    /// values.
+    ///
+    /// # Errors
+    /// A description of the failure. The file is unchanged.
+    pub fn rewrite(&mut self, below: &mut Below<'_>, all: bool) -> Result<(), String> {
+        let path = below.base.core.config.file.path.as_deref().ok_or("no file is open")?;
+        let users = below.base.core.user_lines()?;
+        // Without a change, the `user` lines stay where they are.
+        let has_same_users = below.base.core.config.file.has_includes
+            && below.base.core.users.lines().eq(self.saved_users.iter().cloned());
+        let users = if has_same_users { None } else { Some(users) };
+        let old = below.host.configuration().read(path)?.unwrap_or_default();
+        let text = if all {
+            below.base.core.config.rewrite_all(&old, users.as_deref())
+        } else {
+            below.base.core.config.rewrite(&old, users.as_deref())
+        };
+        below.host.configuration().write(path, &text)?;
+        below.base.core.config.rewritten();
+        self.saved_users = below.base.core.users.lines().collect();
+        Ok(())
+    }
+}

@@ -1,0 +1,97 @@
+//! The files of a node: the snapshot with its save points, the append-only file, and the configuration file.
+
+mod aof;
+mod config_file;
+mod loading;
+mod saves;
+
+pub(crate) use aof::{Aof, AofLoad, RewriteAnswer};
+pub(crate) use loading::{LoadProgress, Restored, StartupLoad, load_again};
+
+use crate::base::{Base, Below};
+use config_file::ConfigFile;
+use saves::Saves;
+use shoal_config::Config;
+use shoal_protocol::{ErrorReply, errors};
+use shoal_server_core::info::Lines;
+use shoal_state_machine::Now;
+
+pub(crate) struct Persistence {
+    pub saves: Saves,
+    pub aof: Aof,
+    pub config_file: ConfigFile,
+    /// The files that are being loaded at the start.
+    startup_load: Option<StartupLoad>,
+}
+
+impl Persistence {
+    pub fn new(base: &Base, now: Now) -> Self {
+        Self {
+            saves: Saves::new(now),
+            aof: Aof::default(),
+            config_file: ConfigFile::new(&base.core),
+            startup_load: None,
+        }
+    }
+
+    /// Whether a write needs no step beyond those of the fast path.
+    pub fn is_idle(&self, config: &Config) -> bool {
+        self.check_disk(config).is_ok()
+    }
+
+    /// Returns an error if the last snapshot or the last write to the append-only file failed, and writes are refused.
+    pub fn check_disk(&self, config: &Config) -> Result<(), ErrorReply> {
+        if self.saves.has_failed() && config.stop_writes_on_bgsave_error && !config.save.0.is_empty() {
+            return Err(errors::BACKGROUND_SAVE_FAILED);
+        }
+        match self.aof.write_error() {
+            Some(error) => Err(ErrorReply::from(format!("MISCONF Errors writing to the AOF file: {error}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Writes a snapshot to the file. The whole server waits.
+    ///
+    /// # Errors
+    /// A description of the failure. The log already contains it.
+    pub fn save_now(&mut self, below: &mut Below<'_>) -> Result<(), String> {
+        self.saves.save_now(below, &self.aof)
+    }
+
+    /// Empties the snapshot file after FLUSHALL, if there are save points. Otherwise the deleted data would return after a
+    /// crash.
+    pub fn save_emptiness(&mut self, below: &mut Below<'_>) {
+        if below.snapshots.is_saving() {
+            below.cancel_snapshot();
+        }
+        if !below.core.config.save.0.is_empty() && !below.dataset.is_loading() {
+            // The failure is in the log. The next save point tries again.
+            let _ = self.save_now(below);
+        }
+    }
+
+    pub fn begin_load(&mut self, base: &mut Base, load: StartupLoad) {
+        base.dataset.set_loading(true);
+        self.startup_load = Some(load);
+    }
+
+    /// The load that is running. A caller that runs its commands takes it out meanwhile.
+    pub fn startup_load(&mut self) -> &mut Option<StartupLoad> {
+        &mut self.startup_load
+    }
+
+    /// Writes the fields of INFO about the snapshot and the append-only file.
+    pub fn info(&self, below: &mut Below<'_>, lines: &mut Lines) {
+        self.saves.info(below, lines);
+        self.aof.info(below, lines);
+    }
+}
+
+fn status(is_good: bool) -> &'static str {
+    if is_good { "ok" } else { "err" }
+}
+
+/// A duration for INFO, which shows a missing one as -1.
+fn seconds(value: Option<u64>) -> i64 {
+    value.map_or(-1, u64::cast_signed)
+}

@@ -1,0 +1,881 @@
+//! The primary side of replication. It handles PSYNC and SYNC, and provides the snapshots.
+//!
+//! ```text
+//! PSYNC ─▶ partial ───────────────────────────────────────────────────────▶ Online
+//!      └─▶ AwaitSnapshot ─▶ InSnapshot ─┬ streamed ─▶ AwaitAck ── ACK ─────▶ Online
+//!                            (one stage │
+//!                             for many) └ by file ──▶ SendFile ────────────▶ Online
+//! ```
+//!
+//! A replica can receive the snapshot on a separate connection (`REPLCONF rdb-channel 1`). It then requests the stream with
+//! a second PSYNC on the first connection. This connection enters the stage `BesideSnapshot`, and `Online` with its first
+//! acknowledgement.
+//!
+//! The stream of a replica begins at the offset where its snapshot was started. A replica has no buffer of its own, only a
+//! position in the shared stream. The stream is not trimmed beyond the oldest position.
+
+mod limits;
+mod refused_snapshots;
+mod replicas;
+
+pub(crate) use replicas::{Replica, WithoutKeys};
+
+use crate::base::{Base, Below, Event, PauseReason};
+use crate::clients::{Own, session_of};
+use crate::host::{Action, SnapshotReport, SnapshotTarget};
+use crate::persistence::{Aof, Persistence};
+use refused_snapshots::RefusedSnapshots;
+use replicas::{ReplicaTable, Stage};
+use shoal_cluster::NodeFlags;
+use shoal_cluster::view::NodeFacts;
+use shoal_formats::rdb::{
+    VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, VERSION_OF_REDIS_7_4, version_to_write,
+};
+use shoal_protocol::request::SharedBytes;
+use shoal_replication::Choice;
+use shoal_replication::{History, Refusal, ReplicationId, SnapshotEnd, choose};
+use shoal_server_core::{ClientKind, Close, Handle, Session};
+use shoal_state_machine::Monotonic;
+use shoal_store::snapshot::Snapshot;
+use shoal_store::{Keyspace, Layout};
+use std::io::IoSlice;
+use std::sync::Arc;
+
+/// If a replica has this much waiting output, the node takes no more bytes of the snapshot.
+const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
+
+/// The first number of the first Valkey version with a format of its own.
+const FIRST_VALKEY_WITH_OWN_FORMAT: u64 = 9;
+
+/// The number of bytes after which the backlog size and the output limits of replicas are checked again.
+const FEED_CHECK_BYTES: u64 = 64 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct Primary {
+    /// The replicas of this node, and clients that are about to become one.
+    replicas: ReplicaTable,
+    refused_snapshots: RefusedSnapshots,
+    /// The time since which there have been no replicas.
+    no_replicas_since: Monotonic,
+    /// The number of replicas that count for `min-replicas-to-write`. The periodic tasks update it.
+    good_replicas: usize,
+    /// The mark that ends the current streamed snapshot.
+    mark: [u8; shoal_replication::MARK_BYTES],
+    /// The number of runs of the periodic tasks.
+    seconds: u64,
+    /// The end of the stream when the replicas were last marked as having output.
+    read_until: u64,
+    /// The end of the stream at which the sizes are checked again.
+    next_check_at: u64,
+}
+
+impl Primary {
+    pub(super) fn new(now: Monotonic) -> Self {
+        Self {
+            replicas: ReplicaTable::default(),
+            refused_snapshots: RefusedSnapshots::default(),
+            no_replicas_since: now,
+            good_replicas: 0,
+            mark: [0; shoal_replication::MARK_BYTES],
+            seconds: 0,
+            read_until: 0,
+            next_check_at: 0,
+        }
+    }
+
+    pub fn replicas(&self) -> &ReplicaTable {
+        &self.replicas
+    }
+
+    /// A client that announces itself with REPLCONF.
+    pub fn greeting(&mut self, handle: Handle) -> &mut Replica {
+        self.replicas.entry(handle)
+    }
+
+    pub(super) fn good_replicas(&self) -> usize {
+        self.good_replicas
+    }
+
+    /// Starts the time of `repl-backlog-ttl` again.
+    pub(super) fn keep_backlog(&mut self, now: Monotonic) {
+        self.no_replicas_since = now;
+    }
+
+    /// Describes the available part of the stream. This part has the size of the backlog, and older bytes that a slow replica
+    /// still needs.
+    pub(super) fn history(&self, base: &Base) -> History {
+        let stream = &base.changes.stream;
+        let first = stream.bytes().kept_from().max(self.first_needed(base));
+        History {
+            id: stream.id(),
+            second: stream.second_id(),
+            first: stream.has_backlog().then_some(first),
+            end: stream.end(),
+        }
+    }
+
+    /// Marks the replicas as having output, if the stream has grown.
+    #[inline]
+    pub fn read_changes(&mut self, base: &mut Base) {
+        let end = base.changes.stream.end();
+        if std::mem::replace(&mut self.read_until, end) == end {
+            return;
+        }
+        self.replicas.online().iter().for_each(|&handle| base.core.clients.mark_pending(handle));
+        if end >= self.next_check_at {
+            self.trim_stream(base);
+            self.replicas.close_over_hard_limit(base);
+        }
+    }
+
+    /// Returns the waiting output of a client as at most `limit` slices, for one vectored write. Bytes of the stream are not
+    /// copied.
+    pub fn output_slices<'a>(&'a self, base: &'a Base, handle: Handle, limit: usize) -> Vec<IoSlice<'a>> {
+        let Some(session) = base.core.clients.session(handle) else { return Vec::new() };
+        let position = self.replicas.stream_position(handle);
+        let stream = base.changes.stream.bytes();
+        if session.output.is_empty() {
+            return position.map(|offset| stream.slices(offset, limit)).unwrap_or_default();
+        }
+        let mut slices = session.output.slices(limit);
+        // The stream may only follow the complete own output.
+        if let Some(offset) = position
+            && slices.iter().map(|slice| slice.len()).sum::<usize>() == session.output.len()
+        {
+            slices.extend(stream.slices(offset, limit.saturating_sub(slices.len())));
+        }
+        slices
+    }
+
+    /// Records that the first `count` bytes of [`Primary::output_slices`] were sent.
+    pub fn output_sent(&mut self, base: &mut Base, handle: Handle, count: usize) {
+        let Some(session) = base.core.clients.session_mut(handle) else { return };
+        let own = session.output.len().min(count);
+        session.output.consume(own);
+        base.core.stats.writes += 1;
+
+        if self.replicas.sent(handle, count as u64, (count - own) as u64) {
+            base.stats.replication_output_bytes += count as u64;
+        } else {
+            base.core.stats.output_bytes += count as u64;
+        }
+    }
+
+    /// Handles PSYNC and SYNC. Continues the stream, or provides a snapshot. `asked` has the replication ID and the offset from
+    /// PSYNC. It is `None` for SYNC.
+    pub fn synchronise(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        own: (Handle, &mut Session),
+        asked: Option<(&[u8], i64)>,
+    ) {
+        let (handle, session) = own;
+        if self.replicas.get(handle).is_some_and(|replica| replica.without_keys.is_some()) {
+            return self.send_without_keys(below, &persistence.aof, (handle, session), asked.is_some());
+        }
+        let name = self.name_of_own(handle, session);
+        below.notice(&format!("Replica {name} asks for synchronization"));
+        if let Some((id, offset)) = asked {
+            if self.synchronise_partially(below, (handle, session), &name, id, offset) {
+                return;
+            }
+            if id.first() != Some(&b'?') {
+                below.stats.refused_partial_syncs += 1;
+            }
+            if self.offers_dual_channel(below, handle) {
+                let text = format!(
+                    "Replica {name} is capable of dual channel synchronization, and partial sync isn't possible. Full sync \
+                     will continue with dedicated RDB channel."
+                );
+                below.notice(&text);
+                session.output.extend(b"+DUALCHANNELSYNC\r\n");
+                return;
+            }
+        }
+        below.stats.full_syncs += 1;
+        session.kind = ClientKind::Replica;
+        let needs_old_version = self.refused_snapshots.needs_old_version(&name);
+        let replica = self.replicas.entry(handle);
+        replica.needs_old_version = needs_old_version;
+        replica.is_pre_psync = asked.is_none();
+        replica.ack_at = below.now.monotonic;
+        delay_small_packets(below, handle);
+        self.replicas.set_stage(handle, Stage::AwaitSnapshot { since: below.now.monotonic });
+        ensure_backlog(below);
+        self.find_snapshot(below, persistence, handle, session);
+    }
+
+    /// The name of the running command's client in the log.
+    pub fn name_of_own(&self, handle: Handle, session: &Session) -> String {
+        self.replicas.get(handle).unwrap_or(&Replica::default()).name(Some(session))
+    }
+
+    /// Sends a snapshot without keys, as `redis-cli --replica` requests it. The snapshot is small, so no child process is
+    /// necessary. The stream follows from the current offset, unless the client wants only the snapshot.
+    fn send_without_keys(
+        &mut self,
+        below: &mut Below<'_>,
+        aof: &Aof,
+        (handle, session): (Handle, &mut Session),
+        is_psync: bool,
+    ) {
+        let replica = self.replicas.entry(handle);
+        if !replica.is_snapshot_only {
+            ensure_backlog(below);
+        }
+        let mut options = aof.snapshot_context(below).options;
+        options.functions.retain(|_| replica.without_keys == Some(WithoutKeys::Functions));
+        let image = Snapshot::new(&Keyspace::new(1, Layout::Single, below.dataset.keys().hasher()), &options)
+            .to_vec();
+        let stream = &mut below.base.changes.stream;
+        if is_psync {
+            session.output.extend(format!("+FULLRESYNC {} {}\r\n", stream.id(), stream.offset()).as_bytes());
+        }
+        session.output.extend(format!("${}\r\n", image.len()).as_bytes());
+        session.output.extend(&image);
+        if !replica.is_snapshot_only {
+            session.kind = ClientKind::Replica;
+            stream.select_again();
+            (replica.position, replica.ack_at, replica.is_pre_psync) =
+                (stream.end(), below.now.monotonic, !is_psync);
+            self.replicas.set_stage(handle, Stage::Online);
+            delay_small_packets(below, handle);
+            self.count_good_replicas(below);
+        }
+    }
+
+    /// Handles `REPLCONF set-rdb-client-id`. This connection gets the stream, and the connection of `client_id` gets the
+    /// snapshot. Returns false if this connection does not exist.
+    pub fn link_channels(&mut self, base: &Base, handle: Handle, client_id: u64) -> bool {
+        let found = self.replicas.in_stage(|replica| replica.is_snapshot_channel);
+        let channel = found
+            .into_iter()
+            .find(|&other| base.core.clients.session(other).is_some_and(|session| session.id == client_id));
+        self.replicas.entry(handle).snapshot_channel = channel;
+        channel.is_some()
+    }
+
+    /// Passes bytes of a snapshot to the replicas that wait for it.
+    pub fn snapshot_chunk(&mut self, below: &mut Below<'_>, bytes: &[u8]) {
+        let receivers = self.snapshot_receivers();
+        if receivers.is_empty() {
+            below.warn("Diskless rdb transfer, last replica dropped, killing fork child.");
+            below.cancel_snapshot();
+            return;
+        }
+        let shared: SharedBytes = Arc::new(bytes.to_vec());
+        receivers.into_iter().for_each(|handle| below.share_with(handle, &shared));
+    }
+
+    /// Whether the node can take more bytes of the snapshot. Returns false while a replica has too much waiting output.
+    pub fn wants_snapshot_bytes(&self, base: &Base) -> bool {
+        let is_short = |handle| base.waiting_bytes(handle).is_none_or(|bytes| bytes < SNAPSHOT_AHEAD_BYTES);
+        self.snapshot_receivers().into_iter().all(is_short)
+    }
+
+    /// Updates the replicas of a snapshot that has ended.
+    pub fn snapshot_ended(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        target: SnapshotTarget,
+        result: &Result<SnapshotReport, String>,
+    ) {
+        let served = self.replicas.in_stage(|replica| matches!(replica.stage, Stage::InSnapshot { target: its_target, .. } if its_target == target),
+        );
+        if target == SnapshotTarget::Stream {
+            let text =
+                format!("Diskless rdb transfer, done reading from pipe, {} replicas still up.", served.len());
+            below.warn(&text);
+        }
+        for handle in served {
+            match (result, target) {
+                (Err(_), _) => {
+                    below.warn("SYNC failed. BGSAVE child returned an error");
+                    below.core.close(handle, Close::Now);
+                }
+                (Ok(_), SnapshotTarget::Stream | SnapshotTarget::AofBase | SnapshotTarget::Slots) => {
+                    self.finish_stream(below, handle);
+                }
+                (Ok(report), SnapshotTarget::File) => {
+                    let header = format!("${}\r\n", report.size_bytes);
+                    below.write_to(handle, &mut None, header.as_bytes());
+                    self.replicas.set_stage(handle, Stage::SendFile);
+                    below.ask(Action::SendSnapshotFile(handle));
+                }
+            }
+        }
+        self.start_due_snapshot(below, persistence);
+    }
+
+    /// Handles the end of the snapshot file. The replica has received the whole file, or the file could not be read.
+    pub fn file_sent(&mut self, below: &mut Below<'_>, handle: Handle, result: Result<(), String>) {
+        if self.replicas.get(handle).is_none_or(|replica| replica.stage != Stage::SendFile) {
+            return;
+        }
+        match result {
+            Ok(()) => self.put_online(below, handle, Stage::Online),
+            Err(reason) => {
+                below.warn(&format!("Read error sending DB to replica: {reason}"));
+                below.core.close(handle, Close::Now);
+            }
+        }
+    }
+
+    /// Records the acknowledgement of a replica.
+    pub fn acknowledged(
+        &mut self,
+        below: &mut Below<'_>,
+        handle: Handle,
+        session: &mut Session,
+        offset: u64,
+        synced_offset: Option<u64>,
+    ) {
+        let Some(replica) = self.replicas.get_mut(handle) else { return };
+        replica.ack_offset = replica.ack_offset.max(offset);
+        replica.synced_offset = synced_offset;
+        replica.has_loaded = true;
+        replica.ack_at = below.now.monotonic;
+        if matches!(replica.stage, Stage::AwaitAck | Stage::BesideSnapshot) {
+            self.replicas.set_stage(handle, Stage::Online);
+            below.core.clients.mark_running_pending(handle, session);
+        }
+        below.raise(Event::Acknowledged);
+    }
+
+    /// Records that a replica is alive. Any input proves this, including the empty lines that a replica sends while it loads.
+    pub fn heard_from(&mut self, now: Monotonic, handle: Handle) {
+        if let Some(replica) = self.replicas.get_mut(handle) {
+            replica.ack_at = now;
+        }
+    }
+
+    /// Removes a connection that has ended, if it belongs to a replica.
+    pub fn forget(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) {
+        let Some(replica) = self.replicas.remove(handle) else { return };
+        if !replica.is_replica() {
+            return;
+        }
+        let name = replica.name(Some(session));
+        if replica.is_over_limit {
+            let text = format!("Replica {name} is disconnected for overcoming of output buffer limits.");
+            below.warn(&text);
+        }
+        below.notice(&format!("Connection with replica {name} lost."));
+        self.refused_snapshots.record(below, session, &replica, &name);
+        if self.replicas.count() == 0 {
+            self.no_replicas_since = below.now.monotonic;
+        }
+        self.count_good_replicas(below);
+        self.trim_stream(below);
+        self.cancel_useless_snapshot(below, &replica);
+    }
+
+    /// Counts the replicas that have responded within `min-replicas-max-lag`.
+    pub fn count_good_replicas(&mut self, below: &Below<'_>) {
+        let lag_ms = u64::from(below.core.config.min_replicas_max_lag_seconds).saturating_mul(1000);
+        // The lag is counted in whole seconds, as INFO shows it.
+        let oldest =
+            Monotonic(below.now.monotonic.0.saturating_sub(lag_ms.saturating_add(999).saturating_mul(1000)));
+        self.good_replicas = self.replicas.heard_since(oldest);
+    }
+
+    /// Disconnects all replicas. They reconnect and learn about the change.
+    pub fn disconnect_replicas(&mut self, below: &mut Below<'_>) {
+        for handle in self.replicas.in_stage(|_| true) {
+            self.replicas.remove(handle);
+            below.core.close(handle, Close::Now);
+        }
+        self.no_replicas_since = below.now.monotonic;
+        self.good_replicas = 0;
+    }
+
+    /// Whether all replicas that can acknowledge have the whole stream.
+    pub fn are_up_to_date(&self, base: &Base) -> bool {
+        let has_all =
+            |replica: &Replica| replica.is_pre_psync || replica.ack_offset >= base.changes.stream.offset();
+        self.replicas.iter().all(|(_, replica)| !replica.is_online() || has_all(replica))
+    }
+
+    pub fn log_lagging_replicas(&self, below: &mut Below<'_>) {
+        let end = below.changes.stream.offset();
+        let mut lagging = Vec::new();
+        let mut count = 0;
+        for (handle, replica) in self.replicas.iter() {
+            count += 1;
+            if replica.ack_offset < end {
+                lagging.push((handle, end - replica.ack_offset, replica.state().unwrap_or("none")));
+            }
+        }
+        for (handle, behind, state) in &lagging {
+            let name = self.name(below, *handle);
+            let text =
+                format!("Lagging replica {name} reported offset {behind} behind master, state={state}.");
+            below.notice(&text);
+        }
+        if count > 0 {
+            let good = count - lagging.len();
+            below.notice(&format!("{good} of {count} replicas are in sync when shutting down."));
+        }
+    }
+
+    pub(super) fn close_replicas_over_soft_limit(&mut self, below: &mut Below<'_>) {
+        self.replicas.close_over_soft_limit(below);
+    }
+
+    pub(super) fn each_second(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
+        self.ping_replicas(below);
+        self.replicas.close_silent(below);
+        self.free_backlog_if_due(below);
+        self.start_due_snapshot(below, persistence);
+        if !self.replicas.need_snapshot_file() {
+            persistence.saves.remove_sync_file(below, &persistence.aof);
+        }
+        self.trim_stream(below);
+        self.count_good_replicas(below);
+        self.seconds += 1;
+    }
+
+    /// The name of a replica in the log.
+    fn name(&self, base: &Base, handle: Handle) -> String {
+        let name = |replica: &Replica| replica.name(base.core.clients.session(handle));
+        self.replicas.get(handle).map_or_else(|| "client".to_owned(), name)
+    }
+
+    /// The first offset that the backlog or a replica needs.
+    fn first_needed(&self, base: &Base) -> u64 {
+        let backlog_start =
+            base.changes.stream.end().saturating_sub(base.core.config.repl_backlog_size_bytes);
+        self.replicas.oldest_position().map_or(backlog_start, |oldest| oldest.min(backlog_start))
+    }
+
+    fn trim_stream(&mut self, base: &mut Base) {
+        self.next_check_at = base.changes.stream.end() + FEED_CHECK_BYTES;
+        base.changes.stream.trim(self.first_needed(base).max(1));
+    }
+
+    /// Sends PING through the stream. Replicas that wait for a snapshot get empty lines instead, because they do not receive
+    /// the stream yet.
+    fn ping_replicas(&mut self, below: &mut Below<'_>) {
+        let period = u64::from(below.core.config.repl_ping_replica_period_seconds.max(1));
+        let is_due = self.seconds.is_multiple_of(period);
+        // The stream must not grow while a failover waits for a replica to reach its end.
+        let is_held = below.pauses.reason().is_some_and(|(reason, _)| reason == PauseReason::Failover);
+        if is_due && !is_held && below.changes.stream.takes_effects() && self.replicas.count() > 0 {
+            below.changes.stream.append_words(&["PING"]);
+            // The replicas of a primary can continue after its restart only if it knows the exact end of the stream.
+            below.changes.note_place();
+        }
+        let waits_in_silence = |replica: &Replica| match replica.stage {
+            Stage::AwaitSnapshot { .. } => true,
+            Stage::InSnapshot { target, .. } => target == SnapshotTarget::File,
+            _ => false,
+        };
+        for handle in self.replicas.in_stage(waits_in_silence) {
+            below.write_to(handle, &mut None, b"\n");
+        }
+    }
+
+    /// Frees the backlog after `repl-backlog-ttl` seconds without replicas. Later writes are not recorded, so a new history
+    /// begins.
+    fn free_backlog_if_due(&mut self, below: &mut Below<'_>) {
+        let limit_seconds = below.core.config.repl_backlog_ttl_seconds;
+
+        if limit_seconds == 0
+            || !below.changes.stream.has_backlog()
+            || below.is_replica()
+            || self.replicas.count() > 0
+            || below.now.monotonic.ms_since(self.no_replicas_since) <= limit_seconds.saturating_mul(1000)
+        {
+            return;
+        }
+        below.base.changes.stream.free_backlog(&mut below.base.rng);
+        let text =
+            format!("Replication backlog freed after {limit_seconds} seconds without connected replicas.");
+        below.notice(&text);
+    }
+
+    fn synchronise_partially(
+        &mut self,
+        below: &mut Below<'_>,
+        own: (Handle, &mut Session),
+        name: &str,
+        id: &[u8],
+        offset: i64,
+    ) -> bool {
+        let history = self.history(below);
+        let start = match choose(&history, id, offset) {
+            Choice::Partial(start) => start,
+            Choice::Full(refusal) => {
+                log_refusal(below, refusal, name, id, offset);
+                return false;
+            }
+        };
+        let (handle, session) = own;
+        session.kind = ClientKind::Replica;
+        let replica = self.replicas.entry(handle);
+        replica.position = start;
+        replica.ack_at = below.now.monotonic;
+        let answer = if replica.has_psync2 {
+            format!("+CONTINUE {}\r\n", below.changes.stream.id())
+        } else {
+            "+CONTINUE\r\n".to_owned()
+        };
+        session.output.extend(answer.as_bytes());
+        let channel = replica.snapshot_channel.take();
+        replica.has_loaded = channel.is_none();
+        let is_beside = channel.is_some_and(|channel| self.replicas.take_over(channel));
+        let stage = if is_beside { Stage::BesideSnapshot } else { Stage::Online };
+        self.replicas.set_stage(handle, stage);
+        delay_small_packets(below, handle);
+        below.stats.partial_syncs += 1;
+        let count = history.end - start;
+        let text = format!(
+            "Partial resynchronization request from {name} accepted. Sending {count} bytes of backlog starting from \
+             offset {start}."
+        );
+        below.notice(&text);
+        self.count_good_replicas(below);
+        true
+    }
+
+    /// Whether a replica should request its snapshot on a separate connection.
+    fn offers_dual_channel(&self, base: &Base, handle: Handle) -> bool {
+        let config = &base.core.config;
+        config.dual_channel_replication_enabled
+            && config.repl_diskless_sync
+            && self.replicas.get(handle).is_some_and(|replica| replica.has_dual_channel)
+    }
+
+    /// Joins the running snapshot, starts a new one, or postpones the snapshot.
+    fn find_snapshot(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        handle: Handle,
+        session: &mut Session,
+    ) {
+        let text = match below.snapshots.running().map(|snapshot| snapshot.target) {
+            Some(SnapshotTarget::File) => {
+                if let Some(origin) = self.joinable_origin(below, handle) {
+                    let mut own = Some((handle, session));
+                    self.enter_snapshot(below, handle, origin, SnapshotTarget::File, &mut own);
+                    "Waiting for end of BGSAVE for SYNC"
+                } else {
+                    "Can't attach the replica to the current BGSAVE. Waiting for next BGSAVE for SYNC"
+                }
+            }
+            Some(SnapshotTarget::Stream) => {
+                "Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC"
+            }
+            Some(SnapshotTarget::AofBase | SnapshotTarget::Slots) => {
+                "No BGSAVE in progress, but another BG operation is active. BGSAVE for replication delayed"
+            }
+            None => {
+                let has_eof = self.replicas.get(handle).is_some_and(|replica| replica.has_eof);
+                let waits_for_others = below.core.config.repl_diskless_sync
+                    && has_eof
+                    && below.core.config.repl_diskless_sync_delay_seconds > 0
+                    && !self.is_enough_for_snapshot(below);
+                if waits_for_others || self.refused_snapshots.is_pausing(below.now.monotonic) {
+                    "Delay next BGSAVE for diskless SYNC"
+                } else {
+                    self.begin_replica_snapshot(below, persistence, Some((handle, session)));
+                    return;
+                }
+            }
+        };
+        below.notice(text);
+    }
+
+    /// Returns the offset of the running snapshot if `handle` can join it.
+    fn joinable_origin(&self, base: &Base, handle: Handle) -> Option<u64> {
+        let replicas = &self.replicas;
+        let joining = replicas.get(handle)?;
+        if base.snapshots.running()?.rdb_version != self.rdb_version_for(base, joining) {
+            return None;
+        }
+        let (_, other) = replicas.iter().find(|(_, replica)| {
+            matches!(replica.stage, Stage::InSnapshot { .. })
+                && (!replica.is_snapshot_only || joining.is_snapshot_only)
+        })?;
+        let is_able = (joining.has_eof || !other.has_eof) && (joining.has_psync2 || !other.has_psync2);
+        match other.stage {
+            Stage::InSnapshot { origin, .. } if is_able => Some(origin),
+            _ => None,
+        }
+    }
+
+    /// Whether no further replicas are expected, so that the snapshot need not wait for `repl-diskless-sync-delay`.
+    fn is_enough_for_snapshot(&self, base: &Base) -> bool {
+        let wanted = base.core.config.repl_diskless_sync_max_replicas as usize;
+        let waiting = self.replicas.in_stage(|replica| matches!(replica.stage, Stage::AwaitSnapshot { .. }));
+        let connected = self.replicas.count();
+        wanted > 0 && waiting.len() >= wanted
+            || replicas_in_cluster(base).is_some_and(|expected| connected >= expected)
+    }
+
+    /// Starts a snapshot for waiting replicas if it is due.
+    fn start_due_snapshot(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
+        if below.snapshots.running().is_some() {
+            return;
+        }
+        let waited_ms = |stage: Stage| match stage {
+            Stage::AwaitSnapshot { since } => Some(below.now.monotonic.ms_since(since)),
+            _ => None,
+        };
+        let replicas = &self.replicas;
+        let Some(longest_ms) = replicas.iter().filter_map(|(_, replica)| waited_ms(replica.stage)).max()
+        else {
+            return;
+        };
+        let delay_ms = u64::from(below.core.config.repl_diskless_sync_delay_seconds) * 1000;
+        if !below.core.config.repl_diskless_sync
+            || self.is_enough_for_snapshot(below)
+            || longest_ms >= delay_ms
+        {
+            self.begin_replica_snapshot(below, persistence, None);
+        }
+    }
+
+    /// Starts a snapshot for the waiting replicas. Replicas that need another format get the next snapshot.
+    fn begin_replica_snapshot(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        mut own: Own<'_>,
+    ) {
+        let replicas = &self.replicas;
+        let mut waiting = replicas.in_stage(|replica| matches!(replica.stage, Stage::AwaitSnapshot { .. }));
+        let version_of = |handle| replicas.get(handle).map(|replica| self.rdb_version_for(below, replica));
+        let version = waiting
+            .first()
+            .and_then(|&first| version_of(first))
+            .unwrap_or(below.dataset.options().rdb_version);
+        waiting.retain(|&handle| version_of(handle) == Some(version));
+        let all_have_eof =
+            waiting.iter().all(|&handle| self.replicas.get(handle).is_some_and(|replica| replica.has_eof));
+        let target = if below.core.config.repl_diskless_sync && all_have_eof {
+            SnapshotTarget::Stream
+        } else {
+            SnapshotTarget::File
+        };
+        let place = if target == SnapshotTarget::Stream { "replicas sockets" } else { "disk" };
+        below.notice(&format!("Starting BGSAVE for SYNC with target: {place}"));
+        if let Err(reason) = persistence.saves.begin(below, &persistence.aof, target, version) {
+            below.warn(&format!("BGSAVE for replication failed: {reason}"));
+            for handle in waiting {
+                below.write_to(handle, &mut own, b"-ERR BGSAVE failed, replication can't continue\r\n");
+                self.replicas.remove(handle);
+                below.close_after_output(handle, &mut own);
+            }
+            return;
+        }
+        if target == SnapshotTarget::File {
+            persistence.saves.mark_file_for_replicas();
+        }
+        self.mark = below.rng.hex_id();
+        let origin = below.changes.stream.offset();
+        for handle in waiting {
+            self.enter_snapshot(below, handle, origin, target, &mut own);
+            if let Some(replica) = self.replicas.get_mut(handle) {
+                replica.progress_at = below.now.monotonic;
+            }
+        }
+    }
+
+    /// The RDB version of a snapshot for this replica. Valkey announces its version, Redis does not.
+    fn rdb_version_for(&self, base: &Base, replica: &Replica) -> u16 {
+        let newest = match self.replicas.valkey_version(replica) {
+            _ if base.core.config.rdb_version_compat < VERSION || replica.needs_old_version => {
+                VERSION_OF_REDIS_7_0
+            }
+            Some(FIRST_VALKEY_WITH_OWN_FORMAT..) => VALKEY_VERSION_MIN,
+            _ => VERSION_OF_REDIS_7_4,
+        };
+        version_to_write(newest, base.dataset.keys().has_timed_hashes())
+    }
+
+    /// Adds a replica to a snapshot, and tells it where its stream begins. The stream must select its database again after this
+    /// offset.
+    fn enter_snapshot(
+        &mut self,
+        below: &mut Below<'_>,
+        handle: Handle,
+        origin: u64,
+        target: SnapshotTarget,
+        own: &mut Own<'_>,
+    ) {
+        below.changes.stream.select_again();
+        let id = below.changes.stream.id();
+        let database = below.changes.stream.database() as u64;
+        let client_id = session_of(&mut below.core, own, handle).map_or(0, |session| session.id);
+        let Some(replica) = self.replicas.get_mut(handle) else { return };
+        replica.position = origin + 1;
+        let mut bytes = Vec::new();
+        if replica.is_snapshot_channel {
+            let end = SnapshotEnd { id, offset: origin, database, client_id };
+            bytes.extend_from_slice(end.encode().as_bytes());
+        } else if !replica.is_pre_psync {
+            bytes.extend_from_slice(format!("+FULLRESYNC {id} {origin}\r\n").as_bytes());
+        }
+        self.replicas.set_stage(handle, Stage::InSnapshot { origin, target });
+        if target == SnapshotTarget::Stream {
+            bytes.extend_from_slice(b"$EOF:");
+            bytes.extend_from_slice(&self.mark);
+            bytes.extend_from_slice(b"\r\n");
+        }
+        below.write_to(handle, own, &bytes);
+    }
+
+    fn snapshot_receivers(&self) -> Vec<Handle> {
+        let is_receiver = |stage| matches!(stage, Stage::InSnapshot { target: SnapshotTarget::Stream, .. });
+        self.replicas.in_stage(|replica| is_receiver(replica.stage))
+    }
+
+    fn finish_stream(&mut self, below: &mut Below<'_>, handle: Handle) {
+        let mark = self.mark;
+        below.write_to(handle, &mut None, &mark);
+        let name = self.name(below, handle);
+        let text = format!(
+            "Streamed RDB transfer with replica {name} succeeded (socket). Waiting for REPLCONF ACK from replica to \
+             enable streaming"
+        );
+        below.notice(&text);
+        self.put_online(below, handle, Stage::AwaitAck);
+    }
+
+    /// Handles the end of a snapshot transfer to a replica.
+    fn put_online(&mut self, below: &mut Below<'_>, handle: Handle, stage: Stage) {
+        let name = self.name(below, handle);
+        let Some(replica) = self.replicas.get_mut(handle) else { return };
+        replica.ack_at = below.now.monotonic;
+        if replica.is_snapshot_only {
+            let text =
+                format!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
+            below.notice(&text);
+            let is_channel = replica.is_snapshot_channel;
+            self.replicas.set_stage(handle, Stage::Served);
+            // A replica with two connections closes this one itself, after it has requested the stream on the other.
+            if !is_channel {
+                below.core.close(handle, Close::AfterReply);
+            }
+            return;
+        }
+        self.replicas.set_stage(handle, stage);
+        self.count_good_replicas(below);
+        below.notice(&format!("Synchronization with replica {name} succeeded"));
+        below.core.clients.mark_pending(handle);
+    }
+
+    /// Cancels a snapshot that no replica needs any more.
+    fn cancel_useless_snapshot(&mut self, below: &mut Below<'_>, left: &Replica) {
+        let Stage::InSnapshot { target: SnapshotTarget::File, .. } = left.stage else {
+            return self.cancel_useless_stream(below, left);
+        };
+        let is_writing = below.snapshots.is_writing(SnapshotTarget::File);
+        let others = self.replicas.in_stage(|replica| matches!(replica.stage, Stage::InSnapshot { .. }));
+        // With save points, the file is also needed for persistence.
+        if is_writing && others.is_empty() && below.core.config.save.0.is_empty() {
+            let text = "Background saving, persistence disabled, last replica dropped, killing fork child.";
+            below.notice(text);
+            below.cancel_snapshot();
+        }
+    }
+
+    fn cancel_useless_stream(&mut self, below: &mut Below<'_>, replica: &Replica) {
+        let is_streaming = below.snapshots.is_writing(SnapshotTarget::Stream);
+        if is_streaming
+            && self.snapshot_receivers().is_empty()
+            && matches!(replica.stage, Stage::InSnapshot { .. })
+        {
+            below.warn("Diskless rdb transfer, last replica dropped, killing fork child.");
+            below.cancel_snapshot();
+        }
+    }
+}
+
+/// Applies `repl-disable-tcp-nodelay`.
+fn delay_small_packets(below: &mut Below<'_>, handle: Handle) {
+    if below.core.config.repl_disable_tcp_nodelay {
+        below.ask(Action::DelaySmallPackets(handle));
+    }
+}
+
+fn log_refusal(below: &mut Below<'_>, refusal: Refusal, name: &str, id: &[u8], offset: i64) {
+    let asked_id = String::from_utf8_lossy(id);
+    let lack = format!(
+        "Unable to partial resync with replica {name} for lack of backlog (Replica request was: {offset})."
+    );
+    let text = match refusal {
+        Refusal::Wanted => format!("Full resync requested by replica {name}"),
+        Refusal::OtherHistory => {
+            let own = below.changes.stream.id();
+            let second = below.changes.stream.second_id().map_or(ReplicationId::NONE, |(id, _)| id);
+            format!(
+                "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for '{asked_id}', my \
+                     replication IDs are '{own}' and '{second}')"
+            )
+        }
+        Refusal::LeftBehind(end) => format!(
+            "Partial resynchronization not accepted: Requested offset for second ID was {offset}, but I can reply \
+                 up to {end}"
+        ),
+        Refusal::TooOld | Refusal::Ahead => lack,
+    };
+    below.notice(&text);
+    if refusal == Refusal::Ahead {
+        let text = format!(
+            "Warning: replica {name} tried to PSYNC with an offset that is greater than the master replication \
+                 offset."
+        );
+        below.warn(&text);
+    }
+}
+
+/// Starts to record the stream.
+fn ensure_backlog(below: &mut Below<'_>) {
+    if below.changes.stream.has_backlog() {
+        return;
+    }
+    below.base.changes.stream.begin_history(&mut below.base.rng);
+    let text = format!(
+        "Replication backlog created, my new replication IDs are '{}' and '{}'",
+        below.changes.stream.id(),
+        ReplicationId::NONE
+    );
+    below.notice(&text);
+}
+
+/// Returns the number of working replicas that this node has according to the cluster. Returns `None` outside a cluster.
+fn replicas_in_cluster(base: &Base) -> Option<usize> {
+    let view = base.view()?;
+    let is_down = |node: &NodeFacts| node.flags.has(NodeFlags::FAILED | NodeFlags::SUSPECTED);
+    let replicas = view.nodes.iter().filter(|node| node.primary == Some(view.myself) && !is_down(node));
+    Some(replicas.count())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Ground;
+
+    #[test]
+    fn a_replica_continues_in_the_backlog_and_gets_new_changes() {
+        let mut ground = Ground::new("");
+        let (below, handle) = (&mut ground.below(), Handle(0));
+        let (mut primary, mut persistence) =
+            (Primary::new(below.now.monotonic), Persistence::new(below, below.now));
+        ensure_backlog(below);
+        let (id, mut session) =
+            (below.changes.stream.id().to_bytes(), Session::new(1, Default::default(), below.now));
+        primary.synchronise(below, &mut persistence, (handle, &mut session), Some((&id, 1)));
+        session.output.clear();
+        assert_eq!(below.core.clients.insert(session), handle);
+        below.changes.add_own(0, ["DEL", "k"]);
+        primary.read_changes(below);
+        assert!(below.core.clients.has_pending() && !primary.are_up_to_date(below));
+        assert!(primary.output_slices(below, handle, 1)[0].ends_with(b"DEL\r\n$1\r\nk\r\n"));
+    }
+}

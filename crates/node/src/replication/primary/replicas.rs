@@ -1,0 +1,295 @@
+//! The table of this node's replicas.
+
+use crate::host::SnapshotTarget;
+use shoal_server_core::{Handle, Session};
+use shoal_state_machine::Monotonic;
+use std::collections::BTreeMap;
+
+/// The stage of a replica in its synchronisation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// The client has announced itself with REPLCONF, and may become a replica.
+    #[default]
+    Greeting,
+    /// The replica waits for the start of a snapshot.
+    AwaitSnapshot {
+        /// The start of the wait.
+        since: Monotonic,
+    },
+    /// The snapshot for the replica is being written.
+    InSnapshot {
+        /// The offset of the last byte before the replica's stream.
+        origin: u64,
+        target: SnapshotTarget,
+    },
+    /// The snapshot file is being sent.
+    SendFile,
+    /// The whole snapshot was sent. The stream follows after the replica has acknowledged the snapshot.
+    AwaitAck,
+    /// The replica receives the stream and buffers it, while the snapshot arrives on another connection.
+    BesideSnapshot,
+    /// The replica receives the stream.
+    Online,
+    /// The replica needs only a snapshot, and has received it.
+    Served,
+}
+
+/// A replica, or a client that may become one.
+#[derive(Debug, Default)]
+pub(crate) struct Replica {
+    pub(super) stage: Stage,
+    /// The offset of the next byte of the stream for the replica.
+    pub(super) position: u64,
+    /// The address that the replica has announced.
+    pub address: Option<String>,
+    pub port: u16,
+    /// The replica supports snapshots that end with a mark.
+    pub has_eof: bool,
+    /// The first number of the Valkey version that the replica has announced. Redis announces none.
+    pub valkey_version: Option<u64>,
+    /// The replica did not load the usual snapshot, so it gets the format of Redis 7.0.
+    pub(super) needs_old_version: bool,
+    /// The replica accepts a new replication ID in a partial synchronisation.
+    pub has_psync2: bool,
+    /// The replica supports receiving snapshot and stream on two connections.
+    pub has_dual_channel: bool,
+    pub is_snapshot_only: bool,
+    /// This connection is only for the snapshot. The replica receives the stream on another connection.
+    pub is_snapshot_channel: bool,
+    /// The replica has requested the stream on its main connection. The position of that connection keeps the stream from now
+    /// on.
+    pub(super) has_main: bool,
+    /// The snapshot connection of the same replica. Only a main connection has this value.
+    pub(super) snapshot_channel: Option<Handle>,
+    /// The replica requests a snapshot without keys (`REPLCONF rdb-filter-only`). The value selects whether it includes
+    /// functions.
+    pub without_keys: Option<WithoutKeys>,
+    /// The replica uses SYNC, and sends no acknowledgements.
+    pub(super) is_pre_psync: bool,
+    pub(in crate::replication) ack_offset: u64,
+    /// The replica has shown that it holds the dataset. Writes from before the stream are only in its snapshot.
+    pub(super) has_loaded: bool,
+    /// The offset up to which the replica has all data on disk, as it reports.
+    pub(super) synced_offset: Option<u64>,
+    /// The time of the last input from the replica.
+    pub(in crate::replication) ack_at: Monotonic,
+    /// The number of bytes sent to the replica, now and at the last check.
+    pub(super) sent: (u64, u64),
+    /// The time of the last check that found progress in the output.
+    pub(super) progress_at: Monotonic,
+    /// The time at which the output exceeded the soft limit.
+    pub(super) over_soft_since: Option<Monotonic>,
+    /// The connection is being closed because its output exceeds a limit.
+    pub(super) is_over_limit: bool,
+}
+
+/// The content of a snapshot without keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WithoutKeys {
+    Functions,
+    /// The snapshot is empty.
+    Nothing,
+}
+
+impl Replica {
+    /// The address without the port. If the replica has not announced one, this is the address of its connection.
+    pub fn address<'a>(&'a self, session: Option<&'a Session>) -> &'a str {
+        let seen = session.map_or("?", |session| session.identity.address.as_str());
+        let host = seen.rsplit_once(':').map_or(seen, |(host, _)| host);
+        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        self.address.as_deref().unwrap_or(host)
+    }
+
+    /// The name in the log, as `address:port`.
+    pub fn name(&self, session: Option<&Session>) -> String {
+        let address = self.address(session);
+        let port = if self.port == 0 { "<unknown-replica-port>".to_owned() } else { self.port.to_string() };
+        if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
+    }
+
+    /// Whether this client counts as a replica.
+    pub fn is_replica(&self) -> bool {
+        self.stage != Stage::Greeting
+    }
+
+    /// Whether the stream must be kept from the replica's position.
+    pub fn needs_stream(&self) -> bool {
+        if self.is_snapshot_channel {
+            let has_begun = matches!(self.stage, Stage::InSnapshot { .. } | Stage::SendFile | Stage::Served);
+            return has_begun && !self.has_main;
+        }
+        !self.is_snapshot_only
+            && matches!(
+                self.stage,
+                Stage::InSnapshot { .. }
+                    | Stage::SendFile
+                    | Stage::AwaitAck
+                    | Stage::BesideSnapshot
+                    | Stage::Online
+            )
+    }
+
+    /// The field that INFO adds for replicas with two connections.
+    pub fn channel_kind(&self) -> &'static str {
+        match (self.is_snapshot_channel, self.stage) {
+            (true, _) => ",type=rdb-channel",
+            (false, Stage::BesideSnapshot) => ",type=main-channel",
+            (false, _) => "",
+        }
+    }
+
+    /// Whether the replica has all data, for INFO and WAIT.
+    pub fn is_online(&self) -> bool {
+        matches!(self.stage, Stage::Online | Stage::AwaitAck)
+    }
+
+    /// The state that INFO shows. `None` if the client is not a replica.
+    pub fn state(&self) -> Option<&'static str> {
+        match self.stage {
+            Stage::Greeting => None,
+            Stage::AwaitSnapshot { .. } | Stage::InSnapshot { .. } => Some("wait_bgsave"),
+            Stage::SendFile => Some("send_bulk"),
+            Stage::BesideSnapshot => Some("bg_transfer"),
+            Stage::AwaitAck | Stage::Online => Some("online"),
+            Stage::Served => Some("rdb_transmitted"),
+        }
+    }
+}
+
+/// The replicas of this node, and clients that may become one.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaTable {
+    all: BTreeMap<Handle, Replica>,
+    /// The replicas that receive the stream.
+    online: Vec<Handle>,
+}
+
+impl ReplicaTable {
+    /// The replicas that receive the stream.
+    #[inline]
+    pub fn online(&self) -> &[Handle] {
+        &self.online
+    }
+
+    /// The offset of the next byte for a replica that receives the stream.
+    pub fn stream_position(&self, handle: Handle) -> Option<u64> {
+        if !self.online.contains(&handle) {
+            return None;
+        }
+        self.all.get(&handle).map(|replica| replica.position)
+    }
+
+    /// Records that `count` bytes were sent to a client. `of_stream` of them belong to the stream. Returns whether the client
+    /// is a replica.
+    pub fn sent(&mut self, handle: Handle, count: u64, of_stream: u64) -> bool {
+        if self.all.is_empty() {
+            return false;
+        }
+        let Some(replica) = self.all.get_mut(&handle) else { return false };
+        replica.sent.0 += count;
+        replica.position += of_stream;
+        replica.is_replica()
+    }
+
+    /// Returns a replica or a client that may become one.
+    pub fn get(&self, handle: Handle) -> Option<&Replica> {
+        self.all.get(&handle)
+    }
+
+    /// Returns a replica for changes. Use [`ReplicaTable::set_stage`] to change its stage.
+    pub fn get_mut(&mut self, handle: Handle) -> Option<&mut Replica> {
+        self.all.get_mut(&handle)
+    }
+
+    /// Returns a replica, and creates it if necessary.
+    pub fn entry(&mut self, handle: Handle) -> &mut Replica {
+        self.all.entry(handle).or_default()
+    }
+
+    /// Moves a replica to another stage.
+    pub fn set_stage(&mut self, handle: Handle, stage: Stage) {
+        let Some(replica) = self.all.get_mut(&handle) else { return };
+        replica.stage = stage;
+        self.online.retain(|&other| other != handle);
+        if matches!(stage, Stage::Online | Stage::BesideSnapshot) {
+            self.online.push(handle);
+        }
+    }
+
+    /// Records that the replica of this snapshot connection has requested the stream on its main connection. From now on, the
+    /// main connection keeps the stream. Returns false if the snapshot connection has ended.
+    pub fn take_over(&mut self, channel: Handle) -> bool {
+        let replica = self.all.get_mut(&channel).filter(|replica| replica.is_snapshot_channel);
+        replica.is_some_and(|replica| {
+            replica.has_main = true;
+            true
+        })
+    }
+
+    pub fn remove(&mut self, handle: Handle) -> Option<Replica> {
+        let replica = self.all.remove(&handle)?;
+        self.online.retain(|&other| other != handle);
+        Some(replica)
+    }
+
+    /// All replicas, in the order of their handles.
+    pub fn iter(&self) -> impl Iterator<Item = (Handle, &Replica)> {
+        self.all
+            .iter()
+            .filter(|(_, replica)| replica.is_replica())
+            .map(|(&handle, replica)| (handle, replica))
+    }
+
+    pub fn in_stage(&self, wanted: impl Fn(&Replica) -> bool) -> Vec<Handle> {
+        self.iter().filter(|(_, replica)| wanted(replica)).map(|(handle, _)| handle).collect()
+    }
+
+    /// Whether a replica waits for the snapshot file or is receiving it.
+    pub fn need_snapshot_file(&self) -> bool {
+        self.all.values().any(|replica| {
+            matches!(
+                replica.stage,
+                Stage::AwaitSnapshot { .. }
+                    | Stage::SendFile
+                    | Stage::InSnapshot { target: SnapshotTarget::File, .. }
+            )
+        })
+    }
+
+    pub fn count(&self) -> usize {
+        self.iter().count()
+    }
+
+    /// The first number of a replica's Valkey version. Valkey 9.1.0 announces it only on its main connection, and not on the one for
+    /// the snapshot. Both connections announce the same port.
+    pub fn valkey_version(&self, replica: &Replica) -> Option<u64> {
+        let is_main = |other: &&Replica| {
+            replica.is_snapshot_channel && other.has_dual_channel && other.port == replica.port
+        };
+        let of_main = || self.all.values().filter(is_main).filter_map(|other| other.valkey_version).max();
+        replica.valkey_version.or_else(of_main)
+    }
+
+    /// The oldest offset that a replica still needs.
+    pub fn oldest_position(&self) -> Option<u64> {
+        self.all.values().filter(|replica| replica.needs_stream()).map(|replica| replica.position).min()
+    }
+
+    /// The number of replicas that have acknowledged everything up to this offset.
+    pub fn acknowledged(&self, offset: u64) -> usize {
+        self.iter()
+            .filter(|(_, replica)| replica.is_online() && replica.has_loaded && replica.ack_offset >= offset)
+            .count()
+    }
+
+    /// The number of replicas that have everything up to this offset on disk.
+    pub fn synced(&self, offset: u64) -> usize {
+        self.iter()
+            .filter(|(_, replica)| replica.is_online() && replica.synced_offset >= Some(offset))
+            .count()
+    }
+
+    pub fn heard_since(&self, point: Monotonic) -> usize {
+        self.iter().filter(|(_, replica)| replica.is_online() && replica.ack_at >= point).count()
+    }
+}

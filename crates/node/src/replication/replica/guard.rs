@@ -1,0 +1,192 @@
+//! Decides which servers a replica may copy. [`shoal_replication::Expectation`] has the rules.
+
+use crate::base::Base;
+use shoal_cluster::NodeId;
+use shoal_cluster::view::RestartStage;
+use shoal_config::ProtectData;
+use shoal_replication::{Consent, Expectation, Introduction, Objection, ReplicationId};
+use shoal_server_core::Session;
+use shoal_state_machine::Monotonic;
+
+/// The library name with which Shoal's Sentinels announce themselves.
+const SENTINEL_LIBRARY: &[u8] = b"shoal-sentinel";
+/// The time after the start in which Sentinels connect, if there are any.
+const SENTINELS_CONNECT_MS: u64 = 3000;
+/// The time in which disconnected Sentinels return, unless they were removed.
+const SENTINELS_RETURN_MS: u64 = 180_000;
+
+/// The past and the present of the link to the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    NeverUp,
+    Down,
+    Up,
+}
+
+/// The knowledge of a replica about the server that it should follow, and about itself.
+#[derive(Debug, Default)]
+pub(crate) struct Guard {
+    /// A random number by which this process recognises itself at the other end of a link.
+    process: u64,
+    /// The files had keys when the process started. Sentinels tell from it whether a primary has lost its data.
+    has_started_with_keys: bool,
+    /// The name of the primary in the cluster.
+    node: Option<NodeId>,
+    consent: Consent,
+    /// This server was a primary, and has not reached another server since.
+    was_primary: bool,
+    sentinel_seen_at: Option<Monotonic>,
+    objection: Option<Objection>,
+    /// The primary does not know the history of this replica, and no operator has chosen it.
+    is_unrelated: bool,
+}
+
+impl Guard {
+    pub fn new(process: u64) -> Self {
+        Self { process, ..Self::default() }
+    }
+
+    pub fn has_started_with_keys(&self) -> bool {
+        self.has_started_with_keys
+    }
+
+    pub fn record_start(&mut self, has_keys: bool) {
+        self.has_started_with_keys = has_keys;
+    }
+
+    /// The facts by which a replica recognises this server. `standing` is `None` on a primary.
+    pub fn introduction(&self, base: &Base, standing: Option<Standing>) -> Introduction {
+        let stream = &base.changes.stream;
+        Introduction {
+            process: self.process,
+            node: base.view().and_then(|view| view.node(view.myself)).map(|node| node.id.to_string()),
+            id: stream.id(),
+            end: stream.end(),
+            second: stream.second_id(),
+            has_keys: self.has_keys_of_shard(base, standing),
+            yields: base.view().is_some_and(|view| view.restart != RestartStage::Settled),
+        }
+    }
+
+    /// Whether this node has keys. Keys that a replica has kept from another shard do not count.
+    pub fn has_keys_of_shard(&self, base: &Base, standing: Option<Standing>) -> bool {
+        let (keys, config) = (base.dataset.keys(), &base.core.config);
+        let primary = base.view().and_then(|view| view.node(view.node(view.myself)?.primary?));
+        let has_keys = |slot| keys.database(0).slot_len(slot) > 0;
+        // A node without persistence can have loaded the snapshot of a full synchronisation of any age.
+        let is_left_over = !config.appendonly
+            && config.save.0.is_empty()
+            && self.has_started_with_keys
+            && base.dataset.unsaved_changes() == 0
+            && standing == Some(Standing::NeverUp);
+        let is_in_step = standing.is_none_or(|standing| standing == Standing::Up);
+        !keys.is_empty()
+            && (is_in_step
+                || primary.is_none_or(|primary| !is_left_over && primary.slots.iter().any(has_keys)))
+    }
+
+    pub fn node(&self) -> Option<NodeId> {
+        self.node
+    }
+
+    /// The reason why the last attempt has ended before PSYNC.
+    pub fn objection(&self) -> Option<Objection> {
+        self.objection
+    }
+
+    /// Whether a full synchronisation deletes data that the primary may never have had.
+    pub fn is_unrelated(&self) -> bool {
+        self.is_unrelated
+    }
+
+    /// Records the order of the cluster to follow this node.
+    pub fn expect_node(&mut self, node: NodeId) {
+        *self = Self { node: Some(node), ..self.reset() };
+    }
+
+    /// Records a command that names the primary.
+    pub fn consent(&mut self, was_primary: bool) {
+        let sentinel_seen_at = self.sentinel_seen_at;
+        *self = Self { consent: Consent::Next, was_primary, sentinel_seen_at, ..self.reset() };
+    }
+
+    /// Limits the consent if a Sentinel has given it. Its client name ends with the replication ID that it means.
+    pub fn record_caller(&mut self, now: Monotonic, client_name: &[u8]) {
+        let name = std::str::from_utf8(client_name).unwrap_or_default();
+        let id = name.strip_prefix("sentinel-").and_then(|rest| rest.split_once("-for-"));
+        if let Some(id) = id.and_then(|(_, id)| ReplicationId::parse(id.as_bytes())) {
+            (self.consent, self.sentinel_seen_at) = (Consent::History(id), Some(now));
+        }
+    }
+
+    /// Whether the last command has told a primary to follow itself.
+    pub fn should_stay_primary(&self) -> bool {
+        self.was_primary && self.objection == Some(Objection::Myself)
+    }
+
+    pub fn record_client(&mut self, now: Monotonic, session: &Session) {
+        if session.library_name == SENTINEL_LIBRARY {
+            self.sentinel_seen_at = Some(now);
+        }
+    }
+
+    /// Returns the conditions for the next attempt. In `own`, only keys of the primary's shard count.
+    pub fn expectation(
+        &self,
+        own: Introduction,
+        setting: ProtectData,
+        started_at: Monotonic,
+        now: Monotonic,
+    ) -> Expectation {
+        let is_wanted = match setting {
+            _ if self.node.is_some() => true,
+            ProtectData::Auto => match self.sentinel_seen_at {
+                Some(seen_at) => now.ms_since(seen_at) < SENTINELS_RETURN_MS,
+                None => now.ms_since(started_at) < SENTINELS_CONNECT_MS,
+            },
+            ProtectData::Yes => true,
+            ProtectData::No => false,
+        };
+        Expectation {
+            node: self.node.map(|node| node.to_string()),
+            protects_keys: is_wanted && own.has_keys,
+            consent: self.consent,
+            own,
+        }
+    }
+
+    /// Records a primary that meets the conditions.
+    pub fn record_introduction(&mut self, own: &Introduction, other: &Introduction) {
+        if self.consent.covers(other) {
+            self.consent = Consent::Process(other.process);
+        }
+        (self.objection, self.was_primary) = (None, false);
+        // A history that continues this one through several failovers is ahead.
+        self.is_unrelated = own.has_keys
+            && !self.consent.covers(other)
+            && other.end <= own.end
+            && matches!(own.loss_by_copying(other), Some(Objection::Empty | Objection::OtherHistory));
+    }
+
+    /// Returns whether the objection is new.
+    pub fn record_objection(&mut self, objection: Objection) -> bool {
+        self.objection.replace(objection) != Some(objection)
+    }
+
+    /// Records that no server answers. The next one at this address may be another than the command meant.
+    pub fn record_unreachable(&mut self) {
+        self.objection = None;
+        if self.consent == Consent::Next {
+            self.consent = Consent::None;
+        }
+    }
+
+    pub fn record_link_up(&mut self) {
+        *self = Self { node: self.node, sentinel_seen_at: self.sentinel_seen_at, ..self.reset() };
+    }
+
+    /// Keeps only the facts about this process.
+    fn reset(&self) -> Self {
+        Self { has_started_with_keys: self.has_started_with_keys, ..Self::new(self.process) }
+    }
+}

@@ -1,0 +1,904 @@
+//! The replica side of replication. It manages the link to the primary.
+//!
+//! ```text
+//! Waiting ─▶ Connecting ─▶ Handshake ─┬─ +CONTINUE ───────────────▶ Up
+//!    ▲                                ├─ +FULLRESYNC ─▶ Transfer ─▶ Up
+//!    │                                └─ +DUALCHANNELSYNC ─▶ Dual ─▶ Up
+//!    └────────────── broken, timed out, refused ◀──────────┴───────┘
+//! ```
+//!
+//! If a link that was up breaks, the node reconnects immediately. After other failures, the periodic tasks reconnect within
+//! a second. `snapshot_receive.rs` describes the old dataset during a transfer. `dual_channel.rs` describes the separate
+//! snapshot connection.
+//!
+//! Each attempt to connect has a ticket, because the node can give up an attempt and start another one before the shell reports
+//! the result.
+
+mod dual_channel;
+mod guard;
+mod install;
+mod snapshot_check;
+mod snapshot_receive;
+mod stream;
+
+pub(crate) use guard::{Guard, Standing};
+pub(crate) use snapshot_receive::LoadKind;
+
+use crate::base::{Base, Below, Event};
+use crate::change_log::FailedEffect;
+use crate::host::{Action, cluster_config};
+use crate::persistence::{Aof, LoadProgress, Persistence};
+use dual_channel::{DualChannel, Fault, Joined, converse};
+use install::{cancel_snapshot_for_load, install_dataset, keep_larger_dataset, replace_keyspace};
+use shoal_cluster::PrimaryLink;
+use shoal_protocol::Reply;
+use shoal_protocol::request::{ProtocolError, RequestReader};
+use shoal_replication::{Failure, Framing, Handshake, HandshakeSettings, Objection, Output};
+use shoal_server_core::{ClientKind, Handle, Identity, ReplyMode, Session};
+use shoal_state_machine::Monotonic;
+use snapshot_receive::{Arrival, SnapshotReceiver};
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+use stream::Incoming;
+
+/// The first and the longest pause after a failure. A full synchronisation follows it, so the pause protects the primary if the
+/// same command fails again and again. Each pause takes twice as long as the last one.
+const PAUSE_FIRST_MS: u64 = 10_000;
+const PAUSE_LONGEST_MS: u64 = 320_000;
+
+/// The primary that this node follows.
+#[derive(Debug)]
+pub(crate) struct Upstream {
+    /// The address of the primary.
+    host: String,
+    port: u16,
+    /// The state of the connection.
+    link: Link,
+    /// The time of the last input, or the start of the current attempt.
+    last_io: Monotonic,
+    /// The time at which the link went down. `None` if it was never up.
+    down_since: Option<Monotonic>,
+    /// The primary offered a separate snapshot connection, but then refused it. Later attempts use one connection.
+    refuses_dual_channel: bool,
+    /// The last snapshot could not be stored or loaded.
+    has_rejected_snapshot: bool,
+    /// The end and the length of the pause after a command or a snapshot of the primary has failed here. REPLICAOF ends it.
+    pause: Option<(Monotonic, u64)>,
+    /// A connection that the shell must not read for now.
+    held_input: Option<Handle>,
+}
+
+/// The state of the link to the primary.
+#[derive(Debug)]
+enum Link {
+    /// The link is not connected. The next attempt starts soon.
+    Waiting,
+    /// The shell is opening the connection.
+    Connecting { ticket: u64 },
+    /// The handshake is in progress. It consists of greeting, authentication and PSYNC.
+    Handshake { handle: Handle, machine: Box<Handshake> },
+    /// A snapshot is arriving.
+    Transfer(Box<Single>),
+    /// A snapshot is arriving on a separate connection.
+    Dual(Box<DualChannel>),
+    /// The connection has ended while a complete snapshot is loaded from its file. The old dataset is deleted already.
+    Loading(Box<SnapshotReceiver>),
+    /// The stream is arriving.
+    Up(Box<Incoming>),
+}
+
+/// A snapshot that is arriving on the same connection as the stream.
+#[derive(Debug)]
+struct Single {
+    handle: Handle,
+    receiver: SnapshotReceiver,
+    /// The beginning of the stream, if it arrived together with the end of the snapshot. The connection is not read again until
+    /// the snapshot is loaded.
+    early: Vec<u8>,
+}
+
+/// The end of a handshake.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Answer {
+    Accepted,
+    Refused,
+    /// The other server is not the one to follow.
+    Objected,
+}
+
+/// The reason why a stream cannot be applied any further.
+///
+/// A command that fails at the replica has succeeded at the primary, so their data would differ. Scripts are excepted, because
+/// they fail on both sides. So are commands that a writable replica understands (`replica-read-only no`), because its own clients
+/// change data, too.
+pub(crate) enum Stop {
+    Malformed(ProtocolError),
+    Failed(FailedEffect),
+}
+
+impl Upstream {
+    /// Creates the state for a primary without a connection.
+    pub(super) fn new(host: &str, port: u16, now: Monotonic) -> Self {
+        Self {
+            host: host.to_owned(),
+            port,
+            link: Link::Waiting,
+            last_io: now,
+            down_since: None,
+            refuses_dual_channel: false,
+            has_rejected_snapshot: false,
+            pause: None,
+            held_input: None,
+        }
+    }
+
+    pub fn is_up(&self) -> bool {
+        matches!(self.link, Link::Up(_))
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        match self.down_since {
+            _ if self.is_up() => Standing::Up,
+            Some(_) => Standing::Down,
+            None => Standing::NeverUp,
+        }
+    }
+
+    /// The state of the link for the cluster. `None` if it was never up.
+    pub(super) fn link_status(&self, now: Monotonic) -> Option<PrimaryLink> {
+        let up = self.is_up().then(|| PrimaryLink::Up { last_interaction_ms: now.ms_since(self.last_io) });
+        up.or(self.down_since.map(|since| PrimaryLink::Down { since_ms: now.ms_since(since) }))
+    }
+
+    pub(super) fn is_at(&self, host: &str, port: u16) -> bool {
+        self.host.eq_ignore_ascii_case(host) && self.port == port
+    }
+
+    #[inline]
+    pub(super) fn holds(&self, handle: Handle) -> bool {
+        self.held_input == Some(handle)
+    }
+
+    /// Whether a full synchronisation is in progress.
+    pub fn is_synchronising(&self) -> bool {
+        matches!(self.link, Link::Transfer(_) | Link::Dual(_) | Link::Loading(_))
+    }
+
+    pub(super) fn load_kind(&self) -> LoadKind {
+        self.snapshot_receiver().map_or(LoadKind::Hidden, SnapshotReceiver::kind)
+    }
+
+    /// The progress of loading a snapshot, if it affects clients.
+    pub fn load_progress(&self) -> Option<LoadProgress> {
+        self.snapshot_receiver().filter(|receiver| receiver.kind() != LoadKind::Hidden).map(|receiver| {
+            LoadProgress {
+                began_unix_s: receiver.began.unix_s(),
+                total_bytes: receiver.total_bytes.unwrap_or(0),
+                loaded_bytes: receiver.loaded_bytes(),
+                saved_memory_bytes: 0,
+            }
+        })
+    }
+
+    /// Whether a snapshot file or a buffered part of the stream waits to be loaded.
+    pub fn has_piece_to_load(&self) -> bool {
+        match &self.link {
+            Link::Up(incoming) => incoming.has_kept(),
+            _ => self.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived),
+        }
+    }
+
+    /// Whether a pause has delayed the stream.
+    pub fn is_delayed(&self) -> bool {
+        matches!(&self.link, Link::Up(incoming) if incoming.is_held())
+    }
+
+    /// Asks the shell to connect to the primary. The log line begins with `verb`.
+    pub(super) fn connect(&mut self, below: &mut Below<'_>, verb: &str) {
+        below.notice(&format!("{verb} to MASTER {}:{}", self.host, self.port));
+        let ticket = below.new_ticket();
+        (self.link, self.last_io) = (Link::Connecting { ticket }, below.now.monotonic);
+        below.ask(Action::ConnectPrimary { ticket, host: self.host.clone(), port: self.port });
+        below.notice("MASTER <-> REPLICA sync started");
+    }
+
+    /// Connects to the same primary at its new address. The data of this replica are as recent as before.
+    pub(super) fn move_to(&mut self, below: &mut Below<'_>, host: &str, port: u16) {
+        (self.host, self.port) = (host.to_owned(), port);
+        self.reconnect(below);
+    }
+
+    /// Handles REPLICAOF with this primary. Returns whether this ends a refusal or a pause.
+    pub(super) fn confirm(&mut self, below: &mut Below<'_>, guard: &mut Guard) -> bool {
+        let was_paused = self.pause.take_if(|(until, _)| below.now.monotonic < *until).is_some();
+        let is_retried = was_paused || guard.objection().is_some();
+        if is_retried {
+            guard.consent(false);
+            self.reconnect(below);
+        }
+        is_retried
+    }
+
+    /// Ends the attempt with this ticket. Returns false if the node does not wait for it any more.
+    pub(super) fn give_up(&mut self, ticket: u64) -> bool {
+        let is_awaited = matches!(self.link, Link::Connecting { ticket: awaited } if awaited == ticket);
+        if is_awaited {
+            self.link = Link::Waiting;
+        }
+        is_awaited
+    }
+
+    /// Begins the handshake. With `is_failover`, it asks the other server to become the primary.
+    pub(super) fn connected(
+        &mut self,
+        below: &mut Below<'_>,
+        guard: &mut Guard,
+        ticket: u64,
+        identity: Identity,
+        is_failover: bool,
+    ) -> Option<Handle> {
+        let handle = self.give_up(ticket).then(|| insert_primary(below, identity))?;
+        let (now, core) = (below.now.monotonic, &below.core);
+        core.clients.iter().for_each(|(_, session)| guard.record_client(now, session));
+        let own = guard.introduction(below, Some(self.standing()));
+        let mut expectation =
+            guard.expectation(own, core.config.replica_protect_data, core.started_at.monotonic, now);
+        // A cluster node that never takes over would keep its keys for nothing.
+        expectation.protects_keys &= !below.is_cluster() || cluster_config(&core.config).stands_by_itself();
+        let settings =
+            HandshakeSettings { expectation: Some(expectation), is_failover, ..self.settings(below) };
+        let mut outputs = Vec::new();
+        (self.link, self.last_io) =
+            (Link::Handshake { handle, machine: Box::new(Handshake::new(settings, &mut outputs)) }, now);
+        below.notice("Non blocking connect for SYNC fired the event.");
+        converse(below, handle, outputs);
+        Some(handle)
+    }
+
+    /// Accepts the connection that [`Action::ConnectSnapshotChannel`] asked for. Returns `None` if the node has given up this
+    /// attempt.
+    pub fn channel_connected(
+        &mut self,
+        below: &mut Below<'_>,
+        ticket: u64,
+        identity: Identity,
+    ) -> Option<Handle> {
+        let settings = self.settings(below);
+        let Link::Dual(dual) = &mut self.link else { return None };
+        let handle = dual.is_connecting(ticket).then(|| insert_primary(below, identity))?;
+        dual.connected(below, handle, &settings);
+        Some(handle)
+    }
+
+    /// Handles a failed connection that [`Action::ConnectSnapshotChannel`] asked for. `reason` is the error text of the system.
+    pub fn channel_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
+        if matches!(&self.link, Link::Dual(dual) if dual.is_connecting(ticket)) {
+            self.fail(
+                below,
+                Fault::Link(format!("Error condition on socket for dual channel replication: {reason}")),
+            );
+        }
+    }
+
+    /// Handles bytes of the handshake, the snapshot or the stream. Returns the end of the handshake, if they contain it.
+    pub(super) fn input(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        guard: &mut Guard,
+        handle: Handle,
+        mut bytes: &[u8],
+    ) -> Option<Answer> {
+        let mut answer = None;
+        while !bytes.is_empty() {
+            let progress = self.consume(below, guard, handle, bytes, &mut answer);
+            let consumed = progress.as_ref().map_or(bytes.len(), |(consumed, _)| *consumed);
+            self.advance(below, persistence, guard, progress.map(|(_, arrival)| arrival));
+            bytes = bytes.get(consumed..).unwrap_or_default();
+        }
+        answer
+    }
+
+    pub(super) fn load_piece(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        guard: &mut Guard,
+    ) {
+        if let Link::Up(incoming) = &mut self.link {
+            incoming.feed_kept();
+        } else if let Some(receiver) = self.snapshot_receiver_mut() {
+            let arrival = receiver.load_piece(below.host).map_err(Fault::Snapshot);
+            self.advance(below, persistence, guard, arrival);
+        }
+    }
+
+    /// Lends the reader of the stream, if it has commands that can run. The caller runs them for this handle, reports them to
+    /// [`Upstream::applied`], and ends with [`Upstream::return_reader`].
+    pub fn lend_reader(&mut self, below: &mut Below<'_>, aof: &Aof) -> Option<(Handle, RequestReader)> {
+        let Link::Up(incoming) = &mut self.link else { return None };
+        let lent = (incoming.handle(), incoming.lend_reader(below.pauses.kind().is_some())?);
+        if is_stopped_by_disk(below, aof) {
+            below.warn(
+                "This replica cannot write to its append-only file, so it has closed the link to its primary. It \
+                 continues when it can write again, or with 'replica-ignore-disk-write-errors yes'.",
+            );
+            self.drop_link(below);
+            return None;
+        }
+        Some(lent)
+    }
+
+    /// Records that the stream of this connection is applied, except for its last `incomplete` bytes.
+    pub fn applied(&mut self, base: &mut Base, handle: Handle, incomplete: usize) {
+        if let Some(incoming) = self.incoming(handle) {
+            incoming.pass_on(base, incomplete);
+        }
+    }
+
+    /// Takes the reader back. `outcome` says whether a pause has delayed its next command, or why the link must end. Then the next
+    /// synchronisation is a full one.
+    pub fn return_reader(
+        &mut self,
+        below: &mut Below<'_>,
+        aof: &Aof,
+        (handle, reader): (Handle, RequestReader),
+        outcome: Result<bool, Stop>,
+    ) {
+        let text = match outcome {
+            Ok(is_held) => {
+                if self.incoming(handle).is_some_and(|incoming| incoming.return_reader(reader, is_held)) {
+                    self.hold(below, handle, false);
+                    self.send_ack(below, aof);
+                }
+                return;
+            }
+            Err(Stop::Malformed(error)) => format!("Protocol error from master: {error}"),
+            Err(Stop::Failed(failure)) => format!(
+                "{failure} from the primary. The data would differ from now on, so the link is closed. A full \
+                 synchronisation follows in {} seconds.",
+                self.begin_pause(below.now.monotonic) / 1000
+            ),
+        };
+        below.changes.stream.set_resumable(false);
+        self.fail(below, Fault::Link(text));
+    }
+
+    pub fn send_ack(&self, base: &mut Base, aof: &Aof) {
+        if let Link::Up(incoming) = &self.link {
+            incoming.send_ack(base, aof);
+        }
+    }
+
+    pub(super) fn each_second(&mut self, below: &mut Below<'_>, aof: &Aof) {
+        if let Some(text) = self.timeout(below) {
+            below.warn(text);
+            self.reconnect(below);
+        }
+        let is_paused = self.pause.is_some_and(|(until, _)| below.now.monotonic < until)
+            || is_stopped_by_disk(below, aof);
+        match &self.link {
+            Link::Waiting if !is_paused => self.connect(below, "Connecting"),
+            // An empty line prevents a timeout at the primary while a snapshot is loaded.
+            Link::Transfer(single) if single.receiver.has_arrived() => {
+                below.write_to(single.handle, &mut None, b"\n")
+            }
+            Link::Dual(dual) if dual.is_keeping() => below.write_to(dual.main(), &mut None, b"\n"),
+            _ => self.send_ack(below, aof),
+        }
+    }
+
+    /// Closes the connections to the primary, if this node decides to do so.
+    pub(super) fn drop_link(&mut self, below: &mut Below<'_>) {
+        let handle = self.handle();
+        self.held_input = None;
+        match std::mem::replace(&mut self.link, Link::Waiting) {
+            Link::Waiting | Link::Loading(_) => return,
+            Link::Connecting { .. } | Link::Handshake { .. } => {}
+            Link::Transfer(single) => single.receiver.discard(below.host),
+            Link::Dual(mut dual) => {
+                dual.forget_channel(below).into_iter().for_each(|receiver| receiver.discard(below.host))
+            }
+            Link::Up(incoming) => {
+                let killed_at =
+                    below.core.clients.session(incoming.handle()).and_then(|session| session.killed_at);
+                self.record_lost_link(below, killed_at);
+            }
+        }
+        handle.and_then(|handle| below.core.clients.remove(handle));
+        below.ask(Action::DisconnectPrimary);
+    }
+
+    /// Handles the end of a connection that this node did not close. Returns true if it was a connection to the primary.
+    pub(super) fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) -> bool {
+        if let Link::Dual(dual) = &mut self.link
+            && dual.has_connection(handle)
+        {
+            // The primary may close the snapshot connection when the snapshot is complete.
+            if handle == dual.main() || dual.awaits_snapshot() {
+                let which = if handle == dual.main() { "main" } else { "snapshot's" };
+                let has_arrived = dual.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived);
+                let loading = if has_arrived { dual.forget_channel(below) } else { None };
+                self.fail(
+                    below,
+                    Fault::Link(format!("Dual channel sync failed: the {which} connection is lost")),
+                );
+                self.link = loading.map_or(Link::Waiting, Link::Loading);
+            }
+            return true;
+        }
+        if self.handle() != Some(handle) {
+            return false;
+        }
+        self.held_input = None;
+        match std::mem::replace(&mut self.link, Link::Waiting) {
+            Link::Up(_) => {
+                // After CLIENT KILL, the data is old from that time on, even if the command took long.
+                self.record_lost_link(below, session.killed_at);
+                self.reconnect(below);
+            }
+            Link::Transfer(single) if single.receiver.has_arrived() => {
+                self.link = Link::Loading(Box::new(single.receiver))
+            }
+            Link::Transfer(single) => {
+                single.receiver.discard(below.host);
+                below.warn("I/O error trying to sync with MASTER: connection lost");
+            }
+            _ => {
+                below.warn("Failed to read response from the server: connection lost");
+                below.warn("Master did not respond to command during SYNC handshake");
+            }
+        }
+        true
+    }
+
+    pub fn info(&self, below: &Below<'_>, guard: &Guard, text: &mut String) {
+        let seconds_since = |point| below.now.monotonic.ms_since(point) / 1000;
+        let is_up = self.is_up();
+        let last_io = if is_up { seconds_since(self.last_io).cast_signed() } else { -1 };
+        let has_offset = is_up || below.changes.stream.resume().is_some();
+        let applied = if has_offset { below.changes.stream.offset() } else { 1 };
+        let waiting = if let Link::Up(up) = &self.link { up.unapplied_bytes() } else { 0 };
+        let _ = write!(
+            text,
+            "master_host:{}\r\nmaster_port:{}\r\nmaster_link_status:{}\r\nmaster_last_io_seconds_ago:{last_io}\r\n\
+             master_sync_in_progress:{}\r\nslave_read_repl_offset:{}\r\nslave_repl_offset:{applied}\r\n",
+            self.host,
+            self.port,
+            if is_up { "up" } else { "down" },
+            i32::from(self.is_synchronising()),
+            applied + waiting,
+        );
+        if let Some(receiver) = self.snapshot_receiver() {
+            let total = receiver.total_bytes.unwrap_or(0);
+            let read = receiver.read_bytes;
+            let percent = if total > 0 { read as f64 / total as f64 * 100.0 } else { 0.0 };
+            let _ = write!(
+                text,
+                "master_sync_total_bytes:{total}\r\nmaster_sync_read_bytes:{read}\r\nmaster_sync_left_bytes:{}\r\n\
+                 master_sync_perc:{percent:.2}\r\nmaster_sync_last_io_seconds_ago:{}\r\n",
+                total.cast_signed() - read.cast_signed(),
+                seconds_since(self.last_io),
+            );
+        }
+        if let Link::Dual(dual) = &self.link {
+            // Valkey uses the same field name.
+            let _ = write!(text, "replicas_repl_buffer_size:{}\r\n", dual.kept_bytes());
+        }
+        if !is_up {
+            let since = self.down_since.map_or(-1, |point| seconds_since(point).cast_signed());
+            let _ = write!(text, "master_link_down_since_seconds:{since}\r\n");
+        }
+        if let Some(objection) = guard.objection() {
+            let _ = write!(text, "master_sync_refused:{}\r\n", objection.name());
+        }
+        let config = &below.core.config;
+        let _ = write!(
+            text,
+            "slave_priority:{}\r\nslave_read_only:{}\r\nreplica_announced:{}\r\n",
+            config.replica_priority,
+            i32::from(config.replica_read_only),
+            i32::from(config.replica_announced),
+        );
+    }
+
+    pub(super) fn reply_role(&self, base: &Base, reply: &mut Reply<'_>) {
+        reply.array(5);
+        reply.bulk(b"slave");
+        reply.bulk(self.host.as_bytes());
+        reply.integer(i64::from(self.port));
+        reply.bulk(match &self.link {
+            Link::Waiting => b"connect",
+            Link::Connecting { .. } => b"connecting",
+            Link::Handshake { .. } => b"handshake",
+            Link::Transfer(_) | Link::Dual(_) | Link::Loading(_) => b"sync",
+            Link::Up(_) => b"connected",
+        });
+        reply.integer(if self.is_up() { base.changes.stream.offset().cast_signed() } else { -1 });
+    }
+
+    /// The main connection, if there is one. The separate snapshot connection does not count.
+    fn handle(&self) -> Option<Handle> {
+        match &self.link {
+            Link::Waiting | Link::Connecting { .. } | Link::Loading(_) => None,
+            Link::Handshake { handle, .. } => Some(*handle),
+            Link::Transfer(single) => Some(single.handle),
+            Link::Dual(dual) => Some(dual.main()),
+            Link::Up(up) => Some(up.handle()),
+        }
+    }
+
+    fn snapshot_receiver(&self) -> Option<&SnapshotReceiver> {
+        match &self.link {
+            Link::Transfer(single) => Some(&single.receiver),
+            Link::Dual(dual) => dual.snapshot_receiver(),
+            Link::Loading(receiver) => Some(receiver),
+            _ => None,
+        }
+    }
+
+    fn snapshot_receiver_mut(&mut self) -> Option<&mut SnapshotReceiver> {
+        match &mut self.link {
+            Link::Transfer(single) => Some(&mut single.receiver),
+            Link::Dual(dual) => dual.snapshot_receiver_mut(),
+            Link::Loading(receiver) => Some(receiver),
+            _ => None,
+        }
+    }
+
+    fn incoming(&mut self, handle: Handle) -> Option<&mut Incoming> {
+        let Link::Up(incoming) = &mut self.link else { return None };
+        (incoming.handle() == handle).then_some(incoming)
+    }
+
+    fn settings(&self, base: &Base) -> HandshakeSettings {
+        let config = &base.core.config;
+
+        HandshakeSettings {
+            user: config.primary_user.clone(),
+            password: config.primary_auth.clone(),
+            listening_port: match config.replica_announce_port {
+                0 => config.link_port(),
+                port => port,
+            },
+            announced_address: config.replica_announce_ip.clone(),
+            resume: base.changes.stream.resume(),
+            is_failover: false,
+            has_dual_channel: config.dual_channel_replication_enabled && !self.refuses_dual_channel,
+            expectation: None,
+        }
+    }
+
+    /// Connects again immediately, while the primary still has the missing part of the stream in its backlog.
+    fn reconnect(&mut self, below: &mut Below<'_>) {
+        self.drop_link(below);
+        self.connect(below, "Reconnecting");
+    }
+
+    /// Returns a text for the log if the link has been silent for too long.
+    fn timeout(&self, below: &Below<'_>) -> Option<&'static str> {
+        let (now, timeout_ms) =
+            (below.now.monotonic, u64::from(below.core.config.repl_timeout_seconds) * 1000);
+        // The silence of a connection that the node does not read is not a timeout.
+        let last_io = self.held_input.is_none().then_some(self.last_io);
+        let is_silent = match &self.link {
+            Link::Dual(dual) => dual.is_silent(last_io, now, timeout_ms),
+            _ => last_io.is_some_and(|at| now.ms_since(at) > timeout_ms),
+        };
+        match &self.link {
+            Link::Waiting | Link::Loading(_) => None,
+            _ if !is_silent => None,
+            Link::Connecting { .. } | Link::Handshake { .. } => Some("Timeout connecting to the MASTER..."),
+            Link::Transfer(_) | Link::Dual(_) => Some(
+                "Timeout receiving bulk data from MASTER... If the problem persists try to set the 'repl-timeout' \
+                 parameter in redis.conf to a larger value.",
+            ),
+            Link::Up(_) => Some("MASTER timeout: no data nor PING received..."),
+        }
+    }
+
+    /// Takes the bytes that belong to the current state of the link. Returns their number, and the progress of the snapshot.
+    fn consume(
+        &mut self,
+        below: &mut Below<'_>,
+        guard: &mut Guard,
+        handle: Handle,
+        bytes: &[u8],
+        answer: &mut Option<Answer>,
+    ) -> Result<(usize, Arrival), Fault> {
+        let is_main = self.handle() == Some(handle);
+        if is_main {
+            self.last_io = below.now.monotonic;
+        }
+        match &mut self.link {
+            Link::Dual(dual) => {
+                let progress = dual.input(below, handle, bytes, &mut self.last_io)?;
+                if is_main && dual.is_full(&below.core.config) {
+                    below.notice("Replication buffer limit reached, stopping buffering.");
+                    self.hold(below, handle, true);
+                }
+                return Ok(progress);
+            }
+            _ if !is_main => {}
+            Link::Waiting | Link::Connecting { .. } | Link::Loading(_) => {}
+            Link::Handshake { machine, .. } => {
+                let mut outputs = Vec::new();
+                let consumed = machine.receive(bytes, &mut outputs);
+                let mut arrival = Arrival::Incomplete;
+                for output in converse(below, handle, outputs) {
+                    arrival = self.carry_out(below, guard, handle, output, answer)?;
+                }
+                return Ok((consumed, arrival));
+            }
+            Link::Transfer(single) if single.receiver.has_arrived() => single.early.extend_from_slice(bytes),
+            Link::Transfer(single) => {
+                let (received, arrival) =
+                    single.receiver.receive(below.host, bytes).map_err(Fault::Snapshot)?;
+                return Ok((received.consumed, arrival));
+            }
+            Link::Up(incoming) => incoming.feed(bytes),
+        }
+        Ok((bytes.len(), Arrival::Incomplete))
+    }
+
+    /// Carries out a result of the handshake. Returns the progress of the snapshot, which may be empty.
+    fn carry_out(
+        &mut self,
+        below: &mut Below<'_>,
+        guard: &mut Guard,
+        handle: Handle,
+        output: Output,
+        answer: &mut Option<Answer>,
+    ) -> Result<Arrival, Fault> {
+        match output {
+            Output::Introduced(other) => {
+                let own = guard.introduction(below, Some(self.standing()));
+                guard.record_introduction(&own, &other);
+            }
+            Output::Objected(objection) => {
+                *answer = Some(Answer::Objected);
+                self.object(below, guard, objection);
+            }
+            Output::Failed(_) => {
+                *answer = Some(Answer::Refused);
+                self.drop_link(below);
+            }
+            Output::Continue(id) => {
+                *answer = Some(Answer::Accepted);
+                let id = id.unwrap_or(below.changes.stream.id());
+                if id != below.changes.stream.id() {
+                    below.warn(&format!("Master replication ID changed to {id}"));
+                    below.raise(Event::HistoryChanged);
+                }
+                below.changes.stream.continue_as(id);
+                below.changes.stream.set_resumable(true);
+                self.link_is_up(below, guard, Incoming::new(handle, false, VecDeque::new()));
+                below.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
+            }
+            Output::DualChannel => {
+                *answer = Some(Answer::Accepted);
+                let ticket = below.new_ticket();
+                self.link = Link::Dual(Box::new(DualChannel::new(handle, ticket, below.now.monotonic)));
+                below.ask(Action::ConnectSnapshotChannel {
+                    ticket,
+                    host: self.host.clone(),
+                    port: self.port,
+                });
+                below.notice("Connecting to MASTER for the snapshot (dual channel)");
+            }
+            Output::Snapshot { origin, framing } => {
+                *answer = Some(Answer::Accepted);
+                let mut receiver =
+                    SnapshotReceiver::begin(below, origin, framing).map_err(Fault::Snapshot)?;
+                let of_empty = (framing == Framing::Length(0)).then(|| receiver.receive(below.host, &[]));
+                self.link = Link::Transfer(Box::new(Single { handle, receiver, early: Vec::new() }));
+                below.raise(Event::SynchronisationBegan);
+                if let Some(received) = of_empty {
+                    return Ok(received.map_err(Fault::Snapshot)?.1);
+                }
+            }
+            Output::Send(_) | Output::Log(..) | Output::SnapshotEnd(_) => {}
+        }
+        Ok(Arrival::Incomplete)
+    }
+
+    /// Ends an attempt, because the other server is not the one to follow.
+    fn object(&mut self, below: &mut Below<'_>, guard: &mut Guard, objection: Objection) {
+        self.drop_link(below);
+
+        if guard.record_objection(objection) {
+            let consequence = match objection {
+                _ if guard.should_stay_primary() => "This server stays a primary.",
+                _ if guard.node().is_some() => "This replica keeps its data and waits for the cluster.",
+                Objection::Myself => "Name the primary with REPLICAOF, or call REPLICAOF NO ONE.",
+                _ => {
+                    "This replica keeps its data. Promote it, or repeat REPLICAOF to replace them. See 'replica-protect-data'."
+                }
+            };
+            let text = format!(
+                "The server at {}:{} {}. {consequence}",
+                self.host,
+                self.port,
+                objection.description()
+            );
+            below.warn(&text);
+        }
+    }
+
+    /// Starts the next step when a snapshot has arrived completely, is loaded, or has failed.
+    fn advance(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        guard: &mut Guard,
+        arrival: Result<Arrival, Fault>,
+    ) {
+        let outcome = arrival.and_then(|arrival| match (arrival, &mut self.link) {
+            (Arrival::Incomplete, _) => Ok(()),
+            (Arrival::InFile, _) => self.begin_file_load(below, persistence, guard).map_err(Fault::Snapshot),
+            (Arrival::Loaded, Link::Dual(dual)) => dual.finish_channel(below),
+            (Arrival::Loaded, _) => self.finish_transfer(below, persistence, guard),
+        });
+        if let Err(fault) = outcome {
+            self.fail(below, fault);
+        } else if let Link::Dual(dual) = &mut self.link
+            && let Some(Joined { mut loaded, kind, end, kept }) = dual.join()
+        {
+            let (main, has_kept) = (dual.main(), !kept.is_empty());
+            loaded.stream_database =
+                usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
+            install_dataset(
+                below,
+                persistence,
+                guard,
+                loaded,
+                Some((end.id, end.offset)),
+                kind == LoadKind::Hidden,
+            );
+            self.finish_synchronisation(below, &mut persistence.aof, guard, Incoming::new(main, false, kept));
+            self.hold(below, main, has_kept);
+            self.send_ack(below, &persistence.aof);
+        }
+    }
+
+    /// Drops the old dataset, and begins to load the snapshot from its file.
+    fn begin_file_load(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        guard: &Guard,
+    ) -> Result<(), String> {
+        cancel_snapshot_for_load(below);
+        let Some(receiver) = self.snapshot_receiver_mut() else { return Ok(()) };
+        keep_larger_dataset(below, persistence, guard, receiver.check_file()?);
+        receiver.begin_file(below)?;
+        below.notice("MASTER <-> REPLICA sync: Flushing old data");
+        let empty = below.dataset.keys().empty_like();
+        replace_keyspace(below, empty);
+        below.notice("MASTER <-> REPLICA sync: Loading DB in memory");
+        if let Link::Transfer(single) = &self.link {
+            self.held_input = Some(single.handle);
+        }
+        Ok(())
+    }
+
+    /// Replaces the old dataset with the loaded snapshot.
+    fn finish_transfer(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        guard: &mut Guard,
+    ) -> Result<(), Fault> {
+        match std::mem::replace(&mut self.link, Link::Waiting) {
+            // The connection has ended. The next one can continue the stream behind the snapshot.
+            Link::Loading(receiver) => {
+                let (origin, began) = (receiver.origin, receiver.began.monotonic);
+                install_dataset(
+                    below,
+                    persistence,
+                    guard,
+                    receiver.finish().map_err(Fault::Snapshot)?,
+                    origin,
+                    false,
+                );
+                self.record_lost_link(below, Some(began));
+                persistence.aof.restart(below);
+            }
+            Link::Transfer(single) => {
+                let Single { handle, receiver, early } = *single;
+                let (origin, is_marked, kind) = (receiver.origin, receiver.is_marked(), receiver.kind());
+                let loaded = receiver.finish().map_err(|reason| {
+                    below.core.clients.remove(handle);
+                    below.ask(Action::DisconnectPrimary);
+                    Fault::Link(reason)
+                })?;
+                install_dataset(below, persistence, guard, loaded, origin, kind == LoadKind::Hidden);
+                let mut incoming = Incoming::new(handle, origin.is_none(), VecDeque::new());
+                if !early.is_empty() {
+                    incoming.feed(&early);
+                }
+                self.finish_synchronisation(below, &mut persistence.aof, guard, incoming);
+                // After a streamed snapshot, the primary sends nothing until the replica has acknowledged it.
+                if is_marked {
+                    self.send_ack(below, &persistence.aof);
+                }
+                self.hold(below, handle, false);
+            }
+            link => self.link = link,
+        }
+        Ok(())
+    }
+
+    fn finish_synchronisation(
+        &mut self,
+        below: &mut Below<'_>,
+        aof: &mut Aof,
+        guard: &mut Guard,
+        incoming: Incoming,
+    ) {
+        self.link_is_up(below, guard, incoming);
+        below.notice("MASTER <-> REPLICA sync: Finished with success");
+        aof.restart(below);
+    }
+
+    fn link_is_up(&mut self, base: &mut Base, guard: &mut Guard, incoming: Incoming) {
+        if let Some(session) = base.core.clients.session_mut(incoming.handle()) {
+            session.database = base.changes.stream.database();
+        }
+        guard.record_link_up();
+        (self.link, self.has_rejected_snapshot) = (Link::Up(Box::new(incoming)), false);
+    }
+
+    /// Stops reading a connection to the primary, or reads it again.
+    fn hold(&mut self, base: &mut Base, handle: Handle, is_held: bool) {
+        if std::mem::replace(&mut self.held_input, is_held.then_some(handle)) == Some(handle) && !is_held {
+            base.ask(Action::Resume(handle));
+        }
+    }
+
+    /// Ends the link. Each attempt costs the primary a snapshot, so the attempts pause after the second snapshot in a row that
+    /// this node cannot use. If the primary refuses two connections permanently, later attempts use one.
+    fn fail(&mut self, below: &mut Below<'_>, fault: Fault) {
+        match &fault {
+            Fault::Link(text) | Fault::Snapshot(text) => below.warn(text),
+            Fault::Handshake(failure) => self.refuses_dual_channel |= *failure == Failure::Refused,
+        }
+        self.drop_link(below);
+        if matches!(fault, Fault::Snapshot(_)) && std::mem::replace(&mut self.has_rejected_snapshot, true) {
+            let seconds = self.begin_pause(below.now.monotonic) / 1000;
+            below.warn(&format!("The next synchronisation follows in {seconds} seconds."));
+        }
+    }
+
+    /// Returns the length of the pause in milliseconds.
+    fn begin_pause(&mut self, now: Monotonic) -> u64 {
+        let duration_ms =
+            self.pause.map_or(PAUSE_FIRST_MS, |(_, last_ms)| (last_ms * 2).min(PAUSE_LONGEST_MS));
+        self.pause = Some((now.plus_ms(duration_ms), duration_ms));
+        duration_ms
+    }
+
+    /// Records the end of a link that was up, now or at an earlier time.
+    fn record_lost_link(&mut self, below: &mut Below<'_>, since: Option<Monotonic>) {
+        below.warn("Connection with master lost.");
+        if below.changes.stream.resume().is_some() {
+            below.notice("Caching the disconnected master state.");
+        }
+        self.down_since = since.or(Some(below.now.monotonic));
+    }
+}
+
+/// Creates the session for a connection to the primary.
+fn insert_primary(below: &mut Below<'_>, identity: Identity) -> Handle {
+    let mut session = below.base.core.new_session(below.now, identity);
+    session.kind = ClientKind::Primary;
+    session.is_authenticated = true;
+    session.reply_mode = ReplyMode::Off;
+    below.core.clients.insert(session)
+}
+
+/// Whether a failed append-only file keeps this replica from following its primary. `replica-ignore-disk-write-errors` allows
+/// it to continue.
+fn is_stopped_by_disk(base: &Base, aof: &Aof) -> bool {
+    aof.write_error().is_some() && !base.core.config.replica_ignore_disk_write_errors
+}

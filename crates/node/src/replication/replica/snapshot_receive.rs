@@ -1,0 +1,352 @@
+//! Receives a snapshot from the primary and loads it.
+//!
+//! ```text
+//!                    ┌ beside the old data ─────────────────────────┐
+//! bytes ── framing ──┤                                              ├──▶ the new data
+//!                    └ into a file ─▶ old data dropped ─▶ file read ┘
+//! ```
+//!
+//! A snapshot can be loaded in memory next to the old dataset. It replaces the old dataset when it is complete, and is
+//! discarded if the link breaks. This needs memory for both datasets. So with `repl-diskless-load disabled`, the snapshot
+//! goes through a file if there is an old dataset.
+//!
+//! | `repl-diskless-load` | old data | clients meanwhile | after a failure |
+//! |---|---|---|---|
+//! | `disabled` | some | see the old data, then `-LOADING` | old data until the file is complete, then the new data |
+//! | `disabled` | none | see no data | no data |
+//! | `on-empty-db` | some | as `disabled` | as `disabled` |
+//! | `on-empty-db` | none | `-LOADING` | no data |
+//! | `swapdb` | another ID | `-LOADING` | old data |
+//! | `swapdb` | the same ID | see the old data | old data |
+//!
+//! The complete file replaces the snapshot file, so a restart finds it.
+
+use super::snapshot_check::SnapshotCheck;
+use crate::base::{Base, Below, Event};
+use crate::host::Host;
+use shoal_config::DisklessLoad;
+use shoal_replication::{Framing, Received, ReplicationId, Transfer};
+use shoal_state_machine::Now;
+use shoal_store::snapshot::Loader;
+use shoal_store::{Keyspace, snapshot};
+
+/// The number of bytes that are loaded from a file at once. This takes one or two milliseconds, during which clients wait.
+const FILE_PIECE_BYTES: usize = 256 * 1024;
+
+/// The effect of loading on clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LoadKind {
+    /// Clients use the old dataset and notice nothing.
+    Hidden,
+    /// The node has no dataset. Commands get `-LOADING`.
+    Blocking,
+    /// Clients use the old dataset, which has the same history. Commands that would disturb loading get `-LOADING`.
+    Async,
+}
+
+/// A snapshot that is being received or loaded.
+#[derive(Debug)]
+pub(crate) struct SnapshotReceiver {
+    /// The replication ID of the stream, and the offset of the last byte before it. `None` if the primary does not support
+    /// offsets.
+    pub origin: Option<(ReplicationId, u64)>,
+    transfer: Transfer,
+    sink: Sink,
+    kind: LoadKind,
+    /// The start of the transfer.
+    pub began: Now,
+    /// The size, if it is known.
+    pub total_bytes: Option<u64>,
+    /// The number of received bytes.
+    pub read_bytes: u64,
+    /// The value of `key-load-delay`.
+    key_delay_us: i32,
+}
+
+/// The destination of the received bytes.
+#[derive(Debug)]
+enum Sink {
+    /// The bytes are loaded as they arrive.
+    Beside(Box<Loading>),
+    /// The bytes are checked and written to a file.
+    File(Box<SnapshotCheck>),
+    /// The file is complete and is being loaded. The number is the offset of the next byte to read.
+    FromFile(Box<Loading>, u64),
+}
+
+/// The progress of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Arrival {
+    /// There are more bytes to receive or to load.
+    Incomplete,
+    /// All bytes have arrived. The caller drops the old dataset, and continues with [`SnapshotReceiver::load_piece`].
+    InFile,
+    /// The snapshot is loaded. [`SnapshotReceiver::finish`] returns the dataset.
+    Loaded,
+}
+
+/// The effect of a new snapshot on clients. `None` if the snapshot goes to a file.
+fn kind_of(base: &Base, origin: Option<(ReplicationId, u64)>) -> Option<LoadKind> {
+    let is_empty = base.dataset.keys().is_empty();
+    let has_own_history = origin.is_some_and(|(id, _)| id == base.changes.stream.id());
+    match base.core.config.repl_diskless_load {
+        DisklessLoad::SwapDatabase if has_own_history => Some(LoadKind::Async),
+        DisklessLoad::SwapDatabase => Some(LoadKind::Blocking),
+        DisklessLoad::OnEmptyDatabase if is_empty => Some(LoadKind::Blocking),
+        // Without an old dataset, a file would save no memory.
+        DisklessLoad::Disabled if is_empty => Some(LoadKind::Hidden),
+        DisklessLoad::OnEmptyDatabase | DisklessLoad::Disabled => None,
+    }
+}
+
+/// Ends the current history, because the new data belongs to another one.
+fn leave_history(base: &mut Base) {
+    base.changes.stream.leave_history();
+    base.raise(Event::HistoryChanged);
+}
+
+impl SnapshotReceiver {
+    /// Begins to receive a snapshot, in the way that `repl-diskless-load` selects.
+    ///
+    /// # Errors
+    /// Returns a text for the log if the file cannot be created.
+    pub(super) fn begin(
+        below: &mut Below<'_>,
+        origin: Option<(ReplicationId, u64)>,
+        framing: Framing,
+    ) -> Result<Self, String> {
+        let kind = kind_of(below, origin);
+        let place = if kind.is_some() { "parser" } else { "disk" };
+        let (total_bytes, text) = match framing {
+            Framing::Mark(_) => (
+                None,
+                format!("MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to {place}"),
+            ),
+            Framing::Length(length) => {
+                let text =
+                    format!("MASTER <-> REPLICA sync: receiving {length} bytes from master to {place}");
+                (Some(length), text)
+            }
+        };
+        below.notice(&text);
+        let sink = match kind {
+            Some(_) => Sink::Beside(Box::new(Loading::new(below))),
+            None => {
+                below.host.received_snapshot().begin().map_err(|reason| {
+                    format!("Opening the temp file needed for MASTER <-> REPLICA synchronization: {reason}")
+                })?;
+                Sink::File(Box::new(SnapshotCheck::new(below.dataset.keys().database_count())))
+            }
+        };
+        if kind.is_some_and(|kind| kind != LoadKind::Hidden) {
+            if below.core.config.repl_diskless_load != DisklessLoad::SwapDatabase {
+                leave_history(below);
+            }
+            below.notice("MASTER <-> REPLICA sync: Loading DB in memory");
+        }
+        Ok(Self {
+            origin,
+            transfer: Transfer::new(framing),
+            sink,
+            kind: kind.unwrap_or(LoadKind::Hidden),
+            began: below.now,
+            total_bytes,
+            read_bytes: 0,
+            key_delay_us: below.core.config.key_load_delay_us,
+        })
+    }
+
+    /// The effect on clients.
+    pub fn kind(&self) -> LoadKind {
+        self.kind
+    }
+
+    /// Whether all bytes have arrived.
+    pub fn has_arrived(&self) -> bool {
+        matches!(self.sink, Sink::FromFile(..))
+    }
+
+    pub fn loaded_bytes(&self) -> u64 {
+        if let Sink::FromFile(_, offset) = self.sink { offset } else { self.read_bytes }
+    }
+
+    /// Whether a mark ends the snapshot. The primary then sends nothing more until the replica has acknowledged the snapshot.
+    pub fn is_marked(&self) -> bool {
+        matches!(self.transfer, Transfer::Mark { .. })
+    }
+
+    /// Receives bytes. Returns how many of them belong to the snapshot, and its progress.
+    ///
+    /// # Errors
+    /// Returns a text for the log if the snapshot cannot be loaded or written.
+    pub(super) fn receive(
+        &mut self,
+        host: &mut dyn Host,
+        bytes: &[u8],
+    ) -> Result<(Received, Arrival), String> {
+        let Self { transfer, sink, read_bytes, .. } = self;
+        let keys_before = sink.loaded_keys();
+        let mut outcome = Ok(());
+        let received = transfer.receive(bytes, &mut |payload| {
+            *read_bytes += payload.len() as u64;
+            if outcome.is_ok() {
+                outcome = match sink {
+                    Sink::Beside(loading) => loading.feed(payload).map_err(|reason| {
+                        format!(
+                            "Failed trying to load the MASTER synchronization DB from socket, check server logs: \
+                             {reason}"
+                        )
+                    }),
+                    Sink::File(check) => check.feed(payload).and_then(|()| {
+                        host.received_snapshot().append(payload).map_err(|reason| {
+                            format!(
+                                "Write error or short write writing to the DB dump file needed for MASTER <-> REPLICA \
+                                 synchronization: {reason}"
+                            )
+                        })
+                    }),
+                    Sink::FromFile(..) => Ok(()),
+                };
+            }
+        });
+        outcome?;
+        delay_loading(host, self.key_delay_us, self.sink.loaded_keys() - keys_before);
+        let arrival = match (&self.sink, received.is_complete) {
+            (_, false) => Arrival::Incomplete,
+            (Sink::Beside(_), true) => Arrival::Loaded,
+            (Sink::File(_) | Sink::FromFile(..), true) => Arrival::InFile,
+        };
+        Ok((received, arrival))
+    }
+
+    /// Whether the file holds a complete snapshot. Returns its number of keys.
+    ///
+    /// # Errors
+    /// Returns a text for the log if the snapshot cannot be loaded.
+    pub(super) fn check_file(&self) -> Result<u64, String> {
+        if let Sink::File(check) = &self.sink { check.finish() } else { Ok(0) }
+    }
+
+    /// Begins to load the complete file into an empty keyspace. The file replaces the snapshot file of this node.
+    ///
+    /// # Errors
+    /// Returns a text for the log if the file cannot be renamed.
+    pub(super) fn begin_file(&mut self, below: &mut Below<'_>) -> Result<(), String> {
+        let size = below.host.received_snapshot().finish().map_err(|reason| {
+            format!(
+                "Failed trying to rename the temp DB into the final one in MASTER <-> REPLICA sync: {reason}"
+            )
+        })?;
+        self.sink = Sink::FromFile(Box::new(Loading::new(below)), 0);
+        leave_history(below);
+        self.kind = LoadKind::Blocking;
+        self.total_bytes = Some(size);
+        Ok(())
+    }
+
+    /// Loads the next piece of the file.
+    ///
+    /// # Errors
+    /// Returns a text for the log if the file cannot be loaded.
+    pub(super) fn load_piece(&mut self, host: &mut dyn Host) -> Result<Arrival, String> {
+        let Sink::FromFile(loading, offset) = &mut self.sink else { return Ok(Arrival::Incomplete) };
+        let failed = |reason: String| {
+            format!(
+                "Failed trying to load the MASTER synchronization DB from disk, check server logs: {reason}"
+            )
+        };
+        let mut buffer = vec![0; FILE_PIECE_BYTES];
+        let keys_before = loading.keyspace.len();
+        let count = host.received_snapshot().read(*offset, &mut buffer).map_err(failed)?;
+        loading.feed(&buffer[..count.min(FILE_PIECE_BYTES)]).map_err(failed)?;
+        delay_loading(host, self.key_delay_us, loading.keyspace.len() - keys_before);
+        *offset += count as u64;
+        // A small file is loaded before the next requests, which then get no `-LOADING`.
+        let is_whole = count == 0 || self.key_delay_us == 0 && self.total_bytes == Some(*offset);
+        Ok(if is_whole { Arrival::Loaded } else { Arrival::Incomplete })
+    }
+
+    /// Returns the dataset after [`Arrival::Loaded`].
+    ///
+    /// # Errors
+    /// Returns a text for the log if the dataset is not complete.
+    pub(super) fn finish(self) -> Result<Loaded, String> {
+        match self.sink {
+            Sink::Beside(loading) | Sink::FromFile(loading, _) => loading.finish().map_err(|reason| {
+                format!(
+                    "Failed trying to load the MASTER synchronization DB from socket, check server logs: {reason}"
+                )
+            }),
+            Sink::File(_) => Err("The snapshot has not been loaded.".to_owned()),
+        }
+    }
+
+    pub(super) fn discard(self, host: &mut dyn Host) {
+        if matches!(self.sink, Sink::File(_)) {
+            host.received_snapshot().discard();
+        }
+    }
+}
+
+impl Sink {
+    fn loaded_keys(&self) -> usize {
+        match self {
+            Self::Beside(loading) | Self::FromFile(loading, _) => loading.keyspace.len(),
+            Self::File(_) => 0,
+        }
+    }
+}
+
+/// Applies `key-load-delay`, a debugging aid. A positive value means microseconds per key. A negative value means keys per
+/// microsecond.
+fn delay_loading(host: &mut dyn Host, delay_us: i32, keys: usize) {
+    let (per_unit, keys) = (u64::from(delay_us.unsigned_abs()), keys as u64);
+    match delay_us {
+        0 => {}
+        1.. => host.process().sleep_us(keys * per_unit, true),
+        ..0 => host.process().sleep_us(keys / per_unit, true),
+    }
+}
+
+/// A snapshot that is being loaded into a new keyspace.
+#[derive(Debug)]
+struct Loading {
+    keyspace: Keyspace,
+    loader: Loader,
+}
+
+#[derive(Debug)]
+pub(super) struct Loaded {
+    pub keyspace: Keyspace,
+    /// The database that is selected at the start of the stream after the snapshot.
+    pub stream_database: usize,
+    /// The information in the file besides the keys.
+    pub file: snapshot::Loaded,
+}
+
+impl Loading {
+    fn new(below: &Below<'_>) -> Self {
+        Self {
+            keyspace: below.dataset.keys().empty_like(),
+            loader: Loader::new(below.dataset.load_options(below.now)),
+        }
+    }
+
+    /// Loads the next bytes.
+    fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.loader.feed(&mut self.keyspace, bytes).map(|_| ()).map_err(|error| error.to_string())
+    }
+
+    /// Returns the loaded snapshot, or an error if its end is missing.
+    fn finish(self) -> Result<Loaded, String> {
+        if !self.loader.is_done() {
+            return Err(format!("it ends at offset {}", self.loader.offset()));
+        }
+        let file = self.loader.loaded().clone();
+        let stream_database = file
+            .replication()
+            .map_or(0, |place| place.database as usize)
+            .min(self.keyspace.database_count() - 1);
+        Ok(Loaded { keyspace: self.keyspace, stream_database, file })
+    }
+}

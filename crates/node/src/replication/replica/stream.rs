@@ -1,0 +1,108 @@
+//! The stream of the primary, from its arrival until its commands are applied.
+
+use crate::base::Base;
+use crate::change_log::encoded;
+use crate::persistence::Aof;
+use shoal_protocol::request::RequestReader;
+use shoal_server_core::Handle;
+use std::collections::VecDeque;
+
+/// The state of an arriving stream.
+#[derive(Debug)]
+pub(super) struct Incoming {
+    handle: Handle,
+    reader: RequestReader,
+    /// The received bytes that are not applied yet.
+    unapplied: Vec<u8>,
+    /// A pause delays the next command of the stream.
+    is_held: bool,
+    /// The reader has new bytes.
+    is_due: bool,
+    /// The connection is read again, and the primary gets an acknowledgement, after the bytes in the reader.
+    is_catching_up: bool,
+    /// The primary supports only SYNC, without offsets.
+    is_pre_psync: bool,
+    /// The beginning of the stream, which arrived while the snapshot was loading.
+    kept: VecDeque<Vec<u8>>,
+}
+
+impl Incoming {
+    /// `kept` is the part of the stream that has arrived already.
+    pub fn new(handle: Handle, is_pre_psync: bool, kept: VecDeque<Vec<u8>>) -> Self {
+        let (reader, unapplied) = (RequestReader::new(), Vec::new());
+        Self {
+            handle,
+            reader,
+            unapplied,
+            is_held: false,
+            is_due: false,
+            is_catching_up: false,
+            is_pre_psync,
+            kept,
+        }
+    }
+
+    pub fn handle(&self) -> Handle {
+        self.handle
+    }
+
+    /// The number of received bytes that are not applied yet.
+    pub fn unapplied_bytes(&self) -> u64 {
+        self.unapplied.len() as u64 + self.kept.iter().map(|block| block.len() as u64).sum::<u64>()
+    }
+
+    pub fn is_held(&self) -> bool {
+        self.is_held
+    }
+
+    pub fn has_kept(&self) -> bool {
+        !self.kept.is_empty() && !self.is_held
+    }
+
+    pub fn feed(&mut self, bytes: &[u8]) {
+        self.unapplied.extend_from_slice(bytes);
+        self.reader.feed(bytes);
+        self.is_due = true;
+    }
+
+    /// Passes the next piece of the buffered stream to the reader.
+    pub fn feed_kept(&mut self) {
+        if let Some(block) = self.kept.pop_front() {
+            self.feed(&block);
+            self.is_catching_up = self.kept.is_empty();
+        }
+    }
+
+    /// Takes the reader out, if it has new commands, or delayed ones that may run now.
+    pub fn lend_reader(&mut self, is_paused: bool) -> Option<RequestReader> {
+        (std::mem::take(&mut self.is_due) || self.is_held && !is_paused)
+            .then(|| std::mem::take(&mut self.reader))
+    }
+
+    /// Returns whether the end of the buffered stream was in the reader.
+    pub fn return_reader(&mut self, reader: RequestReader, is_held: bool) -> bool {
+        (self.reader, self.is_held) = (reader, is_held);
+        std::mem::take(&mut self.is_catching_up)
+    }
+
+    /// Adds the applied bytes to this node's own stream. The last `incomplete` bytes are not applied yet.
+    pub fn pass_on(&mut self, base: &mut Base, incomplete: usize) {
+        let Some(database) = base.core.clients.session(self.handle).map(|session| session.database) else {
+            return;
+        };
+        let rest = self.unapplied.split_off(self.unapplied.len().saturating_sub(incomplete));
+        base.changes.stream.append_followed(&std::mem::replace(&mut self.unapplied, rest), database);
+    }
+
+    /// Sends the current offset to the primary.
+    pub fn send_ack(&self, base: &mut Base, aof: &Aof) {
+        let mut words =
+            vec!["REPLCONF".to_owned(), "ACK".to_owned(), base.changes.stream.offset().to_string()];
+        words.extend(
+            aof.synced_offset().into_iter().flat_map(|offset| ["FACK".to_owned(), offset.to_string()]),
+        );
+        if !self.is_pre_psync {
+            base.write_to(self.handle, &mut None, &encoded(&words));
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The state that lasts from one request to the next: the batch of the current client, the stopwatch, and the failure of a
+//! command from the primary or a file.
+
+use crate::change_log::FailedEffect;
+use crate::host::Host;
+use shoal_protocol::command::{Flags, fold_short};
+use shoal_protocol::{Command, CommandId, ErrorReply, Request};
+use shoal_server_core::{ClientCore, ClientKind, Handle, Names, Session};
+
+#[derive(Debug, Default)]
+pub(crate) struct Requests {
+    /// The client whose requests run directly after each other.
+    client: Option<Handle>,
+    uses_fast_path: bool,
+    /// Shorter commands of the fast path are not recorded in the slow log or the latency monitor.
+    recorded_from_us: u64,
+    /// The last command on the fast path, with its folded name. Clients often repeat the same command.
+    recent: Option<(u64, &'static Command)>,
+    /// The time when the last command ended, if the next one follows directly.
+    stopwatch_us: Option<u64>,
+    failed_effect: Option<FailedEffect>,
+}
+
+impl Requests {
+    /// Starts the batch of a client, or ends the batch. The next request does not directly follow the previous one.
+    #[inline]
+    pub fn set_batch(&mut self, client: Option<Handle>) {
+        (self.client, self.uses_fast_path, self.stopwatch_us) = (client, false, None);
+    }
+
+    pub fn is_in_batch(&self, client: Handle) -> bool {
+        self.client == Some(client)
+    }
+
+    pub fn allow_fast_path(&mut self, core: &ClientCore, is_allowed: bool) {
+        (self.uses_fast_path, self.recorded_from_us) = (is_allowed, core.recorded_from_us());
+    }
+
+    /// Whether the key commands of a client can use the fast path.
+    #[inline]
+    pub fn uses_fast_path(&self, client: Handle) -> bool {
+        self.uses_fast_path && self.client == Some(client)
+    }
+
+    /// The command of a request, if it can use the fast path.
+    #[inline]
+    pub fn fast_path_command(&mut self, names: &Names, request: &Request<'_>) -> Option<&'static Command> {
+        let folded = fold_short(request.argument(0));
+        let command = match self.recent {
+            Some((name, command)) if folded == Some(name) => command,
+            _ => self.look_up_fast_path_command(names, request.argument(0), folded)?,
+        };
+        command.arity_fits(request.len()).then_some(command)
+    }
+
+    fn look_up_fast_path_command(
+        &mut self,
+        names: &Names,
+        name: &[u8],
+        folded: Option<u64>,
+    ) -> Option<&'static Command> {
+        let command = names.lookup(name).filter(|command| may_use_fast_path(command))?;
+        // The folded name is exact only if the name consists of letters.
+        let folded = folded.filter(|_| name.iter().all(u8::is_ascii_alphabetic));
+        self.recent = folded.map(|folded| (folded, command));
+        Some(command)
+    }
+
+    /// Whether a command of the fast path was slow enough for the slow log or the latency monitor.
+    #[inline]
+    pub fn is_slow(&self, duration_us: u64) -> bool {
+        duration_us >= self.recorded_from_us
+    }
+
+    /// The time when the last command ended, unless something else has happened since.
+    #[inline]
+    pub fn ended_us(&self) -> Option<u64> {
+        self.stopwatch_us
+    }
+
+    /// Records that time has passed which does not belong to the next command.
+    #[inline]
+    pub fn interrupt(&mut self) {
+        self.stopwatch_us = None;
+    }
+
+    /// Returns the start time of a command.
+    #[inline]
+    pub fn begin_command(&mut self, host: &mut dyn Host) -> u64 {
+        self.stopwatch_us.take().unwrap_or_else(|| host.stopwatch_us())
+    }
+
+    /// Returns the duration of a command.
+    #[inline]
+    pub fn end_command(&mut self, host: &mut dyn Host, began_us: u64) -> u64 {
+        self.stopwatch_us.insert(host.stopwatch_us()).saturating_sub(began_us)
+    }
+
+    /// Records the first failed command of a primary or a file. The caller of the command takes it with
+    /// [`Requests::take_failed_effect`].
+    #[cold]
+    pub fn record_failed_effect(
+        &mut self,
+        session: &Session,
+        command: Option<&Command>,
+        request: &Request<'_>,
+        error: &ErrorReply,
+    ) {
+        if session.kind == ClientKind::Primary && !session.is_script && self.failed_effect.is_none() {
+            self.failed_effect = FailedEffect::of(command, request, error);
+        }
+    }
+
+    pub fn take_failed_effect(&mut self) -> Option<FailedEffect> {
+        self.failed_effect.take()
+    }
+}
+
+/// Whether a command only uses keys, and never waits for them.
+pub(crate) fn may_use_fast_path(command: &Command) -> bool {
+    shoal_store::commands::handler(command.id).is_some()
+        && command.subcommand_count == 0
+        && !command.flags.contains(Flags::BLOCKING)
+        && !matches!(command.id, CommandId::Flushall | CommandId::Flushdb)
+}
