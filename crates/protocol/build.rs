@@ -1,9 +1,11 @@
 //! Generates static Rust data from three command tables. `commands.json` holds the commands of Redis 7.2, with their later
 //! options. `later-commands.json` holds the commands of later versions of Redis and Valkey that Shoal supports. Later
 //! subcommands are separate entries there, with the name `container|name`. `sentinel-commands.json` holds SENTINEL.
+//!
+//! A row has the fields of COMMAND INFO and COMMAND DOCS, and two more. `properties` are members of `Properties`. `handlers` are
+//! paths such as `store::string::get::get`. They begin with `store`, `core` or `node`, and continue in that crate's `commands`.
 
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::{env, fs, path::Path};
 
@@ -15,15 +17,11 @@ fn main() {
     println!("cargo::rerun-if-changed=commands.json");
     println!("cargo::rerun-if-changed=later-commands.json");
     println!("cargo::rerun-if-changed=sentinel-commands.json");
-    println!("cargo::rerun-if-changed=command-summaries.tsv");
     println!("cargo::rerun-if-changed=build.rs");
     let tables = ["commands.json", "later-commands.json", "sentinel-commands.json"].map(|file| {
         let text = fs::read_to_string(file).expect("the table is part of the crate");
         serde_json::from_str::<Value>(&text).expect("the table is JSON")
     });
-    let summaries = fs::read_to_string("command-summaries.tsv").expect("the summaries are part of the crate");
-    let summaries: BTreeMap<&str, &str> =
-        summaries.lines().filter_map(|line| line.split_once('\t')).collect();
     let mut rows = Vec::new();
     let is_subcommand = |command: &&Value| text(&command["name"]).contains('|');
     for command in tables.iter().flat_map(list).filter(|command| !is_subcommand(command)) {
@@ -41,7 +39,8 @@ fn main() {
     }
     let mut out = String::new();
     write_ids(&mut out, &rows);
-    write_commands(&mut out, &rows, &summaries);
+    write_commands(&mut out, &rows);
+    write_handlers(&mut out, &rows);
     write_names(&mut out, &rows);
     write_short_names(&mut out, &rows);
     let directory = env::var("OUT_DIR").expect("cargo sets OUT_DIR");
@@ -93,7 +92,7 @@ fn write_ids(out: &mut String, rows: &[Row]) {
     out.push_str("}\n");
 }
 
-fn write_commands(out: &mut String, rows: &[Row], summaries: &BTreeMap<&str, &str>) {
+fn write_commands(out: &mut String, rows: &[Row]) {
     let _ = writeln!(
         out,
         "/// The table. A container's subcommands follow it directly.\npub static COMMANDS: [Command; {}] = [",
@@ -107,9 +106,11 @@ fn write_commands(out: &mut String, rows: &[Row], summaries: &BTreeMap<&str, &st
             .map_or("None".to_owned(), |parent| format!("Some(CommandId::{})", rows[parent].variant()));
         let flags = bits(&json["flags"], "Flags::", &[]);
         let categories = bits(&json["acl_categories"], "Categories::", &['@']);
+        let properties = bits(&json["properties"], "Properties::", &[]);
         let _ = writeln!(
             out,
-            "Command {{ id: CommandId::{}, name: {name:?}, parent: {parent}, arity: {}, flags: Flags({flags}), \
+            "Command {{ properties: Properties({properties}), \
+             id: CommandId::{}, name: {name:?}, parent: {parent}, arity: {}, flags: Flags({flags}), \
              categories: Categories({categories}), first_key: {}, last_key: {}, key_step: {}, tips: &{:?}, since: {:?}, \
              group: {:?}, summary: {:?}, complexity: {:?}, doc_flags: &{:?}, deprecated_since: {:?}, replaced_by: {:?}, \
              subcommand_count: {}, key_specs: &[{}], arguments: &{} }}, // {index}",
@@ -121,7 +122,7 @@ fn write_commands(out: &mut String, rows: &[Row], summaries: &BTreeMap<&str, &st
             strings(&json["tips"]),
             text(&json["since"]),
             text(&json["group"]),
-            summaries.get(name).unwrap_or_else(|| panic!("{name} has no summary")),
+            json["summary"].as_str().unwrap_or_else(|| panic!("{name} has no summary")),
             text(&json["complexity"]),
             strings(&json["doc_flags"]),
             text(&json["deprecated_since"]),
@@ -132,6 +133,21 @@ fn write_commands(out: &mut String, rows: &[Row], summaries: &BTreeMap<&str, &st
         );
     }
     out.push_str("];\n");
+}
+
+/// Writes the macro `handlers`. The paths are resolved where it is used, so this crate depends on no handler.
+fn write_handlers(out: &mut String, rows: &[Row]) {
+    out.push_str("/// The handlers of `store`, `core` or `node`, indexed by [`CommandId`]. Use it in the module `commands`.\n");
+    out.push_str("#[macro_export]\nmacro_rules! handlers {\n");
+    for owner in ["store", "core", "node"] {
+        let entry = |row: &Row| {
+            let paths = strings(&row.json["handlers"]);
+            let own = paths.into_iter().find_map(|path| path.strip_prefix(owner));
+            own.map_or("None, ".to_owned(), |path| format!("Some(self{path}), "))
+        };
+        let _ = writeln!(out, "({owner}) => {{ [{}] }};", rows.iter().map(entry).collect::<String>());
+    }
+    out.push_str("}\n");
 }
 
 fn strings(value: &Value) -> Vec<&str> {

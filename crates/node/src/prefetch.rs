@@ -2,7 +2,7 @@
 //! time.
 
 use crate::base::Base;
-use crate::dataset::is_script;
+use shoal_protocol::command::Properties;
 use shoal_protocol::RequestReader;
 use shoal_protocol::request::UpcomingWords;
 use shoal_server_core::{Handle, Session};
@@ -55,7 +55,7 @@ fn look_ahead<'r, 'a>(
     requests: &'r mut [UpcomingWords<'a>],
 ) -> &'r [UpcomingWords<'a>] {
     // After a script, the next request is probably a script too. Its first key follows the hash and the number of keys.
-    let runs_scripts = session.last_command.is_some_and(|command| is_script(command.id));
+    let runs_scripts = session.last_command.is_some_and(|command| command.has(Properties::SCRIPT));
     let mut count = 0;
     reader.upcoming(requests.len(), |words| {
         if let Some(place) = requests.get_mut(count) {

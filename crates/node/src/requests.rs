@@ -3,6 +3,7 @@
 
 use crate::change_log::FailedEffect;
 use crate::host::Host;
+use shoal_protocol::command::Properties;
 use shoal_protocol::command::{Flags, fold_short};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Names, Session};
@@ -121,5 +122,5 @@ pub(crate) fn may_use_fast_path(command: &Command) -> bool {
     shoal_store::commands::handler(command.id).is_some()
         && command.subcommand_count == 0
         && !command.flags.contains(Flags::BLOCKING)
-        && !matches!(command.id, CommandId::Flushall | CommandId::Flushdb)
+        && !command.has(Properties::FLUSH)
 }

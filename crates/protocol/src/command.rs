@@ -9,6 +9,10 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags(pub u32);
 
+/// A set of facts about a command that decide how a server treats it. Unlike [`Flags`], clients do not see them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Properties(pub u32);
+
 /// A set of ACL categories.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Categories(pub u32);
@@ -41,6 +45,20 @@ macro_rules! bit_set {
         }
     };
 }
+
+bit_set!(Properties {
+    // It runs at once between MULTI and EXEC.
+    NOT_QUEUED = 0, "not_queued";
+    // It can reach replicas without the flag `write`, so a pause of writes defers it.
+    PROPAGATES = 1, "propagates";
+    SCRIPT = 2, "script";
+    // Its arguments are shard channels, which have slots like keys.
+    SHARD_CHANNELS = 3, "shard_channels";
+    // A client of RESP2 can send it while it has subscriptions.
+    FOR_SUBSCRIBERS = 4, "for_subscribers";
+    // It deletes all keys of a database.
+    FLUSH = 5, "flush";
+});
 
 bit_set!(Flags {
     WRITE = 0, "write";
@@ -219,6 +237,7 @@ pub struct Command {
     /// The number of words. If it is negative, its absolute value is the minimum.
     pub arity: i16,
     pub flags: Flags,
+    pub properties: Properties,
     pub categories: Categories,
     /// The position of the first key, or 0 if there is none. This is the older form of key specifications.
     pub first_key: i16,
@@ -264,6 +283,11 @@ impl CommandId {
 }
 
 impl Command {
+    #[inline]
+    pub const fn has(&self, property: Properties) -> bool {
+        self.properties.contains(property)
+    }
+
     /// Finds a command by its name, ignoring case. Subcommands are not found.
     #[inline]
     pub fn lookup(name: &[u8]) -> Option<&'static Command> {
@@ -362,12 +386,9 @@ mod tests {
 
     #[test]
     fn the_table_is_complete() {
-        // Redis 7.2 has 241 commands, and SENTINEL in its Sentinel. Nine commands are from Redis 7.4, and seven are from
-        // Redis 8 and Valkey 9.
-        assert_eq!(Command::top_level().count(), 241 + 1 + 9 + 7);
-        // Redis 7.2 has 129 subcommands. Seven later subcommands belong to CLUSTER. They cover atomic slot migration, slot
-        // statistics, events, and the deletion of a slot's keys. One belongs to SCRIPT, and 22 to SENTINEL.
-        assert_eq!(COMMANDS.len(), 241 + 1 + 9 + 7 + 129 + 7 + 1 + 26);
+        let is_of_7_2 = |command: &&Command| command.since < "7.3" && command.group != "sentinel";
+        assert_eq!(Command::top_level().filter(is_of_7_2).count(), 241);
+        assert_eq!(COMMANDS.iter().filter(is_of_7_2).count(), 241 + 129, "with subcommands");
         for (index, command) in COMMANDS.iter().enumerate() {
             assert_eq!(command.id as usize, index);
         }

@@ -5,7 +5,7 @@ use crate::clients::Handle;
 use crate::host::CoreHost;
 use crate::limits::UNCHECKED_OUTPUT_BYTES;
 use crate::session::{Close, ReplyMode, Session};
-use shoal_protocol::command::Flags;
+use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::reply::Mark;
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request};
 use shoal_state_machine::Now;
@@ -106,7 +106,7 @@ impl ClientCore {
 /// # Errors
 /// The error for the client.
 pub fn check_subscriber(session: &Session, command: &Command) -> Outcome {
-    if session.is_subscriber_only() && !is_allowed_for_subscribers(command.id) {
+    if session.is_subscriber_only() && !command.has(Properties::FOR_SUBSCRIBERS) {
         return Err(not_for_subscribers(command));
     }
     Ok(())
@@ -118,16 +118,6 @@ pub fn not_for_subscribers(command: &Command) -> ErrorReply {
         "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
         command.name
     ))
-}
-
-fn is_allowed_for_subscribers(id: CommandId) -> bool {
-    use CommandId::{
-        Ping, Psubscribe, Punsubscribe, Quit, Reset, Ssubscribe, Subscribe, Sunsubscribe, Unsubscribe,
-    };
-    matches!(
-        id,
-        Ping | Subscribe | Ssubscribe | Psubscribe | Unsubscribe | Sunsubscribe | Punsubscribe | Quit | Reset
-    )
 }
 
 /// Removes a reply that the client has turned off.

@@ -1,6 +1,6 @@
 //! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots and slow scripts.
 
-use crate::dataset::is_script;
+use shoal_protocol::command::Properties;
 use shoal_cluster::SlotSet;
 use shoal_protocol::command::Flags;
 use shoal_protocol::{Command, CommandId};
@@ -146,10 +146,9 @@ pub fn is_paused(kind: PauseKind, session: &Session, command: &Command, flags: F
 
 /// Whether a pause of writes defers a command. `flags` are the flags of this request (see `Dataset::flags_of`).
 pub fn may_write(command: &Command, flags: Flags) -> bool {
-    use shoal_protocol::CommandId::{Exec, Pfcount, Publish, Spublish};
     flags.contains(Flags::WRITE)
-        || matches!(command.id, Publish | Spublish | Pfcount | Exec)
-        || is_script(command.id) && !flags.contains(Flags::READONLY)
+        || command.has(Properties::PROPAGATES)
+        || command.has(Properties::SCRIPT) && !flags.contains(Flags::READONLY)
 }
 
 #[cfg(test)]

@@ -12,25 +12,6 @@ use std::collections::BTreeSet;
 const REFERENCE: &str = include_str!("../../../protocol/commands.json");
 /// Facts from Redis 7.4 about commands that Redis 7.2 does not have.
 const LATER: &str = include_str!("../../../protocol/later-commands.json");
-/// The commands of Redis 7.4 that this server has.
-const LATER_NAMES: [&str; 16] = [
-    "hexpire",
-    "hexpireat",
-    "hexpiretime",
-    "hpersist",
-    "hpexpire",
-    "hpexpireat",
-    "hpexpiretime",
-    "hpttl",
-    "httl",
-    "delifeq",
-    "hgetdel",
-    "hgetex",
-    "hsetex",
-    "msetex",
-    "xackdel",
-    "xdelex",
-];
 
 /// Converts a reply to JSON. Maps become objects. Sets become sorted arrays.
 fn to_json(value: &Value) -> Json {
@@ -174,7 +155,6 @@ fn facts_are_those_of_redis() {
         let row = reference.iter_mut().find(|row| row["name"] == container).unwrap();
         row["subcommands"].as_array_mut().unwrap().push(subcommand.clone());
     }
-    assert!(later.iter().map(|row| &row["name"]).eq(LATER_NAMES.iter()));
     let is_listed = |row: &&Json| listed.contains(row["name"].as_str().unwrap());
     let expected: Vec<&Json> = reference.iter().chain(&later).filter(is_listed).collect();
     let shown = shown.as_array().unwrap();

@@ -18,6 +18,7 @@
 //! counts as a write.
 
 use crate::base::Base;
+use shoal_protocol::command::Properties;
 use shoal_cluster::view::{NodeFacts, NodeKey};
 use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
 use shoal_config::Config;
@@ -166,7 +167,7 @@ impl<'a> RequestKeys<'a> {
             for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
                 for_each_key(command, &request.as_request(), &mut visit);
             }
-        } else if with_channels || !has_shard_channels(self.command) {
+        } else if with_channels || !self.command.has(Properties::SHARD_CHANNELS) {
             for_each_key(self.command, &self.request, visit);
         }
     }
@@ -243,7 +244,7 @@ fn check_route(
     if is_importing && (session.is_asking || command.flags.contains(Flags::ASKING)) {
         return if summary.has_several && missing > 0 { Err(Misroute::HalfMoved) } else { Ok(()) };
     }
-    let may_read_here = session.is_readonly || has_shard_channels(command);
+    let may_read_here = session.is_readonly || command.has(Properties::SHARD_CHANNELS);
     if route.is_mine || route.is_my_primarys && may_read_here && !keys.writes(session, flags) {
         return Ok(());
     }
@@ -288,7 +289,7 @@ fn check_view(
     if view.is_ok {
         return Ok(());
     }
-    if has_shard_channels(command) {
+    if command.has(Properties::SHARD_CHANNELS) {
         let is_allowed = config.cluster_allow_pubsubshard_when_down;
         return if is_allowed { Ok(()) } else { Err(Misroute::Down) };
     }
@@ -300,7 +301,7 @@ fn check_view(
 
 /// Visits the keys or the shard channels of a request.
 fn for_each_key<'a>(command: &Command, request: &Request<'a>, mut visit: impl FnMut(&'a [u8])) {
-    if has_shard_channels(command) {
+    if command.has(Properties::SHARD_CHANNELS) {
         let end = if command.id == CommandId::Spublish { 2 } else { request.len() };
         (1..end).for_each(|index| visit(request.argument(index)));
     } else if !command.key_specs.is_empty() {
@@ -314,10 +315,6 @@ fn has_one_key(command: &Command, request: &Request<'_>) -> bool {
     (command.first_key, command.last_key) == (1, 1)
         && !command.flags.contains(Flags::MOVABLEKEYS)
         && request.len() > 1
-}
-
-fn has_shard_channels(command: &Command) -> bool {
-    matches!(command.id, CommandId::Spublish | CommandId::Ssubscribe | CommandId::Sunsubscribe)
 }
 
 /// The kind of a client's network. It determines which node addresses the client receives.

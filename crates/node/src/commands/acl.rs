@@ -5,10 +5,8 @@ use crate::host::Host;
 use shoal_protocol::{Arguments, CommandId, Outcome};
 use shoal_server_core::{AclHost, ConnectionContext, commands};
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] =
-    &[(CommandId::AclGenpass, run), (CommandId::AclLoad, run), (CommandId::AclSave, run)];
 
-fn run(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn run(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let mut connection = ConnectionContext {
         core: &mut context.node.base.core,
         session: context.session,

@@ -6,13 +6,8 @@ use crate::node::Parts;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 use shoal_store::commands::timeout::timeout_given_in_ms;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::ClientPause, pause),
-    (CommandId::ClientUnblock, unblock),
-    (CommandId::ClientUnpause, unpause),
-];
 
-fn pause(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn pause(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let timeout_ms = timeout_given_in_ms(context.now, arguments.take()?);
     let kind = match arguments.take_optional().map(<[u8]>::to_ascii_lowercase).as_deref() {
         None | Some(b"all") => PauseKind::All,
@@ -26,7 +21,7 @@ fn pause(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     Ok(())
 }
 
-fn unblock(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn unblock(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let id = arguments.take_i64()?;
     let with_error = match arguments.take_optional().map(<[u8]>::to_ascii_lowercase).as_deref() {
         None | Some(b"timeout") => false,
@@ -47,7 +42,7 @@ fn unblock(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outco
     Ok(())
 }
 
-fn unpause(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn unpause(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.base.end_pause(PauseReason::ByClient);
     context.reply().ok();
     Ok(())

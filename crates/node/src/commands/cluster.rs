@@ -15,37 +15,6 @@ use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply, errors};
 use shoal_store::table::Item;
 use std::sync::Arc;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::ClusterAddslots, add_slots),
-    (CommandId::ClusterAddslotsrange, add_slots_range),
-    (CommandId::ClusterBumpepoch, bump_epoch),
-    (CommandId::ClusterCountFailureReports, count_failure_reports),
-    (CommandId::ClusterCountkeysinslot, count_keys_in_slot),
-    (CommandId::ClusterDelslots, delete_slots),
-    (CommandId::ClusterDelslotsrange, delete_slots_range),
-    (CommandId::ClusterFailover, failover),
-    (CommandId::ClusterFlushslot, flush_slot),
-    (CommandId::ClusterFlushslots, flush_slots),
-    (CommandId::ClusterForget, forget),
-    (CommandId::ClusterGetkeysinslot, keys_in_slot),
-    (CommandId::ClusterHelp, help),
-    (CommandId::ClusterInfo, info),
-    (CommandId::ClusterKeyslot, key_slot_of),
-    (CommandId::ClusterLinks, links),
-    (CommandId::ClusterMeet, meet),
-    (CommandId::ClusterMyid, my_id),
-    (CommandId::ClusterMyshardid, my_shard_id),
-    (CommandId::ClusterNodes, nodes),
-    (CommandId::ClusterReplicas, replicas),
-    (CommandId::ClusterReplicate, replicate),
-    (CommandId::ClusterReset, reset),
-    (CommandId::ClusterSaveconfig, save_config),
-    (CommandId::ClusterSetConfigEpoch, set_config_epoch),
-    (CommandId::ClusterSetslot, set_slot),
-    (CommandId::ClusterShards, shards),
-    (CommandId::ClusterSlaves, replicas),
-    (CommandId::ClusterSlots, slots),
-];
 
 /// Requests a view with exact times and counts from the cluster state machine.
 fn fresh_view(context: &mut NodeContext<'_>) -> Result<Arc<ClusterView>, ErrorReply> {
@@ -100,36 +69,36 @@ fn slot_ranges(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Resu
     Ok(slots)
 }
 
-fn add_slots(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn add_slots(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let slots = slot_list(&mut arguments)?;
     run(context, ClusterCommand::AddSlots { slots })
 }
 
-fn add_slots_range(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn add_slots_range(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let slots = slot_ranges(context, &mut arguments)?;
     run(context, ClusterCommand::AddSlots { slots })
 }
 
-fn delete_slots(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn delete_slots(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let slots = slot_list(&mut arguments)?;
     run(context, ClusterCommand::DeleteSlots { slots })
 }
 
-fn delete_slots_range(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn delete_slots_range(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let slots = slot_ranges(context, &mut arguments)?;
     run(context, ClusterCommand::DeleteSlots { slots })
 }
 
-fn flush_slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn flush_slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let database_is_empty = context.keys().database(0).is_empty();
     run(context, ClusterCommand::FlushSlots { database_is_empty })
 }
 
-fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let slot = parse_slot(arguments.take()?)?;
     let word = arguments.take()?;
@@ -146,21 +115,21 @@ fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
     run(context, ClusterCommand::SetSlot { slot, action, keys_in_slot })
 }
 
-fn bump_epoch(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn bump_epoch(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     run(context, ClusterCommand::BumpEpoch)
 }
 
-fn save_config(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn save_config(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     run(context, ClusterCommand::SaveConfig)
 }
 
-fn set_config_epoch(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn set_config_epoch(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let epoch = arguments.take_i64()?;
     run(context, ClusterCommand::SetConfigEpoch { epoch })
 }
 
-fn meet(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn meet(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let host = String::from_utf8_lossy(arguments.take()?).into_owned();
     let port_word = arguments.take()?;
@@ -178,18 +147,18 @@ fn meet(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
     run(context, ClusterCommand::Meet { host: host.into(), port, bus_port, reached_at })
 }
 
-fn forget(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn forget(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let node = node_name(arguments.take()?);
     run(context, ClusterCommand::Forget { node })
 }
 
-fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let node = node_name(arguments.take()?);
     let database_is_empty = context.keys().database(0).is_empty();
     run(context, ClusterCommand::Replicate { node, database_is_empty })
 }
 
-fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let kind = if arguments.is_empty() {
         FailoverKind::Coordinated
     } else if arguments.take_keyword("force") {
@@ -203,7 +172,7 @@ fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
     run(context, ClusterCommand::Failover { kind })
 }
 
-fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let kind = if arguments.take_keyword("hard") {
         ResetKind::Hard
     } else if arguments.is_empty() || arguments.take_keyword("soft") {
@@ -216,33 +185,33 @@ fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     run(context, ClusterCommand::Reset { kind, database_is_empty })
 }
 
-fn my_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn my_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let view = context.view()?;
     let id = view.my_facts().map(|node| node.id).ok_or(errors::CLUSTER_DOWN)?;
     context.reply().bulk(id.as_bytes());
     Ok(())
 }
 
-fn my_shard_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn my_shard_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let view = context.view()?;
     let id = view.my_facts().map(|node| node.shard_id).ok_or(errors::CLUSTER_DOWN)?;
     context.reply().bulk(id.as_bytes());
     Ok(())
 }
 
-fn nodes(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn nodes(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let text = fresh_view(context)?.nodes_text(client_network(context.session));
     context.reply().verbatim("txt", text.as_bytes());
     Ok(())
 }
 
-fn info(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn info(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let text = fresh_view(context)?.info_text();
     context.reply().verbatim("txt", text.as_bytes());
     Ok(())
 }
 
-fn replicas(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn replicas(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     let view = fresh_view(context)?;
     let node = view.node_by_name(name).ok_or_else(|| ErrorReply::from(command::unknown_node(name)))?;
@@ -260,7 +229,7 @@ fn replicas(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
     Ok(())
 }
 
-fn count_failure_reports(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn count_failure_reports(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     let view = fresh_view(context)?;
     let node = view.node_by_name(name).ok_or_else(|| ErrorReply::from(command::unknown_node(name)))?;
@@ -268,14 +237,14 @@ fn count_failure_reports(context: &mut NodeContext<'_>, mut arguments: Arguments
     Ok(())
 }
 
-fn key_slot_of(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn key_slot_of(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let slot = key_slot(arguments.take()?);
     context.reply().integer(i64::from(slot));
     Ok(())
 }
 
-fn count_keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn count_keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let slot = arguments.take_i64()?;
     let slot = u16::try_from(slot)
@@ -287,7 +256,7 @@ fn count_keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.view()?;
     let slot = arguments.take_i64()?;
     let count = arguments.take_i64()?;
@@ -306,7 +275,7 @@ fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> 
 
 /// CLUSTER FLUSHSLOT of Valkey 9, which deletes the keys of a slot. Replicas receive DEL, because Redis does not know this
 /// command.
-fn flush_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn flush_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     /// The maximum number of keys in one DEL.
     const KEYS_PER_COMMAND: usize = 64;
     context.view()?;
@@ -356,7 +325,7 @@ fn reply_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, netwo
     }
 }
 
-fn slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let view = context.view()?;
     let ranges = view.slots();
     let network = client_network(context.session);
@@ -374,7 +343,7 @@ fn slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn shards(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn shards(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let view = context.view()?;
     let shards = view.shards();
     let network = client_network(context.session);
@@ -423,7 +392,7 @@ fn reply_shard_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts,
     reply.bulk(node.health().as_bytes());
 }
 
-fn links(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn links(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let view = fresh_view(context)?;
     let links: Vec<_> = view
         .nodes
@@ -456,7 +425,7 @@ fn links(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "ADDSLOTS <slot> [<slot> ...]",
         "    Let this node serve these slots.",

@@ -7,8 +7,6 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] =
-    &[(CommandId::ClusterSlotStats, slot_stats), (CommandId::ClusterEvents, events)];
 
 /// The number of keys in a slot that are measured. The estimate assumes that the other keys have the same average size.
 const SAMPLED_KEYS: usize = 4;
@@ -44,7 +42,7 @@ fn metrics(context: &NodeContext<'_>) -> &'static [(Metric, &'static str)] {
     }
 }
 
-fn slot_stats(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn slot_stats(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let view = context.view()?;
     let known = metrics(context);
     let slots: Vec<u16> = if arguments.take_keyword("slotsrange") {
@@ -145,7 +143,7 @@ fn reply_slots(context: &mut NodeContext<'_>, slots: &[u16], known: &[(Metric, &
     }
 }
 
-fn events(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn events(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
     let mut count = EVENTS_SHOWN;
     if arguments.take_keyword("count") {

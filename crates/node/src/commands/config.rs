@@ -9,13 +9,6 @@ use shoal_config::{Change, LogLevel, SetContext, SetError};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 use shoal_server_core::Stats;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::ConfigGet, get),
-    (CommandId::ConfigSet, set),
-    (CommandId::ConfigRewrite, rewrite),
-    (CommandId::ConfigResetstat, resetstat),
-    (CommandId::ConfigHelp, help),
-];
 
 /// Directives that change the replies of CLUSTER SLOTS and CLUSTER SHARDS.
 const SHOWN_BY_CLUSTER: &[&str] = &[
@@ -31,7 +24,7 @@ const SHOWN_BY_CLUSTER: &[&str] = &[
     "cluster-preferred-endpoint-type",
 ];
 
-fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let patterns: Vec<&[u8]> = arguments.rest().collect();
     let found = context.node.base.core.config.matching(&patterns);
     let mut reply = context.reply();
@@ -43,7 +36,7 @@ fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let words: Vec<&[u8]> = arguments.rest().collect();
     let is_loading =
         context.node.base.dataset.is_loading() || context.node.replication.load_kind() != LoadKind::Hidden;
@@ -138,7 +131,7 @@ fn as_reply(error: SetError) -> ErrorReply {
     ErrorReply::from(error.to_string())
 }
 
-fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     if context.node.base.core.config.file.path.is_none() {
         return Err(ErrorReply::new("ERR The server is running without a config file"));
     }
@@ -176,7 +169,7 @@ fn save_password(context: &mut NodeContext<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn resetstat(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn resetstat(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.base.core.stats = Stats::default();
     context.node.base.stats = NodeStats::default();
     if let Some(stats) = context.node.cluster.slot_stats_mut() {
@@ -186,7 +179,7 @@ fn resetstat(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "GET <pattern> [<pattern> ...]",
         "    The directives whose names match, with their values.",

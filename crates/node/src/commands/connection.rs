@@ -5,16 +5,8 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 use shoal_server_core::commands as connection;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::Select, select),
-    (CommandId::Hello, hello),
-    (CommandId::Reset, reset),
-    (CommandId::Asking, asking),
-    (CommandId::Readonly, readonly),
-    (CommandId::Readwrite, readwrite),
-];
 
-fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let word = arguments.take()?;
     let index = parse_i64(word).ok_or(errors::NOT_AN_INTEGER)?;
     if i32::try_from(index).is_err() {
@@ -30,33 +22,33 @@ fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     Ok(())
 }
 
-fn asking(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn asking(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
     context.session.is_asking = true;
     context.reply().ok();
     Ok(())
 }
 
-fn readonly(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn readonly(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
     context.session.is_readonly = true;
     context.reply().ok();
     Ok(())
 }
 
-fn readwrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn readwrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
     context.session.is_readonly = false;
     context.reply().ok();
     Ok(())
 }
 
-fn hello(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn hello(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     context.node.base.core.role = Some(if context.node.is_replica() { "replica" } else { "master" });
     connection::hello(&mut context.connection(), arguments)
 }
 
-fn reset(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn reset(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     context.node.base.observers.watchers.forget(context.handle, context.session);
     context.node.base.observers.tracking.end(context.handle, context.session);
     connection::reset(&mut context.connection(), arguments)

@@ -20,7 +20,6 @@ use shoal_store::table::Item;
 use shoal_store::{Entry, StoreOptions, Text, access, populate, snapshot};
 use std::fmt::Write as _;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[(CommandId::Debug, debug)];
 
 const ANY: i8 = i8::MIN;
 
@@ -67,7 +66,7 @@ const SUBCOMMANDS: &[Row] = &[
     ("STRINGMATCH-LEN", 2, string_match),
 ];
 
-fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     let count = arguments.remaining();
     let fits = |words: i8| {

@@ -11,21 +11,8 @@ use shoal_protocol::glob::Case;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply, glob};
 use shoal_script::MemoryLimit;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::Fcall, fcall),
-    (CommandId::FcallRo, fcall),
-    (CommandId::FunctionDelete, delete),
-    (CommandId::FunctionDump, dump),
-    (CommandId::FunctionFlush, flush),
-    (CommandId::FunctionHelp, help),
-    (CommandId::FunctionKill, kill),
-    (CommandId::FunctionList, list),
-    (CommandId::FunctionLoad, load),
-    (CommandId::FunctionRestore, restore),
-    (CommandId::FunctionStats, stats),
-];
 
-fn fcall(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn fcall(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     show_to_monitors(context, &arguments);
     let function = context.node.base.dataset.libraries.function(arguments.take()?);
     let name = function.ok_or(ErrorReply::new("ERR Function not found"))?.name.clone();
@@ -33,7 +20,7 @@ fn fcall(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     run_script(context, ScriptName::Function(name), arguments)
 }
 
-fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let mut joining = Joining::Append;
     while arguments.remaining() > 1 {
         let option = arguments.take()?;
@@ -61,7 +48,7 @@ fn memory_limit(context: &NodeContext<'_>) -> Option<MemoryLimit> {
     (!is_obeyed(context.session)).then(|| configured_limit(&context.node.base.core.config))
 }
 
-fn delete(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn delete(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if !context.node.base.dataset.libraries.delete(arguments.take()?) {
         return Err(ErrorReply::new("ERR Library not found"));
     }
@@ -70,7 +57,7 @@ fn delete(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     Ok(())
 }
 
-fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if arguments.remaining() > 1 {
         return Err(context.subcommand_syntax(b"flush"));
     }
@@ -84,14 +71,14 @@ fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     Ok(())
 }
 
-fn dump(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn dump(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let codes = context.node.base.dataset.libraries.codes();
     let payload = function_payload::write(&codes);
     context.reply().bulk(&payload);
     Ok(())
 }
 
-fn restore(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn restore(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let payload = arguments.take()?;
     if arguments.remaining() > 1 {
         return Err(context.subcommand_syntax(b"restore"));
@@ -114,13 +101,13 @@ fn restore(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outco
     Ok(())
 }
 
-fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.scripts.kill(true)?;
     context.reply().ok();
     Ok(())
 }
 
-fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let now_us = context.host.stopwatch_us();
     let NodeContext { node, session, .. } = context;
     let running = node.scripts.running(now_us);
@@ -158,7 +145,7 @@ fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn list(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn list(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let (mut with_code, mut pattern) = (false, None);
     while let Some(option) = arguments.take_optional() {
         if !with_code && option.eq_ignore_ascii_case(b"withcode") {
@@ -215,7 +202,7 @@ fn show_functions(reply: &mut Reply<'_>, functions: Vec<&Function>) {
     }
 }
 
-fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "LOAD [REPLACE] <FUNCTION CODE>",
         "    Create a library. Its first line says its name: #!lua name=<NAME>",

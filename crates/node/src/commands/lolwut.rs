@@ -5,7 +5,6 @@ use shoal_config::REDIS_VERSION;
 use shoal_protocol::{Arguments, CommandId, Outcome, errors};
 use shoal_state_machine::Rng;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[(CommandId::Lolwut, lolwut)];
 
 const WIDTH_STANDARD: i64 = 66;
 const WIDTH_MAX: i64 = 1000;
@@ -17,7 +16,7 @@ const PLACES_PER_FISH: usize = 40;
 /// Fish that swim to the right, and the same to the left.
 const FISH: [[&[u8]; 3]; 2] = [[b"><>", b"><('>", b"><((\xc2\xba>"], [b"<><", b"<')><", b"<\xc2\xba))><"]];
 
-fn lolwut(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn lolwut(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if !arguments.is_empty() && arguments.take_keyword("version") {
         // The picture does not depend on the requested version.
         arguments.take().map_err(|_| errors::SYNTAX)?;

@@ -5,19 +5,12 @@ use crate::context::{NodeContext, NodeHandler};
 use shoal_protocol::{Arguments, CommandId, Outcome, Reply};
 use std::fmt::Write as _;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::MemoryStats, stats),
-    (CommandId::MemoryDoctor, doctor),
-    (CommandId::MemoryMallocStats, malloc_stats),
-    (CommandId::MemoryPurge, purge),
-    (CommandId::MemoryHelp, help),
-];
 
 fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
-fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let found = memory_use(context.node, context.host, context.session);
     let databases: Vec<(usize, usize)> = context
         .keys()
@@ -112,7 +105,7 @@ const FRAGMENTATION_RATIO: f64 = 1.4;
 /// The report mentions client buffers above this average size.
 const CLIENT_BYTES: u64 = 200 * 1024;
 
-fn doctor(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn doctor(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let found = memory_use(context.node, context.host, context.session);
     let client_count = context.node.base.core.clients.count().max(1) as u64;
     let text = diagnosis(&found, client_count);
@@ -161,7 +154,7 @@ fn diagnosis(found: &MemoryUse, client_count: u64) -> String {
     format!("Something about the memory of this instance may need attention:\n\n{text}")
 }
 
-fn malloc_stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn malloc_stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let facts = context.host.process().stats();
     let text = format!(
         "allocated: {}\nactive: {}\nresident: {}\n",
@@ -171,13 +164,13 @@ fn malloc_stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn purge(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn purge(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.host.process().purge_memory();
     context.reply().ok();
     Ok(())
 }
 
-fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "DOCTOR",
         "    What may be wrong with the use of memory.",

@@ -22,7 +22,6 @@ use shoal_store::context::{EventClass, StoreOptions};
 use shoal_store::snapshot::dump;
 use shoal_store::{KeyContext, Value as StoredValue};
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[(CommandId::Migrate, migrate)];
 
 /// The timeout if the client gives none.
 const DEFAULT_TIMEOUT_MS: u64 = 1000;
@@ -114,7 +113,7 @@ pub(crate) fn waits_for_name(host: &mut dyn Host, session: &Session, request: Re
     session.kind == ClientKind::Normal && host.remote().is_looking_up(&order.host, port, order.timeout_ms)
 }
 
-fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let order = Order::parse(arguments)?;
     let wanted = order.keys.clone();
     let keys: Vec<&[u8]> = context

@@ -45,39 +45,5 @@ pub fn is_implemented(id: CommandId) -> bool {
         || shoal_server_core::commands::handler(id).is_some()
 }
 
-/// The handlers of all families by command. The compiler builds this table.
-static HANDLERS: [Option<NodeHandler>; CommandId::COUNT] = {
-    let mut bodies: [Option<NodeHandler>; CommandId::COUNT] = [None; CommandId::COUNT];
-    let families: &[&[(CommandId, NodeHandler)]] = &[
-        acl::HANDLERS,
-        client::HANDLERS,
-        cluster::HANDLERS,
-        cluster_insight::HANDLERS,
-        config::HANDLERS,
-        connection::HANDLERS,
-        debug::HANDLERS,
-        functions::HANDLERS,
-        info::HANDLERS,
-        lolwut::HANDLERS,
-        memory::HANDLERS,
-        migrate::HANDLERS,
-        module::HANDLERS,
-        persistence::HANDLERS,
-        pubsub::HANDLERS,
-        replication::HANDLERS,
-        scripting::HANDLERS,
-        slot_migration::HANDLERS,
-        tracking::HANDLERS,
-        transaction::HANDLERS,
-    ];
-    let mut family = 0;
-    while family < families.len() {
-        let mut row = 0;
-        while row < families[family].len() {
-            bodies[families[family][row].0 as usize] = Some(families[family][row].1);
-            row += 1;
-        }
-        family += 1;
-    }
-    bodies
-};
+/// The handlers that the rows of the command table name.
+static HANDLERS: [Option<NodeHandler>; CommandId::COUNT] = shoal_protocol::handlers!(node);

@@ -4,20 +4,13 @@ use crate::context::{NodeContext, NodeHandler};
 use shoal_config::LogLevel;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::ModuleHelp, help),
-    (CommandId::ModuleList, list),
-    (CommandId::ModuleLoad, load),
-    (CommandId::ModuleLoadex, load),
-    (CommandId::ModuleUnload, unload),
-];
 
-fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply().array(0);
     Ok(())
 }
 
-fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let path = String::from_utf8_lossy(arguments.take()?).into_owned();
     context
         .host
@@ -25,11 +18,11 @@ fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
     Err(ErrorReply::new("ERR Error loading the extension. Please check the server logs."))
 }
 
-fn unload(_: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn unload(_: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Err(ErrorReply::new("ERR Error unloading module: no such module with that name"))
 }
 
-fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "LIST",
         "    The modules: none.",

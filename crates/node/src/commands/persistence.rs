@@ -7,13 +7,6 @@ use crate::shutdown::{FAILED, ShutdownProgress};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 use shoal_server_core::ShutdownRequest;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::Save, save),
-    (CommandId::Bgsave, bgsave),
-    (CommandId::Bgrewriteaof, bgrewriteaof),
-    (CommandId::Lastsave, lastsave),
-    (CommandId::Shutdown, shutdown),
-];
 
 const IN_PROGRESS: ErrorReply = ErrorReply::new("ERR Background save already in progress");
 const OTHER_CHILD: ErrorReply = ErrorReply::new(
@@ -28,7 +21,7 @@ const REWRITE_FAILED: ErrorReply = ErrorReply::new(
 /// An error without a text, as in Redis. The log contains the reason.
 const SEE_LOG: ErrorReply = ErrorReply::new("ERR");
 
-fn save(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn save(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.parts();
     if below.snapshots.is_saving() {
         return Err(IN_PROGRESS);
@@ -38,7 +31,7 @@ fn save(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let may_wait = !arguments.is_empty();
     if may_wait {
         if !arguments.take_keyword("schedule") {
@@ -64,7 +57,7 @@ fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     Ok(())
 }
 
-fn bgrewriteaof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn bgrewriteaof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.parts();
     let text = match persistence.aof.ask_for_rewrite(below) {
         RewriteAnswer::Started => "Background append only file rewriting started",
@@ -76,13 +69,13 @@ fn bgrewriteaof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn lastsave(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn lastsave(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let at = context.node.persistence.saves.last_save_unix_s().cast_signed();
     context.reply().integer(at);
     Ok(())
 }
 
-fn shutdown(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn shutdown(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let mut request = ShutdownRequest::default();
     let mut is_abort = false;
     let count = arguments.remaining();

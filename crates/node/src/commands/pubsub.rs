@@ -6,14 +6,12 @@ use shoal_cluster::messages::Publication;
 use shoal_protocol::{Arguments, CommandId, Outcome};
 use shoal_server_core::ClientKind;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] =
-    &[(CommandId::Publish, publish), (CommandId::Spublish, spublish)];
 
-fn publish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn publish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     deliver(context, arguments, false)
 }
 
-fn spublish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn spublish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     deliver(context, arguments, true)
 }
 

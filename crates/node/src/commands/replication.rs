@@ -14,22 +14,11 @@ use shoal_replication::INTRODUCTION_CAPABILITY;
 use shoal_server_core::{ClientKind, write_line};
 use shoal_store::commands::timeout::timeout_given_in_ms;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::Replicaof, replicaof),
-    (CommandId::Slaveof, replicaof),
-    (CommandId::Failover, failover),
-    (CommandId::Role, role),
-    (CommandId::Wait, wait),
-    (CommandId::Waitaof, waitaof),
-    (CommandId::Replconf, replconf),
-    (CommandId::Psync, psync),
-    (CommandId::Sync, sync),
-];
 
 /// The longest address that a replica may announce.
 const ADDRESS_MAX_BYTES: usize = 255;
 
-fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if context.node.base.is_cluster() {
         return Err(ErrorReply::new("ERR REPLICAOF not allowed in cluster mode."));
     }
@@ -84,7 +73,7 @@ fn become_primary(context: &mut NodeContext<'_>) {
     replication.unset_primary(below, Reason::User);
 }
 
-fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if context.node.base.is_cluster() {
         return Err(ErrorReply::new(
             "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.",
@@ -136,12 +125,12 @@ fn describe(context: &NodeContext<'_>, words: usize) -> String {
     line.trim_end().to_owned()
 }
 
-fn role(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn role(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.replication.reply_role(&context.node.base, &mut context.session.reply());
     Ok(())
 }
 
-fn wait(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn wait(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if context.node.is_replica() {
         return Err(ErrorReply::new(
             "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is \
@@ -172,7 +161,7 @@ fn begin_wait(context: &mut NodeContext<'_>, count: usize, timeout_ms: u64, aof:
     Ok(())
 }
 
-fn waitaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn waitaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let local = arguments.take_i64()?;
     if !(0..=1).contains(&local) {
         return Err(ErrorReply::new("ERR value is out of range, value must between 0 and 1"));
@@ -194,7 +183,7 @@ fn waitaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outco
     begin_wait(context, count, timeout_ms, Some(aof))
 }
 
-fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if !arguments.remaining().is_multiple_of(2) {
         return Err(errors::SYNTAX);
     }
@@ -309,7 +298,7 @@ fn link_channels(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
     Err(ErrorReply::with_words("ERR Unrecognized RDB client id {}", &[value]))
 }
 
-fn psync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn psync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let (id, offset) = (arguments.take()?, arguments.take()?);
     if arguments.take_keyword("FAILOVER") {
         take_over(context, id)?;
@@ -333,7 +322,7 @@ fn take_over(context: &mut NodeContext<'_>, id: &[u8]) -> Outcome {
     Ok(())
 }
 
-fn sync(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn sync(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     begin_synchronisation(context, None)
 }
 

@@ -9,21 +9,8 @@ use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 /// The error of SCRIPT SHOW. Unlike that of EVALSHA, it does not ask the client for the script.
 const UNKNOWN_SCRIPT: ErrorReply = ErrorReply::new("NOSCRIPT No matching script.");
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::Eval, eval),
-    (CommandId::EvalRo, eval),
-    (CommandId::Evalsha, evalsha),
-    (CommandId::EvalshaRo, evalsha),
-    (CommandId::ScriptDebug, debug),
-    (CommandId::ScriptExists, exists),
-    (CommandId::ScriptFlush, flush),
-    (CommandId::ScriptHelp, help),
-    (CommandId::ScriptKill, kill),
-    (CommandId::ScriptLoad, load),
-    (CommandId::ScriptShow, show),
-];
 
-fn eval(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn eval(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     show_to_monitors(context, &arguments);
     let digest = add(context, arguments.take()?, false)?;
 
@@ -37,20 +24,20 @@ fn add(context: &mut NodeContext<'_>, text: &[u8], is_loaded: bool) -> Result<Di
     Ok(digest)
 }
 
-fn evalsha(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn evalsha(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     show_to_monitors(context, &arguments);
     let digest = parse_digest(arguments.take()?).ok_or(errors::NO_SCRIPT)?;
 
     run_script(context, ScriptName::Script(digest), arguments)
 }
 
-fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let digest = add(context, arguments.take()?, true)?;
     context.reply().bulk(digest_text(&digest).as_bytes());
     Ok(())
 }
 
-fn show(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn show(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let digest = parse_digest(arguments.take()?);
     let NodeContext { node, session, .. } = context;
     let text = digest.and_then(|digest| node.base.dataset.scripts.text(&digest));
@@ -58,7 +45,7 @@ fn show(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome 
     Ok(())
 }
 
-fn exists(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn exists(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let NodeContext { node, session, .. } = context;
     let mut reply = session.reply();
     reply.array(arguments.remaining());
@@ -70,7 +57,7 @@ fn exists(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     // SYNC and ASYNC both free the memory before the reply. The amount is too small to delay other clients.
     let is_known = arguments.is_empty() || arguments.take_keyword("sync") || arguments.take_keyword("async");
     if !is_known || !arguments.is_empty() {
@@ -81,13 +68,13 @@ fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     Ok(())
 }
 
-fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.scripts.kill(false)?;
     context.reply().ok();
     Ok(())
 }
 
-fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if arguments.take_keyword("no") {
         context.reply().ok();
         return Ok(());
@@ -100,7 +87,7 @@ fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     Err(ErrorReply::new("ERR Use SCRIPT DEBUG YES/SYNC/NO"))
 }
 
-fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "DEBUG (YES|SYNC|NO)",
         "    Debugging is not supported: only NO is accepted.",

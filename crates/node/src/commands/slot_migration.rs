@@ -14,12 +14,6 @@ use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 use shoal_server_core::ClientKind;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::ClusterCancelslotmigrations, cancel),
-    (CommandId::ClusterGetslotmigrations, list),
-    (CommandId::ClusterMigrateslots, migrate),
-    (CommandId::ClusterSyncslots, sync),
-];
 
 /// The maximum length of an error message from the primary of a replica.
 const MESSAGE_MAX_BYTES: usize = 4096;
@@ -86,7 +80,7 @@ fn parse_ranges(arguments: &mut Arguments<'_>, view: Option<&ClusterView>) -> Re
     Ok(parsed)
 }
 
-fn migrate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn migrate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let view = context.view()?;
     check_can_start(&view)?;
     let mut all = SlotSet::empty();
@@ -143,7 +137,7 @@ fn target(view: &ClusterView, name: &[u8]) -> Result<NodeId, ErrorReply> {
     Ok(node.id)
 }
 
-fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.view()?;
     let Parts { below, cluster, .. } = &mut context.parts();
     if !cluster.migrations.cancel_exports(below) {
@@ -153,7 +147,7 @@ fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.view()?;
 
     let facts: Vec<JobFacts> =
@@ -205,7 +199,7 @@ fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let is_elsewhere = context.session.kind == ClientKind::Primary;
     if !is_elsewhere {
         context.view()?;

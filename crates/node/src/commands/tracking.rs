@@ -4,17 +4,11 @@ use crate::context::{NodeContext, NodeHandler};
 use crate::key_observers::{Redirect, TrackingOptions};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::ClientTracking, tracking),
-    (CommandId::ClientCaching, caching),
-    (CommandId::ClientGetredir, getredir),
-    (CommandId::ClientTrackinginfo, trackinginfo),
-];
 
 /// The reply about the redirection of a client that tracks no keys.
 const NOT_TRACKING: i64 = -1;
 
-fn tracking(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn tracking(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let switch = arguments.take()?;
     let options = take_options(context, arguments)?;
     if switch.eq_ignore_ascii_case(b"on") {
@@ -68,20 +62,20 @@ fn find_client(context: &NodeContext<'_>, id: i64) -> Result<Redirect, ErrorRepl
     Ok(Redirect { id: session.id, handle })
 }
 
-fn caching(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn caching(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.node.base.observers.tracking.take_caching_word(context.handle, arguments.take()?)?;
     context.reply().ok();
     Ok(())
 }
 
-fn getredir(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn getredir(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let client = context.node.base.observers.tracking.client(context.session);
     let id = client.map_or(NOT_TRACKING, |client| client.redirect_id().cast_signed());
     context.reply().integer(id);
     Ok(())
 }
 
-fn trackinginfo(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn trackinginfo(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let NodeContext { node, session, .. } = context;
     let client = node.base.observers.tracking.client(session);
     let flags = client.map_or(vec!["off"], |client| client.flags());

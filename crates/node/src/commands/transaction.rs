@@ -6,15 +6,8 @@ use crate::scripts::Rest;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 use shoal_server_core::Transaction;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[
-    (CommandId::Multi, multi),
-    (CommandId::Exec, exec),
-    (CommandId::Discard, discard),
-    (CommandId::Watch, watch),
-    (CommandId::Unwatch, unwatch),
-];
 
-fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     if context.session.transaction.is_some() {
         return Err(ErrorReply::new("ERR MULTI calls can not be nested"));
     }
@@ -23,7 +16,7 @@ fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn discard(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn discard(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     if context.session.transaction.take().is_none() {
         return Err(ErrorReply::new("ERR DISCARD without MULTI"));
     }
@@ -32,7 +25,7 @@ fn discard(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let is_broken = context.session.is_watch_broken || has_expired_watch(context);
     let Some(transaction) = context.session.transaction.take() else {
         return Err(ErrorReply::new("ERR EXEC without MULTI"));
@@ -67,7 +60,7 @@ fn has_expired_watch(context: &NodeContext<'_>) -> bool {
     })
 }
 
-fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     if context.session.transaction.is_some() {
         return Err(ErrorReply::new("ERR WATCH inside MULTI is not allowed"));
     }
@@ -83,7 +76,7 @@ fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn unwatch(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn unwatch(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.base.observers.watchers.forget(context.handle, context.session);
     context.reply().ok();
     Ok(())

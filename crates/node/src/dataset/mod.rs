@@ -5,11 +5,12 @@ mod scripts;
 
 pub(crate) use scripts::{
     Digest, Function, Joining, Libraries, Library, ScriptCache, ScriptFlags, configured_limit, digest_of,
-    digest_text, is_script, log_of_script, parse_digest,
+    digest_text, log_of_script, parse_digest,
 };
 
 use crate::host::Host;
 use own_keys::OwnKeys;
+use shoal_protocol::command::Properties;
 use shoal_config::{Config, LogLevel};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4, module_name};
 use shoal_protocol::command::Flags;
@@ -176,7 +177,7 @@ impl Dataset {
     /// The flags of a request. The flags that a script declares replace those of its command.
     #[inline]
     pub fn flags_of(&self, command: &Command, request: &Request<'_>) -> Flags {
-        if is_script(command.id) { self.flags_of_script(command, request) } else { command.flags }
+        if command.has(Properties::SCRIPT) { self.flags_of_script(command, request) } else { command.flags }
     }
 
     fn flags_of_script(&self, command: &Command, request: &Request<'_>) -> Flags {

@@ -9,6 +9,7 @@ use crate::host::Host;
 use crate::node::Node;
 use crate::replication::LoadKind;
 use crate::scripts::Conditions;
+use shoal_protocol::command::Properties;
 use shoal_acl::{DenialReason, LogContext};
 use shoal_config::Config;
 use shoal_protocol::command::Flags;
@@ -147,7 +148,7 @@ impl Node {
 }
 
 fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission {
-    if session.transaction.is_some() && !runs_inside_transaction(command.id) {
+    if session.transaction.is_some() && !command.has(Properties::NOT_QUEUED) {
         Admission::Queue(flags)
     } else {
         Admission::Run
@@ -221,7 +222,7 @@ fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags)
         return false;
     }
     // FLUSHALL and FLUSHDB would also delete keys in slots whose last changes were already sent to the target.
-    if matches!(command.id, CommandId::Flushall | CommandId::Flushdb) {
+    if command.has(Properties::FLUSH) {
         return true;
     }
     // Queued commands are checked at EXEC.
@@ -233,12 +234,6 @@ fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags)
         Some(Hold::Writes) => is_paused(PauseKind::Writes, session, command, flags),
         None => false,
     }
-}
-
-/// Commands that are not queued in a transaction.
-fn runs_inside_transaction(id: CommandId) -> bool {
-    use CommandId::{Discard, Exec, Multi, Quit, Reset, Watch};
-    matches!(id, Exec | Discard | Multi | Watch | Quit | Reset)
 }
 
 /// Whether a command is refused while the memory is full. Such a command needs more memory, or is queued in memory until

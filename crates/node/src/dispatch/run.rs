@@ -8,6 +8,7 @@ use crate::context::{Caller, NodeContext, Source};
 use crate::host::Host;
 use crate::key_observers::{Watchers, databases_to_be_emptied};
 use crate::node::{Node, Parts};
+use shoal_protocol::command::Properties;
 use shoal_config::LogLevel;
 use shoal_protocol::command::Flags;
 use shoal_protocol::{Arguments, Command, CommandId, Outcome, Request, errors};
@@ -69,7 +70,7 @@ impl Node {
             end_asking(session);
         }
         self.record(handle, session, command, &request, is_outermost.then_some(before));
-        if is_good && matches!(command.id, CommandId::Flushall | CommandId::Flushdb) {
+        if is_good && command.has(Properties::FLUSH) {
             let Parts { below, persistence, cluster, .. } = &mut self.parts(now, host);
             let is_saved = command.id == CommandId::Flushall && !session.is_internal;
             let (observers, mut audience) = below.observers(Some((handle, session)));

@@ -7,23 +7,11 @@ use shoal_acl::{DenialReason, Selector, User, UserId, categories, category_named
 use shoal_protocol::command::{COMMANDS, Categories};
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, Reply};
 
-pub(super) const HANDLERS: &[(CommandId, ConnectionHandler)] = &[
-    (CommandId::AclCat, cat),
-    (CommandId::AclDeluser, deluser),
-    (CommandId::AclDryrun, dryrun),
-    (CommandId::AclGetuser, getuser),
-    (CommandId::AclHelp, help),
-    (CommandId::AclList, list),
-    (CommandId::AclLog, log),
-    (CommandId::AclSetuser, setuser),
-    (CommandId::AclUsers, users),
-    (CommandId::AclWhoami, whoami),
-];
 
 /// The number of entries that ACL LOG shows without an argument.
 const LOG_ENTRIES_SHOWN: usize = 10;
 
-fn cat(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn cat(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let Some(name) = arguments.take_optional() else {
         let names: Vec<&str> = categories().map(|(_, name)| &name[1..]).collect();
         let mut reply = context.reply();
@@ -50,7 +38,7 @@ fn cat(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Out
     Ok(())
 }
 
-fn deluser(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn deluser(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     if arguments.rest().any(is_default) {
         return Err(ErrorReply::new("ERR The 'default' user cannot be removed"));
     }
@@ -60,7 +48,7 @@ fn deluser(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Out
     Ok(())
 }
 
-fn setuser(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn setuser(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     if !is_name(name) {
         return Err(ErrorReply::new("ERR Usernames can't contain spaces or null characters"));
@@ -76,7 +64,7 @@ fn setuser(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) ->
     Ok(())
 }
 
-fn getuser(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn getuser(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let found = context.core.users.find(arguments.take()?);
     let Some(user) = found.and_then(|id| context.core.users.user(id)) else {
         context.reply().null();
@@ -114,7 +102,7 @@ fn describe_selector(reply: &mut Reply<'_>, selector: &Selector) {
     }
 }
 
-fn list(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn list(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let lines: Vec<Vec<u8>> = context.core.users.lines().collect();
     let mut reply = context.reply();
     reply.array(lines.len());
@@ -122,7 +110,7 @@ fn list(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn users(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn users(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let names: Vec<&[u8]> = context.core.users.iter().map(|(name, _)| name).collect();
     let mut reply = context.session.reply();
     reply.array(names.len());
@@ -130,13 +118,13 @@ fn users(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn whoami(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn whoami(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let name = context.core.users.name(context.session.user);
     context.session.reply().bulk(name);
     Ok(())
 }
 
-fn log(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn log(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if arguments.remaining() > 1 {
         return Err(subcommand_syntax(context.command, b"LOG"));
     }
@@ -185,7 +173,7 @@ fn log(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Out
     Ok(())
 }
 
-fn dryrun(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn dryrun(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     let user = context.core.users.find(name).and_then(|id| context.core.users.user(id));
     let user = user.ok_or_else(|| ErrorReply::with_words("ERR User '{}' not found", &[name]))?;
@@ -216,7 +204,7 @@ fn dryrun(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> 
     Ok(())
 }
 
-fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "CAT [<category>]",
         "    The categories of commands, or the commands of one category.",

@@ -11,27 +11,14 @@ const INVALID_ID: ErrorReply = ErrorReply::new("ERR Invalid client ID");
 
 const ID_NOT_POSITIVE: ErrorReply = ErrorReply::new("ERR client-id should be greater than 0");
 
-pub(super) const HANDLERS: &[(CommandId, ConnectionHandler)] = &[
-    (CommandId::ClientId, id),
-    (CommandId::ClientGetname, getname),
-    (CommandId::ClientSetname, setname),
-    (CommandId::ClientSetinfo, setinfo),
-    (CommandId::ClientList, list),
-    (CommandId::ClientInfo, info),
-    (CommandId::ClientKill, kill),
-    (CommandId::ClientNoEvict, no_evict),
-    (CommandId::ClientNoTouch, no_touch),
-    (CommandId::ClientReply, reply),
-    (CommandId::ClientHelp, help),
-];
 
-fn id(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn id(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let id = context.session.id.cast_signed();
     context.reply().integer(id);
     Ok(())
 }
 
-fn getname(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn getname(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let name = context.session.name.clone();
     if name.is_empty() {
         context.reply().null();
@@ -41,7 +28,7 @@ fn getname(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn setname(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn setname(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     check_name(name)?;
     context.session.name = name.to_vec();
@@ -49,7 +36,7 @@ fn setname(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) ->
     Ok(())
 }
 
-fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let (option, value) = (arguments.take()?, arguments.take()?);
     let (name, field) = match option.to_ascii_lowercase().as_slice() {
         b"lib-name" => ("lib-name", &mut context.session.library_name),
@@ -66,7 +53,7 @@ fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) ->
     Ok(())
 }
 
-fn list(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn list(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let filters = Filters::parse(arguments, &INVALID_ID, &INVALID_ID, context.core)?;
     let mut text = String::new();
     let running = running(context, &arguments);
@@ -81,7 +68,7 @@ fn list(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcom
     Ok(())
 }
 
-fn info(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn info(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let mut text = String::new();
     let running = running(context, &arguments);
     write_line(&mut text, context.session, &context.core.users, context.now, Some(running));
@@ -94,7 +81,7 @@ fn running(context: &ConnectionContext<'_>, arguments: &Arguments<'_>) -> (&'sta
     (context.command, arguments.request().iter().map(<[u8]>::len).sum())
 }
 
-fn kill(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn kill(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let is_old_form = arguments.remaining() == 1;
     let filters = if is_old_form {
         Filters::of_address(arguments.take()?)
@@ -139,20 +126,20 @@ fn take_switch(arguments: &mut Arguments<'_>) -> Result<bool, ErrorReply> {
     }
 }
 
-fn no_evict(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn no_evict(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.session.no_evict = take_switch(&mut arguments)?;
     context.core.client_limit_changed();
     context.reply().ok();
     Ok(())
 }
 
-fn no_touch(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn no_touch(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.session.no_touch = take_switch(&mut arguments)?;
     context.reply().ok();
     Ok(())
 }
 
-fn reply(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn reply(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     match arguments.take()?.to_ascii_lowercase().as_slice() {
         b"on" => {
             context.session.reply_mode = ReplyMode::On;
@@ -169,7 +156,7 @@ fn reply(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> O
     Ok(())
 }
 
-fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "CACHING (YES|NO)",
         "    Whether the keys of the next command are tracked, in the modes OPTIN and OPTOUT of TRACKING.",

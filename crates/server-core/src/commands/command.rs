@@ -7,18 +7,8 @@ use shoal_protocol::glob::{self, Case};
 use shoal_protocol::keys::{self, KeyPosition};
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, Reply, errors};
 
-pub(super) const HANDLERS: &[(CommandId, ConnectionHandler)] = &[
-    (CommandId::Command, all),
-    (CommandId::CommandCount, count),
-    (CommandId::CommandInfo, info),
-    (CommandId::CommandDocs, docs),
-    (CommandId::CommandList, list),
-    (CommandId::CommandGetkeys, getkeys),
-    (CommandId::CommandGetkeysandflags, getkeysandflags),
-    (CommandId::CommandHelp, help),
-];
 
-fn all(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn all(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let names = &context.core.names;
     let commands = known_commands(names);
     let mut reply = context.session.reply();
@@ -27,7 +17,7 @@ fn all(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn count(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn count(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let count = known_commands(&context.core.names).len();
     context.reply().integer(count as i64);
     Ok(())
@@ -69,7 +59,7 @@ fn by_words(names: &Names, name: &[u8], second: Option<&[u8]>) -> Option<&'stati
     }
 }
 
-fn info(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn info(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     if arguments.is_empty() {
         return all(context, arguments);
     }
@@ -162,7 +152,7 @@ fn write_key_spec(reply: &mut Reply<'_>, spec: &KeySpec) {
     }
 }
 
-fn docs(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn docs(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let names = &context.core.names;
     let wanted: Vec<&'static Command> = if arguments.is_empty() {
         known_commands(names)
@@ -284,7 +274,7 @@ enum Filter<'a> {
     Pattern(&'a [u8]),
 }
 
-fn list(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn list(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let mut filter = Filter::All;
     if !arguments.is_empty() {
         if arguments.remaining() != 3 || !arguments.take_keyword("filterby") {
@@ -343,7 +333,7 @@ fn find_keys(
     Ok((owned, positions))
 }
 
-fn getkeys(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn getkeys(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let (owned, positions) = find_keys(&context.core.names, &arguments)?;
     let mut reply = context.reply();
     reply.array(positions.len());
@@ -351,7 +341,7 @@ fn getkeys(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Out
     Ok(())
 }
 
-fn getkeysandflags(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn getkeysandflags(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let (owned, positions) = find_keys(&context.core.names, &arguments)?;
     let mut reply = context.reply();
     reply.array(positions.len());
@@ -363,7 +353,7 @@ fn getkeysandflags(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>
     Ok(())
 }
 
-fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "(no subcommand)",
         "    The facts of all commands.",

@@ -7,17 +7,8 @@ use shoal_config::REDIS_VERSION;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
 
-pub(super) const HANDLERS: &[(CommandId, ConnectionHandler)] = &[
-    (CommandId::Ping, ping),
-    (CommandId::Echo, echo),
-    (CommandId::Auth, auth),
-    (CommandId::Hello, hello),
-    (CommandId::Quit, quit),
-    (CommandId::Reset, reset),
-    (CommandId::Time, time),
-];
 
-fn ping(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn ping(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let text = arguments.take_optional();
     if !arguments.is_empty() {
         return Err(errors::wrong_arity("ping"));
@@ -37,7 +28,7 @@ fn ping(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Ou
     Ok(())
 }
 
-fn echo(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn echo(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let text = arguments.take()?;
     context.reply().bulk(text);
     Ok(())
@@ -57,7 +48,7 @@ fn log_in(context: &mut ConnectionContext<'_>, command: &[u8], user: &[u8], pass
     Ok(())
 }
 
-fn auth(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn auth(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let command = arguments.request().argument(0);
     let first = arguments.take()?;
     let second = arguments.take_optional();
@@ -152,13 +143,13 @@ pub(crate) fn check_name(name: &[u8]) -> Outcome {
     Err(ErrorReply::new("ERR Client names cannot contain spaces, newlines or special characters."))
 }
 
-fn quit(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn quit(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply().ok();
     context.session.close = Close::AfterReply;
     Ok(())
 }
 
-fn time(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn time(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let now = context.now;
     let mut reply = context.reply();
     reply.array(2);

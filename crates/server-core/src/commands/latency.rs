@@ -6,17 +6,8 @@ use shoal_protocol::command::COMMANDS;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, Reply};
 use std::fmt::Write as _;
 
-pub(super) const HANDLERS: &[(CommandId, ConnectionHandler)] = &[
-    (CommandId::LatencyDoctor, doctor),
-    (CommandId::LatencyGraph, graph),
-    (CommandId::LatencyHelp, help),
-    (CommandId::LatencyHistogram, histogram),
-    (CommandId::LatencyHistory, history),
-    (CommandId::LatencyLatest, latest),
-    (CommandId::LatencyReset, reset),
-];
 
-fn latest(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn latest(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let ConnectionContext { core, session, .. } = context;
     let mut reply = session.reply();
     reply.array(core.latency.iter().len());
@@ -31,7 +22,7 @@ fn latest(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn history(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn history(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let ConnectionContext { core, session, .. } = context;
     let found = core.latency.event(arguments.take()?);
     let samples = found.map(|(_, event)| &event.samples);
@@ -45,7 +36,7 @@ fn history(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) ->
     Ok(())
 }
 
-fn reset(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn reset(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let monitor = &mut context.core.latency;
     let count = if arguments.is_empty() {
         monitor.clear()
@@ -58,7 +49,7 @@ fn reset(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outco
 
 const GRAPH_HEIGHT: usize = 4;
 
-fn graph(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn graph(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     let Some((name, event)) = context.core.latency.event(name) else {
         return Err(ErrorReply::with_words("ERR No samples available for event '{}'", &[name]));
@@ -115,7 +106,7 @@ fn age(seconds: u64) -> String {
     }
 }
 
-fn doctor(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn doctor(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let core = &context.core;
     let mut text = String::new();
     if core.config.latency_monitor_threshold_ms == 0 {
@@ -146,7 +137,7 @@ fn doctor(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn histogram(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn histogram(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let ConnectionContext { core, session, .. } = context;
     let has_any = |command: &&Command| core.stats.commands[command.id as usize].latencies.total() > 0;
     let wanted: Vec<&'static Command> = if arguments.is_empty() {
@@ -190,7 +181,7 @@ fn write_histogram(reply: &mut Reply<'_>, total: u64, steps: &[(u64, u64)]) {
     }
 }
 
-fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "DOCTOR",
         "    What the delays that were seen mean.",

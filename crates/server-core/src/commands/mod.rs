@@ -23,26 +23,5 @@ pub fn handler(id: CommandId) -> Option<ConnectionHandler> {
     HANDLERS[id as usize]
 }
 
-/// The handlers of all families by command. The compiler builds this table.
-static HANDLERS: [Option<ConnectionHandler>; CommandId::COUNT] = {
-    let mut handlers: [Option<ConnectionHandler>; CommandId::COUNT] = [None; CommandId::COUNT];
-    let families: &[&[(CommandId, ConnectionHandler)]] = &[
-        acl::HANDLERS,
-        client::HANDLERS,
-        command::HANDLERS,
-        connection::HANDLERS,
-        latency::HANDLERS,
-        pubsub::HANDLERS,
-        slowlog::HANDLERS,
-    ];
-    let mut family = 0;
-    while family < families.len() {
-        let mut row = 0;
-        while row < families[family].len() {
-            handlers[families[family][row].0 as usize] = Some(families[family][row].1);
-            row += 1;
-        }
-        family += 1;
-    }
-    handlers
-};
+/// The handlers that the rows of the command table name.
+static HANDLERS: [Option<ConnectionHandler>; CommandId::COUNT] = shoal_protocol::handlers!(core);

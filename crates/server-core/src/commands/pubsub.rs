@@ -5,42 +5,28 @@ use crate::{Channel, ReplyMode};
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::{Arguments, CommandId, Outcome, Reply};
 
-pub(super) const HANDLERS: &[(CommandId, ConnectionHandler)] = &[
-    (CommandId::Subscribe, subscribe),
-    (CommandId::Unsubscribe, unsubscribe),
-    (CommandId::Psubscribe, psubscribe),
-    (CommandId::Punsubscribe, punsubscribe),
-    (CommandId::Ssubscribe, ssubscribe),
-    (CommandId::Sunsubscribe, sunsubscribe),
-    (CommandId::PubsubChannels, channels),
-    (CommandId::PubsubNumsub, numsub),
-    (CommandId::PubsubNumpat, numpat),
-    (CommandId::PubsubShardchannels, shardchannels),
-    (CommandId::PubsubShardnumsub, shardnumsub),
-    (CommandId::PubsubHelp, help),
-];
 
-fn subscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn subscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     begin(context, Channel::Plain, arguments)
 }
 
-fn psubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn psubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     begin(context, Channel::Pattern, arguments)
 }
 
-fn ssubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn ssubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     begin(context, Channel::Shard, arguments)
 }
 
-fn unsubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn unsubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     end(context, Channel::Plain, arguments)
 }
 
-fn punsubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn punsubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     end(context, Channel::Pattern, arguments)
 }
 
-fn sunsubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn sunsubscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     end(context, Channel::Shard, arguments)
 }
 
@@ -96,11 +82,11 @@ fn end(context: &mut ConnectionContext<'_>, kind: Channel, arguments: Arguments<
     Ok(())
 }
 
-fn channels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn channels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     names(context, Channel::Plain, arguments)
 }
 
-fn shardchannels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn shardchannels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     names(context, Channel::Shard, arguments)
 }
 
@@ -122,11 +108,11 @@ fn names(context: &mut ConnectionContext<'_>, kind: Channel, mut arguments: Argu
     Ok(())
 }
 
-fn numsub(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn numsub(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     counts(context, Channel::Plain, arguments)
 }
 
-fn shardnumsub(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn shardnumsub(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     counts(context, Channel::Shard, arguments)
 }
 
@@ -142,13 +128,13 @@ fn counts(context: &mut ConnectionContext<'_>, kind: Channel, arguments: Argumen
     Ok(())
 }
 
-fn numpat(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn numpat(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let count = context.core.subscribers.name_count(Channel::Pattern);
     context.reply().integer(count as i64);
     Ok(())
 }
 
-fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "CHANNELS [<pattern>]",
         "    List the channels that have subscribers.",

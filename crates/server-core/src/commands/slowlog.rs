@@ -5,18 +5,11 @@ use crate::slow_log::SlowCommand;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 
-pub(super) const HANDLERS: &[(CommandId, ConnectionHandler)] = &[
-    (CommandId::SlowlogGet, get),
-    (CommandId::SlowlogLen, len),
-    (CommandId::SlowlogReset, reset),
-    (CommandId::SlowlogHelp, help),
-    (CommandId::Monitor, monitor),
-];
 
 /// The default number of entries in the reply of SLOWLOG GET.
 const ENTRIES_SHOWN: usize = 10;
 
-fn get(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn get(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let count = match arguments.take_optional() {
         None => ENTRIES_SHOWN,
         Some(word) => match parse_i64(word) {
@@ -41,19 +34,19 @@ fn get(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Out
     Ok(())
 }
 
-fn len(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn len(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let count = context.core.slow_log.len();
     context.reply().integer(count as i64);
     Ok(())
 }
 
-fn reset(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn reset(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     context.core.slow_log.clear();
     context.reply().ok();
     Ok(())
 }
 
-fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
         "GET [<count>]",
         "    The newest entries (default: 10, -1 for all), each with number, time,",
@@ -66,7 +59,7 @@ fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     Ok(())
 }
 
-fn monitor(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
+pub(super) fn monitor(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     // A replica already receives the replication stream.
     if context.session.kind == crate::ClientKind::Replica {
         return Ok(());

@@ -28,34 +28,8 @@ pub fn handler(id: CommandId) -> Option<Handler> {
     HANDLERS[id as usize]
 }
 
-/// The table of handlers. Each command family declares its rows, and the table is built at compile time.
-static HANDLERS: [Option<Handler>; CommandId::COUNT] = {
-    let mut bodies: [Option<Handler>; CommandId::COUNT] = [None; CommandId::COUNT];
-    // Each family has its own line, which avoids merge conflicts.
-    #[rustfmt::skip]
-    let families: &[&[(CommandId, Handler)]] = &[
-        bitmap::HANDLERS,
-        generic::HANDLERS,
-        geo::HANDLERS,
-        hash::HANDLERS,
-        hyperloglog::HANDLERS,
-        list::HANDLERS,
-        set::HANDLERS,
-        sorted_set::HANDLERS,
-        stream::HANDLERS,
-        string::HANDLERS,
-    ];
-    let mut family = 0;
-    while family < families.len() {
-        let mut row = 0;
-        while row < families[family].len() {
-            bodies[families[family][row].0 as usize] = Some(families[family][row].1);
-            row += 1;
-        }
-        family += 1;
-    }
-    bodies
-};
+/// The handlers that the rows of the command table name.
+static HANDLERS: [Option<Handler>; CommandId::COUNT] = shoal_protocol::handlers!(store);
 
 fn reply_with_element(reply: &mut Reply<'_>, element: Element<'_>) {
     match element {

@@ -14,7 +14,6 @@ use shoal_server_core::Session;
 use shoal_server_core::info::{Lines, is_wanted};
 use shoal_state_machine::Now;
 
-pub(super) const HANDLERS: &[(CommandId, NodeHandler)] = &[(CommandId::Info, command)];
 
 struct Section {
     name: &'static str,
@@ -64,7 +63,7 @@ struct Facts<'a> {
     now: Now,
 }
 
-fn command(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+pub(super) fn command(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let sections: Vec<&[u8]> = arguments.rest().collect();
     let text = info(context.node, context.now, context.host, context.session, &sections);
     context.reply().verbatim("txt", text.as_bytes());

@@ -33,9 +33,3 @@ fn new_interpreter(environment: Environment) -> Result<Box<Interpreter>, ErrorRe
     let interpreter = Interpreter::new(environment, REDIS_VERSION);
     interpreter.map(Box::new).map_err(|reason| ErrorReply::from(format!("ERR {reason}")))
 }
-
-/// Whether a command runs a script or a function.
-pub(crate) fn is_script(command: CommandId) -> bool {
-    use CommandId::{Eval, EvalRo, Evalsha, EvalshaRo, Fcall, FcallRo};
-    matches!(command, Eval | EvalRo | Evalsha | EvalshaRo | Fcall | FcallRo)
-}

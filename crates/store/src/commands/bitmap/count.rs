@@ -33,7 +33,7 @@ impl Unit {
     }
 }
 
-pub(super) fn bitcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn bitcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (start, end, unit) = match arguments.remaining() {
         0 => (0, -1, Unit::Byte),
@@ -55,7 +55,7 @@ pub(super) fn bitcount(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     Ok(())
 }
 
-pub(super) fn bitpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn bitpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let wanted = match arguments.take_i64()? {
         0 => false,

@@ -186,7 +186,7 @@ fn take_steps(context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Re
     Ok(steps)
 }
 
-pub(super) fn bitfield(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn bitfield(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let steps = take_steps(context, &mut arguments)?;
     match length_for_writes(&steps) {
@@ -195,7 +195,7 @@ pub(super) fn bitfield(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     }
 }
 
-pub(super) fn bitfield_ro(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn bitfield_ro(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let steps = take_steps(context, &mut arguments)?;
     if length_for_writes(&steps).is_some() {

@@ -1,25 +1,16 @@
 //! Bitmap commands. `commands.json` lists them in the group `bitmap`. A bitmap is a string, and its bit 0 is the highest bit
 //! of the first byte.
 
-mod count;
-mod field;
-mod operation;
+pub(super) mod count;
+pub(super) mod field;
+pub(super) mod operation;
 mod range;
-mod single;
+pub(super) mod single;
 
 use super::Handler;
 use crate::context::KeyContext;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, number};
 
-pub(super) const HANDLERS: &[(CommandId, Handler)] = &[
-    (CommandId::Bitcount, count::bitcount),
-    (CommandId::Bitfield, field::bitfield),
-    (CommandId::BitfieldRo, field::bitfield_ro),
-    (CommandId::Bitop, operation::bitop),
-    (CommandId::Bitpos, count::bitpos),
-    (CommandId::Getbit, single::getbit),
-    (CommandId::Setbit, single::setbit),
-];
 
 const BAD_OFFSET: ErrorReply = ErrorReply::new("ERR bit offset is not an integer or out of range");
 

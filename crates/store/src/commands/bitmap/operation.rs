@@ -112,7 +112,7 @@ impl Operation {
     }
 }
 
-pub(super) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let operation = Operation::parse(arguments.take()?).ok_or(errors::SYNTAX)?;
     let target = arguments.take()?;
     operation.check_sources(arguments.remaining())?;

@@ -12,7 +12,7 @@ fn place(offset: u64) -> (usize, u8) {
     ((offset / 8) as usize, 0x80 >> (offset % 8))
 }
 
-pub(super) fn getbit(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn getbit(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (byte, mask) = place(take_offset(context, &mut arguments, None)?);
     let is_set = match context.find_for_read(key) {
@@ -26,7 +26,7 @@ pub(super) fn getbit(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn setbit(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn setbit(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (byte, mask) = place(take_offset(context, &mut arguments, None)?);
     let is_wanted = match arguments.take_i64() {

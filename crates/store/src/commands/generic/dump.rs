@@ -14,7 +14,7 @@ const INVALID_FREQUENCY: ErrorReply = ErrorReply::new("ERR Invalid FREQ value, m
 const WRONG_PAYLOAD: ErrorReply = ErrorReply::new("ERR DUMP payload version or checksum are wrong");
 const BAD_FORMAT: ErrorReply = ErrorReply::new("ERR Bad data format");
 
-pub(super) fn dump(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn dump(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let Some(found) = context.find_for_read(arguments.take()?) else {
         context.reply.null();
         return Ok(());
@@ -55,7 +55,7 @@ impl Options {
 }
 
 /// RESTORE, and RESTORE-ASKING, which MIGRATE sends.
-pub(super) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, ttl, payload) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let options = Options::parse(arguments)?;
     if !options.replace && context.find_for_write(key).is_some() {

@@ -8,19 +8,19 @@ const NX_WITH_OTHERS: ErrorReply =
     ErrorReply::new("ERR NX and XX, GT or LT options at the same time are not compatible");
 const GT_WITH_LT: ErrorReply = ErrorReply::new("ERR GT and LT options at the same time are not compatible");
 
-pub(super) fn expire(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn expire(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiry(context, arguments, ExpiryUnit::Seconds, "expire")
 }
 
-pub(super) fn pexpire(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn pexpire(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiry(context, arguments, ExpiryUnit::Milliseconds, "pexpire")
 }
 
-pub(super) fn expireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn expireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiry(context, arguments, ExpiryUnit::UnixSeconds, "expireat")
 }
 
-pub(super) fn pexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn pexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiry(context, arguments, ExpiryUnit::UnixMilliseconds, "pexpireat")
 }
 
@@ -103,7 +103,7 @@ fn set_expiry(
     Ok(())
 }
 
-pub(super) fn persist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn persist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_for_write(key);
     let expiring = found.filter(|found| context.database().entry(*found).expiry_ms().is_some());
@@ -116,19 +116,19 @@ pub(super) fn persist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-pub(super) fn ttl(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn ttl(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_expiry(context, arguments, |at, now| to_seconds(at.saturating_sub(now)))
 }
 
-pub(super) fn pttl(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn pttl(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_expiry(context, arguments, |at, now| at.saturating_sub(now))
 }
 
-pub(super) fn expiretime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn expiretime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_expiry(context, arguments, |at, _| to_seconds(at))
 }
 
-pub(super) fn pexpiretime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn pexpiretime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_expiry(context, arguments, |at, _| at)
 }
 

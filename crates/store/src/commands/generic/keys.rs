@@ -10,7 +10,7 @@ const INVALID_FIRST: ErrorReply = ErrorReply::new("ERR invalid first DB index");
 const INVALID_SECOND: ErrorReply = ErrorReply::new("ERR invalid second DB index");
 
 /// DEL and UNLINK. They do the same here, because large values are always freed later.
-pub(super) fn del(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn del(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let mut deleted = 0;
     let mut keys = KeysAhead::new(arguments.rest());
     while let Some(key) = keys.next(context.database_mut()) {
@@ -24,7 +24,7 @@ pub(super) fn del(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) ->
     Ok(())
 }
 
-pub(super) fn exists(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn exists(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let mut count = 0;
     let mut keys = KeysAhead::new(arguments.rest());
     while let Some(key) = keys.next(context.database_mut()) {
@@ -34,7 +34,7 @@ pub(super) fn exists(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
     Ok(())
 }
 
-pub(super) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let mut count = 0;
     let mut keys = KeysAhead::new(arguments.rest());
     while let Some(key) = keys.next(context.database_mut()) {
@@ -44,7 +44,7 @@ pub(super) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
     Ok(())
 }
 
-pub(super) fn type_name(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn type_name(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = match context.peek(arguments.take()?) {
         Some(found) => context.database().entry(found).type_name(),
         None => "none",
@@ -53,13 +53,13 @@ pub(super) fn type_name(context: &mut KeyContext<'_, '_>, mut arguments: Argumen
     Ok(())
 }
 
-pub(super) fn dbsize(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
+pub(crate) fn dbsize(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
     let (length, _) = context.database().visible_len();
     context.reply.integer(length as i64);
     Ok(())
 }
 
-pub(super) fn flushdb(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn flushdb(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let at_once = flush_at_once(arguments)?;
     flush(context, context.database_index, at_once);
     propagate_flush(context);
@@ -67,7 +67,7 @@ pub(super) fn flushdb(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>
     Ok(())
 }
 
-pub(super) fn flushall(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn flushall(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let at_once = flush_at_once(arguments)?;
     for index in 0..context.keyspace.database_count() {
         flush(context, index, at_once);
@@ -106,7 +106,7 @@ fn flush(context: &mut KeyContext<'_, '_>, index: usize, at_once: bool) {
     }
 }
 
-pub(super) fn swapdb(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn swapdb(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     if is_clustered(context) {
         return Err(SWAPDB_IN_CLUSTER);
     }

@@ -36,7 +36,7 @@ fn inspect(
     Ok(found)
 }
 
-pub(super) fn encoding(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn encoding(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     if let Some(found) = inspect(context, arguments)? {
         let encoding = context.database().entry(found).encoding();
         context.reply.bulk(encoding.as_bytes());
@@ -44,7 +44,7 @@ pub(super) fn encoding(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn refcount(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn refcount(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     if let Some(found) = inspect(context, arguments)? {
         let references = match context.database().entry(found).value() {
             Value::String(Text::Integer(integer))
@@ -59,7 +59,7 @@ pub(super) fn refcount(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn idletime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn idletime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     if let Some(found) = inspect(context, arguments)? {
         if context.options.lfu {
             return Err(IDLE_TIME_UNDER_LFU);
@@ -70,7 +70,7 @@ pub(super) fn idletime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn freq(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn freq(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     if let Some(found) = inspect(context, arguments)? {
         if !context.options.lfu {
             return Err(FREQUENCY_UNDER_LRU);
@@ -82,7 +82,7 @@ pub(super) fn freq(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
     Ok(())
 }
 
-pub(super) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
+pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
     const LINES: [&str; 11] = [
         "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "ENCODING <key>",
@@ -103,7 +103,7 @@ pub(super) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcom
     Ok(())
 }
 
-pub(super) fn memory_usage(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn memory_usage(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     /// The default number of elements that are sampled in a collection.
     const SAMPLES: usize = 5;
     let key = arguments.take()?;

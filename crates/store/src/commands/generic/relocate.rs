@@ -9,14 +9,14 @@ const COPY_IN_CLUSTER: ErrorReply =
     ErrorReply::new("ERR Copying to another database is not allowed in cluster mode");
 const MOVE_IN_CLUSTER: ErrorReply = ErrorReply::new("ERR MOVE is not allowed in cluster mode");
 
-pub(super) fn rename(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn rename(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     if rename_key(context, arguments, false)? {
         context.reply.ok();
     }
     Ok(())
 }
 
-pub(super) fn renamenx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn renamenx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let is_renamed = rename_key(context, arguments, true)?;
     context.reply.integer(i64::from(is_renamed));
     Ok(())
@@ -58,7 +58,7 @@ fn take(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Option<Entry> {
     Some(database.remove(found, keep_size))
 }
 
-pub(super) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (from, to) = (arguments.take()?, arguments.take()?);
     let mut replace = false;
     let mut target = context.database_index;
@@ -101,7 +101,7 @@ pub(super) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn move_key(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn move_key(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     if is_clustered(context) {
         return Err(MOVE_IN_CLUSTER);
     }

@@ -15,7 +15,7 @@ const DEFAULT_COUNT: usize = 10;
 /// The maximum number of tries of RANDOMKEY on replicas. Expired keys stay there until the primary deletes them.
 const RANDOM_TRIES: usize = 100;
 
-pub(super) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let pattern = Pattern(arguments.take()?);
     let length = context.reply.deferred();
     let mut count = 0;
@@ -118,7 +118,7 @@ impl<'q> ScanOptions<'q> {
     }
 }
 
-pub(super) fn scan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn scan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let cursor = take_cursor(&mut arguments)?;
     let options = ScanOptions::parse(&mut arguments, Scanned::Keys)?;
     let mut accepted = Texts::default();
@@ -193,7 +193,7 @@ impl Texts {
     }
 }
 
-pub(super) fn randomkey(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
+pub(crate) fn randomkey(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
     let mut tries = 0;
     loop {
         let database = context.keyspace.database(context.database_index);

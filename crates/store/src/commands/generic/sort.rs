@@ -14,11 +14,11 @@ use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use std::cmp::Ordering;
 use std::ops::Range;
 
-pub(super) fn sort(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sort(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     run(context, arguments, false)
 }
 
-pub(super) fn sort_ro(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sort_ro(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     run(context, arguments, true)
 }
 

@@ -8,7 +8,7 @@ use shoal_protocol::{Arguments, Outcome, OwnedRequest, errors};
 /// The number of words for each place: longitude, latitude and name.
 const WORDS_PER_PLACE: usize = 3;
 
-pub(super) fn geoadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn geoadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let mut options = AddOptions::default();
     let mut request = OwnedRequest::new([b"ZADD".as_slice(), key]);

@@ -1,25 +1,13 @@
 //! Geo commands. Places are members of sorted sets, with geohashes as scores.
 
-mod add;
-mod position;
-mod search;
+pub(super) mod add;
+pub(super) mod position;
+pub(super) mod search;
 
 use super::Handler;
 use crate::geohash::Point;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Reply};
 
-pub(super) const HANDLERS: &[(CommandId, Handler)] = &[
-    (CommandId::Geoadd, add::geoadd),
-    (CommandId::Geodist, position::geodist),
-    (CommandId::Geohash, position::geohash),
-    (CommandId::Geopos, position::geopos),
-    (CommandId::Georadius, search::georadius),
-    (CommandId::GeoradiusRo, search::georadius_ro),
-    (CommandId::Georadiusbymember, search::georadiusbymember),
-    (CommandId::GeoradiusbymemberRo, search::georadiusbymember_ro),
-    (CommandId::Geosearch, search::geosearch),
-    (CommandId::Geosearchstore, search::geosearchstore),
-];
 
 const UNKNOWN_UNIT: ErrorReply = ErrorReply::new("ERR unsupported unit provided. please use M, KM, FT, MI");
 

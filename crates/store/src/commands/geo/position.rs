@@ -6,14 +6,14 @@ use crate::geohash::Point;
 use crate::types::SortedSet;
 use shoal_protocol::{Arguments, Outcome, Reply, errors};
 
-pub(super) fn geopos(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn geopos(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     for_each_place(context, arguments, |reply, point| match point {
         Some(point) => write_point(reply, point),
         None => reply.null_array(),
     })
 }
 
-pub(super) fn geohash(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn geohash(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     for_each_place(context, arguments, |reply, point| match point {
         Some(point) => reply.bulk(&point.to_text()),
         None => reply.null(),
@@ -35,7 +35,7 @@ fn for_each_place(
     Ok(())
 }
 
-pub(super) fn geodist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn geodist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, from, to) = (arguments.take()?, arguments.take()?, arguments.take()?);
     if arguments.remaining() > 1 {
         return Err(errors::SYNTAX);

@@ -67,27 +67,27 @@ struct Query<'q> {
     store_distance: bool,
 }
 
-pub(super) fn georadius(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn georadius(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     run(context, arguments, Form::Radius { stores: true })
 }
 
-pub(super) fn georadius_ro(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn georadius_ro(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     run(context, arguments, Form::Radius { stores: false })
 }
 
-pub(super) fn georadiusbymember(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn georadiusbymember(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     run(context, arguments, Form::RadiusByMember { stores: true })
 }
 
-pub(super) fn georadiusbymember_ro(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn georadiusbymember_ro(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     run(context, arguments, Form::RadiusByMember { stores: false })
 }
 
-pub(super) fn geosearch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn geosearch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     run(context, arguments, Form::Search)
 }
 
-pub(super) fn geosearchstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn geosearchstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     run(context, arguments, Form::SearchStore)
 }
 

@@ -4,13 +4,13 @@ use crate::context::{EventClass, KeyContext};
 use crate::types::{Collection, Hash};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
-pub(super) fn hset(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hset(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let created = set_all(context, arguments, "hset")?;
     context.reply.integer(created);
     Ok(())
 }
 
-pub(super) fn hmset(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hmset(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_all(context, arguments, "hmset")?;
     context.reply.ok();
     Ok(())
@@ -42,7 +42,7 @@ fn set_all(
     Ok(created)
 }
 
-pub(super) fn hsetnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hsetnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let words = arguments.rest();
     let (field, value) = (arguments.take()?, arguments.take()?);
@@ -63,7 +63,7 @@ pub(super) fn hsetnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn hdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let Some(found) = context.find_hash_for_write(key, arguments.rest())? else {
         context.reply.integer(0);

@@ -79,7 +79,7 @@ impl SetOptions {
     }
 }
 
-pub(super) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let options = SetOptions::take(context, &mut arguments)?;
     let fields = arguments.rest().step_by(2);
@@ -179,7 +179,7 @@ impl Change {
     }
 }
 
-pub(super) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     let change = Change::take(context, &mut arguments)?;
@@ -226,7 +226,7 @@ pub(super) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn hgetdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hgetdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     take_fields(&mut arguments, COUNT)?;

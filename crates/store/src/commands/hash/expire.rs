@@ -33,19 +33,19 @@ const DONE: i64 = 1;
 /// The expiry is in the past, so the field was deleted.
 const DELETED: i64 = 2;
 
-pub(super) fn hexpire(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hexpire(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiries(context, arguments, ExpiryUnit::Seconds, "hexpire")
 }
 
-pub(super) fn hpexpire(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hpexpire(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiries(context, arguments, ExpiryUnit::Milliseconds, "hpexpire")
 }
 
-pub(super) fn hexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiries(context, arguments, ExpiryUnit::UnixSeconds, "hexpireat")
 }
 
-pub(super) fn hpexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hpexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiries(context, arguments, ExpiryUnit::UnixMilliseconds, "hpexpireat")
 }
 
@@ -195,7 +195,7 @@ fn propagate(context: &mut KeyContext<'_, '_>, key: &[u8], at_ms: u64, updated: 
     }
 }
 
-pub(super) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     take_fields(&mut arguments, COUNT)?;
@@ -225,19 +225,19 @@ pub(super) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     Ok(())
 }
 
-pub(super) fn httl(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn httl(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_expiries(context, arguments, |at, now| at.saturating_sub(now).div_ceil(1000))
 }
 
-pub(super) fn hpttl(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hpttl(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_expiries(context, arguments, u64::saturating_sub)
 }
 
-pub(super) fn hexpiretime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hexpiretime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_expiries(context, arguments, |at, _| at.div_ceil(1000))
 }
 
-pub(super) fn hpexpiretime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hpexpiretime(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_expiries(context, arguments, |at, _| at)
 }
 

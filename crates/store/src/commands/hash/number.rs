@@ -11,7 +11,7 @@ const NOT_A_FLOAT: ErrorReply = ErrorReply::new("ERR hash value is not a float")
 const INCREMENT_NOT_FINITE: ErrorReply = ErrorReply::new("ERR value is NaN or Infinity");
 const SUM_NOT_FINITE: ErrorReply = ErrorReply::new("ERR increment would produce NaN or Infinity");
 
-pub(super) fn hincrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hincrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, field) = (arguments.take()?, arguments.take()?);
     let increment = arguments.take_i64()?;
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
@@ -31,7 +31,7 @@ pub(super) fn hincrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-pub(super) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, field) = (arguments.take()?, arguments.take()?);
     let increment = LongDouble::parse(arguments.take()?).ok_or(errors::NOT_A_FLOAT)?;
     if !increment.is_finite() {

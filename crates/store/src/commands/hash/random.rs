@@ -7,7 +7,7 @@ use crate::types::Hash;
 use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, Outcome, Reply, errors};
 
-pub(super) fn hrandfield(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hrandfield(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     if arguments.is_empty() {
         return one(context, key);

@@ -7,7 +7,7 @@ use crate::types::Hash;
 use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, Outcome};
 
-pub(super) fn hget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let now_ms = context.fields_now_ms();
     let (key, field) = (arguments.take()?, arguments.take()?);
     let Some(found) = context.find_hash(key)? else {
@@ -21,7 +21,7 @@ pub(super) fn hget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn hmget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hmget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let now_ms = context.fields_now_ms();
     let found = context.find_hash(arguments.take()?)?;
     let hash = found.map(|found| context.keyspace.collection::<Hash>(context.database_index, found));
@@ -36,7 +36,7 @@ pub(super) fn hmget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-pub(super) fn hexists(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hexists(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let now_ms = context.fields_now_ms();
     let (key, field) = (arguments.take()?, arguments.take()?);
     let is_there = match context.find_hash(key)? {
@@ -49,7 +49,7 @@ pub(super) fn hexists(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-pub(super) fn hlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let now_ms = context.fields_now_ms();
     let length = match context.find_hash(arguments.take()?)? {
         Some(found) => context.keyspace.collection::<Hash>(context.database_index, found).live(now_ms).len(),
@@ -59,7 +59,7 @@ pub(super) fn hlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn hstrlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hstrlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let now_ms = context.fields_now_ms();
     let (key, field) = (arguments.take()?, arguments.take()?);
     let length = match context.find_hash(key)? {
@@ -74,7 +74,7 @@ pub(super) fn hstrlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-pub(super) fn hgetall(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hgetall(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let now_ms = context.fields_now_ms();
     let Some(found) = context.find_hash(arguments.take()?)? else {
         context.reply.map(0);
@@ -93,11 +93,11 @@ pub(super) fn hgetall(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-pub(super) fn hkeys(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hkeys(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_with_each(context, arguments, |(field, _)| field)
 }
 
-pub(super) fn hvals(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hvals(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_with_each(context, arguments, |(_, value)| value)
 }
 
@@ -123,7 +123,7 @@ fn reply_with_each(
     Ok(())
 }
 
-pub(super) fn hscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn hscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let now_ms = context.fields_now_ms();
     let key = arguments.take()?;
     let cursor = take_cursor(&mut arguments)?;

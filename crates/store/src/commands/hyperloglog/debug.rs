@@ -8,7 +8,7 @@ use shoal_protocol::{Arguments, ErrorReply, Outcome};
 const NO_KEY: ErrorReply = ErrorReply::new("ERR The specified key does not exist");
 const NOT_SPARSE: ErrorReply = ErrorReply::new("ERR HLL encoding is not sparse");
 
-pub(super) fn pfdebug(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn pfdebug(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     let key = arguments.take()?;
     let found = context.find_for_write(key).ok_or(NO_KEY)?;
@@ -74,7 +74,7 @@ fn failed(text: &str) -> ErrorReply {
 }
 
 /// Fills sketches of both encodings with random elements. Compares them with each other and with the exact count.
-pub(super) fn pfselftest(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
+pub(crate) fn pfselftest(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
     /// The number of elements. The server does nothing else during this test.
     const ELEMENTS: u64 = 1_000_000;
     /// The maximum accepted error, in standard deviations.

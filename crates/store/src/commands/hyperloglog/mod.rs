@@ -1,7 +1,7 @@
 //! HyperLogLog commands. `commands.json` lists them in the group `hyperloglog`. A HyperLogLog is a string with the same
 //! bytes as in Redis, see [`sketch`].
 
-mod debug;
+pub(super) mod debug;
 mod dense;
 mod estimate;
 mod sketch;
@@ -14,13 +14,6 @@ use crate::database::Found;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 use sketch::{Corrupted, Encoding, Registers};
 
-pub(super) const HANDLERS: &[(CommandId, Handler)] = &[
-    (CommandId::Pfadd, pfadd),
-    (CommandId::Pfcount, pfcount),
-    (CommandId::Pfdebug, debug::pfdebug),
-    (CommandId::Pfmerge, pfmerge),
-    (CommandId::Pfselftest, debug::pfselftest),
-];
 
 const NO_SKETCH: ErrorReply = ErrorReply::new("WRONGTYPE Key is not a valid HyperLogLog string value.");
 const CORRUPTED: ErrorReply = ErrorReply::new("INVALIDOBJ Corrupted HLL object detected");
@@ -39,7 +32,7 @@ fn encoding_of(context: &KeyContext<'_, '_>, found: Found) -> Result<Encoding, E
     context.string(found)?.text().with_bytes(sketch::encoding).ok_or(NO_SKETCH)
 }
 
-fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let max_bytes = context.options.limits.hll_sparse_max_bytes;
     let found = context.find_for_write(key);
@@ -94,7 +87,7 @@ fn add_to_dense(bytes: &mut [u8], elements: Arguments<'_>) -> u64 {
     updates
 }
 
-fn pfcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn pfcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     if arguments.remaining() > 1 {
         let (registers, _) = union(context, arguments)?;
         context.reply.integer(estimate::count(&estimate::of_registers(&registers)).cast_signed());
@@ -139,7 +132,7 @@ fn union(
     Ok((registers, has_dense))
 }
 
-fn pfmerge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn pfmerge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (registers, wants_dense) = union(context, arguments)?;
     let key = arguments.take()?;
     let max_bytes = context.options.limits.hll_sparse_max_bytes;

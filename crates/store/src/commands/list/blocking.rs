@@ -12,11 +12,11 @@ use crate::types::list::End;
 use crate::types::{List, Type};
 use shoal_protocol::{Arguments, Outcome, errors};
 
-pub(super) fn blpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn blpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop(context, arguments, End::Head)
 }
 
-pub(super) fn brpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn brpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop(context, arguments, End::Tail)
 }
 
@@ -36,7 +36,7 @@ fn pop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>, end: End) -> 
     Ok(())
 }
 
-pub(super) fn blmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn blmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let timeout = arguments.take()?;
     let pop = ManyPop::take(&mut arguments)?;
     let timeout_ms = timeout_ms(context.now, timeout)?;
@@ -46,7 +46,7 @@ pub(super) fn blmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn blmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn blmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (source, destination) = (arguments.take()?, arguments.take()?);
     let ends = arguments;
     let (from, to) = (take_end(&mut arguments)?, take_end(&mut arguments)?);
@@ -58,7 +58,7 @@ pub(super) fn blmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn brpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn brpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (source, destination) = (arguments.take()?, arguments.take()?);
     let timeout_ms = timeout_ms(context.now, arguments.take()?)?;
     if move_or_wait(context, source, destination, (End::Tail, End::Head), timeout_ms)? {

@@ -6,7 +6,7 @@ use crate::types::list::End;
 use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
-pub(super) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     const INDEX_OUT_OF_RANGE: ErrorReply = ErrorReply::new("ERR index out of range");
     let key = arguments.take()?;
     let found = context.find_collection_for_write::<List>(key)?.ok_or(errors::NO_SUCH_KEY)?;
@@ -27,7 +27,7 @@ pub(super) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (start, stop) = (arguments.take_i64()?, arguments.take_i64()?);
     let Some(found) = context.find_collection_for_write::<List>(key)? else {
@@ -48,7 +48,7 @@ pub(super) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-pub(super) fn lrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let count = arguments.take_i64()?;
     let element = arguments.take()?;

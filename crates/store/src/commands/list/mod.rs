@@ -1,11 +1,11 @@
 //! List commands. `commands.json` lists them in the group `list`.
 
-mod blocking;
-mod edit;
-mod pop;
-mod push;
-mod read;
-mod relocate;
+pub(super) mod blocking;
+pub(super) mod edit;
+pub(super) mod pop;
+pub(super) mod push;
+pub(super) mod read;
+pub(super) mod relocate;
 
 use super::Handler;
 use crate::context::{EncodingLimits, KeyContext};
@@ -14,30 +14,6 @@ use crate::types::list::{End, NewElement};
 use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Reply, errors};
 
-pub(super) const HANDLERS: &[(CommandId, Handler)] = &[
-    (CommandId::Blmove, blocking::blmove),
-    (CommandId::Blmpop, blocking::blmpop),
-    (CommandId::Blpop, blocking::blpop),
-    (CommandId::Brpop, blocking::brpop),
-    (CommandId::Brpoplpush, blocking::brpoplpush),
-    (CommandId::Lindex, read::lindex),
-    (CommandId::Linsert, push::linsert),
-    (CommandId::Llen, read::llen),
-    (CommandId::Lmove, relocate::lmove),
-    (CommandId::Lmpop, pop::lmpop),
-    (CommandId::Lpop, pop::lpop),
-    (CommandId::Lpos, read::lpos),
-    (CommandId::Lpush, push::lpush),
-    (CommandId::Lpushx, push::lpushx),
-    (CommandId::Lrange, read::lrange),
-    (CommandId::Lrem, edit::lrem),
-    (CommandId::Lset, edit::lset),
-    (CommandId::Ltrim, edit::ltrim),
-    (CommandId::Rpop, pop::rpop),
-    (CommandId::Rpoplpush, relocate::rpoplpush),
-    (CommandId::Rpush, push::rpush),
-    (CommandId::Rpushx, push::rpushx),
-];
 
 impl End {
     const fn push_event(self) -> &'static str {

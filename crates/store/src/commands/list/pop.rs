@@ -7,11 +7,11 @@ use crate::types::list::End;
 use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
-pub(super) fn lpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop(context, arguments, End::Head, "lpop")
 }
 
-pub(super) fn rpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn rpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop(context, arguments, End::Tail, "rpop")
 }
 
@@ -113,7 +113,7 @@ impl<'q> ManyPop<'q> {
     }
 }
 
-pub(super) fn lmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     if !ManyPop::take(&mut arguments)?.run(context)? {
         context.reply.null_array();
     }

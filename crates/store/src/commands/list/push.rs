@@ -7,19 +7,19 @@ use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, Outcome, errors};
 use std::ops::ControlFlow;
 
-pub(super) fn lpush(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lpush(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     push(context, arguments, End::Head, false)
 }
 
-pub(super) fn rpush(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn rpush(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     push(context, arguments, End::Tail, false)
 }
 
-pub(super) fn lpushx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lpushx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     push(context, arguments, End::Head, true)
 }
 
-pub(super) fn rpushx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn rpushx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     push(context, arguments, End::Tail, true)
 }
 
@@ -56,7 +56,7 @@ fn push(
     Ok(())
 }
 
-pub(super) fn linsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn linsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let behind = if arguments.take_keyword("AFTER") {
         true

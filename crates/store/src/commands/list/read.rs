@@ -7,7 +7,7 @@ use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use std::ops::ControlFlow;
 
-pub(super) fn llen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn llen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let length = match context.find_collection::<List>(arguments.take()?)? {
         Some(found) => context.keyspace.collection::<List>(context.database_index, found).len(),
         None => 0,
@@ -16,7 +16,7 @@ pub(super) fn llen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn lindex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lindex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let Some(found) = context.find_collection::<List>(key)? else {
         context.reply.null();
@@ -31,7 +31,7 @@ pub(super) fn lindex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn lrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (start, stop) = (arguments.take_i64()?, arguments.take_i64()?);
     let Some(found) = context.find_collection::<List>(key)? else {
@@ -118,7 +118,7 @@ impl Search {
     }
 }
 
-pub(super) fn lpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, element) = (arguments.take()?, arguments.take()?);
     let search = Search::take(&mut arguments)?;
     let Some(found) = context.find_collection::<List>(key)? else {

@@ -8,13 +8,13 @@ use crate::types::List;
 use crate::types::list::{End, NewElement};
 use shoal_protocol::{Arguments, Outcome, SharedBytes};
 
-pub(super) fn lmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (source, destination) = (arguments.take()?, arguments.take()?);
     let (from, to) = (take_end(&mut arguments)?, take_end(&mut arguments)?);
     move_or_null(context, source, destination, from, to)
 }
 
-pub(super) fn rpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn rpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (source, destination) = (arguments.take()?, arguments.take()?);
     move_or_null(context, source, destination, End::Tail, End::Head)
 }

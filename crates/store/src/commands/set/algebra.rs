@@ -14,7 +14,7 @@ const NO_KEYS: ErrorReply = ErrorReply::new("ERR numkeys should be greater than 
 const TOO_MANY_KEYS: ErrorReply = ErrorReply::new("ERR Number of keys can't be greater than number of args");
 const NEGATIVE_LIMIT: ErrorReply = ErrorReply::new("ERR LIMIT can't be negative");
 
-pub(super) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
     let sets = ascending(sets_of(context.keyspace, context.database_index, &found));
@@ -29,7 +29,7 @@ pub(super) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
     Ok(())
 }
 
-pub(super) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key_count = number::parse_i64(arguments.take()?).filter(|count| *count > 0).ok_or(NO_KEYS)?;
     let key_count = usize::try_from(key_count).unwrap_or(usize::MAX);
     if key_count > arguments.remaining() {
@@ -57,7 +57,7 @@ pub(super) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     Ok(())
 }
 
-pub(super) fn sinterstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sinterstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let destination = arguments.take()?;
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
@@ -76,7 +76,7 @@ pub(super) fn sinterstore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     store(context, destination, result, "sinterstore")
 }
 
-pub(super) fn sunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
     let settings = context.settings();
@@ -97,7 +97,7 @@ pub(super) fn sunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
     Ok(())
 }
 
-pub(super) fn sunionstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sunionstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let destination = arguments.take()?;
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
@@ -108,7 +108,7 @@ pub(super) fn sunionstore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     store(context, destination, result, "sunionstore")
 }
 
-pub(super) fn sdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
     let settings = context.settings();
@@ -123,7 +123,7 @@ pub(super) fn sdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
     Ok(())
 }
 
-pub(super) fn sdiffstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sdiffstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let destination = arguments.take()?;
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;

@@ -5,7 +5,7 @@ use crate::entry::NewValue;
 use crate::types::{Collection, Set, Type};
 use shoal_protocol::{Arguments, Outcome};
 
-pub(super) fn sadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let settings = context.settings();
     let found = match context.find_collection_for_write::<Set>(key)? {
@@ -32,7 +32,7 @@ pub(super) fn sadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn srem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn srem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let Some(found) = context.find_collection_for_write::<Set>(key)? else {
         context.reply.integer(0);
@@ -58,7 +58,7 @@ pub(super) fn srem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn smove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn smove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (source_key, target_key, member) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let is_there = context.find_for_write(source_key).is_some();
     let target = context.find_for_write(target_key);

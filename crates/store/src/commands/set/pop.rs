@@ -18,7 +18,7 @@ const MOVE_FACTOR: usize = 5;
 /// The maximum number of members in one propagated SREM.
 const REMOVAL_BATCH: usize = 1024;
 
-pub(super) fn spop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn spop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     match arguments.remaining() {
         0 => pop_one(context, key),

@@ -7,7 +7,7 @@ use crate::context::KeyContext;
 use crate::types::{Collection, Set};
 use shoal_protocol::{Arguments, Outcome, errors};
 
-pub(super) fn scard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn scard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let length = match context.find_collection::<Set>(arguments.take()?)? {
         Some(found) => context.keyspace.collection::<Set>(context.database_index, found).len(),
         None => 0,
@@ -16,7 +16,7 @@ pub(super) fn scard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-pub(super) fn sismember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sismember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, member) = (arguments.take()?, arguments.take()?);
     let is_member = match context.find_collection::<Set>(key)? {
         Some(found) => context.keyspace.collection::<Set>(context.database_index, found).contains(member),
@@ -26,7 +26,7 @@ pub(super) fn sismember(context: &mut KeyContext<'_, '_>, mut arguments: Argumen
     Ok(())
 }
 
-pub(super) fn smismember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn smismember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let found = context.find_collection::<Set>(arguments.take()?)?;
     let set = found.map(|found| context.keyspace.collection::<Set>(context.database_index, found));
     context.reply.array(arguments.remaining());
@@ -37,7 +37,7 @@ pub(super) fn smismember(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     Ok(())
 }
 
-pub(super) fn smembers(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn smembers(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let Some(found) = context.find_collection::<Set>(arguments.take()?)? else {
         context.reply.set(0);
         return Ok(());
@@ -53,7 +53,7 @@ pub(super) fn smembers(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     Ok(())
 }
 
-pub(super) fn srandmember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn srandmember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     if arguments.is_empty() {
         match context.find_collection::<Set>(key)? {
@@ -94,7 +94,7 @@ pub(super) fn srandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     Ok(())
 }
 
-pub(super) fn sscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn sscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let cursor = take_cursor(&mut arguments)?;
     let mut page = Texts::default();

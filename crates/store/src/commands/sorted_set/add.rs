@@ -114,11 +114,11 @@ impl Tally {
     }
 }
 
-pub(super) fn zadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     add(context, arguments, false)
 }
 
-pub(super) fn zincrby(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zincrby(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     add(context, arguments, true)
 }
 

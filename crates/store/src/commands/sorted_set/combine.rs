@@ -202,15 +202,15 @@ impl Input<'_> {
     }
 }
 
-pub(super) fn zunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_with_members(context, arguments, Operation::Union, "zunion")
 }
 
-pub(super) fn zinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_with_members(context, arguments, Operation::Intersection, "zinter")
 }
 
-pub(super) fn zdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_with_members(context, arguments, Operation::Difference, "zdiff")
 }
 
@@ -228,15 +228,15 @@ fn reply_with_members(
     Ok(())
 }
 
-pub(super) fn zunionstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zunionstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     store_members(context, arguments, Operation::Union, "zunionstore")
 }
 
-pub(super) fn zinterstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zinterstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     store_members(context, arguments, Operation::Intersection, "zinterstore")
 }
 
-pub(super) fn zdiffstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zdiffstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     store_members(context, arguments, Operation::Difference, "zdiffstore")
 }
 
@@ -254,7 +254,7 @@ fn store_members(
     Ok(())
 }
 
-pub(super) fn zintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let query = Query::take(context, &mut arguments, Operation::Intersection, Outlet::Count, "zintercard")?;
     let mut count = 0;
     intersect(&mut query.inputs(context), query.aggregate, |_, _| {

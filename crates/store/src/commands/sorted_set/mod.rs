@@ -1,13 +1,13 @@
 //! Commands for sorted sets.
 
-mod add;
-mod combine;
-mod pop;
-mod query;
-mod random;
-mod range;
-mod remove;
-mod scan;
+pub(super) mod add;
+pub(super) mod combine;
+pub(super) mod pop;
+pub(super) mod query;
+pub(super) mod random;
+pub(super) mod range;
+pub(super) mod remove;
+pub(super) mod scan;
 
 pub(super) use add::{AddOptions, add_members};
 
@@ -21,43 +21,6 @@ use shoal_formats::listpack::Element;
 use shoal_protocol::{CommandId, ErrorReply, Reply, number};
 use std::ops::Range;
 
-pub(super) const HANDLERS: &[(CommandId, Handler)] = &[
-    (CommandId::Bzmpop, pop::bzmpop),
-    (CommandId::Bzpopmax, pop::bzpopmax),
-    (CommandId::Bzpopmin, pop::bzpopmin),
-    (CommandId::Zadd, add::zadd),
-    (CommandId::Zcard, query::zcard),
-    (CommandId::Zcount, query::zcount),
-    (CommandId::Zdiff, combine::zdiff),
-    (CommandId::Zdiffstore, combine::zdiffstore),
-    (CommandId::Zincrby, add::zincrby),
-    (CommandId::Zinter, combine::zinter),
-    (CommandId::Zintercard, combine::zintercard),
-    (CommandId::Zinterstore, combine::zinterstore),
-    (CommandId::Zlexcount, query::zlexcount),
-    (CommandId::Zmpop, pop::zmpop),
-    (CommandId::Zmscore, query::zmscore),
-    (CommandId::Zpopmax, pop::zpopmax),
-    (CommandId::Zpopmin, pop::zpopmin),
-    (CommandId::Zrandmember, random::zrandmember),
-    (CommandId::Zrange, range::zrange),
-    (CommandId::Zrangebylex, range::zrangebylex),
-    (CommandId::Zrangebyscore, range::zrangebyscore),
-    (CommandId::Zrangestore, range::zrangestore),
-    (CommandId::Zrank, query::zrank),
-    (CommandId::Zrem, remove::zrem),
-    (CommandId::Zremrangebylex, remove::zremrangebylex),
-    (CommandId::Zremrangebyrank, remove::zremrangebyrank),
-    (CommandId::Zremrangebyscore, remove::zremrangebyscore),
-    (CommandId::Zrevrange, range::zrevrange),
-    (CommandId::Zrevrangebylex, range::zrevrangebylex),
-    (CommandId::Zrevrangebyscore, range::zrevrangebyscore),
-    (CommandId::Zrevrank, query::zrevrank),
-    (CommandId::Zscan, scan::zscan),
-    (CommandId::Zscore, query::zscore),
-    (CommandId::Zunion, combine::zunion),
-    (CommandId::Zunionstore, combine::zunionstore),
-];
 
 const NOT_A_SCORE_RANGE: ErrorReply = ErrorReply::new("ERR min or max is not a float");
 const NOT_A_LEX_RANGE: ErrorReply = ErrorReply::new("ERR min or max not valid string range item");

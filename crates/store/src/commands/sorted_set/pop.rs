@@ -45,11 +45,11 @@ enum Shape {
     KeyAndPairs,
 }
 
-pub(super) fn zpopmin(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zpopmin(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop_from_one(context, arguments, End::Min)
 }
 
-pub(super) fn zpopmax(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zpopmax(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop_from_one(context, arguments, End::Max)
 }
 
@@ -115,11 +115,11 @@ fn pop(
     count
 }
 
-pub(super) fn bzpopmin(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn bzpopmin(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop_or_wait_for_one(context, arguments, End::Min)
 }
 
-pub(super) fn bzpopmax(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn bzpopmax(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop_or_wait_for_one(context, arguments, End::Max)
 }
 
@@ -137,11 +137,11 @@ fn pop_or_wait_for_one(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn zmpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zmpop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     pop_from_first(context, arguments, None)
 }
 
-pub(super) fn bzmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn bzmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let timeout = arguments.take()?;
     pop_from_first(context, arguments, Some(timeout))
 }

@@ -6,7 +6,7 @@ use crate::types::sorted_set::Interval;
 use crate::types::{Collection, SortedSet};
 use shoal_protocol::{Arguments, Outcome, errors};
 
-pub(super) fn zcard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zcard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let found = context.find_collection::<SortedSet>(arguments.take()?)?;
     let length = found
         .map_or(0, |found| context.keyspace.collection::<SortedSet>(context.database_index, found).len());
@@ -14,13 +14,13 @@ pub(super) fn zcard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-pub(super) fn zcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let interval = score_interval(arguments.take()?, arguments.take()?)?;
     count(context, key, &interval)
 }
 
-pub(super) fn zlexcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zlexcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let interval = lex_interval(arguments.take()?, arguments.take()?)?;
     count(context, key, &interval)
@@ -39,7 +39,7 @@ fn count(context: &mut KeyContext<'_, '_>, key: &[u8], interval: &Interval<'_>) 
     Ok(())
 }
 
-pub(super) fn zscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let found = context.find_collection::<SortedSet>(arguments.take()?)?;
     let member = arguments.take()?;
     let score = found.and_then(|found| {
@@ -52,7 +52,7 @@ pub(super) fn zscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn zmscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zmscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let found = context.find_collection::<SortedSet>(arguments.take()?)?;
     let set = found.map(|found| context.keyspace.collection::<SortedSet>(context.database_index, found));
     context.reply.array(arguments.remaining());
@@ -65,11 +65,11 @@ pub(super) fn zmscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-pub(super) fn zrank(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrank(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     rank(context, arguments, false)
 }
 
-pub(super) fn zrevrank(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrevrank(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     rank(context, arguments, true)
 }
 

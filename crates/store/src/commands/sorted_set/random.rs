@@ -9,7 +9,7 @@ use shoal_protocol::{Arguments, Outcome};
 use shoal_state_machine::Rng;
 use std::collections::BTreeSet;
 
-pub(super) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     if arguments.is_empty() {
         return one(context, key);

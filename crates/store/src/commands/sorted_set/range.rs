@@ -101,27 +101,27 @@ impl<'q> Query<'q> {
     }
 }
 
-pub(super) fn zrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     reply_with_range(context, arguments, Preset::default())
 }
 
-pub(super) fn zrevrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrevrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     old_range(context, arguments, By::Rank, true)
 }
 
-pub(super) fn zrangebyscore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrangebyscore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     old_range(context, arguments, By::Score, false)
 }
 
-pub(super) fn zrevrangebyscore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrevrangebyscore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     old_range(context, arguments, By::Score, true)
 }
 
-pub(super) fn zrangebylex(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrangebylex(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     old_range(context, arguments, By::Lex, false)
 }
 
-pub(super) fn zrevrangebylex(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrevrangebylex(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     old_range(context, arguments, By::Lex, true)
 }
 
@@ -154,7 +154,7 @@ fn reply_with_range(
     Ok(())
 }
 
-pub(super) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (destination, source) = (arguments.take()?, arguments.take()?);
     let query = Query::take(&mut arguments, Preset { stores: true, ..Preset::default() })?;
     let settings = context.settings();

@@ -6,7 +6,7 @@ use crate::types::{Collection, SortedSet};
 use shoal_protocol::{Arguments, Outcome};
 use std::ops::Range;
 
-pub(super) fn zrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let Some(found) = context.find_collection_for_write::<SortedSet>(key)? else {
         context.reply.integer(0);
@@ -31,19 +31,19 @@ pub(super) fn zrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn zremrangebyrank(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zremrangebyrank(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (first, last) = (arguments.take_i64()?, arguments.take_i64()?);
     remove_range(context, key, "zremrangebyrank", |set| index_range(first, last, set.len()))
 }
 
-pub(super) fn zremrangebyscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zremrangebyscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let interval = score_interval(arguments.take()?, arguments.take()?)?;
     remove_range(context, key, "zremrangebyscore", |set| set.interval(&interval, false, 0))
 }
 
-pub(super) fn zremrangebylex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zremrangebylex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let interval = lex_interval(arguments.take()?, arguments.take()?)?;
     remove_range(context, key, "zremrangebylex", |set| set.interval(&interval, false, 0))

@@ -6,7 +6,7 @@ use crate::types::SortedSet;
 use shoal_protocol::number::DoubleText;
 use shoal_protocol::{Arguments, Outcome};
 
-pub(super) fn zscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn zscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let cursor = take_cursor(&mut arguments)?;
     let mut page = Texts::default();

@@ -146,7 +146,7 @@ impl Options {
     }
 }
 
-pub(super) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let request = arguments.request();
     let options = Options::parse(context, request, true)?;
     let (wanted, id_position) = options.id.ok_or_else(|| errors::wrong_arity("xadd"))?;
@@ -233,7 +233,7 @@ fn append(
     }
 }
 
-pub(super) fn xtrim(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xtrim(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let request = arguments.request();
     let options = Options::parse(context, request, false)?;
     let key = request.argument(1);

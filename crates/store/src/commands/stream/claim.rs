@@ -108,7 +108,7 @@ impl Parts<'_, '_, '_> {
     }
 }
 
-pub(super) fn xclaim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xclaim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let target = find_group(context, key, name)?;
     let min_idle_ms = parse_min_idle(arguments.take()?, INVALID_IDLE_OF_XCLAIM)?;
@@ -187,7 +187,7 @@ struct SearchOutcome {
     next: StreamId,
 }
 
-pub(super) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     /// The default maximum number of claimed entries.
     const DEFAULT_COUNT: i64 = 100;
     /// The maximum count, which is the number of ids that fit into the address space of Redis.

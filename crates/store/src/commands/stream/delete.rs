@@ -16,7 +16,7 @@ const DELETED: i64 = 1;
 /// The entry stays, because a group refers to it.
 const REFERENCED: i64 = 2;
 
-pub(super) fn xdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let Some(found) = context.find_collection_for_write::<Stream>(key)? else {
         context.reply.integer(0);
@@ -63,12 +63,12 @@ fn take_selection<'q>(mut arguments: Arguments<'q>) -> Result<(References, Vec<&
     Ok((wanted.unwrap_or_default(), ids.ok_or(errors::SYNTAX)?))
 }
 
-pub(super) fn xdelex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xdelex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     delete_each(context, key, None, arguments)
 }
 
-pub(super) fn xackdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xackdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, group) = (arguments.take()?, arguments.take()?);
     delete_each(context, key, Some(group), arguments)
 }

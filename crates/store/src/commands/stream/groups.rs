@@ -44,7 +44,7 @@ impl Options {
     }
 }
 
-pub(super) fn create(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn create(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, id) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let options = Options::parse(arguments, true)?;
     let found = context.find_collection_for_write::<Stream>(key)?;
@@ -105,7 +105,7 @@ fn with_group<R>(
     stream.group_mut(name).map(change).ok_or_else(|| no_group(name, key))
 }
 
-pub(super) fn set_id(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn set_id(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, id) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let options = Options::parse(arguments, false)?;
     let found = find_stream(context, key)?;
@@ -126,7 +126,7 @@ pub(super) fn set_id(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn destroy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn destroy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name) = (arguments.take()?, arguments.take()?);
     let found = find_stream(context, key)?;
     let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
@@ -141,7 +141,7 @@ pub(super) fn destroy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-pub(super) fn create_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn create_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let found = find_stream(context, key)?;
     let now_ms = now_ms(context);
@@ -154,7 +154,7 @@ pub(super) fn create_consumer(context: &mut KeyContext<'_, '_>, mut arguments: A
     Ok(())
 }
 
-pub(super) fn delete_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn delete_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let found = find_stream(context, key)?;
     let pending = with_group(context, found, key, name, |group| group.remove_consumer(consumer))?;
@@ -166,7 +166,7 @@ pub(super) fn delete_consumer(context: &mut KeyContext<'_, '_>, mut arguments: A
     Ok(())
 }
 
-pub(super) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
+pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
     const LINES: [&str; 17] = [
         "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "CREATE <key> <groupname> <id|$> [option]",

@@ -10,7 +10,7 @@ fn find_stream(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, Er
     context.find_collection::<Stream>(key)?.ok_or(errors::NO_SUCH_KEY)
 }
 
-pub(super) fn stream(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn stream(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let found = find_stream(context, arguments.take()?)?;
     let full = Full::parse(arguments)?;
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
@@ -156,7 +156,7 @@ fn reply_consumer_in_full(reply: &mut Reply<'_>, group: &Group, consumer: &Consu
     }
 }
 
-pub(super) fn groups(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn groups(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let found = find_stream(context, arguments.take()?)?;
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
     let reply = &mut *context.reply;
@@ -179,7 +179,7 @@ pub(super) fn groups(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn consumers(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn consumers(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name) = (arguments.take()?, arguments.take()?);
     let found = find_stream(context, key)?;
     let now_ms = now_ms(context);
@@ -201,7 +201,7 @@ pub(super) fn consumers(context: &mut KeyContext<'_, '_>, mut arguments: Argumen
     Ok(())
 }
 
-pub(super) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
+pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
     const LINES: [&str; 9] = [
         "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "CONSUMERS <key> <groupname>",

@@ -1,14 +1,14 @@
 //! Stream commands. `commands.json` lists them in the group `stream`.
 
-mod append;
-mod claim;
-mod delete;
-mod groups;
+pub(super) mod append;
+pub(super) mod claim;
+pub(super) mod delete;
+pub(super) mod groups;
 mod ids;
-mod info;
-mod pending;
-mod range;
-mod read;
+pub(super) mod info;
+pub(super) mod pending;
+pub(super) mod range;
+pub(super) mod read;
 
 use super::{Handler, reply_with_element};
 use crate::Found;
@@ -16,33 +16,6 @@ use crate::context::{EventClass, KeyContext, Propagation};
 use crate::types::stream::{ConsumerId, Group, Pending, Stream, StreamEntry, StreamId};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest, Reply};
 
-pub(super) const HANDLERS: &[(CommandId, Handler)] = &[
-    (CommandId::Xack, pending::xack),
-    (CommandId::Xackdel, delete::xackdel),
-    (CommandId::Xadd, append::xadd),
-    (CommandId::Xautoclaim, claim::xautoclaim),
-    (CommandId::Xclaim, claim::xclaim),
-    (CommandId::Xdel, delete::xdel),
-    (CommandId::Xdelex, delete::xdelex),
-    (CommandId::XgroupCreate, groups::create),
-    (CommandId::XgroupCreateconsumer, groups::create_consumer),
-    (CommandId::XgroupDelconsumer, groups::delete_consumer),
-    (CommandId::XgroupDestroy, groups::destroy),
-    (CommandId::XgroupHelp, groups::help),
-    (CommandId::XgroupSetid, groups::set_id),
-    (CommandId::XinfoConsumers, info::consumers),
-    (CommandId::XinfoGroups, info::groups),
-    (CommandId::XinfoHelp, info::help),
-    (CommandId::XinfoStream, info::stream),
-    (CommandId::Xlen, range::xlen),
-    (CommandId::Xpending, pending::xpending),
-    (CommandId::Xrange, range::xrange),
-    (CommandId::Xread, read::xread),
-    (CommandId::Xreadgroup, read::xreadgroup),
-    (CommandId::Xrevrange, range::xrevrange),
-    (CommandId::Xsetid, range::xsetid),
-    (CommandId::Xtrim, append::xtrim),
-];
 
 /// The error for a missing group or a missing key.
 fn no_key_or_group(key: &[u8], group: &[u8]) -> ErrorReply {

@@ -5,7 +5,7 @@ use crate::context::KeyContext;
 use crate::types::stream::{Group, Pending, Stream, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 
-pub(super) fn xack(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xack(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name) = (arguments.take()?, arguments.take()?);
     let mut released = 0;
     if let Some(found) = context.find_collection::<Stream>(key)? {
@@ -55,7 +55,7 @@ impl<'q> Selection<'q> {
     }
 }
 
-pub(super) fn xpending(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xpending(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name) = (arguments.take()?, arguments.take()?);
     let selection = Selection::parse(arguments)?;
     let found = context.find_collection::<Stream>(key)?.ok_or_else(|| no_key_or_group(key, name))?;

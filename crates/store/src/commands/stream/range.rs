@@ -15,11 +15,11 @@ const BELOW_LAST: ErrorReply =
 const FEWER_THAN_LENGTH: ErrorReply =
     ErrorReply::new("ERR The entries_added specified in XSETID is smaller than the target stream length");
 
-pub(super) fn xrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     range(context, arguments, false)
 }
 
-pub(super) fn xrevrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xrevrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     range(context, arguments, true)
 }
 
@@ -54,7 +54,7 @@ fn range(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, backwar
     Ok(())
 }
 
-pub(super) fn xlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let found = context.find_collection::<Stream>(arguments.take()?)?;
     let length = found
         .map_or(0, |found| context.keyspace.collection::<Stream>(context.database_index, found).log().len());
@@ -62,7 +62,7 @@ pub(super) fn xlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-pub(super) fn xsetid(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xsetid(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let id = ids::strict(arguments.take()?)?;
     let (mut entries_added, mut max_deleted_id) = (None, None);

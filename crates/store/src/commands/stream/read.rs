@@ -113,7 +113,7 @@ enum After {
     New,
 }
 
-pub(super) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let request = arguments.request();
     let options = Options::parse(context, request, false)?;
     let mut after = Vec::new();
@@ -215,7 +215,7 @@ impl Replies {
     }
 }
 
-pub(super) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let request = arguments.request();
     let options = Options::parse(context, request, true)?;
     let reader = options.reader.ok_or(NO_GROUP_OPTION)?;

@@ -33,7 +33,7 @@ fn reserve(bytes: &mut Vec<u8>, total: usize) {
     }
 }
 
-pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let value = ValueArgument::take(&mut arguments)?;
     let found = context.find_for_write(key);
@@ -66,7 +66,7 @@ pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn setrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn setrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let offset = arguments.take_i64()?;
     let value = arguments.take()?;

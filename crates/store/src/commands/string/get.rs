@@ -6,11 +6,11 @@ use crate::context::{EventClass, KeyContext};
 use crate::prefetch::KeysAhead;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
-pub(super) fn get(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn get(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     reply_with_string(context, arguments.take()?).map(|_| ())
 }
 
-pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     context.reply.array(arguments.remaining());
     let mut keys = KeysAhead::new(arguments.rest());
     while let Some(key) = keys.next(context.database_mut()) {
@@ -22,7 +22,7 @@ pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
     Ok(())
 }
 
-pub(super) fn getdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn getdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     match reply_with_string(context, key)? {
         Some(found) => delete_after_read(context, found, key),
@@ -31,7 +31,7 @@ pub(super) fn getdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 /// DELIFEQ of Valkey 9, which deletes a string if it has a given value.
-pub(super) fn delifeq(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn delifeq(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, value) = (arguments.take()?, arguments.take()?);
     let Some(found) = context.find_for_write(key) else {
         context.reply.integer(0);
@@ -45,7 +45,7 @@ pub(super) fn delifeq(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-pub(super) fn strlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn strlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let bytes = match context.find_for_read(arguments.take()?) {
         Some(found) => context.string(found)?.text().len(),
         None => 0,
@@ -55,7 +55,7 @@ pub(super) fn strlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 /// GETRANGE and its old name SUBSTR.
-pub(super) fn getrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn getrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (start, end) = (arguments.take_i64()?, arguments.take_i64()?);
     let Some(found) = context.find_for_read(key) else {
@@ -106,7 +106,7 @@ fn getex_option<'q>(arguments: &mut Arguments<'q>) -> Result<Change<'q>, ErrorRe
     Ok(change)
 }
 
-pub(super) fn getex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn getex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let change = getex_option(&mut arguments)?;
     let Some(found) = context.find_for_read(key) else {

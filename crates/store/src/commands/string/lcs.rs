@@ -41,7 +41,7 @@ impl Options {
     }
 }
 
-pub(super) fn lcs(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn lcs(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     // Both keys are looked up, and their misses counted, before the types are checked.
     let (first, second) = (string_of(context, arguments.take()?), string_of(context, arguments.take()?));
     let (Some(first), Some(second)) = (first, second) else { return Err(NOT_STRINGS) };

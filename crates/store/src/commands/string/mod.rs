@@ -3,11 +3,11 @@
 //! A value is an integer, bytes in the block of the entry, or a long string that replies share. As in Redis, commands that
 //! change a part of a string leave it in the encoding `raw`. Only commands that set a whole value can store an integer.
 
-mod edit;
-mod get;
-mod lcs;
-mod number;
-mod set;
+pub(super) mod edit;
+pub(super) mod get;
+pub(super) mod lcs;
+pub(super) mod number;
+pub(super) mod set;
 
 pub(super) use edit::{edit_bytes_up_to, edit_vec};
 
@@ -18,32 +18,6 @@ use crate::entry::{INLINE_MAX_BYTES, NewValue};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, SharedBytes};
 use std::sync::Arc;
 
-pub(super) const HANDLERS: &[(CommandId, Handler)] = &[
-    (CommandId::Append, edit::append),
-    (CommandId::Decr, number::decr),
-    (CommandId::Decrby, number::decrby),
-    (CommandId::Delifeq, get::delifeq),
-    (CommandId::Get, get::get),
-    (CommandId::Getdel, get::getdel),
-    (CommandId::Getex, get::getex),
-    (CommandId::Getrange, get::getrange),
-    (CommandId::Getset, set::getset),
-    (CommandId::Incr, number::incr),
-    (CommandId::Incrby, number::incrby),
-    (CommandId::Incrbyfloat, number::incrbyfloat),
-    (CommandId::Lcs, lcs::lcs),
-    (CommandId::Mget, get::mget),
-    (CommandId::Mset, set::mset),
-    (CommandId::Msetex, set::msetex),
-    (CommandId::Msetnx, set::msetnx),
-    (CommandId::Psetex, set::psetex),
-    (CommandId::Set, set::set),
-    (CommandId::Setex, set::setex),
-    (CommandId::Setnx, set::setnx),
-    (CommandId::Setrange, edit::setrange),
-    (CommandId::Strlen, get::strlen),
-    (CommandId::Substr, get::getrange),
-];
 
 /// A value as the client sent it.
 #[derive(Clone, Copy)]

@@ -8,21 +8,21 @@ use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
 const DECREMENT_OVERFLOW: ErrorReply = ErrorReply::new("ERR decrement would overflow");
 const NOT_FINITE: ErrorReply = ErrorReply::new("ERR increment would produce NaN or Infinity");
 
-pub(super) fn incr(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn incr(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     add(context, arguments.take()?, 1)
 }
 
-pub(super) fn decr(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn decr(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     add(context, arguments.take()?, -1)
 }
 
-pub(super) fn incrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn incrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let increment = arguments.take_i64()?;
     add(context, key, increment)
 }
 
-pub(super) fn decrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn decrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let increment = arguments.take_i64()?.checked_neg().ok_or(DECREMENT_OVERFLOW)?;
     add(context, key, increment)
@@ -46,7 +46,7 @@ fn add(context: &mut KeyContext<'_, '_>, key: &[u8], increment: i64) -> Outcome 
     Ok(())
 }
 
-pub(super) fn incrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn incrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_for_write(key);
     let before = match found {

@@ -66,7 +66,7 @@ enum Replies {
     OneOrZero,
 }
 
-pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let value = ValueArgument::take(&mut arguments)?;
     let options = if arguments.is_empty() { Options::default() } else { Options::parse(&mut arguments)? };
@@ -79,18 +79,18 @@ pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     Ok(())
 }
 
-pub(super) fn setnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn setnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let value = ValueArgument::take(&mut arguments)?;
     let options = Options { condition: Condition::Missing, ..Options::default() };
     set_with(context, key, value, &options, "setnx", Replies::OneOrZero).map(|_| ())
 }
 
-pub(super) fn setex(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn setex(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiring(context, arguments, ExpiryUnit::Seconds, "setex")
 }
 
-pub(super) fn psetex(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn psetex(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     set_expiring(context, arguments, ExpiryUnit::Milliseconds, "psetex")
 }
 
@@ -171,7 +171,7 @@ fn propagate_set(context: &mut KeyContext<'_, '_>, key: &[u8], value: ValueArgum
     context.propagate_request_instead(request);
 }
 
-pub(super) fn getset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn getset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let value = ValueArgument::take(&mut arguments)?;
     reply_with_string(context, key)?;
@@ -183,14 +183,14 @@ pub(super) fn getset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     Ok(())
 }
 
-pub(super) fn mset(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn mset(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     check_pairs(&arguments, "mset")?;
     set_pairs(context, arguments, arguments.remaining() / 2, Some(None))?;
     context.reply.ok();
     Ok(())
 }
 
-pub(super) fn msetnx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn msetnx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     check_pairs(&arguments, "msetnx")?;
     for key in arguments.rest().step_by(2) {
         if context.find_for_write(key).is_some() {
@@ -204,7 +204,7 @@ pub(super) fn msetnx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
 }
 
 /// MSETEX of Valkey 9.1: `MSETEX number key value … [NX | XX] [EX … | PX … | EXAT … | PXAT … | KEEPTTL]`.
-pub(super) fn msetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn msetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let count = arguments.take_optional().and_then(number::parse_i64);
     let count = count.filter(|count| (1..=i64::from(i32::MAX)).contains(count)).ok_or(INVALID_KEY_COUNT)?;
     let pairs = arguments;
