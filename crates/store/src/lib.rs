@@ -9,6 +9,7 @@ pub mod entry;
 pub mod eviction;
 mod field_expiry;
 pub mod geohash;
+mod growth;
 pub mod hasher;
 pub mod keyspace;
 mod known_keys;
@@ -22,7 +23,7 @@ pub mod table;
 pub mod testing;
 pub mod types;
 
-pub use context::{Access, Block, Effects, EncodingLimits, KeyContext, StoreOptions, TimeoutReply};
+pub use context::{Access, Block, Change, Effects, EncodingLimits, KeyContext, StoreOptions, TimeoutReply};
 pub use database::{Database, Found, Garbage, Layout};
 pub use entry::{Entry, NewValue, Text, Value, ValueMut};
 pub use hasher::Hasher;

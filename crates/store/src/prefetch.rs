@@ -4,6 +4,7 @@
 //! key, the entry, and the bucket of a member in a large set. Prefetching them for all requests together makes the waiting
 //! times overlap. Small data stays in the processor's cache, so prefetching it would only cost time.
 
+use crate::context::KeyContext;
 use crate::database::Database;
 use crate::entry::Value;
 use crate::known_keys::KNOWN_MAX;
@@ -54,9 +55,9 @@ impl<'k, K: ExactSizeIterator<Item = &'k [u8]> + Clone> KeysAhead<K> {
         Self { keys, ready: 0 }
     }
 
-    pub fn next(&mut self, database: &mut Database) -> Option<&'k [u8]> {
-        if self.ready == 0 && self.keys.len() > 1 && database.len() >= DATABASE_MIN_KEYS {
-            self.ready = database.prefetch(self.keys.clone());
+    pub fn next(&mut self, context: &mut KeyContext<'_, '_>) -> Option<&'k [u8]> {
+        if self.ready == 0 && self.keys.len() > 1 && context.database().len() >= DATABASE_MIN_KEYS {
+            self.ready = context.prefetch(self.keys.clone());
         }
         self.ready = self.ready.saturating_sub(1);
         self.keys.next()

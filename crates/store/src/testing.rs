@@ -110,7 +110,7 @@ impl Fixture {
         let mut reply = Reply::new(&mut output, self.resp3);
         let mut context = KeyContext {
             now: Now::new(Monotonic::from_ms(self.now_ms), self.now_ms * 1000),
-            keyspace: &mut self.keyspace,
+            keyspace: (&mut self.keyspace).into(),
             database_index: self.database_index,
             reply: &mut reply,
             effects: &mut self.effects,

@@ -6,6 +6,7 @@ use crate::clients::Own;
 use shoal_config::Config;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::slot::key_slot;
+use shoal_store::Change;
 use shoal_store::context::EventClass;
 use shoal_store::table::Item;
 
@@ -121,18 +122,15 @@ pub(super) fn delete_by_server(
     // The primary does not know the own keys of a replica.
     let is_logged = !below.is_replica();
     below.base.change(below.now, Cause::Server, own, |context| {
-        let keep_size = context.keyspace.keeps_size();
-        let Some(found) = context.keyspace.database(database).find(key) else { return };
-        let entry = context.keyspace.database_mut(database).remove(found, keep_size);
+        let change = Change::new(deletion.class, deletion.event).counted_as(0);
+        let Some(entry) = context.take_out(database, key, change) else { return };
         if deletion.frees_elsewhere || entry.free_effort() > FREED_AT_ONCE_MAX {
-            context.keyspace.discard_entry(entry);
+            context.discard(entry);
         }
         if is_logged && !context.effects.skip_propagation {
             let name = if deletion.is_lazy { b"UNLINK".as_slice() } else { b"DEL" };
             context.effects.expired_deletions.push((database, OwnedRequest::new([name, key])));
         }
-        context.event_in(database, deletion.class, deletion.event, key);
-        context.touched_in(database, key);
     });
 }
 

@@ -18,7 +18,7 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::value::{Value, encode_request};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_server_core::{ClientKind, Session};
-use shoal_store::context::{EventClass, StoreOptions};
+use shoal_store::context::{Change, StoreOptions};
 use shoal_store::snapshot::dump;
 use shoal_store::{KeyContext, Value as StoredValue};
 
@@ -333,12 +333,9 @@ pub(super) fn delete_keys(context: &mut NodeContext<'_>, keys: &[Vec<u8>]) {
     context.with_store(|store: &mut KeyContext<'_, '_>| {
         let mut request = OwnedRequest::new([b"DEL"]);
         for key in keys {
-            let database = store.keyspace.database(store.database_index);
-            if let Some(found) = database.find(key) {
-                store.remove(found);
+            if let Some(found) = store.database().find(key) {
+                store.remove(found, key, Change::DELETION);
             }
-            store.changed(key);
-            store.event(EventClass::Generic, "del", key);
             request.push(key);
         }
         if !store.effects.skip_propagation {

@@ -101,17 +101,8 @@ pub(super) fn invalidate_slots(base: &mut Base, slots: &SlotRanges) {
 fn delete_keys(below: &mut Below<'_>, slot: u16, limit: usize) -> usize {
     invalidate_slots(below, &[slot].into_iter().collect());
     below.base.change(below.now, Cause::LostSlot, None, |context| {
-        let mut keys: Vec<Vec<u8>> = Vec::new();
-        context.database().slot_entries(slot, limit, |entry| keys.push(entry.key().to_vec()));
-        if context.database().slot_len(slot) <= limit {
-            let garbage = context.database_mut().clear_slot(slot);
-            context.keyspace.discard(garbage);
-        }
-        for key in &keys {
-            context.database().find(key).into_iter().for_each(|found| context.remove(found));
-            context.changed(key);
-        }
-        for part in keys.chunks(KEYS_PER_COMMAND).filter(|_| !context.effects.skip_propagation) {
+        let keys = context.remove_slot(slot, limit);
+for part in keys.chunks(KEYS_PER_COMMAND).filter(|_| !context.effects.skip_propagation) {
             let words = std::iter::once(b"DEL".as_slice()).chain(part.iter().map(Vec::as_slice));
             context.effects.expired_deletions.push((0, OwnedRequest::new(words)));
         }

@@ -1,8 +1,7 @@
 //! BITFIELD and BITFIELD_RO, which access integers of 1 to 64 bits anywhere in a string.
 
 use super::take_offset;
-use crate::commands::string::edit_bytes_up_to;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
 
 const BAD_TYPE: ErrorReply = ErrorReply::new(
@@ -232,24 +231,16 @@ fn read_and_write(context: &mut KeyContext<'_, '_>, key: &[u8], steps: &[Step], 
     };
     let has_grown = length_before.is_none_or(|before| before < length);
     let mut replies = Vec::with_capacity(steps.len());
-    let mut changes = 0_u64;
-    edit_bytes_up_to(context, found, key, length, |bytes| {
+    context.edit_bytes(found, key, length, |bytes| {
+        let mut changes = 0;
         for step in steps {
             let (reply, written) = step.apply(bytes);
-            let is_change = written == Written::Other || written == Written::Same && has_grown;
-            changes += u64::from(is_change);
+            changes += usize::from(written == Written::Other || written == Written::Same && has_grown);
             replies.push(reply);
         }
-    });
-    // The string grows even if no value fits. Replicas need this change too.
-    if has_grown {
-        changes = changes.max(1);
-    }
-    if changes > 0 {
-        context.changed(key);
-        context.effects.dirty += changes - 1;
-        context.event(EventClass::String, "setbit", key);
-    }
+        // The string grows even if no value fits. Replicas need this change too.
+        Ok(Change::new(EventClass::String, "setbit").times(changes.max(usize::from(has_grown))))
+    })?;
     context.reply.array(replies.len());
     for reply in replies {
         match reply {

@@ -1,7 +1,6 @@
 //! BITOP, which combines whole strings with a logical operation.
 
-use crate::commands::string::store_raw;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::keyspace::StringRef;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
@@ -135,21 +134,9 @@ pub(crate) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
 
 /// Replaces the target with the result. An empty result deletes the target.
 fn store_result(context: &mut KeyContext<'_, '_>, target: &[u8], result: Vec<u8>) {
-    let found = context.find_for_write(target);
-    match found {
+    match context.find_for_write(target) {
         None if result.is_empty() => {}
-        Some(found) if result.is_empty() => {
-            context.remove(found);
-            context.event(EventClass::Generic, "del", target);
-            context.changed(target);
-        }
-        found => {
-            if let Some(found) = found {
-                context.database_mut().set_expiry(found, None);
-            }
-            store_raw(context, found, target, result);
-            context.event(EventClass::String, "set", target);
-            context.changed(target);
-        }
+        Some(found) if result.is_empty() => context.remove(found, target, Change::DELETION),
+        found => context.store_raw(found, target, result, Some(None), Change::new(EventClass::String, "set")),
     }
 }

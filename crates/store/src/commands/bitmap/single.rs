@@ -1,8 +1,7 @@
 //! GETBIT and SETBIT, which access a single bit.
 
 use super::take_offset;
-use crate::commands::string::edit_bytes_up_to;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 
 const BAD_BIT: ErrorReply = ErrorReply::new("ERR bit is not an integer or out of range");
@@ -38,17 +37,14 @@ pub(crate) fn setbit(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         Some(found) => Some(context.string(found)?.text().len()),
         None => None,
     };
-    let was_set = edit_bytes_up_to(context, found, key, byte + 1, |bytes| {
+    let has_grown = length_before.is_none_or(|length| length <= byte);
+    let mut was_set = false;
+    context.edit_bytes(found, key, byte + 1, |bytes| {
         let byte = &mut bytes[byte];
-        let was_set = *byte & mask != 0;
+        was_set = *byte & mask != 0;
         *byte = if is_wanted { *byte | mask } else { *byte & !mask };
-        was_set
-    });
-    // A string that only became longer has changed, too.
-    if was_set != is_wanted || length_before.is_none_or(|length| length <= byte) {
-        context.changed(key);
-        context.event(EventClass::String, "setbit", key);
-    }
+        Ok(Change::new(EventClass::String, "setbit").times(usize::from(was_set != is_wanted || has_grown)))
+    })?;
     context.reply.integer(i64::from(was_set));
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::access;
 use crate::commands::expiry::is_already_past;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::entry::Entry;
 use crate::snapshot::{self, BadValue, BuildOptions};
 use shoal_formats::dump_payload;
@@ -88,25 +88,19 @@ pub(crate) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     })?;
     // As in Redis 7.2, REPLACE overwrites an expired key without expiring it first.
     let before = context.keyspace.database(context.database_index).find(key);
-    if let Some(found) = before {
-        context.remove(found);
-    }
     if expiry_ms.is_some_and(|at| is_already_past(context, at)) {
-        if before.is_some() {
+        if let Some(found) = before {
+            context.remove(found, key, Change::DELETION);
             context.propagate_instead([b"DEL".as_slice(), key]);
-            context.event(EventClass::Generic, "del", key);
-            context.changed(key);
         }
         context.reply.ok();
         return Ok(());
     }
     entry.set_access(access::restored(context.now, context.options.lfu, options.idle_s, options.frequency));
-    context.put(context.database_index, entry);
+    context.put((context.database_index, key), before, entry, Change::new(EventClass::Generic, "restore"));
     if let Some(at) = expiry_ms.filter(|_| !options.absolute) {
         propagate_absolute(context, arguments, at);
     }
-    context.changed(key);
-    context.event(EventClass::Generic, "restore", key);
     context.reply.ok();
     Ok(())
 }

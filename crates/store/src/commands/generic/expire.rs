@@ -1,7 +1,7 @@
 //! The EXPIRE and TTL families.
 
 use crate::commands::expiry::{ExpiryUnit, is_already_past};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, KeyContext};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 const NX_WITH_OTHERS: ErrorReply =
@@ -86,19 +86,16 @@ fn set_expiry(
         return Ok(());
     }
     if is_already_past(context, wanted) {
-        context.remove(found);
+        context.remove(found, key, Change::DELETION);
         let name = if context.options.lazy_expire { b"UNLINK".as_slice() } else { b"DEL" };
         context.propagate_instead([name, key]);
-        context.event(EventClass::Generic, "del", key);
     } else {
         // A time before 1970 can only come from a primary or a file. It has the same effect as 1970.
         let expiry_ms = u64::try_from(wanted).unwrap_or(0);
-        context.database_mut().set_expiry(found, Some(expiry_ms));
+        context.set_expiry(found, key, Some(expiry_ms));
         let digits = itoa::Buffer::new().format(wanted).to_owned();
         context.propagate_instead([b"PEXPIREAT".as_slice(), key, digits.as_bytes()]);
-        context.event(EventClass::Generic, "expire", key);
     }
-    context.changed(key);
     context.reply.integer(1);
     Ok(())
 }
@@ -108,9 +105,7 @@ pub(crate) fn persist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let found = context.find_for_write(key);
     let expiring = found.filter(|found| context.database().entry(*found).expiry_ms().is_some());
     if let Some(found) = expiring {
-        context.database_mut().set_expiry(found, None);
-        context.event(EventClass::Generic, "persist", key);
-        context.changed(key);
+        context.set_expiry(found, key, None);
     }
     context.reply.integer(i64::from(expiring.is_some()));
     Ok(())

@@ -1,7 +1,7 @@
 //! DEL, EXISTS and other commands for whole keys or databases.
 
 use super::{check_database, is_clustered};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, KeyContext};
 use crate::prefetch::KeysAhead;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, number};
 
@@ -13,11 +13,9 @@ const INVALID_SECOND: ErrorReply = ErrorReply::new("ERR invalid second DB index"
 pub(crate) fn del(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let mut deleted = 0;
     let mut keys = KeysAhead::new(arguments.rest());
-    while let Some(key) = keys.next(context.database_mut()) {
+    while let Some(key) = keys.next(context) {
         let Some(found) = context.find(key) else { continue };
-        context.remove(found);
-        context.event(EventClass::Generic, "del", key);
-        context.changed(key);
+        context.remove(found, key, Change::DELETION);
         deleted += 1;
     }
     context.reply.integer(deleted);
@@ -27,7 +25,7 @@ pub(crate) fn del(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) ->
 pub(crate) fn exists(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let mut count = 0;
     let mut keys = KeysAhead::new(arguments.rest());
-    while let Some(key) = keys.next(context.database_mut()) {
+    while let Some(key) = keys.next(context) {
         count += i64::from(context.peek(key).is_some());
     }
     context.reply.integer(count);
@@ -37,7 +35,7 @@ pub(crate) fn exists(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
 pub(crate) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let mut count = 0;
     let mut keys = KeysAhead::new(arguments.rest());
-    while let Some(key) = keys.next(context.database_mut()) {
+    while let Some(key) = keys.next(context) {
         count += i64::from(context.find_for_read(key).is_some());
     }
     context.reply.integer(count);
@@ -61,7 +59,7 @@ pub(crate) fn dbsize(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outc
 
 pub(crate) fn flushdb(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let at_once = flush_at_once(arguments)?;
-    flush(context, context.database_index, at_once);
+    context.flush(context.database_index, at_once);
     propagate_flush(context);
     context.reply.ok();
     Ok(())
@@ -70,7 +68,7 @@ pub(crate) fn flushdb(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>
 pub(crate) fn flushall(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let at_once = flush_at_once(arguments)?;
     for index in 0..context.keyspace.database_count() {
-        flush(context, index, at_once);
+        context.flush(index, at_once);
     }
     propagate_flush(context);
     context.reply.ok();
@@ -92,19 +90,6 @@ fn propagate_flush(context: &mut KeyContext<'_, '_>) {
     context.effects.dirty = context.effects.dirty.max(1);
 }
 
-fn flush(context: &mut KeyContext<'_, '_>, index: usize, at_once: bool) {
-    let length = context.keyspace.database(index).len();
-    if length == 0 {
-        return;
-    }
-    context.effects.dirty += length as u64;
-    context.effects.changed_databases.push(index);
-    if at_once {
-        drop(context.keyspace.database_mut(index).clear());
-    } else {
-        context.keyspace.clear(index);
-    }
-}
 
 pub(crate) fn swapdb(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     if is_clustered(context) {
@@ -116,11 +101,7 @@ pub(crate) fn swapdb(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let first = number(arguments.take()?, INVALID_FIRST)?;
     let second = number(arguments.take()?, INVALID_SECOND)?;
     let (first, second) = (check_database(context, first)?, check_database(context, second)?);
-    if first != second {
-        context.keyspace.swap(first, second);
-        context.effects.changed_databases.extend([first, second]);
-    }
-    context.effects.dirty += 1;
-    context.reply.ok();
+    context.swap(first, second);
+context.reply.ok();
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! RENAME, COPY and MOVE, which put values under other names or into other databases.
 
 use super::{database_number, is_clustered};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::entry::Entry;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
@@ -34,29 +34,14 @@ fn rename_key(
     if from == to {
         return Ok(!only_if_free);
     }
-    if let Some(taken) = context.find_for_write(to) {
-        if only_if_free {
-            return Ok(false);
-        }
-        context.remove(taken);
+    let taken = context.find_for_write(to);
+    if taken.is_some() && only_if_free {
+        return Ok(false);
     }
-    if let Some(entry) = take(context, from) {
-        context.put(context.database_index, entry.renamed(to));
-    }
-    context.changed(from);
-    context.touched_in(context.database_index, to);
-    context.event(EventClass::Generic, "rename_from", from);
-    context.event(EventClass::Generic, "rename_to", to);
+    context.relocate(from, (context.database_index, to), taken, ["rename_from", "rename_to"]);
     Ok(true)
 }
 
-/// Removes an entry from the selected database and returns it.
-fn take(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Option<Entry> {
-    let keep_size = context.keyspace.keeps_size();
-    let database = context.database_mut();
-    let found = database.find(key)?;
-    Some(database.remove(found, keep_size))
-}
 
 pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (from, to) = (arguments.take()?, arguments.take()?);
@@ -81,22 +66,14 @@ pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         context.reply.integer(0);
         return Ok(());
     }
-    if let Some(taken) = context.find_for_write_in(target, to) {
-        if !replace {
-            context.reply.integer(0);
-            return Ok(());
-        }
-        context.remove_from(target, taken);
-    }
-    let clock = context.initial_access();
-    if let Some(found) = context.find(from) {
-        let mut entry = context.database().entry(found).copied(to);
-        entry.set_access(clock);
-        context.put(target, entry);
-    }
-    context.touched_in(target, to);
-    context.event_in(target, EventClass::Generic, "copy_to", to);
-    context.effects.dirty += 1;
+    let taken = context.find_for_write_in(target, to);
+    let Some(found) = context.find(from).filter(|_| replace || taken.is_none()) else {
+        context.reply.integer(0);
+        return Ok(());
+    };
+    let mut entry = context.database().entry(found).copied(to);
+    entry.set_access(context.initial_access());
+    context.put((target, to), taken, entry, Change::new(EventClass::Generic, "copy_to"));
     context.reply.integer(1);
     Ok(())
 }
@@ -111,16 +88,9 @@ pub(crate) fn move_key(context: &mut KeyContext<'_, '_>, mut arguments: Argument
         return Err(errors::SAME_OBJECT);
     }
     let is_free = context.find_for_write(key).is_some() && context.find_for_write_in(target, key).is_none();
-    let entry = if is_free { take(context, key) } else { None };
-    let Some(entry) = entry else {
-        context.reply.integer(0);
-        return Ok(());
-    };
-    context.put(target, entry);
-    context.changed(key);
-    context.touched_in(target, key);
-    context.event(EventClass::Generic, "move_from", key);
-    context.event_in(target, EventClass::Generic, "move_to", key);
-    context.reply.integer(1);
+    if is_free {
+        context.relocate(key, (target, key), None, ["move_from", "move_to"]);
+    }
+    context.reply.integer(i64::from(is_free));
     Ok(())
 }

@@ -4,7 +4,7 @@
 //! expired keys, and STORE may replace the sorted key.
 
 use super::is_clustered;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::{NewValue, Text, Value};
 use crate::types::list::{End, NewElement, Quicklist};
@@ -409,14 +409,10 @@ fn store(
     let count = list.len();
     let found = context.find_for_write(target);
     if count > 0 {
-        context.store(found, target, NewValue::from(List::from_quicklist(list, &limits)), Some(None));
-        context.effects.dirty += count as u64 - 1;
-        context.changed(target);
-        context.event(EventClass::List, "sortstore", target);
+        let value = NewValue::from(List::from_quicklist(list, &limits));
+        context.store(found, target, value, Some(None), Change::new(EventClass::List, "sortstore").times(count));
     } else if let Some(found) = found {
-        context.remove(found);
-        context.changed(target);
-        context.event(EventClass::Generic, "del", target);
+        context.remove(found, target, Change::DELETION);
     }
     context.reply.integer(count as i64);
 }

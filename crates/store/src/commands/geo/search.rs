@@ -2,7 +2,7 @@
 
 use super::{take_point, take_unit, write_distance, write_point};
 use crate::commands::{reply_with_element, sorted_set};
-use crate::context::KeyContext;
+use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::geohash::{Area, Point, Shape, cells_to_search};
 use crate::types::SortedSet;
@@ -102,10 +102,9 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, form: For
     match query.store {
         Some(destination) => {
             let set = found.map(|found| collect(context, found, &query)).unwrap_or_default();
-            let added = crate::types::Collection::len(&set) as u64;
+            let added = crate::types::Collection::len(&set);
             let event = if form.is_search() { "geosearchstore" } else { "georadiusstore" };
-            sorted_set::store(context, destination, set, event);
-            context.effects.dirty += added.saturating_sub(1);
+            sorted_set::store(context, destination, set, Change::new(EventClass::SortedSet, event).times(added));
         }
         None => match found {
             Some(found) => reply_with_places(context, found, &query),

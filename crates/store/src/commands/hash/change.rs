@@ -1,6 +1,6 @@
 //! Commands that set and delete fields.
 
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::{Collection, Hash};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
@@ -28,17 +28,14 @@ fn set_all(
         return Err(errors::wrong_arity(name));
     }
     let found = context.find_or_insert_hash(key, arguments.rest().step_by(2))?;
-    let settings = context.settings();
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    hash.expect(arguments.rest(), settings);
     let mut created = 0;
-    while let (Some(field), Some(value)) = (arguments.take_optional(), arguments.take_optional()) {
-        created += i64::from(hash.set(field, value, settings));
-    }
-    drop(hash);
-    context.changed(key);
-    context.effects.dirty += (words / 2) as u64 - 1;
-    context.event(EventClass::Hash, "hset", key);
+    context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
+        hash.expect(arguments.rest(), settings);
+        while let (Some(field), Some(value)) = (arguments.take_optional(), arguments.take_optional()) {
+            created += i64::from(hash.set(field, value, settings));
+        }
+        Ok(Change::new(EventClass::Hash, "hset").times(words / 2))
+    })?;
     Ok(created)
 }
 
@@ -47,20 +44,15 @@ pub(crate) fn hsetnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let words = arguments.rest();
     let (field, value) = (arguments.take()?, arguments.take()?);
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
-    let settings = context.settings();
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    let is_new = !hash.contains(field);
-    if is_new {
-        hash.expect(words, settings);
-        hash.set(field, value, settings);
-    }
-    drop(hash);
-    if is_new {
-        context.changed(key);
-        context.event(EventClass::Hash, "hset", key);
-    }
-    context.reply.integer(i64::from(is_new));
-    Ok(())
+    context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
+        let is_new = !hash.contains(field);
+        if is_new {
+            hash.expect(words, settings);
+            hash.set(field, value, settings);
+        }
+        reply.integer(i64::from(is_new));
+        Ok(Change::new(EventClass::Hash, "hset").times(usize::from(is_new)))
+    })
 }
 
 pub(crate) fn hdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -69,22 +61,9 @@ pub(crate) fn hdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         context.reply.integer(0);
         return Ok(());
     };
-    let settings = context.settings();
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    let mut removed = 0;
-    for field in arguments.rest() {
-        removed += u64::from(hash.remove(field, settings));
-        if hash.is_empty() {
-            break;
-        }
-    }
-    drop(hash);
-    if removed > 0 {
-        context.changed(key);
-        context.effects.dirty += removed - 1;
-        context.event(EventClass::Hash, "hdel", key);
-        context.remove_if_empty::<Hash>(found, key);
-    }
-    context.reply.integer(removed as i64);
-    Ok(())
+    context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
+        let removed = arguments.rest().filter(|field| hash.remove(field, settings)).count();
+        reply.integer(removed as i64);
+        Ok(Change::new(EventClass::Hash, "hdel").times(removed))
+    })
 }

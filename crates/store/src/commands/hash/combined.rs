@@ -7,10 +7,10 @@
 //! HGETDEL key                                                                 FIELDS number field …          the values
 //! ```
 
-use super::expire::{COUNT, record_expiries, take_expiry, take_fields};
+use super::expire::{COUNT, edit_expiries, take_expiry, take_fields};
 use crate::commands::expiry::{ExpiryUnit, is_already_past};
 use crate::commands::reply_with_element;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::NewValue;
 use crate::types::Hash;
@@ -89,23 +89,17 @@ pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         context.reply.integer(0);
         return Ok(());
     }
-    let found = found.unwrap_or_else(|| context.insert(key, NewValue::from(Hash::default()), None));
+    let found = found.unwrap_or_else(|| context.create(key, Hash::default()));
     context.reply.integer(1);
     context.event(EventClass::Hash, "hset", key);
     match options.expiry {
         Some(Expiry::At(at)) if is_already_past(context, at) => {
-            let settings = context.settings();
-            let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-            let deleted: Vec<&[u8]> = fields.collect();
-            for field in &deleted {
-                hash.remove(field, settings);
-            }
-            drop(hash);
-            record_expiries(context, (found, key), 0, &[], &deleted);
+            edit_expiries(context, (found, key), 0, |hash, Editor { settings, .. }, touched| {
+                touched.deleted.extend(fields.inspect(|field| drop(hash.remove(field, settings))));
+            })
         }
         expiry => set_fields(context, (found, key), arguments, expiry),
     }
-    Ok(())
 }
 
 fn set_fields(
@@ -113,12 +107,11 @@ fn set_fields(
     (found, key): (Found, &[u8]),
     mut arguments: Arguments<'_>,
     expiry: Option<Expiry>,
-) {
+) -> Outcome {
     propagate_set(context, key, arguments, expiry);
-    let count = arguments.remaining() as u64 / 2;
-    let settings = context.settings();
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    hash.expect(arguments.rest(), settings);
+    let change = Change::QUIET.times(arguments.remaining() / 2);
+    context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
+hash.expect(arguments.rest(), settings);
     while let (Some(field), Some(value)) = (arguments.take_optional(), arguments.take_optional()) {
         if expiry.is_none() {
             hash.set(field, value, settings);
@@ -129,13 +122,13 @@ fn set_fields(
             hash.set_expiry(field, Some(u64::try_from(at).unwrap_or(0)), settings);
         }
     }
-    drop(hash);
-    context.changed(key);
-    context.effects.dirty += count - 1;
+    Ok(change)
+    })?;
     if let Some(Expiry::At(_)) = expiry {
         context.event(EventClass::Hash, "hexpire", key);
-        context.database_mut().record_field_expiries(found);
+        context.reschedule_fields(key);
     }
+    Ok(())
 }
 
 /// Propagates the command without conditions and with an absolute expiry.
@@ -161,14 +154,14 @@ fn propagate_set(context: &mut KeyContext<'_, '_>, key: &[u8], pairs: Arguments<
 
 /// The change that HGETEX makes to the expiries.
 #[derive(Clone, Copy)]
-enum Change {
+enum ExpiryChange {
     Nothing,
     Persist,
     /// Milliseconds since 1970.
     Expire(i64),
 }
 
-impl Change {
+impl ExpiryChange {
     fn take(context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Result<Self, ErrorReply> {
         if arguments.take_keyword("PERSIST") {
             return Ok(Self::Persist);
@@ -182,48 +175,42 @@ impl Change {
 pub(crate) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
-    let change = Change::take(context, &mut arguments)?;
+    let change = ExpiryChange::take(context, &mut arguments)?;
     take_fields(&mut arguments, COUNT)?;
     context.reply.array(arguments.remaining());
     let Some(found) = found else {
         arguments.rest().for_each(|_| context.reply.null());
         return Ok(());
     };
-    let is_past = matches!(change, Change::Expire(at) if is_already_past(context, at));
-    let (settings, now_ms) = (context.settings(), context.fields_now_ms());
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    let mut changed = Vec::new();
-    for field in arguments.rest() {
-        let Some(value) = hash.live(now_ms).value(field) else {
-            context.reply.null();
-            continue;
-        };
-        reply_with_element(context.reply, value);
-        match change {
-            Change::Nothing => continue,
-            Change::Persist if hash.expiry_ms(field).is_none() => continue,
-            Change::Persist => hash.set_expiry(field, None, settings),
-            Change::Expire(_) if is_past => drop(hash.remove(field, settings)),
-            Change::Expire(at) => hash.set_expiry(field, Some(u64::try_from(at).unwrap_or(0)), settings),
+    let now_ms = context.fields_now_ms();
+    let (at_ms, is_past) = match change {
+        ExpiryChange::Expire(at) => (u64::try_from(at).unwrap_or(0), is_already_past(context, at)),
+        ExpiryChange::Persist | ExpiryChange::Nothing => (0, false),
+    };
+    edit_expiries(context, (found, key), at_ms, |hash, Editor { reply, settings, .. }, touched| {
+        for field in arguments.rest() {
+            let Some(value) = hash.live(now_ms).value(field) else {
+                reply.null();
+                continue;
+            };
+            reply_with_element(reply, value);
+            match change {
+                ExpiryChange::Persist if hash.expiry_ms(field).is_some() => {
+                    hash.set_expiry(field, None, settings);
+                    touched.persisted.push(field);
+                }
+                ExpiryChange::Expire(_) if is_past => {
+                    hash.remove(field, settings);
+                    touched.deleted.push(field);
+                }
+                ExpiryChange::Expire(_) => {
+                    hash.set_expiry(field, Some(at_ms), settings);
+                    touched.updated.push(field);
+                }
+                ExpiryChange::Persist | ExpiryChange::Nothing => {}
+            }
         }
-        changed.push(field);
-    }
-    drop(hash);
-    match change {
-        Change::Expire(_) if is_past => record_expiries(context, (found, key), 0, &[], &changed),
-        Change::Expire(at) => {
-            record_expiries(context, (found, key), u64::try_from(at).unwrap_or(0), &changed, &[]);
-        }
-        Change::Persist if !changed.is_empty() => {
-            let count = itoa::Buffer::new().format(changed.len()).to_owned();
-            context.propagate_instead([b"HPERSIST", key, b"FIELDS", count.as_bytes()].iter().chain(&changed));
-            context.database_mut().record_field_expiries(found);
-            context.event(EventClass::Hash, "hpersist", key);
-            context.changed(key);
-        }
-        Change::Persist | Change::Nothing => {}
-    }
-    Ok(())
+    })
 }
 
 pub(crate) fn hgetdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -235,26 +222,22 @@ pub(crate) fn hgetdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         arguments.rest().for_each(|_| context.reply.null());
         return Ok(());
     };
-    let (settings, now_ms) = (context.settings(), context.fields_now_ms());
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    let mut deleted = Vec::new();
-    for field in arguments.rest() {
-        match hash.live(now_ms).value(field) {
-            Some(value) => {
-                reply_with_element(context.reply, value);
-                hash.remove(field, settings);
-                deleted.push(field);
+    let (now_ms, mut deleted) = (context.fields_now_ms(), Vec::new());
+    context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
+        for field in arguments.rest() {
+            match hash.live(now_ms).value(field) {
+                Some(value) => {
+                    reply_with_element(reply, value);
+                    hash.remove(field, settings);
+                    deleted.push(field);
+                }
+                None => reply.null(),
             }
-            None => context.reply.null(),
         }
-    }
-    drop(hash);
+        Ok(Change::new(EventClass::Hash, "hdel").times(deleted.len()))
+    })?;
     if !deleted.is_empty() {
         context.propagate_instead([b"HDEL", key].iter().chain(&deleted));
-        context.changed(key);
-        context.effects.dirty += deleted.len() as u64 - 1;
-        context.event(EventClass::Hash, "hdel", key);
-        context.remove_if_empty::<Hash>(found, key);
     }
     Ok(())
 }

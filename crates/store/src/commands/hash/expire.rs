@@ -6,7 +6,7 @@
 //! ```
 
 use crate::commands::expiry::{ExpiryUnit, is_already_past};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::types::Hash;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
@@ -136,91 +136,95 @@ fn set_expiries(
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
     let is_past = is_already_past(context, wanted);
     let wanted_ms = u64::try_from(wanted).unwrap_or(0);
-    let (settings, now_ms) = (context.settings(), context.fields_now_ms());
-    let (mut updated, mut deleted) = (Vec::new(), Vec::new());
+    let now_ms = context.fields_now_ms();
     context.reply.array(arguments.remaining());
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    for field in arguments.rest() {
-        let outcome = if !hash.live(now_ms).contains(field) {
-            NO_FIELD
-        } else if !condition.allows(hash.expiry_ms(field), wanted_ms) {
-            NOT_DONE
-        } else if is_past {
-            hash.remove(field, settings);
-            deleted.push(field);
-            DELETED
-        } else {
-            hash.set_expiry(field, Some(wanted_ms), settings);
-            updated.push(field);
-            DONE
-        };
-        context.reply.integer(outcome);
+    edit_expiries(context, (found, key), wanted_ms, |hash, Editor { reply, settings, .. }, touched| {
+        for field in arguments.rest() {
+            reply.integer(if !hash.live(now_ms).contains(field) {
+                NO_FIELD
+            } else if !condition.allows(hash.expiry_ms(field), wanted_ms) {
+                NOT_DONE
+            } else if is_past {
+                hash.remove(field, settings);
+                touched.deleted.push(field);
+                DELETED
+            } else {
+                hash.set_expiry(field, Some(wanted_ms), settings);
+                touched.updated.push(field);
+                DONE
+            });
+        }
+    })
+}
+
+/// The fields whose expiry a command has changed.
+#[derive(Default)]
+pub(super) struct Touched<'q> {
+    pub updated: Vec<&'q [u8]>,
+    /// Their new expiry has passed.
+    pub deleted: Vec<&'q [u8]>,
+    pub persisted: Vec<&'q [u8]>,
+}
+
+/// Changes the expiries of fields; `at_ms` is the new one. Propagates absolute times and deletions, which have the same effect on
+/// all nodes.
+pub(super) fn edit_expiries<'q, 'r>(
+    context: &mut KeyContext<'_, 'r>,
+    (found, key): (Found, &[u8]),
+    at_ms: u64,
+    edit: impl FnOnce(&mut Hash, Editor<'_, 'r>, &mut Touched<'q>),
+) -> Outcome {
+    let mut touched = Touched::default();
+    context.edit(found, key, |hash, editor| {
+        edit(hash, editor, &mut touched);
+        if !touched.persisted.is_empty() {
+            return Ok(Change::new(EventClass::Hash, "hpersist"));
+        }
+        let event = if touched.deleted.is_empty() { "hexpire" } else { "hdel" };
+        Ok(Change::new(EventClass::Hash, event).times(touched.updated.len() + touched.deleted.len()))
+    })?;
+    let Touched { updated, deleted, persisted } = touched;
+    context.effects.expired_fields += deleted.len() as u64;
+    for field in &deleted {
+        context.propagate_instead([b"HDEL".as_slice(), key, field]);
     }
-    drop(hash);
-    record_expiries(context, (found, key), wanted_ms, &updated, &deleted);
+    let count = (updated.len() + persisted.len()).to_string();
+    if !updated.is_empty() {
+        let digits = at_ms.to_string();
+        context.propagate_instead([b"HPEXPIREAT", key, digits.as_bytes(), b"FIELDS", count.as_bytes()].iter().chain(&updated));
+    } else if !persisted.is_empty() {
+        context.propagate_instead([b"HPERSIST", key, b"FIELDS", count.as_bytes()].iter().chain(&persisted));
+    } else if deleted.is_empty() {
+        return Ok(());
+    }
+    context.reschedule_fields(key);
     Ok(())
 }
 
-/// Records that a command gave fields the expiry `at_ms`, or deleted them because this time has passed.
-pub(super) fn record_expiries(
-    context: &mut KeyContext<'_, '_>,
-    (found, key): (Found, &[u8]),
-    at_ms: u64,
-    updated: &[&[u8]],
-    deleted: &[&[u8]],
-) {
-    if updated.is_empty() && deleted.is_empty() {
-        return;
-    }
-    context.effects.expired_fields += deleted.len() as u64;
-    context.changed(key);
-    context.effects.dirty += (updated.len() + deleted.len()) as u64 - 1;
-    propagate(context, key, at_ms, updated, deleted);
-    context.event(EventClass::Hash, if deleted.is_empty() { "hexpire" } else { "hdel" }, key);
-    if !context.remove_if_empty::<Hash>(found, key) {
-        context.database_mut().record_field_expiries(found);
-    }
-}
-
-/// Propagates absolute expiry times and deletions. They have the same effect on all nodes.
-fn propagate(context: &mut KeyContext<'_, '_>, key: &[u8], at_ms: u64, updated: &[&[u8]], deleted: &[&[u8]]) {
-    for field in deleted {
-        context.propagate_instead([b"HDEL".as_slice(), key, field]);
-    }
-    if !updated.is_empty() {
-        let digits = itoa::Buffer::new().format(at_ms).to_owned();
-        let count = itoa::Buffer::new().format(updated.len()).to_owned();
-        let words = [b"HPEXPIREAT", key, digits.as_bytes(), b"FIELDS", count.as_bytes()];
-        context.propagate_instead(words.iter().chain(updated));
-    }
-}
 
 pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     take_fields(&mut arguments, COUNT)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
-    let (settings, now_ms) = (context.settings(), context.fields_now_ms());
-    let mut is_changed = false;
+    let (now_ms, mut is_changed) = (context.fields_now_ms(), false);
     context.reply.array(arguments.remaining());
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    for field in arguments.rest() {
-        let outcome = if !hash.live(now_ms).contains(field) {
-            NO_FIELD
-        } else if hash.expiry_ms(field).is_none() {
-            NO_EXPIRY
-        } else {
-            hash.set_expiry(field, None, settings);
-            is_changed = true;
-            DONE
-        };
-        context.reply.integer(outcome);
-    }
-    drop(hash);
+    context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
+        for field in arguments.rest() {
+            reply.integer(if !hash.live(now_ms).contains(field) {
+                NO_FIELD
+            } else if hash.expiry_ms(field).is_none() {
+                NO_EXPIRY
+            } else {
+                hash.set_expiry(field, None, settings);
+                is_changed = true;
+                DONE
+            });
+        }
+        Ok(Change::new(EventClass::Hash, "hpersist").times(usize::from(is_changed)))
+    })?;
     if is_changed {
-        context.database_mut().record_field_expiries(found);
-        context.event(EventClass::Hash, "hpersist", key);
-        context.changed(key);
+        context.reschedule_fields(key);
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! HINCRBY and HINCRBYFLOAT, which use fields as numbers.
 
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::long_double::LongDouble;
 use crate::types::Hash;
 use shoal_formats::listpack::Element;
@@ -15,20 +15,17 @@ pub(crate) fn hincrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let (key, field) = (arguments.take()?, arguments.take()?);
     let increment = arguments.take_i64()?;
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
-    let settings = context.settings();
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    let before = match hash.value(field) {
+    context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
+let before = match hash.value(field) {
         Some(Element::Integer(integer)) => integer,
         Some(Element::Bytes(bytes)) => number::parse_i64(bytes).ok_or(NOT_AN_INTEGER)?,
         None => 0,
     };
     let sum = before.checked_add(increment).ok_or(errors::OVERFLOW)?;
     hash.set_and_keep_expiry(field, itoa::Buffer::new().format(sum).as_bytes(), settings);
-    drop(hash);
-    context.changed(key);
-    context.event(EventClass::Hash, "hincrby", key);
-    context.reply.integer(sum);
-    Ok(())
+    reply.integer(sum);
+    Ok(Change::new(EventClass::Hash, "hincrby"))
+    })
 }
 
 pub(crate) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -38,19 +35,18 @@ pub(crate) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Argu
         return Err(INCREMENT_NOT_FINITE);
     }
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
-    let settings = context.settings();
-    let mut hash = context.keyspace.collection_mut::<Hash>(context.database_index, found);
-    let before = match hash.value(field) {
+    let (mut sum, mut expiry_ms) = (String::new(), None);
+context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
+let before = match hash.value(field) {
         Some(Element::Integer(integer)) => LongDouble::from_i64(integer),
         Some(Element::Bytes(bytes)) => LongDouble::parse(bytes).ok_or(NOT_A_FLOAT)?,
         None => LongDouble::from_i64(0),
     };
-    let sum = before.plus(&increment).and_then(|sum| sum.to_decimal()).ok_or(SUM_NOT_FINITE)?;
+    sum = before.plus(&increment).and_then(|sum| sum.to_decimal()).ok_or(SUM_NOT_FINITE)?;
     hash.set_and_keep_expiry(field, sum.as_bytes(), settings);
-    let expiry_ms = hash.expiry_ms(field);
-    drop(hash);
-    context.changed(key);
-    context.event(EventClass::Hash, "hincrbyfloat", key);
+    expiry_ms = hash.expiry_ms(field);
+    Ok(Change::new(EventClass::Hash, "hincrbyfloat"))
+    })?;
     // The result is propagated, because other nodes may compute with another precision.
     context.propagate_instead([b"HSET".as_slice(), key, field, sum.as_bytes()]);
     if let Some(at) = expiry_ms {

@@ -1,7 +1,7 @@
 //! PFDEBUG and PFSELFTEST.
 
-use super::{Corrupted, Encoding, dense, edit_vec, encoding_of, sketch, sparse};
-use crate::context::KeyContext;
+use super::{Corrupted, Encoding, dense, encoding_of, sketch, sparse};
+use crate::context::{Change, KeyContext};
 use crate::database::Found;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 
@@ -14,7 +14,7 @@ pub(crate) fn pfdebug(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let found = context.find_for_write(key).ok_or(NO_KEY)?;
     let encoding = encoding_of(context, found)?;
     // As in Redis, every subcommand changes the encoding of the string to `raw`.
-    edit_vec(context, Some(found), key, |_| Ok::<(), Corrupted>(()))?;
+    context.edit_string(Some(found), key, |_| Ok(Change::NONE))?;
     let found = context.find(key).ok_or(NO_KEY)?;
     let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
     if is("GETREG") {
@@ -43,8 +43,11 @@ fn make_dense(
     if encoding == Encoding::Dense {
         return Ok(false);
     }
-    edit_vec(context, Some(found), key, sketch::make_dense)?;
-    context.effects.dirty += 1;
+    let edited = context.edit_string(Some(found), key, |bytes| {
+        sketch::make_dense(bytes)?;
+        Ok(Change::QUIET.unobserved())
+    });
+    edited.map_err(|_| Corrupted)?;
     Ok(true)
 }
 

@@ -8,8 +8,7 @@ mod sketch;
 mod sparse;
 
 use super::Handler;
-use super::string::{edit_bytes_up_to, edit_vec, store_raw};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 use sketch::{Corrupted, Encoding, Registers};
@@ -36,29 +35,26 @@ pub(super) fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let key = arguments.take()?;
     let max_bytes = context.options.limits.hll_sparse_max_bytes;
     let found = context.find_for_write(key);
-    let updates = match found {
-        None => {
-            let mut bytes = sketch::empty();
-            let updates = add_all(&mut bytes, arguments, max_bytes)?;
-            sketch::forget_count(&mut bytes);
-            store_raw(context, None, key, bytes);
-            updates + 1
-        }
-        Some(found) if encoding_of(context, found)? == Encoding::Dense => {
-            edit_bytes_up_to(context, Some(found), key, sketch::DENSE_BYTES, |bytes| {
-                add_to_dense(bytes, arguments)
-            })
-        }
-        Some(found) => {
-            // The bytes may come from a client, so they are all checked before anything changes.
-            context.string(found)?.text().with_bytes(sketch::check_sparse)?;
-            edit_vec(context, Some(found), key, |bytes| add_all(bytes, arguments, max_bytes))?
-        }
+    let mut updates = 0;
+    let mut updated = |count: u64| {
+        updates = count as usize;
+        Ok(Change::new(EventClass::String, "pfadd").times(updates))
     };
-    if updates > 0 {
-        context.changed(key);
-        context.effects.dirty += updates - 1;
-        context.event(EventClass::String, "pfadd", key);
+    match found {
+        None => context.edit_string(None, key, |bytes| {
+            *bytes = sketch::empty();
+            let count = add_all(bytes, arguments, max_bytes)?;
+            sketch::forget_count(bytes);
+            updated(count + 1)
+        })?,
+        Some(at) if encoding_of(context, at)? == Encoding::Dense => {
+            context.edit_bytes(found, key, sketch::DENSE_BYTES, |bytes| updated(add_to_dense(bytes, arguments)))?;
+        }
+        Some(at) => {
+            // The bytes may come from a client, so they are all checked before anything changes.
+            context.string(at)?.text().with_bytes(sketch::check_sparse)?;
+            context.edit_string(found, key, |bytes| updated(add_all(bytes, arguments, max_bytes)?))?;
+        }
     }
     context.reply.integer(i64::from(updates > 0));
     Ok(())
@@ -104,12 +100,11 @@ pub(super) fn pfcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         Some(count) => count,
         None => {
             let count = context.string(found)?.text().with_bytes(sketch::count)?;
-            edit_bytes_up_to(context, Some(found), key, sketch::HEADER_BYTES, |bytes| {
+            // The stored count changes. So replicas and the append-only file receive the command, although it only reads.
+            context.edit_bytes(Some(found), key, sketch::HEADER_BYTES, |bytes| {
                 sketch::record_count(bytes, count);
-            });
-            // PFCOUNT has changed the stored count. So replicas and the append-only file receive the command, although it only
-            // reads.
-            context.changed(key);
+                Ok(Change::QUIET)
+            })?;
             count
         }
     };
@@ -137,7 +132,7 @@ pub(super) fn pfmerge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let key = arguments.take()?;
     let max_bytes = context.options.limits.hll_sparse_max_bytes;
     let found = context.find_for_write(key);
-    edit_vec(context, found, key, |bytes| {
+    context.edit_string(found, key, |bytes| {
         if bytes.is_empty() {
             *bytes = sketch::empty();
         }
@@ -146,11 +141,9 @@ pub(super) fn pfmerge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         }
         sketch::set_registers(bytes, &registers, max_bytes)?;
         sketch::forget_count(bytes);
-        Ok::<(), Corrupted>(())
-    })?;
-    context.changed(key);
-    context.event(EventClass::String, "pfadd", key);
-    context.reply.ok();
+        Ok(Change::new(EventClass::String, "pfadd"))
+})?;
+context.reply.ok();
     Ok(())
 }
 

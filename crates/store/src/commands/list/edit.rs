@@ -1,7 +1,7 @@
 //! Commands that change or remove elements anywhere in a list.
 
-use super::{index_of, range_of, take_element, tidy_up};
-use crate::context::{EventClass, KeyContext};
+use super::{index_of, range_of, take_element, shrink};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::list::End;
 use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -12,19 +12,17 @@ pub(crate) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let found = context.find_collection_for_write::<List>(key)?.ok_or(errors::NO_SUCH_KEY)?;
     let index = arguments.take_i64()?;
     let element = take_element(&mut arguments)?;
-    let limits = &context.options.limits;
-    let mut list = context.keyspace.collection_mut::<List>(context.database_index, found);
-    let index = index_of(index, list.len()).ok_or(INDEX_OUT_OF_RANGE)?;
+    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+let limits = settings.limits;
+let index = index_of(index, list.len()).ok_or(INDEX_OUT_OF_RANGE)?;
     // Redis converts the list as if the element were added to it. So even a shorter element makes a full list large.
     let old_length = list.get(index, |old| old.len()).unwrap_or(0);
     list.make_room(0, element.bytes.len().saturating_sub(old_length), limits);
     list.replace(index, element, limits);
     list.shrink(limits);
-    drop(list);
-    context.reply.ok();
-    context.changed(key);
-    context.event(EventClass::List, "lset", key);
-    Ok(())
+    reply.ok();
+Ok(Change::new(EventClass::List, "lset"))
+})
 }
 
 pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -34,18 +32,15 @@ pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         context.reply.ok();
         return Ok(());
     };
-    let mut list = context.keyspace.collection_mut::<List>(context.database_index, found);
-    let length = list.len();
+    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+let length = list.len();
     let (first, count) = range_of(start, stop, length).unwrap_or((length, 0));
     list.remove_range(first + count, length);
     list.remove_range(0, first);
-    drop(list);
-    context.event(EventClass::List, "ltrim", key);
-    tidy_up(context, found, key);
-    context.touched_in(context.database_index, key);
-    context.effects.dirty += (length - count) as u64;
-    context.reply.ok();
-    Ok(())
+    shrink(list, settings.limits);
+reply.ok();
+Ok(Change::new(EventClass::List, "ltrim").counted_as(length - count))
+})
 }
 
 pub(crate) fn lrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -58,15 +53,12 @@ pub(crate) fn lrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     };
     let from = if count < 0 { End::Tail } else { End::Head };
     let limit = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
-    let mut list = context.keyspace.collection_mut::<List>(context.database_index, found);
-    let removed = list.remove_equal(element, limit, from);
-    drop(list);
-    if removed > 0 {
-        context.effects.dirty += removed as u64 - 1;
-        context.changed(key);
-        context.event(EventClass::List, "lrem", key);
-        tidy_up(context, found, key);
-    }
-    context.reply.integer(removed as i64);
-    Ok(())
+    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+        let removed = list.remove_equal(element, limit, from);
+        if removed > 0 {
+            shrink(list, settings.limits);
+        }
+        reply.integer(removed as i64);
+        Ok(Change::new(EventClass::List, "lrem").times(removed))
+    })
 }

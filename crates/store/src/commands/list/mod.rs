@@ -93,42 +93,13 @@ fn reply_from_end(list: &List, end: End, count: usize, length: usize, reply: &mu
     list.visit_range(first, count, end.other(), |text| text.write_to(reply));
 }
 
-/// Finishes the removal of `count` elements from an end. Sends the events, and deletes the key if the list is empty.
-fn popped(
-    context: &mut KeyContext<'_, '_>,
-    (found, is_empty): (Found, bool),
-    key: &[u8],
-    end: End,
-    count: usize,
-) {
-    context.event(crate::context::EventClass::List, end.pop_event(), key);
-    if is_empty {
-        context.remove_if_empty::<List>(found, key);
-    }
-    if count > 0 {
-        context.effects.dirty += count as u64 - 1;
-        context.changed(key);
-    }
-}
 
-/// Finishes the removal of elements. Deletes the key if the list is empty. Otherwise the list may return to its compact
-/// encoding.
-fn tidy_up(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8]) {
-    let mut list = context.keyspace.collection_mut::<List>(context.database_index, found);
-    let is_empty = shrink(&mut list, &context.options.limits);
-    drop(list);
-    if is_empty {
-        context.remove_if_empty::<List>(found, key);
-    }
-}
 
-/// Returns the list to its compact encoding if it is small enough. True if the list is empty.
-fn shrink(list: &mut List, limits: &EncodingLimits) -> bool {
-    let is_empty = list.is_empty();
-    if !is_empty {
+/// Returns a list to its compact encoding if it is small enough.
+fn shrink(list: &mut List, limits: &EncodingLimits) {
+    if !list.is_empty() {
         list.shrink(limits);
     }
-    is_empty
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Commands that remove elements from an end.
 
-use super::{popped, reply_from_end, shrink, take_count, take_end};
-use crate::context::KeyContext;
+use super::{reply_from_end, shrink, take_count, take_end};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::types::list::End;
 use crate::types::{Collection, List};
@@ -42,14 +42,14 @@ fn pop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, end: End,
 }
 
 /// Removes one element and replies with it.
-pub(super) fn pop_one(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], end: End) {
-    let mut list = context.keyspace.collection_mut::<List>(context.database_index, found);
-    if list.pop(end, |text| text.write_to(context.reply)).is_none() {
-        context.reply.null();
-    }
-    let is_empty = shrink(&mut list, &context.options.limits);
-    drop(list);
-    popped(context, (found, is_empty), key, end, 1);
+pub(super) fn pop_one(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], end: End) -> Outcome {
+    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+        if list.pop(end, |text| text.write_to(reply)).is_none() {
+            reply.null();
+        }
+        shrink(list, settings.limits);
+        Ok(Change::new(EventClass::List, end.pop_event()))
+    })
 }
 
 /// Removes up to `count` elements and replies with an array of them. Returns their number.
@@ -59,16 +59,17 @@ pub(super) fn pop_array(
     key: &[u8],
     end: End,
     count: usize,
-) -> usize {
-    let mut list = context.keyspace.collection_mut::<List>(context.database_index, found);
-    let length = list.len();
+) -> Result<usize, ErrorReply> {
+    let length = context.keyspace.collection::<List>(context.database_index, found).len();
     let count = count.min(length);
-    reply_from_end(&list, end, count, length, context.reply);
-    list.remove_range(if end == End::Head { 0 } else { length - count }, count);
-    let is_empty = shrink(&mut list, &context.options.limits);
-    drop(list);
-    popped(context, (found, is_empty), key, end, count);
-    count
+    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+        reply_from_end(list, end, count, length, reply);
+        list.remove_range(if end == End::Head { 0 } else { length - count }, count);
+        shrink(list, settings.limits);
+        let change = Change::new(EventClass::List, end.pop_event()).counted_as(count);
+        Ok(if count == 0 { change.unobserved() } else { change })
+    })?;
+    Ok(count)
 }
 
 /// The arguments of LMPOP and BLMPOP.

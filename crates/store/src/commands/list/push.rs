@@ -1,7 +1,7 @@
 //! Commands that add elements.
 
 use super::take_element;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::list::{End, Needle};
 use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, Outcome, errors};
@@ -41,19 +41,14 @@ fn push(
     };
     let count = arguments.remaining();
     let bytes = arguments.rest().map(<[u8]>::len).sum();
-    let limits = &context.options.limits;
-    let mut entry = context.keyspace.collection_mut::<List>(context.database_index, found);
-    let list: &mut List = &mut entry;
-    list.make_room(count, bytes, limits);
-    while !arguments.is_empty() {
-        list.push(end, take_element(&mut arguments)?, limits);
-    }
-    context.reply.integer(list.len() as i64);
-    drop(entry);
-    context.effects.dirty += count.saturating_sub(1) as u64;
-    context.changed(key);
-    context.event(EventClass::List, end.push_event(), key);
-    Ok(())
+    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+        list.make_room(count, bytes, settings.limits);
+        while !arguments.is_empty() {
+            list.push(end, take_element(&mut arguments)?, settings.limits);
+        }
+        reply.integer(list.len() as i64);
+        Ok(Change::new(EventClass::List, end.push_event()).times(count))
+    })
 }
 
 pub(crate) fn linsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -71,9 +66,9 @@ pub(crate) fn linsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         context.reply.integer(0);
         return Ok(());
     };
-    let limits = &context.options.limits;
-    let mut list = context.keyspace.collection_mut::<List>(context.database_index, found);
-    // Redis converts the encoding before it searches for the pivot. So the encoding can change even if nothing is inserted.
+    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+let limits = settings.limits;
+// Redis converts the encoding before it searches for the pivot. So the encoding can change even if nothing is inserted.
     list.make_room(1, element.bytes.len(), limits);
     let needle = Needle::new(pivot);
     let mut index = 0;
@@ -85,13 +80,11 @@ pub(crate) fn linsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         ControlFlow::Continue(())
     });
     if search.is_continue() {
-        context.reply.integer(-1);
-        return Ok(());
+        reply.integer(-1);
+        return Ok(Change::NONE);
     }
     list.insert(index + usize::from(behind), element, limits);
-    context.reply.integer(list.len() as i64);
-    drop(list);
-    context.changed(key);
-    context.event(EventClass::List, "linsert", key);
-    Ok(())
+    reply.integer(list.len() as i64);
+    Ok(Change::new(EventClass::List, "linsert"))
+    })
 }

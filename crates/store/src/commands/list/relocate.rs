@@ -1,7 +1,7 @@
 //! Commands that move an element from one list to another.
 
-use super::{popped, shrink, take_end};
-use crate::context::{EventClass, KeyContext};
+use super::{shrink, take_end};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::{NewValue, Text};
 use crate::types::List;
@@ -46,39 +46,41 @@ pub(super) fn move_element(
 ) -> Outcome {
     // The destination is checked before anything changes, because it may have another type.
     let target = context.find_collection_for_write::<List>(destination)?;
-    let index = context.database_index;
     // If the destination has expired, its deletion may have moved the source.
     let found = context.find(source).unwrap_or(found);
-    let (bytes, shared) = take_out(&mut context.keyspace.collection_mut::<List>(index, found), from);
+    let (bytes, shared) = copy_end(&context.keyspace.collection::<List>(context.database_index, found), from);
     let element = match &shared {
         Some(shared) => NewElement { bytes: shared, shared: Some(shared) },
         None => NewElement::new(&bytes),
     };
-    let target = target.unwrap_or_else(|| context.insert(destination, NewValue::from(List::default()), None));
-    let limits = &context.options.limits;
-    let mut list = context.keyspace.collection_mut::<List>(index, target);
-    list.make_room(1, element.bytes.len(), limits);
-    list.push(to, element, limits);
-    drop(list);
-    context.touched_in(index, destination);
-    context.event(EventClass::List, to.push_event(), destination);
-    match &shared {
-        Some(shared) => context.reply.bulk_shared(shared),
-        None => context.reply.bulk(&bytes),
-    }
+    let is_rotation = source == destination;
+    let target = target.unwrap_or_else(|| context.create(destination, List::default()));
+    context.edit(target, destination, |list: &mut List, Editor { reply, settings, .. }| {
+        if is_rotation {
+            list.pop(from, |_| ());
+        }
+        list.make_room(1, element.bytes.len(), settings.limits);
+        list.push(to, element, settings.limits);
+        match &shared {
+            Some(shared) => reply.bulk_shared(shared),
+            None => reply.bulk(&bytes),
+        }
+        Ok(Change::new(EventClass::List, to.push_event()).counted_as(0))
+    })?;
     // If the destination is new, its insertion may have moved the source.
-    if let Some(found) = context.find(source) {
-        let mut list = context.keyspace.collection_mut::<List>(index, found);
-        let is_empty = shrink(&mut list, &context.options.limits);
-        drop(list);
-        popped(context, (found, is_empty), source, from, 1);
-    }
-    Ok(())
+    let found = context.find(source).unwrap_or(found);
+    context.edit(found, source, |list: &mut List, Editor { settings, .. }| {
+        if !is_rotation {
+            list.pop(from, |_| ());
+        }
+        shrink(list, settings.limits);
+        Ok(Change::new(EventClass::List, from.pop_event()))
+    })
 }
 
-/// Removes the element at an end and returns its bytes, or the shared block of a long element.
-fn take_out(list: &mut List, end: End) -> (Vec<u8>, Option<SharedBytes>) {
-    let taken = list.pop(end, |text| match text {
+/// The bytes of the element at an end, or the shared block of a long element.
+fn copy_end(list: &List, end: End) -> (Vec<u8>, Option<SharedBytes>) {
+    let taken = list.get(if end == End::Head { 0 } else { list.len() - 1 }, |text| match text {
         Text::Shared(bytes) => (Vec::new(), Some(bytes.clone())),
         text => (text.to_vec(), None),
     });

@@ -1,7 +1,7 @@
 //! Intersections, unions and differences of several sets.
 
 use crate::commands::reply_with_element;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::NewValue;
 use crate::keyspace::{CollectionRef, Keyspace};
@@ -17,7 +17,7 @@ const NEGATIVE_LIMIT: ErrorReply = ErrorReply::new("ERR LIMIT can't be negative"
 pub(crate) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
-    let sets = ascending(sets_of(context.keyspace, context.database_index, &found));
+    let sets = ascending(sets_of(&context.keyspace, context.database_index, &found));
     let length = context.reply.deferred();
     let mut count = 0;
     intersect(&sets, |member| {
@@ -47,7 +47,7 @@ pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Argume
         limit = number::parse_i64(arguments.take()?).filter(|limit| *limit >= 0).ok_or(NEGATIVE_LIMIT)?;
     }
     let found = find_sets(context, &keys)?;
-    let sets = ascending(sets_of(context.keyspace, context.database_index, &found));
+    let sets = ascending(sets_of(&context.keyspace, context.database_index, &found));
     let mut count = 0;
     intersect(&sets, |_| {
         count += 1;
@@ -62,7 +62,7 @@ pub(crate) fn sinterstore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
     let settings = context.settings();
-    let sets = ascending(sets_of(context.keyspace, context.database_index, &found));
+    let sets = ascending(sets_of(&context.keyspace, context.database_index, &found));
     let mut result = match sets.first().map(|set| &**set) {
         Some(Set::Integers(_)) => Set::default(),
         _ => Set::Packed(Listpack::new()),
@@ -80,7 +80,7 @@ pub(crate) fn sunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
     let settings = context.settings();
-    let sets = sets_of(context.keyspace, context.database_index, &found);
+    let sets = sets_of(&context.keyspace, context.database_index, &found);
     let mut present = sets.iter().flatten();
     match (present.next(), present.next()) {
         (None, _) => context.reply.set(0),
@@ -102,7 +102,7 @@ pub(crate) fn sunionstore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
     let settings = context.settings();
-    let sets = sets_of(context.keyspace, context.database_index, &found);
+    let sets = sets_of(&context.keyspace, context.database_index, &found);
     let result = unite(&sets, None, settings);
     drop(sets);
     store(context, destination, result, "sunionstore")
@@ -112,7 +112,7 @@ pub(crate) fn sdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
     let settings = context.settings();
-    let sets = sets_of(context.keyspace, context.database_index, &found);
+    let sets = sets_of(&context.keyspace, context.database_index, &found);
     let length = context.reply.deferred();
     let mut count = 0;
     subtract(Subtraction::of(&keys, sets), settings, |member| {
@@ -128,7 +128,7 @@ pub(crate) fn sdiffstore(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     let keys: Vec<&[u8]> = arguments.rest().collect();
     let found = find_sets(context, &keys)?;
     let settings = context.settings();
-    let sets = sets_of(context.keyspace, context.database_index, &found);
+    let sets = sets_of(&context.keyspace, context.database_index, &found);
     let result = match Subtraction::of(&keys, sets) {
         Subtraction::Each { first, others } => {
             let mut result = Set::default();
@@ -282,13 +282,9 @@ fn store(context: &mut KeyContext<'_, '_>, destination: &[u8], result: Set, even
     let found = context.find_for_write(destination);
     let length = result.len();
     if length > 0 {
-        context.store(found, destination, NewValue::from(result), Some(None));
-        context.changed(destination);
-        context.event(EventClass::Set, event, destination);
+        context.store(found, destination, NewValue::from(result), Some(None), Change::new(EventClass::Set, event));
     } else if let Some(found) = found {
-        context.remove(found);
-        context.changed(destination);
-        context.event(EventClass::Generic, "del", destination);
+        context.remove(found, destination, Change::DELETION);
     }
     context.reply.integer(length as i64);
     Ok(())

@@ -1,35 +1,22 @@
 //! Commands that put members in and take them out.
 
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::entry::NewValue;
 use crate::types::{Collection, Set, Type};
 use shoal_protocol::{Arguments, Outcome};
 
 pub(crate) fn sadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let settings = context.settings();
-    let found = match context.find_collection_for_write::<Set>(key)? {
-        Some(found) => found,
-        None => {
-            let first = arguments.peek().unwrap_or_default();
-            let set = Set::for_members(first, arguments.remaining(), settings);
-            context.insert(key, NewValue::from(set), None)
-        }
-    };
-    let mut set = context.keyspace.collection_mut::<Set>(context.database_index, found);
-    set.expect(arguments.remaining(), settings);
-    let mut added = 0;
-    for member in arguments.rest() {
-        added += u64::from(set.insert(member, settings));
-    }
-    drop(set);
-    if added > 0 {
-        context.changed(key);
-        context.effects.dirty += added - 1;
-        context.event(EventClass::Set, "sadd", key);
-    }
-    context.reply.integer(added as i64);
-    Ok(())
+    let found = context.find_collection_for_write::<Set>(key)?.unwrap_or_else(|| {
+        let first = arguments.peek().unwrap_or_default();
+        context.create(key, Set::for_members(first, arguments.remaining(), context.settings()))
+    });
+    context.edit(found, key, |set: &mut Set, Editor { reply, settings, .. }| {
+        set.expect(arguments.remaining(), settings);
+        let added = arguments.rest().filter(|member| set.insert(member, settings)).count();
+        reply.integer(added as i64);
+        Ok(Change::new(EventClass::Set, "sadd").times(added))
+    })
 }
 
 pub(crate) fn srem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -38,24 +25,11 @@ pub(crate) fn srem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         context.reply.integer(0);
         return Ok(());
     };
-    let settings = context.settings();
-    let mut set = context.keyspace.collection_mut::<Set>(context.database_index, found);
-    let mut removed = 0;
-    for member in arguments.rest() {
-        removed += u64::from(set.remove(member, settings));
-        if set.is_empty() {
-            break;
-        }
-    }
-    drop(set);
-    if removed > 0 {
-        context.changed(key);
-        context.effects.dirty += removed - 1;
-        context.event(EventClass::Set, "srem", key);
-        context.remove_if_empty::<Set>(found, key);
-    }
-    context.reply.integer(removed as i64);
-    Ok(())
+    context.edit(found, key, |set: &mut Set, Editor { reply, settings, .. }| {
+        let removed = arguments.rest().filter(|member| set.remove(member, settings)).count();
+        reply.integer(removed as i64);
+        Ok(Change::new(EventClass::Set, "srem").times(removed))
+    })
 }
 
 pub(crate) fn smove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -71,27 +45,17 @@ pub(crate) fn smove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     context.check_type(source, Type::Set)?;
     context.check_type(target, Type::Set)?;
     let Some(source) = source else { return Ok(()) };
-    let settings = context.settings();
-    let mut set = context.keyspace.collection_mut::<Set>(context.database_index, source);
-    let moves = if source_key == target_key { false } else { set.remove(member, settings) };
-    let is_member = moves || set.contains(member);
-    drop(set);
-    if moves {
-        context.event(EventClass::Set, "srem", source_key);
-        context.remove_if_empty::<Set>(source, source_key);
-        let target = match context.find(target_key) {
-            Some(target) => target,
-            None => context.insert(target_key, NewValue::from(Set::for_members(member, 1, settings)), None),
-        };
-        context.changed(source_key);
-        let mut set = context.keyspace.collection_mut::<Set>(context.database_index, target);
-        let added = set.insert(member, settings);
-        drop(set);
-        if added {
-            context.changed(target_key);
-            context.event(EventClass::Set, "sadd", target_key);
-        }
+    let mut moves = false;
+    context.edit(source, source_key, |set: &mut Set, Editor { reply, settings, .. }| {
+        moves = source_key != target_key && set.remove(member, settings);
+        reply.integer(i64::from(moves || set.contains(member)));
+        Ok(Change::new(EventClass::Set, "srem").times(usize::from(moves)))
+    })?;
+    if !moves {
+        return Ok(());
     }
-    context.reply.integer(i64::from(is_member));
-    Ok(())
+    let target = context.find(target_key).unwrap_or_else(|| context.create(target_key, Set::for_members(member, 1, context.settings())));
+    context.edit(target, target_key, |set: &mut Set, Editor { settings, .. }| {
+        Ok(Change::new(EventClass::Set, "sadd").times(usize::from(set.insert(member, settings))))
+    })
 }

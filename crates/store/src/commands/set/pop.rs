@@ -3,7 +3,7 @@
 //! The removed members are propagated as SREM, or as DEL if the set is empty afterwards.
 
 use crate::commands::reply_with_element;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::NewValue;
 use crate::sample::Selection;
@@ -32,16 +32,14 @@ fn pop_one(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Outcome {
         context.reply.null();
         return Ok(());
     };
-    let settings = context.settings();
-    let mut set = context.keyspace.collection_mut::<Set>(context.database_index, found);
-    let member = set.random(context.rng).map(Element::to_vec).unwrap_or_default();
-    set.remove(&member, settings);
-    drop(set);
-    context.event(EventClass::Set, "spop", key);
+    let mut member = Vec::new();
+    context.edit(found, key, |set: &mut Set, Editor { reply, rng, settings }| {
+        member = set.random(rng).map(Element::to_vec).unwrap_or_default();
+        set.remove(&member, settings);
+        reply.bulk(&member);
+        Ok(Change::new(EventClass::Set, "spop"))
+    })?;
     context.propagate_instead([b"SREM".as_slice(), key, &member]);
-    context.reply.bulk(&member);
-    context.remove_if_empty::<Set>(found, key);
-    context.changed(key);
     Ok(())
 }
 
@@ -58,17 +56,15 @@ fn pop_many(context: &mut KeyContext<'_, '_>, key: &[u8], arguments: &mut Argume
     if count >= length {
         let set = context.keyspace.collection::<Set>(context.database_index, found);
         set.iter().for_each(|member| reply_with_element(context.reply, member));
-        context.remove(found);
-        context.event(EventClass::Generic, "del", key);
+        drop(set);
+context.remove(found, key, Change::DELETION.times(length));
         let name = if context.options.lazy_server_del { b"UNLINK".as_slice() } else { b"DEL" };
         context.propagate_instead([name, key]);
     } else {
         let mut removals = Removals::new(key, context.effects.skip_propagation);
-        take_some(context, found, key, count, &mut removals);
+        take_some(context, found, key, count, &mut removals)?;
         removals.finish().into_iter().for_each(|request| context.propagate_request_instead(request));
     }
-    context.changed(key);
-    context.effects.dirty += count.min(length) as u64 - 1;
     Ok(())
 }
 
@@ -84,11 +80,11 @@ fn take_some(
     key: &[u8],
     count: usize,
     removals: &mut Removals<'_>,
-) {
-    let settings = context.settings();
-    let mut set = context.keyspace.collection_mut::<Set>(context.database_index, found);
-    let mut take = |member: Element<'_>| {
-        reply_with_element(context.reply, member);
+) -> Outcome {
+    let mut replacement = None;
+    context.edit(found, key, |set: &mut Set, Editor { reply, rng, settings }| {
+let mut take = |member: Element<'_>| {
+        reply_with_element(reply, member);
         removals.push(member);
     };
     let mut selection = Selection::new(set.len(), count);
@@ -97,7 +93,7 @@ fn take_some(
         Set::Integers(intset) => {
             let mut rest = Intset::new();
             for integer in intset.iter() {
-                if selection.takes(context.rng) {
+                if selection.takes(rng) {
                     take(Element::Integer(integer));
                 } else {
                     rest.insert(integer);
@@ -108,7 +104,7 @@ fn take_some(
         Set::Packed(listpack) => {
             let mut rest = Listpack::new();
             for member in listpack.iter() {
-                if selection.takes(context.rng) {
+                if selection.takes(rng) {
                     take(member);
                 } else {
                     rest.push_element(member);
@@ -118,21 +114,27 @@ fn take_some(
         }
         Set::Table(_) if rest_length * MOVE_FACTOR > count => {
             for _ in 0..count {
-                let Some(member) = set.random(context.rng).map(Element::to_vec) else { break };
+                let Some(member) = set.random(rng).map(Element::to_vec) else { break };
                 set.remove(&member, settings);
                 take(Element::Bytes(&member));
             }
         }
         Set::Table(_) => {
             let mut rest = Set::Packed(Listpack::new());
-            set.sample(rest_length, context.rng, |member| {
+            set.sample(rest_length, rng, |member| {
                 member.with_text(|text| rest.insert(text, settings));
             });
             set.iter().filter(|member| !rest.contains_element(*member)).for_each(take);
-            drop(set);
-            context.store(Some(found), key, NewValue::from(rest), None);
+            replacement = Some(rest);
         }
     }
+    Ok(Change::QUIET.times(count))
+    })?;
+    // The old table is freed in the background.
+    if let Some(rest) = replacement {
+        context.store(Some(found), key, NewValue::from(rest), None, Change::NONE);
+    }
+    Ok(())
 }
 
 /// The commands that propagate the removed members.

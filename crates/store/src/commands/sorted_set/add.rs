@@ -1,7 +1,6 @@
 //! ZADD and ZINCRBY.
 
-use super::changed_times;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::entry::NewValue;
 use crate::types::SortedSet;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -161,16 +160,19 @@ pub(in crate::commands) fn add_members<'q>(
         None => {
             let longest_bytes = members.peek().map_or(0, |(_, member)| member.len());
             let set = SortedSet::with_expected(count, longest_bytes, settings);
-            Some(context.insert(key, NewValue::from(set), None))
+            Some(context.create(key, set))
         }
     };
     let mut tally = Tally::default();
     if let Some(found) = found {
-        let mut set = context.keyspace.collection_mut::<SortedSet>(context.database_index, found);
+        context.edit(found, key, |set: &mut SortedSet, _| {
         set.expect(count, settings);
         for (score, member) in members {
             set.update(member, settings, |before| tally.decide(options, before, score));
         }
+        let event = if options.increments { "zincr" } else { "zadd" };
+        Ok(Change::new(EventClass::SortedSet, event).times((tally.added + tally.updated) as usize))
+        })?;
     }
     if tally.is_nan {
         return Err(NOT_A_NUMBER);
@@ -182,11 +184,6 @@ pub(in crate::commands) fn add_members<'q>(
             let changed = if options.count_changed { tally.updated } else { 0 };
             context.reply.integer((tally.added + changed) as i64);
         }
-    }
-    if tally.added + tally.updated > 0 {
-        changed_times(context, key, tally.added + tally.updated);
-        let event = if options.increments { "zincr" } else { "zadd" };
-        context.event(EventClass::SortedSet, event, key);
     }
     Ok(())
 }

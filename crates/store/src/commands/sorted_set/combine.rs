@@ -1,7 +1,7 @@
 //! Unions, intersections and differences of sorted sets and sets.
 
 use super::{begin_members, store, write_scored};
-use crate::context::KeyContext;
+use crate::context::{Change, EventClass, KeyContext};
 use crate::keyspace::CollectionRef;
 use crate::types::{Collection, Set, SortedSet, Type};
 use shoal_formats::listpack::Element;
@@ -250,7 +250,7 @@ fn store_members(
     let query = Query::take(context, &mut arguments, operation, Outlet::Store, name)?;
     let mut result = combine(context, &query, operation);
     result.shrink(context.settings());
-    store(context, destination, result, name);
+    store(context, destination, result, Change::new(EventClass::SortedSet, name));
     Ok(())
 }
 

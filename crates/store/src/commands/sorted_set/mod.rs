@@ -12,7 +12,7 @@ pub(super) mod scan;
 pub(super) use add::{AddOptions, add_members};
 
 use super::{Handler, reply_with_element};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::{Entry, NewValue};
 use crate::types::sorted_set::{Interval, LexBound, LexRange, ScoreBound, ScoreRange};
@@ -76,53 +76,30 @@ fn write_scored(reply: &mut Reply<'_>, member: Element<'_>, score: f64, with_sco
     }
 }
 
-/// Records several changes of a key.
-fn changed_times(context: &mut KeyContext<'_, '_>, key: &[u8], times: u64) {
-    context.changed(key);
-    context.effects.dirty += times.saturating_sub(1);
-}
 
-/// Removes the members in this range of indexes. Deletes the key if the set is empty afterwards. The caller sends the event
-/// of the command before that.
-fn remove_indexes(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], range: Range<usize>) {
-    let settings = context.settings();
-    let mut set = context.keyspace.collection_mut::<SortedSet>(context.database_index, found);
-    if range.len() == set.len() {
+/// Removes the members in this range of indexes. Deletes the key if the set is empty afterwards.
+fn remove_indexes(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], range: Range<usize>, event: &'static str) -> Outcome {
+    let count = range.len();
+    if count == context.keyspace.collection::<SortedSet>(context.database_index, found).len() {
         // The whole set is removed at once. A large set is freed in the background.
-        drop(set);
-        context.remove(found);
-        context.event(EventClass::Generic, "del", key);
-    } else {
-        set.remove_range(range, settings);
+        context.event(EventClass::SortedSet, event, key);
+        context.remove(found, key, Change::DELETION.times(count));
+        return Ok(());
     }
+    context.edit(found, key, |set: &mut SortedSet, Editor { settings, .. }| {
+        set.remove_range(range, settings);
+        Ok(Change::new(EventClass::SortedSet, event).times(count))
+    })
 }
 
 /// Stores a sorted set under a key, replacing any value, and replies with its length. An empty set deletes the key.
-pub(super) fn store(context: &mut KeyContext<'_, '_>, key: &[u8], set: SortedSet, event: &'static str) {
-    let found = context.find_for_write_in(context.database_index, key);
+pub(super) fn store(context: &mut KeyContext<'_, '_>, key: &[u8], set: SortedSet, change: Change) {
     let length = set.len();
-    match found {
-        Some(found) if length == 0 => {
-            context.remove(found);
-            context.changed(key);
-            context.event(EventClass::Generic, "del", key);
-        }
+    match context.find_for_write_in(context.database_index, key) {
+        Some(found) if length == 0 => context.remove(found, key, Change::DELETION),
         None if length == 0 => {}
-        found => {
-            match found {
-                Some(found) => {
-                    let mut entry = Entry::new(key, NewValue::from(set), None);
-                    entry.set_access(context.initial_access());
-                    let before = context.database_mut().replace(found, entry);
-                    context.keyspace.discard_entry(before);
-                }
-                None => {
-                    context.insert(key, NewValue::from(set), None);
-                }
-            }
-            context.changed(key);
-            context.event(EventClass::SortedSet, event, key);
-        }
+        Some(found) => context.replace(found, key, NewValue::from(set), change),
+        None => { context.store(None, key, NewValue::from(set), None, change); }
     }
     context.reply.integer(length as i64);
 }

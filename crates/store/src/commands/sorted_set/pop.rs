@@ -1,6 +1,6 @@
 //! Commands that remove the members with the lowest or highest scores. Some of them can block.
 
-use super::{changed_times, remove_indexes};
+use super::{remove_indexes};
 use crate::commands::reply_with_element;
 use crate::commands::timeout::timeout_ms;
 use crate::context::{Block, EventClass, KeyContext, TimeoutReply};
@@ -82,7 +82,7 @@ fn pop(
     end: End,
     count: usize,
     shape: Shape,
-) -> usize {
+) -> Result<usize, ErrorReply> {
     let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
     let length = set.len();
     let count = count.min(length);
@@ -109,10 +109,9 @@ fn pop(
         reply_with_element(reply, member);
         reply.double(score);
     }
-    context.event(EventClass::SortedSet, end.event(), key);
-    remove_indexes(context, found, key, range);
-    changed_times(context, key, count as u64);
-    count
+drop(set);
+remove_indexes(context, found, key, range, end.event())?;
+Ok(count)
 }
 
 pub(crate) fn bzpopmin(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {

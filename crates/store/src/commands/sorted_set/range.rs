@@ -1,7 +1,7 @@
 //! ZRANGE, the commands it replaces, and ZRANGESTORE.
 
 use super::{begin_members, index_range, lex_interval, score_interval, store, write_scored};
-use crate::context::KeyContext;
+use crate::context::{Change, EventClass, KeyContext};
 use crate::types::sorted_set::Interval;
 use crate::types::{Collection, SortedSet};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
@@ -167,6 +167,6 @@ pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
             member.with_text(|member| result.insert(member, score, settings));
         }
     }
-    store(context, destination, result, "zrangestore");
+    store(context, destination, result, Change::new(EventClass::SortedSet, "zrangestore"));
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! ZREM and the ZREMRANGE commands.
 
-use super::{changed_times, index_range, lex_interval, remove_indexes, score_interval};
-use crate::context::{EventClass, KeyContext};
+use super::{index_range, lex_interval, remove_indexes, score_interval};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::{Collection, SortedSet};
 use shoal_protocol::{Arguments, Outcome};
 use std::ops::Range;
@@ -12,23 +12,11 @@ pub(crate) fn zrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         context.reply.integer(0);
         return Ok(());
     };
-    let settings = context.settings();
-    let mut set = context.keyspace.collection_mut::<SortedSet>(context.database_index, found);
-    let mut removed = 0;
-    for member in arguments.rest() {
-        removed += u64::from(set.remove(member, settings).is_some());
-        if set.is_empty() {
-            break;
-        }
-    }
-    drop(set);
-    if removed > 0 {
-        context.event(EventClass::SortedSet, "zrem", key);
-        context.remove_if_empty::<SortedSet>(found, key);
-        changed_times(context, key, removed);
-    }
-    context.reply.integer(removed as i64);
-    Ok(())
+    context.edit(found, key, |set: &mut SortedSet, Editor { reply, settings, .. }| {
+        let removed = arguments.rest().filter_map(|member| set.remove(member, settings)).count();
+        reply.integer(removed as i64);
+        Ok(Change::new(EventClass::SortedSet, "zrem").times(removed))
+    })
 }
 
 pub(crate) fn zremrangebyrank(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -62,9 +50,7 @@ fn remove_range(
     let range = choose(&context.keyspace.collection::<SortedSet>(context.database_index, found));
     let removed = range.len();
     if removed > 0 {
-        context.event(EventClass::SortedSet, event, key);
-        remove_indexes(context, found, key, range);
-        changed_times(context, key, removed as u64);
+remove_indexes(context, found, key, range, event)?;
     }
     context.reply.integer(removed as i64);
     Ok(())

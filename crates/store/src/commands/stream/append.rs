@@ -2,7 +2,7 @@
 
 use super::delete;
 use super::ids::{self, WantedId};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::stream::{AppendError, References, Stream, StreamId, Trim, TrimTo};
 use shoal_protocol::request::Request;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors, number};
@@ -173,30 +173,32 @@ pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
         context.reply.null();
         return Ok(());
     }
-    let (id, found) = match found {
+    let (now_ms, store_options) = (context.now.unix_ms(), context.options);
+    let (change, mut id) = (Change::new(EventClass::Stream, "xadd"), StreamId::MIN);
+    let found = match found {
         Some(found) => {
-            let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-            (append(&mut stream, wanted, words, context.now.unix_ms(), context.options)?, found)
+            context.edit(found, key, |stream, _| {
+                id = append(stream, wanted, words, now_ms, store_options)?;
+                Ok(change)
+            })?;
+            found
         }
         None => {
             let mut stream = Stream::default();
-            let id = append(&mut stream, wanted, words, context.now.unix_ms(), context.options)?;
-            (id, context.insert(key, stream.into(), None))
+            id = append(&mut stream, wanted, words, now_ms, store_options)?;
+            context.store(None, key, stream.into(), None, change)
         }
     };
     let id_text = id.text();
     context.reply.bulk(&id_text);
-    context.changed(key);
-    context.event(EventClass::Stream, "xadd", key);
     let mut kept = None;
     if let Some(option) = options.trim {
-        let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-        let trimmed = stream.trim(option.trim, option.references);
-        kept = what_is_kept(&stream, option, request);
-        drop(stream);
-        if trimmed > 0 {
-            context.event(EventClass::Stream, "xtrim", key);
-        }
+        context.edit(found, key, |stream: &mut Stream, _| {
+            let trimmed = stream.trim(option.trim, option.references);
+            kept = what_is_kept(stream, option, request);
+            // The addition has already counted, and has informed the observers.
+            Ok(Change::new(EventClass::Stream, "xtrim").times(trimmed as usize).counted_as(0).unobserved())
+        })?;
     }
     let is_made = !matches!(wanted, WantedId::Exactly(_));
     if !context.effects.skip_propagation && (is_made || kept.is_some()) {
@@ -242,19 +244,16 @@ pub(crate) fn xtrim(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
         context.reply.integer(0);
         return Ok(());
     };
-    let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-    let trimmed = stream.trim(option.trim, option.references);
-    let kept = what_is_kept(&stream, option, request);
-    drop(stream);
-    if trimmed > 0 {
-        context.event(EventClass::Stream, "xtrim", key);
-        if kept.is_some() && !context.effects.skip_propagation {
-            propagate_rewritten(context, request, kept.as_ref(), None);
-        }
-        context.changed(key);
-        context.effects.dirty += trimmed - 1;
+    let mut kept = None;
+    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+        let trimmed = stream.trim(option.trim, option.references);
+        kept = what_is_kept(stream, option, request).filter(|_| trimmed > 0);
+        reply.integer(trimmed as i64);
+        Ok(Change::new(EventClass::Stream, "xtrim").times(trimmed as usize))
+    })?;
+    if kept.is_some() && !context.effects.skip_propagation {
+        propagate_rewritten(context, request, kept.as_ref(), None);
     }
-    context.reply.integer(trimmed as i64);
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! XDEL, and XDELEX and XACKDEL of Redis 8.2, which also deal with the references of consumer groups.
 
 use super::ids;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::types::stream::{Deletion, References, Stream};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
@@ -23,16 +23,11 @@ pub(crate) fn xdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         return Ok(());
     };
     let ids = arguments.rest().map(ids::strict).collect::<Result<Vec<_>, _>>()?;
-    let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-    let deleted = stream.log_mut().delete(&ids);
-    drop(stream);
-    if deleted > 0 {
-        context.changed(key);
-        context.event(EventClass::Stream, "xdel", key);
-        context.effects.dirty += deleted - 1;
-    }
-    context.reply.integer(deleted as i64);
-    Ok(())
+    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+        let deleted = stream.log_mut().delete(&ids);
+        reply.integer(deleted as i64);
+        Ok(Change::new(EventClass::Stream, "xdel").times(deleted as usize))
+    })
 }
 
 /// Reads an option about references.
@@ -93,32 +88,26 @@ fn delete_each(
         return Ok(());
     };
     let ids = ids.into_iter().map(ids::strict).collect::<Result<Vec<_>, _>>()?;
-    let (mut deleted, mut released) = (0, 0);
-    let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-    context.reply.array(ids.len());
-    for id in ids {
+    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+let (mut deleted, mut released) = (0, 0);
+reply.array(ids.len());
+for id in ids {
         if let Some(name) = group {
             if !stream.group_mut(name).is_some_and(|group| group.release(id)) {
-                context.reply.integer(NO_ENTRY);
-                continue;
+reply.integer(NO_ENTRY);
+continue;
             }
             released += 1;
         }
         let deletion = stream.delete(id, references);
-        deleted += u64::from(deletion == Deletion::Deleted);
-        released += u64::from(deletion == Deletion::Missing { was_pending: true });
-        context.reply.integer(match deletion {
+        deleted += usize::from(deletion == Deletion::Deleted);
+        released += usize::from(deletion == Deletion::Missing { was_pending: true });
+        reply.integer(match deletion {
             Deletion::Referenced => REFERENCED,
             Deletion::Missing { .. } if group.is_none() => NO_ENTRY,
             Deletion::Missing { .. } | Deletion::Deleted => DELETED,
         });
     }
-    drop(stream);
-    if deleted > 0 {
-        context.changed(key);
-        context.event(EventClass::Stream, "xdel", key);
-        context.effects.dirty += deleted - 1;
-    }
-    context.effects.dirty += released;
-    Ok(())
+    Ok(Change::new(EventClass::Stream, "xdel").times(deleted).counted_as(deleted + released))
+})
 }

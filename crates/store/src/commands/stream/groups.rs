@@ -2,7 +2,7 @@
 
 use super::{ids, no_group, now_ms, reply_lines, subcommand_syntax};
 use crate::Found;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::stream::{Group, Stream, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 
@@ -55,22 +55,16 @@ pub(crate) fn create(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         return Err(subcommand_syntax(&arguments));
     }
     let id = group_id(context, found, id, ids::strict)?;
-    let found = match found {
-        Some(found) => found,
-        None => {
-            context.touched_in(context.database_index, key);
-            context.insert(key, Stream::default().into(), None)
+    let (group, change) = (Group::new(id, options.entries_read), Change::new(EventClass::Stream, "xgroup-create"));
+    let change = if found.is_some() { change.unobserved() } else { change };
+    let found = found.unwrap_or_else(|| context.create(key, Stream::default()));
+    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+        if !stream.add_group(name, group) {
+            return Err(GROUP_EXISTS);
         }
-    };
-    let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-    if !stream.add_group(name, Group::new(id, options.entries_read)) {
-        return Err(GROUP_EXISTS);
-    }
-    drop(stream);
-    context.reply.ok();
-    context.effects.dirty += 1;
-    context.event(EventClass::Stream, "xgroup-create", key);
-    Ok(())
+        reply.ok();
+        Ok(change)
+    })
 }
 
 /// Reads the id of a group. `$` is the last id of the stream.
@@ -93,77 +87,62 @@ fn find_stream(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, Er
     context.find_collection_for_write::<Stream>(key)?.ok_or(NO_KEY)
 }
 
-/// Calls `change` with a group, which must exist.
-fn with_group<R>(
+/// Changes a group and replies with a number. `edit` returns that number, or `None` if nothing has changed.
+fn edit_group(
     context: &mut KeyContext<'_, '_>,
-    found: Found,
-    key: &[u8],
-    name: &[u8],
-    change: impl FnOnce(&mut Group) -> R,
-) -> Result<R, ErrorReply> {
-    let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-    stream.group_mut(name).map(change).ok_or_else(|| no_group(name, key))
+    (key, name): (&[u8], &[u8]),
+    event: &'static str,
+    edit: impl FnOnce(&mut Group) -> Option<i64>,
+) -> Outcome {
+    let found = find_stream(context, key)?;
+    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+        let number = edit(stream.group_mut(name).ok_or_else(|| no_group(name, key))?);
+        reply.integer(number.unwrap_or(0));
+        Ok(number.map_or(Change::NONE, |_| Change::new(EventClass::Stream, event).unobserved()))
+    })
 }
 
 pub(crate) fn set_id(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, id) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let options = Options::parse(arguments, false)?;
     let found = find_stream(context, key)?;
-    with_group(context, found, key, name, |_| ())?;
+    if context.keyspace.collection::<Stream>(context.database_index, found).group(name).is_none() {
+return Err(no_group(name, key));
+    }
     if !SET_ID_WORDS.contains(&arguments.request().len()) {
         return Err(subcommand_syntax(&arguments));
     }
     let id = group_id(context, Some(found), id, |word| ids::with_extremes(word, 0))?;
-    let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-    if let Some((log, group)) = stream.log_and_group_mut(name) {
+    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+if let Some((log, group)) = stream.log_and_group_mut(name) {
         (group.last_id, group.entries_read) = (id, options.entries_read);
         group.limit_entries_read(log);
     }
-    drop(stream);
-    context.reply.ok();
-    context.effects.dirty += 1;
-    context.event(EventClass::Stream, "xgroup-setid", key);
-    Ok(())
+    reply.ok();
+Ok(Change::new(EventClass::Stream, "xgroup-setid").unobserved())
+})
 }
 
 pub(crate) fn destroy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name) = (arguments.take()?, arguments.take()?);
     let found = find_stream(context, key)?;
-    let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-    let is_removed = stream.remove_group(name);
-    drop(stream);
-    if is_removed {
+    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+        let is_removed = stream.remove_group(name);
+        reply.integer(i64::from(is_removed));
         // Clients that wait for the group are notified of its deletion.
-        context.changed(key);
-        context.event(EventClass::Stream, "xgroup-destroy", key);
-    }
-    context.reply.integer(i64::from(is_removed));
-    Ok(())
+        Ok(Change::new(EventClass::Stream, "xgroup-destroy").times(usize::from(is_removed)))
+    })
 }
 
 pub(crate) fn create_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
-    let found = find_stream(context, key)?;
     let now_ms = now_ms(context);
-    let added = with_group(context, found, key, name, |group| group.add_consumer(consumer, now_ms))?;
-    if added.is_some() {
-        context.effects.dirty += 1;
-        context.event(EventClass::Stream, "xgroup-createconsumer", key);
-    }
-    context.reply.integer(i64::from(added.is_some()));
-    Ok(())
+    edit_group(context, (key, name), "xgroup-createconsumer", |group| group.add_consumer(consumer, now_ms).map(|_| 1))
 }
 
 pub(crate) fn delete_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
-    let found = find_stream(context, key)?;
-    let pending = with_group(context, found, key, name, |group| group.remove_consumer(consumer))?;
-    if pending.is_some() {
-        context.effects.dirty += 1;
-        context.event(EventClass::Stream, "xgroup-delconsumer", key);
-    }
-    context.reply.integer(pending.unwrap_or(0) as i64);
-    Ok(())
+    edit_group(context, (key, name), "xgroup-delconsumer", |group| group.remove_consumer(consumer).map(|pending| pending as i64))
 }
 
 pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {

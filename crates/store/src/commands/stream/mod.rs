@@ -12,7 +12,7 @@ pub(super) mod read;
 
 use super::{Handler, reply_with_element};
 use crate::Found;
-use crate::context::{EventClass, KeyContext, Propagation};
+use crate::context::{Change, Editor, EventClass, KeyContext, Propagation};
 use crate::types::stream::{ConsumerId, Group, Pending, Stream, StreamEntry, StreamId};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest, Reply};
 
@@ -94,25 +94,18 @@ impl<'q> GroupTarget<'q> {
         context: &mut KeyContext<'_, '_>,
         change: impl FnOnce(&mut Parts<'_, '_, 'q>) -> R,
     ) -> Option<R> {
-        let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, self.found);
-        let (log, group) = stream.log_and_group_mut(self.name)?;
-        let mut parts = Parts {
-            log,
-            group,
-            reply: context.reply,
-            key: self.key,
-            name: self.name,
-            requests: Vec::new(),
-            skip_propagation: context.effects.skip_propagation,
-            dirty: 0,
-        };
-        let outcome = change(&mut parts);
-        let Parts { requests, dirty, .. } = parts;
-        drop(stream);
-        context.effects.dirty += dirty;
+        let (skip_propagation, mut done) = (context.effects.skip_propagation, None);
+        let edited = context.edit(self.found, self.key, |stream: &mut Stream, Editor { reply, .. }| {
+            let Some((log, group)) = stream.log_and_group_mut(self.name) else { return Ok(Change::NONE) };
+            let (key, name) = (self.key, self.name);
+            let mut parts = Parts { log, group, reply, key, name, requests: Vec::new(), skip_propagation, dirty: 0 };
+            done = Some((change(&mut parts), parts.requests));
+            Ok(Change::QUIET.times(parts.dirty as usize).unobserved())
+        });
+        let (outcome, requests) = edited.ok().and(done)?;
         requests.into_iter().for_each(|request| context.propagate_request_instead(request));
         Some(outcome)
-    }
+}
 
     /// Returns the consumer with this name, and creates it if necessary.
     fn consumer(&self, context: &mut KeyContext<'_, '_>, name: &[u8]) -> Option<ConsumerId> {

@@ -1,7 +1,7 @@
 //! XACK and XPENDING.
 
 use super::{ids, no_key_or_group, now_ms};
-use crate::context::KeyContext;
+use crate::context::{Change, KeyContext};
 use crate::types::stream::{Group, Pending, Stream, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 
@@ -9,13 +9,14 @@ pub(crate) fn xack(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let (key, name) = (arguments.take()?, arguments.take()?);
     let mut released = 0;
     if let Some(found) = context.find_collection::<Stream>(key)? {
-        let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-        if let Some(group) = stream.group_mut(name) {
-            let ids = arguments.rest().map(ids::strict).collect::<Result<Vec<_>, _>>()?;
-            released = ids.into_iter().filter(|id| group.release(*id)).count();
-        }
+        context.edit(found, key, |stream: &mut Stream, _| {
+            if let Some(group) = stream.group_mut(name) {
+                let ids = arguments.rest().map(ids::strict).collect::<Result<Vec<_>, _>>()?;
+                released = ids.into_iter().filter(|id| group.release(*id)).count();
+            }
+            Ok(Change::QUIET.times(released).unobserved())
+        })?;
     }
-    context.effects.dirty += released as u64;
     context.reply.integer(released as i64);
     Ok(())
 }

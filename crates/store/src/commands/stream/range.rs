@@ -1,7 +1,7 @@
 //! Commands for the entries of a stream: XRANGE, XREVRANGE, XLEN and XSETID.
 
 use super::{ids, reply_entries};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::stream::{Stream, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
@@ -84,8 +84,8 @@ pub(crate) fn xsetid(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         }
     }
     let found = context.find_collection_for_write::<Stream>(key)?.ok_or(errors::NO_SUCH_KEY)?;
-    let mut stream = context.keyspace.collection_mut::<Stream>(context.database_index, found);
-    let log = stream.log_mut();
+    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+let log = stream.log_mut();
     if id < log.history().max_deleted_id {
         return Err(BELOW_DELETED);
     }
@@ -98,9 +98,7 @@ pub(crate) fn xsetid(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     // A maximum deleted id of 0-0 keeps the current value.
     log.set_ids(id, entries_added, max_deleted_id.filter(|id| *id != StreamId::MIN));
     stream.limit_entries_read();
-    drop(stream);
-    context.reply.ok();
-    context.effects.dirty += 1;
-    context.event(EventClass::Stream, "xsetid", key);
-    Ok(())
+    reply.ok();
+Ok(Change::new(EventClass::Stream, "xsetid").unobserved())
+})
 }

@@ -13,7 +13,7 @@ pub(crate) fn get(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
 pub(crate) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     context.reply.array(arguments.remaining());
     let mut keys = KeysAhead::new(arguments.rest());
-    while let Some(key) = keys.next(context.database_mut()) {
+    while let Some(key) = keys.next(context) {
         match context.find_for_read(key) {
             Some(found) if context.string(found).is_ok() => context.reply_value(found),
             _ => context.reply.null(),
@@ -80,25 +80,25 @@ fn range_of(bytes: &[u8], start: i64, end: i64) -> &[u8] {
 }
 
 /// The change that GETEX makes to the expiry.
-enum Change<'q> {
+enum ExpiryChange<'q> {
     Nothing,
     Persist,
     Expire(ExpiryArgument<'q>),
 }
 
-fn getex_option<'q>(arguments: &mut Arguments<'q>) -> Result<Change<'q>, ErrorReply> {
-    let mut change = Change::Nothing;
+fn getex_option<'q>(arguments: &mut Arguments<'q>) -> Result<ExpiryChange<'q>, ErrorReply> {
+    let mut change = ExpiryChange::Nothing;
     while let Some(word) = arguments.take_optional() {
         let unit = ExpiryUnit::from_option(word);
         change = match (change, unit) {
-            (Change::Nothing | Change::Persist, None) if word.eq_ignore_ascii_case(b"PERSIST") => {
-                Change::Persist
+            (ExpiryChange::Nothing | ExpiryChange::Persist, None) if word.eq_ignore_ascii_case(b"PERSIST") => {
+                ExpiryChange::Persist
             }
-            (Change::Nothing, Some(unit)) => {
-                Change::Expire(ExpiryArgument { unit, number: arguments.take()? })
+            (ExpiryChange::Nothing, Some(unit)) => {
+                ExpiryChange::Expire(ExpiryArgument { unit, number: arguments.take()? })
             }
-            (Change::Expire(before), Some(unit)) if before.unit == unit => {
-                Change::Expire(ExpiryArgument { unit, number: arguments.take()? })
+            (ExpiryChange::Expire(before), Some(unit)) if before.unit == unit => {
+                ExpiryChange::Expire(ExpiryArgument { unit, number: arguments.take()? })
             }
             _ => return Err(errors::SYNTAX),
         };
@@ -115,7 +115,7 @@ pub(crate) fn getex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     };
     context.string(found)?;
     let expiry = match change {
-        Change::Expire(expiry) => Some((expiry.unit, expiry.to_unix_ms(context.now, "getex")?)),
+        ExpiryChange::Expire(expiry) => Some((expiry.unit, expiry.to_unix_ms(context.now, "getex")?)),
         _ => None,
     };
     context.reply_value(found);
@@ -124,20 +124,16 @@ pub(crate) fn getex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
             delete_after_read(context, found, key)
         }
         Some((_, at)) => {
-            context.database_mut().set_expiry(found, Some(at));
+            context.set_expiry(found, key, Some(at));
             let digits = itoa::Buffer::new().format(at).to_owned();
             context.propagate_instead([b"PEXPIREAT".as_slice(), key, digits.as_bytes()]);
-            context.event(EventClass::Generic, "expire", key);
-            context.changed(key);
             Ok(())
         }
-        None if matches!(change, Change::Persist)
+        None if matches!(change, ExpiryChange::Persist)
             && context.database().entry(found).expiry_ms().is_some() =>
         {
-            context.database_mut().set_expiry(found, None);
+            context.set_expiry(found, key, None);
             context.propagate_instead([b"PERSIST".as_slice(), key]);
-            context.event(EventClass::Generic, "persist", key);
-            context.changed(key);
             Ok(())
         }
         None => Ok(()),

@@ -9,11 +9,10 @@ pub(super) mod lcs;
 pub(super) mod number;
 pub(super) mod set;
 
-pub(super) use edit::{edit_bytes_up_to, edit_vec};
 
 use super::Handler;
 use crate::Found;
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, KeyContext};
 use crate::entry::{INLINE_MAX_BYTES, NewValue};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, SharedBytes};
 use std::sync::Arc;
@@ -55,22 +54,12 @@ fn reply_with_string(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Opt
     Ok(found)
 }
 
-/// Stores a string that was built from parts. Its encoding stays `raw`.
-pub(super) fn store_raw(context: &mut KeyContext<'_, '_>, found: Option<Found>, key: &[u8], bytes: Vec<u8>) {
-    if bytes.len() <= INLINE_MAX_BYTES {
-        context.store(found, key, NewValue::RawBytes(&bytes), None);
-    } else {
-        context.store(found, key, NewValue::Shared(Arc::new(bytes)), None);
-    }
-}
 
 /// Deletes a key after its string was read. The deletion is propagated as DEL or UNLINK.
 fn delete_after_read(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8]) -> Outcome {
-    context.remove(found);
+    context.remove(found, key, Change::DELETION);
     let name = if context.options.lazy_user_del { b"UNLINK".as_slice() } else { b"DEL" };
     context.propagate_instead([name, key]);
-    context.event(EventClass::Generic, "del", key);
-    context.changed(key);
     Ok(())
 }
 

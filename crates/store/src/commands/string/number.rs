@@ -1,6 +1,6 @@
 //! Commands that use strings as numbers.
 
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::entry::{NewValue, Text};
 use crate::long_double::LongDouble;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
@@ -39,9 +39,7 @@ fn add(context: &mut KeyContext<'_, '_>, key: &[u8], increment: i64) -> Outcome 
         None => 0,
     };
     let sum = before.checked_add(increment).ok_or(errors::OVERFLOW)?;
-    context.store(found, key, NewValue::Integer(sum), None);
-    context.changed(key);
-    context.event(EventClass::String, "incrby", key);
+    context.store(found, key, NewValue::Integer(sum), None, Change::new(EventClass::String, "incrby"));
     context.reply.integer(sum);
     Ok(())
 }
@@ -60,9 +58,7 @@ pub(crate) fn incrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     .ok_or(errors::NOT_A_FLOAT)?;
     let increment = LongDouble::parse(arguments.take()?).ok_or(errors::NOT_A_FLOAT)?;
     let sum = before.plus(&increment).and_then(|sum| sum.to_decimal()).ok_or(NOT_FINITE)?;
-    context.store(found, key, NewValue::Bytes(sum.as_bytes()), None);
-    context.changed(key);
-    context.event(EventClass::String, "incrbyfloat", key);
+    context.store(found, key, NewValue::Bytes(sum.as_bytes()), None, Change::new(EventClass::String, "incrbyfloat"));
     context.reply.bulk(sum.as_bytes());
     // The result is propagated, because other machines may round differently.
     context.propagate_instead([b"SET".as_slice(), key, sum.as_bytes(), b"KEEPTTL"]);

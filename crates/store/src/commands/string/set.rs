@@ -2,7 +2,7 @@
 
 use super::{ValueArgument, reply_with_string};
 use crate::commands::expiry::{ExpiryArgument, ExpiryUnit};
-use crate::context::{EventClass, KeyContext};
+use crate::context::{Change, EventClass, KeyContext};
 use crate::prefetch::KeysAhead;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors, number};
 
@@ -141,9 +141,7 @@ fn set_with(
         }
         return Ok(false);
     }
-    context.store(found, key, value.to_value(), if options.keep_expiry { None } else { Some(expiry_ms) });
-    context.changed(key);
-    context.event(EventClass::String, "set", key);
+    context.store(found, key, value.to_value(), if options.keep_expiry { None } else { Some(expiry_ms) }, Change::new(EventClass::String, "set"));
     if let Some(expiry_ms) = expiry_ms {
         context.event(EventClass::Generic, "expire", key);
         // The effect of an absolute expiry does not depend on the time when the command runs.
@@ -176,9 +174,7 @@ pub(crate) fn getset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let value = ValueArgument::take(&mut arguments)?;
     reply_with_string(context, key)?;
     let found = context.find_for_write(key);
-    context.store(found, key, value.to_value(), Some(None));
-    context.changed(key);
-    context.event(EventClass::String, "set", key);
+    context.store(found, key, value.to_value(), Some(None), Change::new(EventClass::String, "set"));
     context.propagate_instead([b"SET".as_slice(), key, value.bytes]);
     Ok(())
 }
@@ -273,13 +269,11 @@ fn set_pairs(
     let request = arguments.request();
     let first = request.len() - arguments.remaining();
     let mut keys = KeysAhead::new((0..count).map(|pair| request.argument(first + 2 * pair)));
-    while let Some(key) = keys.next(context.database_mut()) {
+    while let Some(key) = keys.next(context) {
         arguments.take()?;
         let value = ValueArgument::take(&mut arguments)?;
         let found = context.find_for_write(key);
-        context.store(found, key, value.to_value(), expiry);
-        context.changed(key);
-        context.event(EventClass::String, "set", key);
+        context.store(found, key, value.to_value(), expiry, Change::new(EventClass::String, "set"));
         if let Some(Some(_)) = expiry {
             context.event(EventClass::Generic, "expire", key);
         }

@@ -1,111 +1,48 @@
-//! The context in which the handler of a data command runs.
+//! The context in which the handler of a data command runs. It is the only way for a handler to change keys, and records each change.
+
+mod effects;
+mod options;
+
+pub use effects::{Block, Change, Effects, EventClass, KeyEvent, Propagation, TimeoutReply};
+pub use options::{EncodingLimits, StoreOptions};
 
 use crate::database::{Database, Found};
-use crate::entry::{Entry, NewValue};
+use crate::entry::{Entry, INLINE_MAX_BYTES, NewValue};
 use crate::keyspace::{Keyspace, StringRef};
-use crate::snapshot::BadValue;
 use crate::table::Item;
 use crate::types::{Collection, Hash, Settings, Type};
-use shoal_protocol::{ErrorReply, OwnedRequest, Reply, errors};
+use shoal_protocol::{ErrorReply, Outcome, OwnedRequest, Reply, errors};
 use shoal_state_machine::{Now, Rng};
+use std::sync::Arc;
 
-/// A class of keyspace events, as the letters of `notify-keyspace-events` choose them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventClass {
-    Generic,
-    String,
-    List,
-    Set,
-    Hash,
-    SortedSet,
-    Expired,
-    Evicted,
-    Stream,
-    KeyMiss,
-    New,
-}
+/// The result of a function that edits a value. With an error, the value must be unchanged.
+pub type Edited = Result<Change, ErrorReply>;
 
-/// An event on a key, for keyspace notifications.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyEvent {
-    pub class: EventClass,
-    /// The name of the event: `set`, `del`, `expire`, …
-    pub name: &'static str,
-    pub database: usize,
-    pub key: Vec<u8>,
-}
+/// The keys, as a handler sees them: it can only read.
+#[derive(Debug)]
+pub struct Keys<'a>(&'a mut Keyspace);
 
-/// The form in which a write command reaches replicas and the append-only file.
-#[derive(Clone, Debug, Default)]
-pub enum Propagation {
-    /// The command as the client sent it.
-    #[default]
-    Verbatim,
-    /// These commands replace the client's command. They have the same effect on every node.
-    Instead(Vec<OwnedRequest>),
-}
-
-/// The effects of a command, collected for the caller. The value is reused for the next command.
-#[derive(Debug, Default)]
-pub struct Effects {
-    /// The number of changes. A command without changes is not propagated.
-    pub dirty: u64,
-    /// The form in which the command is propagated.
-    pub propagation: Propagation,
-    /// Deletions of expired keys that the command found, as `(database, command)`. They are propagated before the command.
-    pub expired_deletions: Vec<(usize, OwnedRequest)>,
-    /// Keys that changed, collected if `track_changed_keys` is set.
-    pub changed_keys: Vec<(usize, Vec<u8>)>,
-    /// Databases that were emptied or swapped.
-    pub changed_databases: Vec<usize>,
-    /// Events, collected if `track_events` is set.
-    pub events: Vec<KeyEvent>,
-    /// A client watches keys.
-    pub track_changed_keys: bool,
-    /// Keyspace events have a receiver.
-    pub track_events: bool,
-    /// No replica and no append-only file receives effects. Commands skip recording them.
-    pub skip_propagation: bool,
-    /// Keys that reads found.
-    pub hits: u64,
-    /// Keys that reads did not find.
-    pub misses: u64,
-    /// Keys that were found expired and deleted.
-    pub expired: u64,
-    /// Fields of hashes that were found expired and deleted.
-    pub expired_fields: u64,
-    /// The command found no data and must block. It has written no reply.
-    pub block: Option<Block>,
-    /// The reason why a payload was refused, for the log. The client receives a shorter message.
-    pub refusal: Option<BadValue>,
-}
-
-impl Effects {
-    /// Clears the effects of the last command. Keeps the settings and the allocated memory.
-    #[inline]
-    pub fn reset(&mut self) {
-        self.dirty = 0;
-        if !matches!(self.propagation, Propagation::Verbatim) {
-            self.propagation = Propagation::Verbatim;
-        }
-        // Most commands leave all of them empty.
-        let kept = self.expired_deletions.len()
-            | self.changed_keys.len()
-            | self.changed_databases.len()
-            | self.events.len();
-        if kept > 0 {
-            self.expired_deletions.clear();
-            self.changed_keys.clear();
-            self.changed_databases.clear();
-            self.events.clear();
-        }
-        self.hits = 0;
-        self.misses = 0;
-        self.expired = 0;
-        self.expired_fields = 0;
-        self.block = None;
-        self.refusal = None;
+impl<'a> From<&'a mut Keyspace> for Keys<'a> {
+    fn from(keyspace: &'a mut Keyspace) -> Self {
+        Self(keyspace)
     }
+}
+
+impl std::ops::Deref for Keys<'_> {
+    type Target = Keyspace;
+
+    #[inline]
+    fn deref(&self) -> &Keyspace {
+        self.0
+    }
+}
+
+/// The parts of the context that a handler can use while it edits a collection.
+#[derive(Debug)]
+pub struct Editor<'a, 'r> {
+    pub reply: &'a mut Reply<'r>,
+    pub rng: &'a mut Rng,
+    pub settings: Settings<'a>,
 }
 
 /// The properties of the client that change the visible data or the reply.
@@ -136,134 +73,12 @@ impl Access {
     }
 }
 
-/// Settings of the store that commands need.
-#[derive(Clone, Copy, Debug)]
-pub struct StoreOptions {
-    /// `maxmemory-policy` is one of the LFU policies. The access clock holds a counter.
-    pub lfu: bool,
-    /// `maxmemory` is set, with an LRU or LFU policy. Redis does not share integer objects then, because each needs its own
-    /// access clock.
-    pub own_integers: bool,
-    pub lfu_log_factor: u32,
-    /// `lfu-decay-time` in minutes.
-    pub lfu_decay_minutes: u32,
-    /// `proto-max-bulk-len`: the maximum length of a string.
-    pub max_string_bytes: usize,
-    /// The newest RDB version of data that leaves the node. 10 is readable for Redis 7.0. 12 and 80 write the expiries of hash
-    /// fields in the format of Redis 7.4 or of Valkey 9.
-    pub rdb_version: u16,
-    /// `sanitize-dump-payload`: RESTORE checks every byte of a payload.
-    pub sanitize_payload: bool,
-    /// `rdbcompression`.
-    pub compress: bool,
-    /// Lazy freeing by UNLINK and, with `lazyfree-lazy-user-del`, by DEL.
-    pub lazy_user_del: bool,
-    /// `lazyfree-lazy-server-del`.
-    pub lazy_server_del: bool,
-    /// `lazyfree-lazy-user-flush`.
-    pub lazy_user_flush: bool,
-    /// `lazyfree-lazy-expire`: replicas receive UNLINK instead of DEL for expired keys.
-    pub lazy_expire: bool,
-    /// RESTORE does not check the checksum. This is for debugging.
-    pub skip_checksum: bool,
-    /// The limits at which collections change their encoding.
-    pub limits: EncodingLimits,
-}
-
-/// The limits at which collections change their encoding. The directives have the same names.
-#[derive(Clone, Copy, Debug)]
-pub struct EncodingLimits {
-    /// `list-max-listpack-size`: the maximum number of elements in a node of a list. Values from -1 to -5 limit the bytes to 4
-    /// to 64 KiB instead.
-    pub list_max_listpack_size: i32,
-    /// `list-compress-depth`: the number of uncompressed nodes at each end of a list. 0 disables compression.
-    pub list_compress_depth: u32,
-    pub set_max_intset_entries: usize,
-    pub set_max_listpack_entries: usize,
-    pub set_max_listpack_value_bytes: usize,
-    /// `hash-max-listpack-entries`: the number of fields.
-    pub hash_max_listpack_entries: usize,
-    pub hash_max_listpack_value_bytes: usize,
-    /// `zset-max-listpack-entries`: the number of members.
-    pub zset_max_listpack_entries: usize,
-    pub zset_max_listpack_value_bytes: usize,
-    pub stream_node_max_bytes: usize,
-    pub stream_node_max_entries: usize,
-    pub hll_sparse_max_bytes: usize,
-    /// List elements above this size have their own node. 0 uses the size limit of nodes. This is for debugging.
-    pub quicklist_packed_threshold_bytes: usize,
-}
-
-impl Default for EncodingLimits {
-    fn default() -> Self {
-        Self {
-            list_max_listpack_size: -2,
-            list_compress_depth: 0,
-            set_max_intset_entries: 512,
-            set_max_listpack_entries: 128,
-            set_max_listpack_value_bytes: 64,
-            hash_max_listpack_entries: 512,
-            hash_max_listpack_value_bytes: 64,
-            zset_max_listpack_entries: 128,
-            zset_max_listpack_value_bytes: 64,
-            stream_node_max_bytes: 4096,
-            stream_node_max_entries: 100,
-            hll_sparse_max_bytes: 3000,
-            quicklist_packed_threshold_bytes: 0,
-        }
-    }
-}
-
-/// The condition that a blocked client waits for.
-#[derive(Clone, Debug)]
-pub struct Block {
-    /// The keys in the selected database, in the order in which they are checked.
-    pub keys: Vec<Vec<u8>>,
-    /// The type that a key must hold.
-    pub kind: Type,
-    /// The timeout in milliseconds; 0 for no timeout.
-    pub timeout_ms: u64,
-    pub on_timeout: TimeoutReply,
-    /// The command to retry when one of the keys changes. `None` retries the client's request.
-    pub retry: Option<OwnedRequest>,
-    /// A retry also happens when a key is deleted or gets another type (XREADGROUP).
-    pub until_key_goes: bool,
-}
-
-/// The reply when a blocking command times out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TimeoutReply {
-    NullArray,
-    Null,
-}
-
-impl Default for StoreOptions {
-    fn default() -> Self {
-        Self {
-            lfu: false,
-            own_integers: false,
-            lfu_log_factor: 10,
-            lfu_decay_minutes: 1,
-            max_string_bytes: 512 * 1024 * 1024,
-            rdb_version: 11,
-            sanitize_payload: false,
-            compress: true,
-            lazy_user_del: false,
-            lazy_server_del: false,
-            lazy_user_flush: false,
-            lazy_expire: false,
-            skip_checksum: false,
-            limits: EncodingLimits::default(),
-        }
-    }
-}
-
 /// The context of one running command.
 #[derive(Debug)]
 pub struct KeyContext<'a, 'r> {
     /// The time, constant during the command.
     pub now: Now,
-    pub keyspace: &'a mut Keyspace,
+    pub keyspace: Keys<'a>,
     /// The client's selected database.
     pub database_index: usize,
     pub reply: &'a mut Reply<'r>,
@@ -275,14 +90,18 @@ pub struct KeyContext<'a, 'r> {
     pub rng: &'a mut Rng,
 }
 
-impl<'a> KeyContext<'a, '_> {
+impl<'a, 'r> KeyContext<'a, 'r> {
     pub fn database(&self) -> &Database {
         self.keyspace.database(self.database_index)
     }
 
-    /// The selected database, to be changed.
-    pub fn database_mut(&mut self) -> &mut Database {
-        self.keyspace.database_mut(self.database_index)
+    /// Prefetches the memory of the next keys. Returns their number.
+    pub(crate) fn prefetch<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> usize {
+        self.database_mut().prefetch(keys)
+    }
+
+    fn database_mut(&mut self) -> &mut Database {
+        self.keyspace.0.database_mut(self.database_index)
     }
 
     /// The settings with which collections choose their encoding.
@@ -345,7 +164,7 @@ impl<'a> KeyContext<'a, '_> {
 
     #[inline]
     fn look_up(&mut self, database_index: usize, key: &[u8], for_write: bool) -> Option<Found> {
-        let found = self.keyspace.database_mut(database_index).look_up(key)?;
+        let found = self.keyspace.0.database_mut(database_index).look_up(key)?;
         let database = self.keyspace.database(database_index);
         if database.expiring_len() > 0 && self.is_expired(database.entry(found).expiry_ms()) {
             if for_write || !self.access.on_replica {
@@ -364,8 +183,7 @@ impl<'a> KeyContext<'a, '_> {
             let name = if self.options.lazy_expire { b"UNLINK".as_slice() } else { b"DEL" };
             self.effects.expired_deletions.push((database_index, OwnedRequest::new([name, key])));
         }
-        self.event_in(database_index, EventClass::Expired, "expired", key);
-        self.touched_in(database_index, key);
+        self.record_in(database_index, key, Change::new(EventClass::Expired, "expired").counted_as(0));
     }
 
     /// Updates the access clock of an entry.
@@ -418,7 +236,7 @@ impl<'a> KeyContext<'a, '_> {
         self.check_type(found, T::TYPE)
     }
 
-    /// Finds a collection for a write, see [`KeyContext::find_for_write`]. [`Keyspace::collection_mut`] returns its value.
+    /// Finds a collection for a write, see [`KeyContext::find_for_write`]. [`KeyContext::edit`] changes it.
     ///
     /// # Errors
     /// The key holds another type.
@@ -442,7 +260,7 @@ impl<'a> KeyContext<'a, '_> {
     pub fn find_or_insert<T: Collection>(&mut self, key: &[u8]) -> Result<Found, ErrorReply> {
         match self.find_collection_for_write::<T>(key)? {
             Some(found) => Ok(found),
-            None => Ok(self.insert(key, NewValue::from(T::default()), None)),
+            None => Ok(self.create(key, T::default())),
         }
     }
 
@@ -479,7 +297,7 @@ impl<'a> KeyContext<'a, '_> {
         let is_due = |name: &&[u8]| hash.expiry_ms(name).is_some_and(|at| at <= now_ms);
         let due: Vec<Vec<u8>> = fields.filter(is_due).map(<[u8]>::to_vec).collect();
         let settings = self.settings();
-        let mut hash = self.keyspace.collection_mut::<Hash>(self.database_index, found);
+        let mut hash = self.keyspace.0.collection_mut::<Hash>(self.database_index, found);
         for name in &due {
             hash.remove(name, settings);
         }
@@ -499,7 +317,7 @@ impl<'a> KeyContext<'a, '_> {
     ) -> Result<Found, ErrorReply> {
         match self.find_hash_for_write(key, fields)? {
             Some(found) => Ok(found),
-            None => Ok(self.insert(key, NewValue::from(Hash::default()), None)),
+            None => Ok(self.create(key, Hash::default())),
         }
     }
 
@@ -534,7 +352,7 @@ impl<'a> KeyContext<'a, '_> {
 
     fn remove_due_fields(&mut self, found: Found, limit: usize) -> Vec<Vec<u8>> {
         let (now_ms, settings, mut gone) = (self.fields_now_ms(), self.settings(), Vec::new());
-        let mut hash = self.keyspace.collection_mut::<Hash>(self.database_index, found);
+        let mut hash = self.keyspace.0.collection_mut::<Hash>(self.database_index, found);
         hash.remove_due(now_ms, limit, settings, |name| gone.push(name.to_vec()));
         gone
     }
@@ -548,9 +366,9 @@ impl<'a> KeyContext<'a, '_> {
                 self.effects.expired_deletions.push((self.database_index, request));
             }
         }
-        self.event(EventClass::Hash, "hexpired", key);
-        self.touched_in(self.database_index, key);
-        if self.remove_if_empty::<Hash>(found, key) {
+        self.record(key, Change::new(EventClass::Hash, "hexpired").counted_as(0));
+        if self.keyspace.collection::<Hash>(self.database_index, found).is_empty() {
+            self.remove_empty(found, key);
             return false;
         }
         self.database_mut().record_field_expiries(found);
@@ -569,14 +387,91 @@ impl<'a> KeyContext<'a, '_> {
         }
     }
 
-    /// Deletes a key if its collection is empty, and records the `del` event. Returns false if the collection is not empty.
-    pub fn remove_if_empty<T: Collection>(&mut self, found: Found, key: &[u8]) -> bool {
-        let is_empty = self.keyspace.collection::<T>(self.database_index, found).is_empty();
+    /// Changes a collection, records the change, and deletes the key if no element is left.
+    ///
+    /// # Errors
+    /// The error of `edit`.
+    #[inline]
+    pub fn edit<T: Collection>(&mut self, found: Found, key: &[u8], edit: impl FnOnce(&mut T, Editor<'_, 'r>) -> Edited) -> Outcome {
+        let editor = Editor { settings: self.settings(), reply: self.reply, rng: self.rng };
+        let mut entry = self.keyspace.0.collection_mut::<T>(self.database_index, found);
+        let collection: &mut T = &mut entry;
+        let edited = edit(collection, editor);
+        let is_empty = T::TYPE != Type::Stream && collection.is_empty();
+        drop(entry);
+        self.record(key, edited?);
         if is_empty {
-            self.remove(found);
-            self.event(EventClass::Generic, "del", key);
+            self.remove_empty(found, key);
         }
-        is_empty
+        Ok(())
+    }
+
+    fn remove_empty(&mut self, found: Found, key: &[u8]) {
+        self.remove(found, key, Change::DELETION.counted_as(0).unobserved());
+    }
+
+    /// Tells the search for expired fields that the expiries in a hash have changed.
+    pub fn reschedule_fields(&mut self, key: &[u8]) {
+        if let Some(found) = self.database().find(key) {
+            self.database_mut().record_field_expiries(found);
+        }
+    }
+
+    /// Changes the bytes of a string, extended with zeros to at least `length`. See [`KeyContext::edit_string`].
+    ///
+    /// # Errors
+    /// The error of `edit`.
+    pub fn edit_bytes(&mut self, found: Option<Found>, key: &[u8], length: usize, edit: impl FnOnce(&mut [u8]) -> Edited) -> Outcome {
+        if let Some(found) = found {
+            let mut entry = self.database_mut().entry_mut(found);
+            if let Some(bytes) = entry.bytes_mut().filter(|bytes| bytes.len() >= length) {
+                let change = edit(bytes)?;
+                drop(entry);
+                self.record(key, change);
+                return Ok(());
+            }
+        }
+        self.edit_string(found, key, |bytes| {
+            crate::growth::extend_with_zeros(bytes, length);
+            edit(bytes)
+        })
+    }
+
+    /// Changes a string and records the change. A missing key is created. The encoding is `raw` afterwards.
+    ///
+    /// # Errors
+    /// The error of `edit`.
+    pub fn edit_string(&mut self, found: Option<Found>, key: &[u8], edit: impl FnOnce(&mut Vec<u8>) -> Edited) -> Outcome {
+        let mut bytes = Vec::new();
+        if let Some(found) = found {
+            let mut entry = self.database_mut().entry_mut(found);
+            if let Some(shared) = entry.shared_mut() {
+                let change = edit(Arc::make_mut(shared))?;
+                drop(entry);
+                self.record(key, change);
+                return Ok(());
+            }
+            drop(entry);
+            bytes = self.keyspace.string(self.database_index, found).text().to_vec();
+        }
+        let change = edit(&mut bytes)?;
+        self.store_raw(found, key, bytes, None, change);
+        Ok(())
+    }
+
+    /// Like [`KeyContext::store`], for a string that was built from parts. Its encoding stays `raw`.
+    pub fn store_raw(&mut self, found: Option<Found>, key: &[u8], bytes: Vec<u8>, expiry: Option<Option<u64>>, change: Change) {
+        if bytes.len() <= INLINE_MAX_BYTES {
+            self.store(found, key, NewValue::RawBytes(&bytes), expiry, change);
+        } else {
+            self.store(found, key, NewValue::Shared(Arc::new(bytes)), expiry, change);
+        }
+    }
+
+    /// Sets or removes the expiry of a key, with the event `expire` or `persist`.
+    pub fn set_expiry(&mut self, found: Found, key: &[u8], expiry_ms: Option<u64>) {
+        self.database_mut().set_expiry(found, expiry_ms);
+        self.record(key, Change::new(EventClass::Generic, if expiry_ms.is_some() { "expire" } else { "persist" }));
     }
 
     /// Blocks the client until one of the keys has the required data. If blocking is not allowed, replies as after a timeout.
@@ -591,27 +486,62 @@ impl<'a> KeyContext<'a, '_> {
         }
     }
 
-    /// Inserts an entry for a key that does not exist.
-    pub fn insert(&mut self, key: &[u8], value: NewValue<'_>, expiry_ms: Option<u64>) -> Found {
+    /// Inserts an empty collection for a key that does not exist. [`KeyContext::edit`] must follow.
+    pub fn create<T: Collection>(&mut self, key: &[u8], empty: T) -> Found {
+        debug_assert!(empty.is_empty());
+        self.insert(key, NewValue::from(empty), None)
+    }
+
+    fn insert(&mut self, key: &[u8], value: NewValue<'_>, expiry_ms: Option<u64>) -> Found {
         let mut entry = Entry::new(key, value, expiry_ms);
         entry.set_access(self.initial_access());
-        self.event(EventClass::New, "new", key);
-        let database = self.database_mut();
+        self.insert_entry(self.database_index, key, entry)
+    }
+
+    #[inline]
+    fn insert_entry(&mut self, database_index: usize, key: &[u8], entry: Entry) -> Found {
+        self.event_in(database_index, EventClass::New, "new", key);
+        let database = self.keyspace.0.database_mut(database_index);
         let place = database.hashed(key);
         database.insert(place, entry)
     }
 
-    /// Inserts an entry into a database that does not have its key.
-    pub fn put(&mut self, database_index: usize, entry: Entry) -> Found {
-        self.event_in(database_index, EventClass::New, "new", entry.key());
-        let database = self.keyspace.database_mut(database_index);
-        let place = database.hashed(entry.key());
-        database.insert(place, entry)
+    /// Inserts the entry of `key` as a new key. `taken` is the entry that has this name in that database now.
+    pub fn put(&mut self, (database_index, key): (usize, &[u8]), taken: Option<Found>, entry: Entry, change: Change) {
+        taken.into_iter().for_each(|taken| self.remove_from(database_index, taken));
+        self.insert_entry(database_index, key, entry);
+        self.record_in(database_index, key, change);
+    }
+
+    /// Gives a key another name or database, and overwrites `taken` there. `events` are those of the old and the new key.
+    pub fn relocate(&mut self, key: &[u8], (database_index, name): (usize, &[u8]), taken: Option<Found>, events: [&'static str; 2]) {
+        taken.into_iter().for_each(|taken| self.remove_from(database_index, taken));
+        let Some(found) = self.database().find(key) else { return };
+        let entry = self.take(self.database_index, found);
+        self.insert_entry(database_index, name, if name == key { entry } else { entry.renamed(name) });
+        self.record(key, Change::new(EventClass::Generic, events[0]));
+        self.record_in(database_index, name, Change::new(EventClass::Generic, events[1]).counted_as(0));
+    }
+
+    /// Replaces the value of a key. The key loses its expiry and its access clock.
+    pub fn replace(&mut self, found: Found, key: &[u8], value: NewValue<'_>, change: Change) {
+        let mut entry = Entry::new(key, value, None);
+        entry.set_access(self.initial_access());
+        let before = self.database_mut().replace(found, entry);
+        self.keyspace.0.discard_entry(before);
+        self.record(key, change);
     }
 
     /// Sets the value of a key in the selected database. `found` is the existing entry, if there is one. With `expiry` `None`
     /// the key keeps its expiry. Otherwise `expiry` sets or removes it.
-    pub fn store(
+    #[inline]
+    pub fn store(&mut self, found: Option<Found>, key: &[u8], value: NewValue<'_>, expiry: Option<Option<u64>>, change: Change) -> Found {
+        let found = self.set_value(found, key, value, expiry);
+        self.record(key, change);
+        found
+    }
+
+    fn set_value(
         &mut self,
         found: Option<Found>,
         key: &[u8],
@@ -620,7 +550,7 @@ impl<'a> KeyContext<'a, '_> {
     ) -> Found {
         let Some(found) = found else { return self.insert(key, value, expiry.flatten()) };
         let clock = (!self.options.lfu).then(|| crate::access::lru_clock(self.now));
-        let database = self.keyspace.database_mut(self.database_index);
+        let database = self.keyspace.0.database_mut(self.database_index);
         let mut entry = database.entry_mut(found);
         if let Some(clock) = clock {
             entry.set_access(clock);
@@ -640,47 +570,102 @@ impl<'a> KeyContext<'a, '_> {
             replacement.set_access(entry.access());
             drop(entry);
             let old = database.replace(found, replacement);
-            self.keyspace.discard_entry(old);
+            self.keyspace.0.discard_entry(old);
         }
         found
     }
 
-    /// Removes an entry from the selected database and discards it.
-    pub fn remove(&mut self, found: Found) {
+    /// Deletes a key of the selected database.
+    pub fn remove(&mut self, found: Found, key: &[u8], change: Change) {
         self.remove_from(self.database_index, found);
+        self.record(key, change);
     }
 
-    /// Like [`KeyContext::remove`], but in another database.
-    pub fn remove_from(&mut self, database_index: usize, found: Found) {
-        let keep_size = self.keyspace.keeps_size();
-        let entry = self.keyspace.database_mut(database_index).remove(found, keep_size);
-        self.keyspace.discard_entry(entry);
+    /// Deletes a key of any database. The caller decides when its memory is freed, see [`KeyContext::discard`].
+    pub fn take_out(&mut self, database_index: usize, key: &[u8], change: Change) -> Option<Entry> {
+        let found = self.keyspace.database(database_index).find(key)?;
+        self.record_in(database_index, key, change);
+        Some(self.take(database_index, found))
     }
 
-    /// Records a change of a key in the selected database. Counts the change and notifies clients that watch the key.
-    #[inline]
-    pub fn changed(&mut self, key: &[u8]) {
-        self.effects.dirty += 1;
-        self.touched_in(self.database_index, key);
+    /// Frees an entry, in the background if that takes long.
+    pub fn discard(&mut self, entry: Entry) {
+        self.keyspace.0.discard_entry(entry);
     }
 
-    /// Records a changed key for the clients that watch it.
-    #[inline]
-    pub fn touched_in(&mut self, database_index: usize, key: &[u8]) {
-        if self.effects.track_changed_keys {
-            self.effects.changed_keys.push((database_index, key.to_vec()));
+    /// Deletes at most `limit` keys of a slot, without events. Returns their names.
+    pub fn remove_slot(&mut self, slot: u16, limit: usize) -> Vec<Vec<u8>> {
+        let mut keys: Vec<Vec<u8>> = Vec::new();
+        self.database().slot_entries(slot, limit, |entry| keys.push(entry.key().to_vec()));
+        if self.database().slot_len(slot) <= limit {
+            let garbage = self.database_mut().clear_slot(slot);
+            self.keyspace.0.discard(garbage);
+        }
+        for key in &keys {
+            self.database().find(key).into_iter().for_each(|found| self.remove_from(self.database_index, found));
+            self.record(key, Change::QUIET);
+        }
+        keys
+    }
+
+    /// Empties a database. Unless `frees_at_once`, its memory is freed in the background.
+    pub fn flush(&mut self, index: usize, frees_at_once: bool) {
+        let length = self.keyspace.database(index).len();
+        if length == 0 {
+            return;
+        }
+        self.effects.dirty += length as u64;
+        self.effects.changed_databases.push(index);
+        if frees_at_once {
+            drop(self.keyspace.0.database_mut(index).clear());
+        } else {
+            self.keyspace.0.clear(index);
         }
     }
 
-    /// Records an event on a key of the selected database.
+    /// Exchanges the content of two databases.
+    pub fn swap(&mut self, first: usize, second: usize) {
+        if first != second {
+            self.keyspace.0.swap(first, second);
+            self.effects.changed_databases.extend([first, second]);
+        }
+        self.effects.dirty += 1;
+    }
+
+    fn remove_from(&mut self, database_index: usize, found: Found) {
+        let entry = self.take(database_index, found);
+        self.discard(entry);
+    }
+
+    fn take(&mut self, database_index: usize, found: Found) -> Entry {
+        let keep_size = self.keyspace.keeps_size();
+        self.keyspace.0.database_mut(database_index).remove(found, keep_size)
+    }
+
+    #[inline]
+    fn record(&mut self, key: &[u8], change: Change) {
+        self.record_in(self.database_index, key, change);
+    }
+
+    #[inline]
+    fn record_in(&mut self, database_index: usize, key: &[u8], change: Change) {
+        self.effects.dirty += change.count;
+        if change.is_observed && self.effects.track_changed_keys {
+            self.effects.changed_keys.push((database_index, key.to_vec()));
+        }
+        if let Some((class, name)) = change.event {
+            self.event_in(database_index, class, name, key);
+        }
+    }
+
+    /// Records a further event on a key of the selected database.
     #[inline]
     pub fn event(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
         self.event_in(self.database_index, class, name, key);
     }
 
-    /// Records an event on a key of another database.
     #[inline]
-    pub fn event_in(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
+    fn event_in(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
         if self.effects.track_events {
             self.effects.events.push(KeyEvent { class, name, database, key: key.to_vec() });
         }

@@ -1,0 +1,167 @@
+//! What a command has done, for the node: changes, events, and the form for replicas.
+
+use crate::snapshot::BadValue;
+use crate::types::Type;
+use shoal_protocol::OwnedRequest;
+
+/// How a command has changed a key. No method of [`super::KeyContext`] changes a value without one.
+#[derive(Clone, Copy, Debug)]
+#[must_use]
+pub struct Change {
+    /// The number for [`Effects::dirty`].
+    pub(super) count: u64,
+    pub(super) event: Option<(EventClass, &'static str)>,
+    /// Clients that watch, track or wait for the key learn of it.
+    pub(super) is_observed: bool,
+}
+
+impl Change {
+    /// The value is the same as before. Only its encoding may differ.
+    pub const NONE: Self = Self { count: 0, event: None, is_observed: false };
+    /// A change without a keyspace event.
+    pub const QUIET: Self = Self { count: 1, event: None, is_observed: true };
+    pub const DELETION: Self = Self::new(EventClass::Generic, "del");
+
+    /// One change, with its keyspace event.
+    pub const fn new(class: EventClass, event: &'static str) -> Self {
+        Self { event: Some((class, event)), ..Self::QUIET }
+    }
+
+    /// The change of `count` elements. With 0, nothing has changed.
+    pub const fn times(self, count: usize) -> Self {
+        if count == 0 { Self::NONE } else { self.counted_as(count) }
+    }
+
+    /// Like [`Change::times`], but observers and subscribers learn of it with 0 too.
+    pub const fn counted_as(self, count: usize) -> Self {
+        Self { count: count as u64, ..self }
+    }
+
+    /// As in Redis, a change of consumer groups does not abort a transaction that watches the stream.
+    pub const fn unobserved(self) -> Self {
+        Self { is_observed: false, ..self }
+    }
+}
+
+/// A class of keyspace events, as the letters of `notify-keyspace-events` choose them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventClass {
+    Generic,
+    String,
+    List,
+    Set,
+    Hash,
+    SortedSet,
+    Expired,
+    Evicted,
+    Stream,
+    KeyMiss,
+    New,
+}
+
+/// An event on a key, for keyspace notifications.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyEvent {
+    pub class: EventClass,
+    /// The name of the event: `set`, `del`, `expire`, …
+    pub name: &'static str,
+    pub database: usize,
+    pub key: Vec<u8>,
+}
+
+/// The form in which a write command reaches replicas and the append-only file.
+#[derive(Clone, Debug, Default)]
+pub enum Propagation {
+    /// The command as the client sent it.
+    #[default]
+    Verbatim,
+    /// These commands replace the client's command. They have the same effect on every node.
+    Instead(Vec<OwnedRequest>),
+}
+
+/// The effects of a command, collected for the caller. The value is reused for the next command.
+#[derive(Debug, Default)]
+pub struct Effects {
+    /// The number of changes. A command without changes is not propagated.
+    pub dirty: u64,
+    /// The form in which the command is propagated.
+    pub propagation: Propagation,
+    /// Deletions of expired keys that the command found, as `(database, command)`. They are propagated before the command.
+    pub expired_deletions: Vec<(usize, OwnedRequest)>,
+    /// Keys that changed, collected if `track_changed_keys` is set.
+    pub changed_keys: Vec<(usize, Vec<u8>)>,
+    /// Databases that were emptied or swapped.
+    pub changed_databases: Vec<usize>,
+    /// Events, collected if `track_events` is set.
+    pub events: Vec<KeyEvent>,
+    /// A client watches keys.
+    pub track_changed_keys: bool,
+    /// Keyspace events have a receiver.
+    pub track_events: bool,
+    /// No replica and no append-only file receives effects. Commands skip recording them.
+    pub skip_propagation: bool,
+    /// Keys that reads found.
+    pub hits: u64,
+    /// Keys that reads did not find.
+    pub misses: u64,
+    /// Keys that were found expired and deleted.
+    pub expired: u64,
+    /// Fields of hashes that were found expired and deleted.
+    pub expired_fields: u64,
+    /// The command found no data and must block. It has written no reply.
+    pub block: Option<Block>,
+    /// The reason why a payload was refused, for the log. The client receives a shorter message.
+    pub refusal: Option<BadValue>,
+}
+
+impl Effects {
+    /// Clears the effects of the last command. Keeps the settings and the allocated memory.
+    #[inline]
+    pub fn reset(&mut self) {
+        self.dirty = 0;
+        if !matches!(self.propagation, Propagation::Verbatim) {
+            self.propagation = Propagation::Verbatim;
+        }
+        // Most commands leave all of them empty.
+        let kept = self.expired_deletions.len()
+            | self.changed_keys.len()
+            | self.changed_databases.len()
+            | self.events.len();
+        if kept > 0 {
+            self.expired_deletions.clear();
+            self.changed_keys.clear();
+            self.changed_databases.clear();
+            self.events.clear();
+        }
+        self.hits = 0;
+        self.misses = 0;
+        self.expired = 0;
+        self.expired_fields = 0;
+        self.block = None;
+        self.refusal = None;
+    }
+}
+
+/// The condition that a blocked client waits for.
+#[derive(Clone, Debug)]
+pub struct Block {
+    /// The keys in the selected database, in the order in which they are checked.
+    pub keys: Vec<Vec<u8>>,
+    /// The type that a key must hold.
+    pub kind: Type,
+    /// The timeout in milliseconds; 0 for no timeout.
+    pub timeout_ms: u64,
+    pub on_timeout: TimeoutReply,
+    /// The command to retry when one of the keys changes. `None` retries the client's request.
+    pub retry: Option<OwnedRequest>,
+    /// A retry also happens when a key is deleted or gets another type (XREADGROUP).
+    pub until_key_goes: bool,
+}
+
+/// The reply when a blocking command times out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeoutReply {
+    NullArray,
+    Null,
+}
+

@@ -1,0 +1,101 @@
+//! The settings of the store.
+
+/// Settings of the store that commands need.
+#[derive(Clone, Copy, Debug)]
+pub struct StoreOptions {
+    /// `maxmemory-policy` is one of the LFU policies. The access clock holds a counter.
+    pub lfu: bool,
+    /// `maxmemory` is set, with an LRU or LFU policy. Redis does not share integer objects then, because each needs its own
+    /// access clock.
+    pub own_integers: bool,
+    pub lfu_log_factor: u32,
+    /// `lfu-decay-time` in minutes.
+    pub lfu_decay_minutes: u32,
+    /// `proto-max-bulk-len`: the maximum length of a string.
+    pub max_string_bytes: usize,
+    /// The newest RDB version of data that leaves the node. 10 is readable for Redis 7.0. 12 and 80 write the expiries of hash
+    /// fields in the format of Redis 7.4 or of Valkey 9.
+    pub rdb_version: u16,
+    /// `sanitize-dump-payload`: RESTORE checks every byte of a payload.
+    pub sanitize_payload: bool,
+    /// `rdbcompression`.
+    pub compress: bool,
+    /// Lazy freeing by UNLINK and, with `lazyfree-lazy-user-del`, by DEL.
+    pub lazy_user_del: bool,
+    /// `lazyfree-lazy-server-del`.
+    pub lazy_server_del: bool,
+    /// `lazyfree-lazy-user-flush`.
+    pub lazy_user_flush: bool,
+    /// `lazyfree-lazy-expire`: replicas receive UNLINK instead of DEL for expired keys.
+    pub lazy_expire: bool,
+    /// RESTORE does not check the checksum. This is for debugging.
+    pub skip_checksum: bool,
+    /// The limits at which collections change their encoding.
+    pub limits: EncodingLimits,
+}
+
+/// The limits at which collections change their encoding. The directives have the same names.
+#[derive(Clone, Copy, Debug)]
+pub struct EncodingLimits {
+    /// `list-max-listpack-size`: the maximum number of elements in a node of a list. Values from -1 to -5 limit the bytes to 4
+    /// to 64 KiB instead.
+    pub list_max_listpack_size: i32,
+    /// `list-compress-depth`: the number of uncompressed nodes at each end of a list. 0 disables compression.
+    pub list_compress_depth: u32,
+    pub set_max_intset_entries: usize,
+    pub set_max_listpack_entries: usize,
+    pub set_max_listpack_value_bytes: usize,
+    /// `hash-max-listpack-entries`: the number of fields.
+    pub hash_max_listpack_entries: usize,
+    pub hash_max_listpack_value_bytes: usize,
+    /// `zset-max-listpack-entries`: the number of members.
+    pub zset_max_listpack_entries: usize,
+    pub zset_max_listpack_value_bytes: usize,
+    pub stream_node_max_bytes: usize,
+    pub stream_node_max_entries: usize,
+    pub hll_sparse_max_bytes: usize,
+    /// List elements above this size have their own node. 0 uses the size limit of nodes. This is for debugging.
+    pub quicklist_packed_threshold_bytes: usize,
+}
+
+impl Default for EncodingLimits {
+    fn default() -> Self {
+        Self {
+            list_max_listpack_size: -2,
+            list_compress_depth: 0,
+            set_max_intset_entries: 512,
+            set_max_listpack_entries: 128,
+            set_max_listpack_value_bytes: 64,
+            hash_max_listpack_entries: 512,
+            hash_max_listpack_value_bytes: 64,
+            zset_max_listpack_entries: 128,
+            zset_max_listpack_value_bytes: 64,
+            stream_node_max_bytes: 4096,
+            stream_node_max_entries: 100,
+            hll_sparse_max_bytes: 3000,
+            quicklist_packed_threshold_bytes: 0,
+        }
+    }
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        Self {
+            lfu: false,
+            own_integers: false,
+            lfu_log_factor: 10,
+            lfu_decay_minutes: 1,
+            max_string_bytes: 512 * 1024 * 1024,
+            rdb_version: 11,
+            sanitize_payload: false,
+            compress: true,
+            lazy_user_del: false,
+            lazy_server_del: false,
+            lazy_user_flush: false,
+            lazy_expire: false,
+            skip_checksum: false,
+            limits: EncodingLimits::default(),
+        }
+    }
+}
+
