@@ -16,7 +16,9 @@
 
 mod limits;
 mod refused_snapshots;
+mod refusal;
 mod replicas;
+mod sharing;
 
 pub(crate) use replicas::{Replica, WithoutKeys};
 
@@ -26,14 +28,11 @@ use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::persistence::{Aof, Persistence};
 use refused_snapshots::RefusedSnapshots;
 use replicas::{ReplicaTable, Stage};
-use shoal_cluster::NodeFlags;
-use shoal_cluster::view::NodeFacts;
-use shoal_formats::rdb::{
-    VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, VERSION_OF_REDIS_7_4, version_to_write,
-};
+use refusal::log_refusal;
+use sharing::{is_enough_for_snapshot, joinable_origin, rdb_version_for};
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::Choice;
-use shoal_replication::{History, Refusal, ReplicationId, SnapshotEnd, choose};
+use shoal_replication::{History, ReplicationId, SnapshotEnd, choose};
 use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::Snapshot;
@@ -43,9 +42,6 @@ use std::sync::Arc;
 
 /// If a replica has this much waiting output, the node takes no more bytes of the snapshot.
 const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
-
-/// The first number of the first Valkey version with a format of its own.
-const FIRST_VALKEY_WITH_OWN_FORMAT: u64 = 9;
 
 /// The number of bytes after which the backlog size and the output limits of replicas are checked again.
 const FEED_CHECK_BYTES: u64 = 64 * 1024;
@@ -558,7 +554,7 @@ impl Primary {
     ) {
         let text = match below.snapshots.running().map(|snapshot| snapshot.target) {
             Some(SnapshotTarget::File) => {
-                if let Some(origin) = self.joinable_origin(below, handle) {
+                if let Some(origin) = joinable_origin(&self.replicas, below, handle) {
                     let mut own = Some((handle, session));
                     self.enter_snapshot(below, handle, origin, SnapshotTarget::File, &mut own);
                     "Waiting for end of BGSAVE for SYNC"
@@ -577,7 +573,7 @@ impl Primary {
                 let waits_for_others = below.core.config.repl_diskless_sync
                     && has_eof
                     && below.core.config.repl_diskless_sync_delay_seconds > 0
-                    && !self.is_enough_for_snapshot(below);
+                    && !is_enough_for_snapshot(&self.replicas, below);
                 if waits_for_others || self.refused_snapshots.is_pausing(below.now.monotonic) {
                     "Delay next BGSAVE for diskless SYNC"
                 } else {
@@ -589,32 +585,7 @@ impl Primary {
         below.notice(text);
     }
 
-    /// Returns the offset of the running snapshot if `handle` can join it.
-    fn joinable_origin(&self, base: &Base, handle: Handle) -> Option<u64> {
-        let replicas = &self.replicas;
-        let joining = replicas.get(handle)?;
-        if base.snapshots.running()?.rdb_version != self.rdb_version_for(base, joining) {
-            return None;
-        }
-        let (_, other) = replicas.iter().find(|(_, replica)| {
-            matches!(replica.stage, Stage::InSnapshot { .. })
-                && (!replica.is_snapshot_only || joining.is_snapshot_only)
-        })?;
-        let is_able = (joining.has_eof || !other.has_eof) && (joining.has_psync2 || !other.has_psync2);
-        match other.stage {
-            Stage::InSnapshot { origin, .. } if is_able => Some(origin),
-            _ => None,
-        }
-    }
 
-    /// Whether no further replicas are expected, so that the snapshot need not wait for `repl-diskless-sync-delay`.
-    fn is_enough_for_snapshot(&self, base: &Base) -> bool {
-        let wanted = base.core.config.repl_diskless_sync_max_replicas as usize;
-        let waiting = self.replicas.in_stage(|replica| matches!(replica.stage, Stage::AwaitSnapshot { .. }));
-        let connected = self.replicas.count();
-        wanted > 0 && waiting.len() >= wanted
-            || replicas_in_cluster(base).is_some_and(|expected| connected >= expected)
-    }
 
     /// Starts a snapshot for waiting replicas if it is due.
     fn start_due_snapshot(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
@@ -632,7 +603,7 @@ impl Primary {
         };
         let delay_ms = u64::from(below.core.config.repl_diskless_sync_delay_seconds) * 1000;
         if !below.core.config.repl_diskless_sync
-            || self.is_enough_for_snapshot(below)
+            || is_enough_for_snapshot(&self.replicas, below)
             || longest_ms >= delay_ms
         {
             self.begin_replica_snapshot(below, persistence, None);
@@ -648,7 +619,7 @@ impl Primary {
     ) {
         let replicas = &self.replicas;
         let mut waiting = replicas.in_stage(|replica| matches!(replica.stage, Stage::AwaitSnapshot { .. }));
-        let version_of = |handle| replicas.get(handle).map(|replica| self.rdb_version_for(below, replica));
+        let version_of = |handle| replicas.get(handle).map(|replica| rdb_version_for(&self.replicas, below, replica));
         let version = waiting
             .first()
             .and_then(|&first| version_of(first))
@@ -685,17 +656,6 @@ impl Primary {
         }
     }
 
-    /// The RDB version of a snapshot for this replica. Valkey announces its version, Redis does not.
-    fn rdb_version_for(&self, base: &Base, replica: &Replica) -> u16 {
-        let newest = match self.replicas.valkey_version(replica) {
-            _ if base.core.config.rdb_version_compat < VERSION || replica.needs_old_version => {
-                VERSION_OF_REDIS_7_0
-            }
-            Some(FIRST_VALKEY_WITH_OWN_FORMAT..) => VALKEY_VERSION_MIN,
-            _ => VERSION_OF_REDIS_7_4,
-        };
-        version_to_write(newest, base.dataset.keys().has_timed_hashes())
-    }
 
     /// Adds a replica to a snapshot, and tells it where its stream begins. The stream must select its database again after this
     /// offset.
@@ -803,36 +763,6 @@ fn delay_small_packets(below: &mut Below<'_>, handle: Handle) {
     }
 }
 
-fn log_refusal(below: &mut Below<'_>, refusal: Refusal, name: &str, id: &[u8], offset: i64) {
-    let asked_id = String::from_utf8_lossy(id);
-    let lack = format!(
-        "Unable to partial resync with replica {name} for lack of backlog (Replica request was: {offset})."
-    );
-    let text = match refusal {
-        Refusal::Wanted => format!("Full resync requested by replica {name}"),
-        Refusal::OtherHistory => {
-            let own = below.changes.stream.id();
-            let second = below.changes.stream.second_id().map_or(ReplicationId::NONE, |(id, _)| id);
-            format!(
-                "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for '{asked_id}', my \
-                     replication IDs are '{own}' and '{second}')"
-            )
-        }
-        Refusal::LeftBehind(end) => format!(
-            "Partial resynchronization not accepted: Requested offset for second ID was {offset}, but I can reply \
-                 up to {end}"
-        ),
-        Refusal::TooOld | Refusal::Ahead => lack,
-    };
-    below.notice(&text);
-    if refusal == Refusal::Ahead {
-        let text = format!(
-            "Warning: replica {name} tried to PSYNC with an offset that is greater than the master replication \
-                 offset."
-        );
-        below.warn(&text);
-    }
-}
 
 /// Starts to record the stream.
 fn ensure_backlog(below: &mut Below<'_>) {
@@ -848,34 +778,6 @@ fn ensure_backlog(below: &mut Below<'_>) {
     below.notice(&text);
 }
 
-/// Returns the number of working replicas that this node has according to the cluster. Returns `None` outside a cluster.
-fn replicas_in_cluster(base: &Base) -> Option<usize> {
-    let view = base.view()?;
-    let is_down = |node: &NodeFacts| node.flags.has(NodeFlags::FAILED | NodeFlags::SUSPECTED);
-    let replicas = view.nodes.iter().filter(|node| node.primary == Some(view.myself) && !is_down(node));
-    Some(replicas.count())
-}
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::Ground;
-
-    #[test]
-    fn a_replica_continues_in_the_backlog_and_gets_new_changes() {
-        let mut ground = Ground::new("");
-        let (below, handle) = (&mut ground.below(), Handle(0));
-        let (mut primary, mut persistence) =
-            (Primary::new(below.now.monotonic), Persistence::new(below, below.now));
-        ensure_backlog(below);
-        let (id, mut session) =
-            (below.changes.stream.id().to_bytes(), Session::new(1, Default::default(), below.now));
-        primary.synchronise(below, &mut persistence, (handle, &mut session), Some((&id, 1)));
-        session.output.clear();
-        assert_eq!(below.core.clients.insert(session), handle);
-        below.changes.add_own(0, ["DEL", "k"]);
-        primary.read_changes(below);
-        assert!(below.core.clients.has_pending() && !primary.are_up_to_date(below));
-        assert!(primary.output_slices(below, handle, 1)[0].ends_with(b"DEL\r\n$1\r\nk\r\n"));
-    }
-}
+mod tests;

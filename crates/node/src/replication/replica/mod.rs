@@ -17,6 +17,7 @@
 mod dual_channel;
 mod guard;
 mod install;
+mod link;
 mod snapshot_check;
 mod snapshot_receive;
 mod stream;
@@ -30,6 +31,7 @@ use crate::host::{Action, cluster_config};
 use crate::persistence::{Aof, LoadProgress, Persistence};
 use dual_channel::{DualChannel, Fault, Joined, converse};
 use install::{cancel_snapshot_for_load, install_dataset, keep_larger_dataset, replace_keyspace};
+use link::{Link, Single, insert_primary};
 use shoal_cluster::PrimaryLink;
 use shoal_protocol::Reply;
 use shoal_protocol::request::{ProtocolError, RequestReader};
@@ -66,35 +68,6 @@ pub(crate) struct Upstream {
     pause: Option<(Monotonic, u64)>,
     /// A connection that the shell must not read for now.
     held_input: Option<Handle>,
-}
-
-/// The state of the link to the primary.
-#[derive(Debug)]
-enum Link {
-    /// The link is not connected. The next attempt starts soon.
-    Waiting,
-    /// The shell is opening the connection.
-    Connecting { ticket: u64 },
-    /// The handshake is in progress. It consists of greeting, authentication and PSYNC.
-    Handshake { handle: Handle, machine: Box<Handshake> },
-    /// A snapshot is arriving.
-    Transfer(Box<Single>),
-    /// A snapshot is arriving on a separate connection.
-    Dual(Box<DualChannel>),
-    /// The connection has ended while a complete snapshot is loaded from its file. The old dataset is deleted already.
-    Loading(Box<SnapshotReceiver>),
-    /// The stream is arriving.
-    Up(Box<Incoming>),
-}
-
-/// A snapshot that is arriving on the same connection as the stream.
-#[derive(Debug)]
-struct Single {
-    handle: Handle,
-    receiver: SnapshotReceiver,
-    /// The beginning of the stream, if it arrived together with the end of the snapshot. The connection is not read again until
-    /// the snapshot is loaded.
-    early: Vec<u8>,
 }
 
 /// The end of a handshake.
@@ -165,12 +138,12 @@ impl Upstream {
     }
 
     pub(super) fn load_kind(&self) -> LoadKind {
-        self.snapshot_receiver().map_or(LoadKind::Hidden, SnapshotReceiver::kind)
+        self.link.snapshot_receiver().map_or(LoadKind::Hidden, SnapshotReceiver::kind)
     }
 
     /// The progress of loading a snapshot, if it affects clients.
     pub fn load_progress(&self) -> Option<LoadProgress> {
-        self.snapshot_receiver().filter(|receiver| receiver.kind() != LoadKind::Hidden).map(|receiver| {
+        self.link.snapshot_receiver().filter(|receiver| receiver.kind() != LoadKind::Hidden).map(|receiver| {
             LoadProgress {
                 began_unix_s: receiver.began.unix_s(),
                 total_bytes: receiver.total_bytes.unwrap_or(0),
@@ -184,7 +157,7 @@ impl Upstream {
     pub fn has_piece_to_load(&self) -> bool {
         match &self.link {
             Link::Up(incoming) => incoming.has_kept(),
-            _ => self.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived),
+            _ => self.link.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived),
         }
     }
 
@@ -246,7 +219,7 @@ impl Upstream {
         // A cluster node that never takes over would keep its keys for nothing.
         expectation.protects_keys &= !below.is_cluster() || cluster_config(&core.config).stands_by_itself();
         let settings =
-            HandshakeSettings { expectation: Some(expectation), is_failover, ..self.settings(below) };
+            HandshakeSettings { expectation: Some(expectation), is_failover, ..link::settings(below, !self.refuses_dual_channel) };
         let mut outputs = Vec::new();
         (self.link, self.last_io) =
             (Link::Handshake { handle, machine: Box::new(Handshake::new(settings, &mut outputs)) }, now);
@@ -263,7 +236,7 @@ impl Upstream {
         ticket: u64,
         identity: Identity,
     ) -> Option<Handle> {
-        let settings = self.settings(below);
+        let settings = link::settings(below, !self.refuses_dual_channel);
         let Link::Dual(dual) = &mut self.link else { return None };
         let handle = dual.is_connecting(ticket).then(|| insert_primary(below, identity))?;
         dual.connected(below, handle, &settings);
@@ -307,7 +280,7 @@ impl Upstream {
     ) {
         if let Link::Up(incoming) = &mut self.link {
             incoming.feed_kept();
-        } else if let Some(receiver) = self.snapshot_receiver_mut() {
+        } else if let Some(receiver) = self.link.snapshot_receiver_mut() {
             let arrival = receiver.load_piece(below.host).map_err(Fault::Snapshot);
             self.advance(below, persistence, guard, arrival);
         }
@@ -331,7 +304,7 @@ impl Upstream {
 
     /// Records that the stream of this connection is applied, except for its last `incomplete` bytes.
     pub fn applied(&mut self, base: &mut Base, handle: Handle, incomplete: usize) {
-        if let Some(incoming) = self.incoming(handle) {
+        if let Some(incoming) = self.link.incoming(handle) {
             incoming.pass_on(base, incomplete);
         }
     }
@@ -347,7 +320,7 @@ impl Upstream {
     ) {
         let text = match outcome {
             Ok(is_held) => {
-                if self.incoming(handle).is_some_and(|incoming| incoming.return_reader(reader, is_held)) {
+                if self.link.incoming(handle).is_some_and(|incoming| incoming.return_reader(reader, is_held)) {
                     self.hold(below, handle, false);
                     self.send_ack(below, aof);
                 }
@@ -371,7 +344,9 @@ impl Upstream {
     }
 
     pub(super) fn each_second(&mut self, below: &mut Below<'_>, aof: &Aof) {
-        if let Some(text) = self.timeout(below) {
+        // The silence of a connection that the node does not read is not a timeout.
+let last_io = self.held_input.is_none().then_some(self.last_io);
+if let Some(text) = self.link.timeout(below, last_io) {
             below.warn(text);
             self.reconnect(below);
         }
@@ -390,7 +365,7 @@ impl Upstream {
 
     /// Closes the connections to the primary, if this node decides to do so.
     pub(super) fn drop_link(&mut self, below: &mut Below<'_>) {
-        let handle = self.handle();
+        let handle = self.link.handle();
         self.held_input = None;
         match std::mem::replace(&mut self.link, Link::Waiting) {
             Link::Waiting | Link::Loading(_) => return,
@@ -427,7 +402,7 @@ impl Upstream {
             }
             return true;
         }
-        if self.handle() != Some(handle) {
+        if self.link.handle() != Some(handle) {
             return false;
         }
         self.held_input = None;
@@ -469,7 +444,7 @@ impl Upstream {
             i32::from(self.is_synchronising()),
             applied + waiting,
         );
-        if let Some(receiver) = self.snapshot_receiver() {
+        if let Some(receiver) = self.link.snapshot_receiver() {
             let total = receiver.total_bytes.unwrap_or(0);
             let read = receiver.read_bytes;
             let percent = if total > 0 { read as f64 / total as f64 * 100.0 } else { 0.0 };
@@ -507,67 +482,14 @@ impl Upstream {
         reply.bulk(b"slave");
         reply.bulk(self.host.as_bytes());
         reply.integer(i64::from(self.port));
-        reply.bulk(match &self.link {
-            Link::Waiting => b"connect",
-            Link::Connecting { .. } => b"connecting",
-            Link::Handshake { .. } => b"handshake",
-            Link::Transfer(_) | Link::Dual(_) | Link::Loading(_) => b"sync",
-            Link::Up(_) => b"connected",
-        });
+        reply.bulk(self.link.name());
         reply.integer(if self.is_up() { base.changes.stream.offset().cast_signed() } else { -1 });
     }
 
-    /// The main connection, if there is one. The separate snapshot connection does not count.
-    fn handle(&self) -> Option<Handle> {
-        match &self.link {
-            Link::Waiting | Link::Connecting { .. } | Link::Loading(_) => None,
-            Link::Handshake { handle, .. } => Some(*handle),
-            Link::Transfer(single) => Some(single.handle),
-            Link::Dual(dual) => Some(dual.main()),
-            Link::Up(up) => Some(up.handle()),
-        }
-    }
 
-    fn snapshot_receiver(&self) -> Option<&SnapshotReceiver> {
-        match &self.link {
-            Link::Transfer(single) => Some(&single.receiver),
-            Link::Dual(dual) => dual.snapshot_receiver(),
-            Link::Loading(receiver) => Some(receiver),
-            _ => None,
-        }
-    }
 
-    fn snapshot_receiver_mut(&mut self) -> Option<&mut SnapshotReceiver> {
-        match &mut self.link {
-            Link::Transfer(single) => Some(&mut single.receiver),
-            Link::Dual(dual) => dual.snapshot_receiver_mut(),
-            Link::Loading(receiver) => Some(receiver),
-            _ => None,
-        }
-    }
 
-    fn incoming(&mut self, handle: Handle) -> Option<&mut Incoming> {
-        let Link::Up(incoming) = &mut self.link else { return None };
-        (incoming.handle() == handle).then_some(incoming)
-    }
 
-    fn settings(&self, base: &Base) -> HandshakeSettings {
-        let config = &base.core.config;
-
-        HandshakeSettings {
-            user: config.primary_user.clone(),
-            password: config.primary_auth.clone(),
-            listening_port: match config.replica_announce_port {
-                0 => config.link_port(),
-                port => port,
-            },
-            announced_address: config.replica_announce_ip.clone(),
-            resume: base.changes.stream.resume(),
-            is_failover: false,
-            has_dual_channel: config.dual_channel_replication_enabled && !self.refuses_dual_channel,
-            expectation: None,
-        }
-    }
 
     /// Connects again immediately, while the primary still has the missing part of the stream in its backlog.
     fn reconnect(&mut self, below: &mut Below<'_>) {
@@ -575,27 +497,6 @@ impl Upstream {
         self.connect(below, "Reconnecting");
     }
 
-    /// Returns a text for the log if the link has been silent for too long.
-    fn timeout(&self, below: &Below<'_>) -> Option<&'static str> {
-        let (now, timeout_ms) =
-            (below.now.monotonic, u64::from(below.core.config.repl_timeout_seconds) * 1000);
-        // The silence of a connection that the node does not read is not a timeout.
-        let last_io = self.held_input.is_none().then_some(self.last_io);
-        let is_silent = match &self.link {
-            Link::Dual(dual) => dual.is_silent(last_io, now, timeout_ms),
-            _ => last_io.is_some_and(|at| now.ms_since(at) > timeout_ms),
-        };
-        match &self.link {
-            Link::Waiting | Link::Loading(_) => None,
-            _ if !is_silent => None,
-            Link::Connecting { .. } | Link::Handshake { .. } => Some("Timeout connecting to the MASTER..."),
-            Link::Transfer(_) | Link::Dual(_) => Some(
-                "Timeout receiving bulk data from MASTER... If the problem persists try to set the 'repl-timeout' \
-                 parameter in redis.conf to a larger value.",
-            ),
-            Link::Up(_) => Some("MASTER timeout: no data nor PING received..."),
-        }
-    }
 
     /// Takes the bytes that belong to the current state of the link. Returns their number, and the progress of the snapshot.
     fn consume(
@@ -606,7 +507,7 @@ impl Upstream {
         bytes: &[u8],
         answer: &mut Option<Answer>,
     ) -> Result<(usize, Arrival), Fault> {
-        let is_main = self.handle() == Some(handle);
+        let is_main = self.link.handle() == Some(handle);
         if is_main {
             self.last_io = below.now.monotonic;
         }
@@ -769,7 +670,7 @@ impl Upstream {
         guard: &Guard,
     ) -> Result<(), String> {
         cancel_snapshot_for_load(below);
-        let Some(receiver) = self.snapshot_receiver_mut() else { return Ok(()) };
+        let Some(receiver) = self.link.snapshot_receiver_mut() else { return Ok(()) };
         keep_larger_dataset(below, persistence, guard, receiver.check_file()?);
         receiver.begin_file(below)?;
         below.notice("MASTER <-> REPLICA sync: Flushing old data");
@@ -888,14 +789,6 @@ impl Upstream {
     }
 }
 
-/// Creates the session for a connection to the primary.
-fn insert_primary(below: &mut Below<'_>, identity: Identity) -> Handle {
-    let mut session = below.base.core.new_session(below.now, identity);
-    session.kind = ClientKind::Primary;
-    session.is_authenticated = true;
-    session.reply_mode = ReplyMode::Off;
-    below.core.clients.insert(session)
-}
 
 /// Whether a failed append-only file keeps this replica from following its primary. `replica-ignore-disk-write-errors` allows
 /// it to continue.
