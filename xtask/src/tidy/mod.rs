@@ -7,6 +7,7 @@ mod directives;
 mod edges;
 mod english;
 mod links;
+mod node_layers;
 mod sizes;
 mod words;
 
@@ -39,6 +40,7 @@ pub fn run() -> Outcome<()> {
     let metadata = workspace::metadata()?;
     let mut findings = Vec::new();
     findings.extend(edges::check(&metadata));
+    findings.extend(node_layers::check(&files));
     findings.extend(sizes::check(&files));
     findings.extend(words::check(&files)?);
     findings.extend(links::check(&files));
