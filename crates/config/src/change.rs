@@ -1,9 +1,11 @@
 //! CONFIG SET, which sets several directives in one step. If one of them fails, none changes.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::directives::{Config, Directive};
 use crate::kind::Flags;
+use crate::reconfigure::Consequence;
 use crate::substitutes::substitute;
 use crate::value::Source;
 
@@ -19,24 +21,12 @@ pub struct SetContext {
 /// The result of a CONFIG SET. The caller applies the consequences. If that fails, [`Config::restore`] undoes the change.
 #[derive(Debug)]
 pub struct Change {
-    /// The names (not aliases) of the directives to apply. These are the directives with a new value and the directives whose
-    /// files may have changed.
-    pub directives: Vec<&'static str>,
+    /// What must run, in this order, each with the first directive that needs it. A directive needs its consequences if it has a new
+    /// value, or if its files may have changed.
+    pub consequences: BTreeMap<Consequence, &'static str>,
     /// The lines for the log about values without effect.
     pub warnings: Vec<String>,
     previous: Box<Config>,
-}
-
-impl Change {
-    /// Whether the directive of this name (not an alias) changed.
-    pub fn contains(&self, name: &str) -> bool {
-        self.directives.contains(&name)
-    }
-
-    /// The configuration before the change.
-    pub fn previous(&self) -> &Config {
-        &self.previous
-    }
 }
 
 /// Why a CONFIG SET was refused. Its text is the whole error reply without the leading `-`.
@@ -108,7 +98,7 @@ impl Config {
             wanted.push((row, own_name, value.as_ref()));
         }
         let previous = Box::new(self.clone());
-        let mut directives = Vec::new();
+        let mut consequences = BTreeMap::new();
         let mut warnings = Vec::new();
         for &(row, own_name, value) in &wanted {
             if let Err(reason) = self.assign_text(row, value, &mut warnings) {
@@ -116,8 +106,8 @@ impl Config {
                 return Err(refused(own_name.as_bytes(), &reason));
             }
             let is_changed = !(row.is_equal)(self, &previous) || row.flags.contains(Flags::VOLATILE);
-            if is_changed && !directives.contains(&row.name) {
-                directives.push(row.name);
+            for consequence in row.consequences.iter().filter(|_| is_changed) {
+                consequences.entry(*consequence).or_insert(row.name);
             }
         }
         if let Some((name, reason)) = self.unsupported() {
@@ -126,17 +116,17 @@ impl Config {
         }
         self.keep_in_range();
         warnings.extend(wanted.iter().filter_map(|(row, ..)| self.warning_of(row.name)));
-        if !self.aclfile.is_empty() && directives.contains(&"requirepass") {
+        if !self.aclfile.is_empty() && consequences.contains_key(&Consequence::password) {
             warnings.push(
                 "The ACL file can replace the new requirepass at the next start. Run ACL SAVE.".to_owned(),
             );
         }
-        Ok(Change { directives, warnings, previous })
+        Ok(Change { consequences, warnings, previous })
     }
 
     /// Undoes a change.
-    pub fn restore(&mut self, change: Change) {
-        *self = *change.previous;
+    pub fn restore(&mut self, change: &Change) {
+        self.clone_from(&change.previous);
     }
 
     /// Limits the values that Redis also limits silently instead of refusing them.
@@ -311,10 +301,9 @@ mod tests {
         for (arguments, expected) in cases {
             let mut config = Config::default();
             match config.set(arguments, PLAIN) {
-                Ok(change) => {
+                Ok(_) => {
                     let (name, value) = expected.split_once(' ').unwrap();
                     assert_eq!(String::from_utf8(config.value_of(name.as_bytes()).unwrap()).unwrap(), value);
-                    assert!(change.contains(name) || config == Config::default(), "{arguments:?}");
                 }
                 Err(error) => {
                     let expected = match expected.strip_prefix('?') {
@@ -331,10 +320,15 @@ mod tests {
     #[test]
     fn several_change_together_or_not_at_all() {
         let mut config = Config::default();
-        let change = config.set(&["timeout", "5", "hz", "10", "maxmemory", "1mb"], PLAIN).unwrap();
-        assert_eq!(change.directives, ["timeout", "maxmemory"]);
-        assert_eq!(change.previous().timeout_seconds, 0);
-        config.restore(change);
+        let change = config.set(&["maxmemory", "1mb", "loglevel", "notice", "port", "1", "bind", "::1"], PLAIN).unwrap();
+        let expected = [
+            (Consequence::addresses, "bind"),
+            (Consequence::tcp_port, "port"),
+            (Consequence::shown_listeners, "port"),
+            (Consequence::memory_limit, "maxmemory"),
+        ];
+        assert_eq!(Vec::from_iter(change.consequences.clone()), expected, "each once, and none for an unchanged value");
+        config.restore(&change);
         assert_eq!(config, Config::default());
         assert!(config.set(&["timeout", "5", "maxmemory", "x"], PLAIN).is_err());
         assert_eq!(config, Config::default());
@@ -350,6 +344,6 @@ mod tests {
         let remote = SetContext { is_local_client: false, ..PLAIN };
         assert!(config.set(&["dbfilename", "y.rdb"], remote).is_err());
         let change = config.set(&["tls-cert-file", ""], PLAIN).unwrap();
-        assert_eq!(change.directives, ["tls-cert-file"], "the file may have changed");
+        assert!(change.consequences.contains_key(&Consequence::certificates), "the file may have changed");
     }
 }

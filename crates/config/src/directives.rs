@@ -1,6 +1,6 @@
 //! The table of directives, with one row per directive. The struct [`Config`] has one field per row.
 //!
-//! A row has the form `field: Type = default, "name" / "alias", kind, [FLAGS];`. It defines a field of [`Config`] and a
+//! A row has the form `field: Type = default, "name" / "alias", kind, [FLAGS] => consequences;`. It defines a field of [`Config`] and a
 //! [`Directive`]. Fields have the name of their directive with current terms, and end with the unit. The sections are those
 //! of redis.conf, and rows are in alphabetical order within a section. Names, types, bounds and defaults are those of Redis
 //! 7.2. A test compares the defaults with the output of a real server. `without_effect.rs` lists the directives that nothing
@@ -10,6 +10,7 @@ use crate::choices::*;
 use crate::composite::*;
 use crate::kind::{Flags, Kind, any_text};
 use crate::load::FileDirectives;
+use crate::reconfigure::Consequence;
 use crate::value::{RewrittenLine, Source, Value};
 
 mod checks;
@@ -40,6 +41,8 @@ pub struct Directive {
     pub flags: Flags,
     /// The purpose of the directive, in one or two sentences. `docs/configuration.md` shows this text.
     pub description: &'static str,
+    /// The methods of [`crate::Reconfigure`] that run when CONFIG SET changes the directive.
+    pub(crate) consequences: &'static [Consequence],
     pub(crate) assign: Assign,
     pub(crate) show: fn(&Config, &Kind) -> Vec<u8>,
     pub(crate) rewrite: fn(&Config, &str, &Config, &Kind) -> Vec<RewrittenLine>,
@@ -50,7 +53,7 @@ pub struct Directive {
 
 macro_rules! directives {
     ($($(#[doc = $doc:literal])+ $field:ident: $type:ty = $default:expr,
-        $name:literal $(/ $alias:literal)?, $kind:expr, [$($flag:ident)*];)+) => {
+        $name:literal $(/ $alias:literal)?, $kind:expr, [$($flag:ident)*] $(=> $($consequence:ident)+)?;)+) => {
         /// All settings of a server, one field per directive.
         #[derive(Debug, Clone, PartialEq)]
         pub struct Config {
@@ -70,6 +73,7 @@ macro_rules! directives {
             alias: first_of(&[$($alias)?]),
             kind: $kind,
             flags: Flags::NONE $(.with(Flags::$flag))*,
+            consequences: &[$($(Consequence::$consequence),+)?],
             description: concat!($($doc),+).trim_ascii(),
             assign: |config, kind, arguments, source| config.$field.assign(kind, arguments, source),
             show: |config, kind| config.$field.show(kind),
@@ -109,7 +113,7 @@ const TEXT: Kind = Kind::Text(any_text);
 directives! {
     // Network
     /// The addresses to listen on.
-    bind: BindAddresses = BindAddresses(vec!["*".into(), "-::*".into()]), "bind", Kind::Special("up to 16 addresses"), [MULTIPLE];
+    bind: BindAddresses = BindAddresses(vec!["*".into(), "-::*".into()]), "bind", Kind::Special("up to 16 addresses"), [MULTIPLE] => addresses shown_listeners;
     /// The address that outgoing connections leave from.
     bind_source_address: String = String::new(), "bind-source-addr", ADDRESS, [];
     /// The maximum number of connections that are accepted at a time (Redis 8, Valkey 8).
@@ -117,11 +121,11 @@ directives! {
     /// The same for TLS connections.
     max_new_tls_connections_per_cycle: u32 = 1, "max-new-tls-connections-per-cycle", integer(1, 1000), [HIDDEN];
     /// The port for Prometheus (`/metrics`) and for load balancers (`/health`). 0 disables it.
-    metrics_port: u16 = 0, "metrics-port", integer(0, 65535), [IMMUTABLE];
+    metrics_port: u16 = 0, "metrics-port", integer(0, 65535), [IMMUTABLE NEWER];
     /// Whether clients can use Multipath TCP (Valkey 9).
     mptcp: bool = false, "mptcp", Kind::Bool, [IMMUTABLE HIDDEN];
     /// The TCP port. 0 disables it.
-    port: u16 = 6379, "port", integer(0, 65535), [];
+    port: u16 = 6379, "port", integer(0, 65535), [] => tcp_port shown_listeners;
     /// Whether the server refuses clients from other machines while no password is set.
     protected_mode: bool = true, "protected-mode", Kind::Bool, [];
     /// The addresses to listen on with RDMA (Valkey 8).
@@ -148,59 +152,59 @@ directives! {
     unixsocketperm: u32 = 0, "unixsocketperm", Kind::Octal { lower: 0, upper: 0o777 }, [IMMUTABLE];
     // TLS
     /// Whether clients must show a certificate.
-    tls_auth_clients: AuthClients = AuthClients::Yes, "tls-auth-clients", Kind::Choice(AuthClients::WORDS), [];
+    tls_auth_clients: AuthClients = AuthClients::Yes, "tls-auth-clients", Kind::Choice(AuthClients::WORDS), [] => certificates;
     /// The part of a client's certificate that names the user as whom it is logged in (Valkey 9).
-    tls_auth_clients_user: TlsClientUser = TlsClientUser::Off, "tls-auth-clients-user", Kind::Choice(TlsClientUser::WORDS), [HIDDEN];
+    tls_auth_clients_user: TlsClientUser = TlsClientUser::Off, "tls-auth-clients-user", Kind::Choice(TlsClientUser::WORDS), [HIDDEN] => certificates;
     /// Seconds after which changed certificates are loaded (Valkey 9). 0 disables this.
-    tls_auto_reload_interval_seconds: u32 = 0, "tls-auto-reload-interval", integer(0, INT), [HIDDEN];
+    tls_auto_reload_interval_seconds: u32 = 0, "tls-auto-reload-interval", integer(0, INT), [HIDDEN] => certificates;
     /// A directory of certificates of authorities. Only the names from `openssl rehash` count. In a directory without such names,
     /// all files count except backups such as `ca.crt.bak`.
-    tls_ca_cert_dir: String = String::new(), "tls-ca-cert-dir", OPTIONAL, [VOLATILE];
+    tls_ca_cert_dir: String = String::new(), "tls-ca-cert-dir", OPTIONAL, [VOLATILE] => certificates;
     /// A file of certificates of authorities. An expired authority is not trusted. A self-signed certificate with `CA:FALSE` is
     /// accepted itself, but cannot sign others. Intermediate certificates in this file complete the server's own chain.
-    tls_ca_cert_file: String = String::new(), "tls-ca-cert-file", OPTIONAL, [VOLATILE];
+    tls_ca_cert_file: String = String::new(), "tls-ca-cert-file", OPTIONAL, [VOLATILE] => certificates;
     /// The server's certificate.
-    tls_cert_file: String = String::new(), "tls-cert-file", OPTIONAL, [VOLATILE];
+    tls_cert_file: String = String::new(), "tls-cert-file", OPTIONAL, [VOLATILE] => certificates;
     /// The ciphers of TLS 1.2, as a list of OpenSSL. That version ends a connection after 256 GiB with AES-GCM, so Shoal's links
     /// prefer ChaCha20 there.
-    tls_ciphers: String = String::new(), "tls-ciphers", OPTIONAL, [];
+    tls_ciphers: String = String::new(), "tls-ciphers", OPTIONAL, [] => certificates;
     /// Cipher suites of TLS 1.3.
-    tls_ciphersuites: String = String::new(), "tls-ciphersuites", OPTIONAL, [];
+    tls_ciphersuites: String = String::new(), "tls-ciphersuites", OPTIONAL, [] => certificates;
     /// The certificate shown on outgoing connections.
-    tls_client_cert_file: String = String::new(), "tls-client-cert-file", OPTIONAL, [VOLATILE];
+    tls_client_cert_file: String = String::new(), "tls-client-cert-file", OPTIONAL, [VOLATILE] => certificates;
     /// The key of the certificate shown on outgoing connections.
-    tls_client_key_file: String = String::new(), "tls-client-key-file", OPTIONAL, [VOLATILE];
+    tls_client_key_file: String = String::new(), "tls-client-key-file", OPTIONAL, [VOLATILE] => certificates;
     /// The password of that key.
-    tls_client_key_file_pass: String = String::new(), "tls-client-key-file-pass", OPTIONAL, [SENSITIVE];
+    tls_client_key_file_pass: String = String::new(), "tls-client-key-file-pass", OPTIONAL, [SENSITIVE] => certificates;
     /// Whether the cluster bus and `MIGRATE` use TLS.
-    tls_cluster: bool = false, "tls-cluster", Kind::Bool, [];
+    tls_cluster: bool = false, "tls-cluster", Kind::Bool, [] => certificates bus;
     /// Parameters of the Diffie-Hellman exchange.
-    tls_dh_params_file: String = String::new(), "tls-dh-params-file", OPTIONAL, [VOLATILE];
+    tls_dh_params_file: String = String::new(), "tls-dh-params-file", OPTIONAL, [VOLATILE] => certificates;
     /// The key of the server's certificate.
-    tls_key_file: String = String::new(), "tls-key-file", OPTIONAL, [VOLATILE];
+    tls_key_file: String = String::new(), "tls-key-file", OPTIONAL, [VOLATILE] => certificates;
     /// The password of that key.
-    tls_key_file_pass: String = String::new(), "tls-key-file-pass", OPTIONAL, [SENSITIVE];
+    tls_key_file_pass: String = String::new(), "tls-key-file-pass", OPTIONAL, [SENSITIVE] => certificates;
     /// The port for TLS connections. 0 disables it.
-    tls_port: u16 = 0, "tls-port", integer(0, 65535), [];
+    tls_port: u16 = 0, "tls-port", integer(0, 65535), [] => certificates tls_port shown_listeners;
     /// Whether the server chooses the cipher by its own order of preference.
-    tls_prefer_server_ciphers: bool = false, "tls-prefer-server-ciphers", Kind::Bool, [];
+    tls_prefer_server_ciphers: bool = false, "tls-prefer-server-ciphers", Kind::Bool, [] => certificates;
     /// The accepted versions of TLS.
-    tls_protocols: String = String::new(), "tls-protocols", OPTIONAL, [];
+    tls_protocols: String = String::new(), "tls-protocols", OPTIONAL, [] => certificates;
     /// Whether the link to the primary uses TLS. Those of a Sentinel to other servers use it too.
-    tls_replication: bool = false, "tls-replication", Kind::Bool, [];
+    tls_replication: bool = false, "tls-replication", Kind::Bool, [] => certificates;
     /// How many TLS sessions are kept for resumption.
-    tls_session_cache_size: u32 = 20480, "tls-session-cache-size", integer(0, INT), [];
+    tls_session_cache_size: u32 = 20480, "tls-session-cache-size", integer(0, INT), [] => certificates;
     /// Seconds for which a TLS session can be resumed.
-    tls_session_cache_timeout_seconds: u32 = 300, "tls-session-cache-timeout", integer(0, INT), [];
+    tls_session_cache_timeout_seconds: u32 = 300, "tls-session-cache-timeout", integer(0, INT), [] => certificates;
     /// Whether TLS sessions can be resumed.
-    tls_session_caching: bool = true, "tls-session-caching", Kind::Bool, [];
+    tls_session_caching: bool = true, "tls-session-caching", Kind::Bool, [] => certificates;
     // General
     /// Whether the server prints the logo even if the log is not a terminal.
     always_show_logo: bool = false, "always-show-logo", Kind::Bool, [IMMUTABLE];
     /// The availability zone of the server, which INFO shows (Valkey 8).
-    availability_zone: String = String::new(), "availability-zone", TEXT, [];
+    availability_zone: String = String::new(), "availability-zone", TEXT, [NEWER];
     /// Whether a crash is reported in the log.
-    crash_log_enabled: bool = true, "crash-log-enabled", Kind::Bool, [];
+    crash_log_enabled: bool = true, "crash-log-enabled", Kind::Bool, [] => crash_reports;
     /// Whether a crash report ends with a test of the memory.
     crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", Kind::Bool, [];
     /// Whether the server runs in the background. The command then ends when the data are loaded, or with exit code 1 and the
@@ -219,7 +223,7 @@ directives! {
     /// Whether the server calls itself Redis (Valkey 8).
     extended_redis_compatibility: bool = false, "extended-redis-compatibility", Kind::Bool, [HIDDEN];
     /// Whether crash reports omit the arguments of commands and the names of clients (Redis 8, Valkey 8).
-    hide_user_data_from_log: bool = false, "hide-user-data-from-log", Kind::Bool, [];
+    hide_user_data_from_log: bool = false, "hide-user-data-from-log", Kind::Bool, [NEWER];
     /// Warnings at the start that do not stop the server.
     ignore_warnings: String = String::new(), "ignore-warnings", TEXT, [];
     /// The collation of SORT's ALPHA.
@@ -231,21 +235,21 @@ directives! {
     /// The log file. An empty value means the standard output.
     logfile: String = String::new(), "logfile", TEXT, [IMMUTABLE];
     /// The least important message that is logged.
-    loglevel: LogLevel = LogLevel::Notice, "loglevel", Kind::Choice(LogLevel::WORDS), [];
+    loglevel: LogLevel = LogLevel::Notice, "loglevel", Kind::Choice(LogLevel::WORDS), [] => log_level;
     /// How the kernel's out-of-memory score is set.
-    oom_score_adj: OomScoreAdjust = OomScoreAdjust::No, "oom-score-adj", Kind::Choice(OomScoreAdjust::WORDS), [];
+    oom_score_adj: OomScoreAdjust = OomScoreAdjust::No, "oom-score-adj", Kind::Choice(OomScoreAdjust::WORDS), [] => oom_score;
     /// The out-of-memory scores of a primary, a replica and a writing child.
-    oom_score_adj_values: OomScoreValues = OomScoreValues { primary: 0, replica: 200, child: 800 }, "oom-score-adj-values", Kind::Special("three numbers from -2000 to 2000"), [MULTIPLE];
+    oom_score_adj_values: OomScoreValues = OomScoreValues { primary: 0, replica: 200, child: 800 }, "oom-score-adj-values", Kind::Special("three numbers from -2000 to 2000"), [MULTIPLE] => oom_score;
     /// The file that holds the process id.
     pidfile: String = String::new(), "pidfile", OPTIONAL, [IMMUTABLE];
     /// The template of the process title.
-    proc_title_template: String = "{title} {listen-addr} {server-mode}".into(), "proc-title-template", Kind::Text(checks::proc_title_template), [];
+    proc_title_template: String = "{title} {listen-addr} {server-mode}".into(), "proc-title-template", Kind::Text(checks::proc_title_template), [] => shown_listeners;
     /// Whether the process title is set.
     set_proc_title: bool = true, "set-proc-title", Kind::Bool, [IMMUTABLE];
     /// The shutdown options for SIGINT.
-    shutdown_on_sigint: ShutdownOptions = ShutdownOptions::default(), "shutdown-on-sigint", Kind::Choice(ShutdownOptions::WORDS), [MULTIPLE];
+    shutdown_on_sigint: ShutdownOptions = ShutdownOptions::default(), "shutdown-on-sigint", Kind::Choice(ShutdownOptions::WORDS), [MULTIPLE] => stop_options;
     /// The shutdown options for SIGTERM.
-    shutdown_on_sigterm: ShutdownOptions = ShutdownOptions::default(), "shutdown-on-sigterm", Kind::Choice(ShutdownOptions::WORDS), [MULTIPLE];
+    shutdown_on_sigterm: ShutdownOptions = ShutdownOptions::default(), "shutdown-on-sigterm", Kind::Choice(ShutdownOptions::WORDS), [MULTIPLE] => stop_options;
     /// Seconds for which a stopping server waits for its replicas.
     shutdown_timeout_seconds: u32 = 10, "shutdown-timeout", integer(0, INT), [];
     /// The supervisor that started the server.
@@ -257,14 +261,14 @@ directives! {
     /// The name under which syslog shows them.
     syslog_ident: String = "redis".into(), "syslog-ident", TEXT, [IMMUTABLE];
     /// Whether a failed assertion ends the process with an exit code instead of a signal.
-    use_exit_on_panic: bool = false, "use-exit-on-panic", Kind::Bool, [HIDDEN];
+    use_exit_on_panic: bool = false, "use-exit-on-panic", Kind::Bool, [HIDDEN] => crash_reports;
     /// Milliseconds after which a blocked server is reported. 0 disables this.
     watchdog_period_ms: u32 = 0, "watchdog-period", integer(0, INT), [HIDDEN];
     // Snapshots
     /// The name of the snapshot file.
-    dbfilename: String = "dump.rdb".into(), "dbfilename", Kind::Text(checks::snapshot_file_name), [PROTECTED];
+    dbfilename: String = "dump.rdb".into(), "dbfilename", Kind::Text(checks::snapshot_file_name), [PROTECTED] => data_locks snapshot_name;
     /// The directory of the data files. It is also the working directory.
-    dir: Directory = Directory(String::new()), "dir", Kind::Special("a directory"), [PROTECTED DENIED_WHILE_LOADING];
+    dir: Directory = Directory(String::new()), "dir", Kind::Special("a directory"), [PROTECTED DENIED_WHILE_LOADING] => data_locks directory;
     /// Microseconds to wait per key while loading, for tests.
     key_load_delay_us: i32 = 0, "key-load-delay", integer(-INT - 1, INT), [HIDDEN];
     /// Bytes after which a loading server serves its clients.
@@ -280,7 +284,7 @@ directives! {
     /// The newest RDB version of data that the server writes or sends. Redis 7.0 can read 10. 12 and 80 select the format of expiring
     /// hash fields, of Redis 7.4 or of Valkey 9. With 11, the fields keep the format of the server that they came from, and new data
     /// get that of Valkey. Only Shoal has this directive.
-    rdb_version_compat: u16 = 11, "rdb-version-compat", integer(10, 80), [];
+    rdb_version_compat: u16 = 11, "rdb-version-compat", integer(10, 80), [NEWER];
     /// Whether snapshots end with a checksum. Without it, damage is found only where it breaks the structure.
     rdbchecksum: bool = true, "rdbchecksum", Kind::Bool, [IMMUTABLE];
     /// Whether strings in snapshots are compressed.
@@ -294,7 +298,7 @@ directives! {
     // Replication
     /// Whether a full synchronisation may use a separate connection for the snapshot. The primary and the replica must both
     /// enable it.
-    dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Kind::Bool, [];
+    dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Kind::Bool, [NEWER];
     /// The password that a replica shows its primary.
     primary_auth: Vec<u8> = Vec::new(), "masterauth" / "primaryauth", OPTIONAL, [SENSITIVE];
     /// The user name with which a replica logs in to its primary.
@@ -345,7 +349,7 @@ directives! {
     replica_priority: u32 = 100, "replica-priority" / "slave-priority", integer(0, INT), [];
     /// Whether a replica outside a cluster keeps its keys when its primary returns empty, with older data or as another server.
     /// `REPLICAOF` lets it follow again. `auto` protects while Shoal's Sentinels watch the replica.
-    replica_protect_data: ProtectData = ProtectData::Auto, "replica-protect-data", Kind::Choice(ProtectData::WORDS), [];
+    replica_protect_data: ProtectData = ProtectData::Auto, "replica-protect-data", Kind::Choice(ProtectData::WORDS), [NEWER];
     /// Whether a replica refuses writes.
     replica_read_only: bool = true, "replica-read-only" / "slave-read-only", Kind::Bool, [];
     /// Whether a replica answers clients while its link to the primary is down.
@@ -362,7 +366,7 @@ directives! {
     acllog_max_len: u64 = 128, "acllog-max-len", integer(0, LONG), [];
     /// The password of the user `default`. A line `user default` replaces it, with a warning in the log. With an `aclfile`,
     /// `CONFIG REWRITE` also writes that line if it would undo a new password.
-    requirepass: Vec<u8> = Vec::new(), "requirepass", OPTIONAL, [SENSITIVE];
+    requirepass: Vec<u8> = Vec::new(), "requirepass", OPTIONAL, [SENSITIVE] => password;
     // Clients
     /// The maximum number of unprocessed bytes from one client.
     client_query_buffer_limit_bytes: u64 = 1073741824, "client-query-buffer-limit", memory(1048576, LONG), [];
@@ -373,10 +377,10 @@ directives! {
         pubsub: OutputBufferLimit { hard_bytes: 32 << 20, soft_bytes: 8 << 20, soft_seconds: 60 },
     }, "client-output-buffer-limit", Kind::Special("class, hard limit, soft limit and seconds, for each class"), [MULTIPLE];
     /// The maximum number of connected clients.
-    maxclients: u32 = 10000, "maxclients", integer(1, UNSIGNED), [];
+    maxclients: u32 = 10000, "maxclients", integer(1, UNSIGNED), [] => file_limit;
     /// Further places for local clients when `maxclients` are connected. They can use commands like `CLIENT LIST`, `CLIENT KILL`
     /// and `CONFIG SET`. Any other command ends the connection, and so does a second without a command.
-    maxclients_admin_reserve: u32 = 8, "maxclients-admin-reserve", integer(0, UNSIGNED), [];
+    maxclients_admin_reserve: u32 = 8, "maxclients-admin-reserve", integer(0, UNSIGNED), [NEWER];
     /// The maximum memory of all clients together, such as unread replies and incomplete requests. With 0, they can use as much
     /// as `maxmemory` again.
     maxmemory_clients: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory-clients", Kind::MemoryOrPercent, [];
@@ -426,7 +430,7 @@ directives! {
     /// The memory limit. 0 means no limit. It does not include append-only buffers, replica output that exceeds the backlog, data
     /// that waits for clients, and the memory of Lua. With `maxmemory-policy noeviction`, writes that need memory fail at the
     /// limit.
-    maxmemory_bytes: u64 = 0, "maxmemory", memory(0, UNSIGNED_LONG), [];
+    maxmemory_bytes: u64 = 0, "maxmemory", memory(0, UNSIGNED_LONG), [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
     /// The keys to evict when the memory limit is reached.
@@ -460,7 +464,7 @@ directives! {
     vset_force_single_threaded_execution: bool = false, "vset-force-single-threaded-execution", Kind::Bool, [HIDDEN];
     // Append-only file
     /// Whether the files of earlier rewrites are kept, for tests.
-    aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Kind::Bool, [HIDDEN];
+    aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Kind::Bool, [HIDDEN] => aof_history;
     /// The largest damaged end of the file that is cut off (Redis 8).
     aof_load_corrupt_tail_max_size_bytes: u64 = 0, "aof-load-corrupt-tail-max-size", integer(0, LONG), [HIDDEN];
     /// Whether an incomplete end of the file is cut off when it is loaded.
@@ -478,7 +482,7 @@ directives! {
     /// When the append-only file is flushed to disk.
     appendfsync: AppendFsync = AppendFsync::EverySecond, "appendfsync", Kind::Choice(AppendFsync::WORDS), [];
     /// Whether writes go to an append-only file.
-    appendonly: bool = false, "appendonly", Kind::Bool, [DENIED_WHILE_LOADING];
+    appendonly: bool = false, "appendonly", Kind::Bool, [DENIED_WHILE_LOADING] => data_locks append_only;
     /// The minimum size of the append-only file for an automatic rewrite.
     auto_aof_rewrite_min_size_bytes: u64 = 67108864, "auto-aof-rewrite-min-size", memory(0, LONG), [];
     /// The growth in percent that starts an automatic rewrite. 0 disables automatic rewrites.
@@ -494,36 +498,36 @@ directives! {
     /// limit without `maxmemory`. Garbage, cached scripts, and the buffers for a script's commands and replies do not count. For
     /// a moment, a script can use a multiple of the limit. With 0, one call of `redis.call`, `cjson`, `cmsgpack` or `struct` can
     /// exceed it. Only Shoal has this directive.
-    lua_memory_limit_bytes: u64 = 0, "lua-memory-limit", memory(0, UNSIGNED_LONG), [];
+    lua_memory_limit_bytes: u64 = 0, "lua-memory-limit", memory(0, UNSIGNED_LONG), [NEWER];
     // Cluster
     /// Whether sharded channels work while the cluster is down.
     cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Kind::Bool, [];
     /// Whether reads work while the cluster is down.
     cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Kind::Bool, [];
     /// Whether CLUSTER SLOT-STATS counts time and bytes (Valkey 8).
-    cluster_slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", Kind::Bool, [];
+    cluster_slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", Kind::Bool, [NEWER];
     /// Whether replicas move to primaries that have none.
     cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", Kind::Bool, [];
     /// The bus port announced to other nodes. 0 means the real bus port.
     cluster_announce_bus_port: u16 = 0, "cluster-announce-bus-port", integer(0, 65535), [];
     /// The address announced to clients that connect over IPv4, if it differs from the address for nodes (Valkey 8).
-    cluster_announce_client_ipv4: String = String::new(), "cluster-announce-client-ipv4", Kind::OptionalText(checks::ipv4), [];
+    cluster_announce_client_ipv4: String = String::new(), "cluster-announce-client-ipv4", Kind::OptionalText(checks::ipv4), [NEWER] => cluster_addresses;
     /// The address announced to clients that connect over IPv6, if it differs from the address for nodes (Valkey 8).
-    cluster_announce_client_ipv6: String = String::new(), "cluster-announce-client-ipv6", Kind::OptionalText(checks::ipv6), [];
+    cluster_announce_client_ipv6: String = String::new(), "cluster-announce-client-ipv6", Kind::OptionalText(checks::ipv6), [NEWER] => cluster_addresses;
     /// The port announced to clients. 0 means the port that is announced to nodes (Valkey 9).
-    cluster_announce_client_port: u16 = 0, "cluster-announce-client-port", integer(0, 65535), [];
+    cluster_announce_client_port: u16 = 0, "cluster-announce-client-port", integer(0, 65535), [NEWER] => cluster_addresses;
     /// The TLS port announced to clients. 0 means the TLS port that is announced to nodes (Valkey 9).
-    cluster_announce_client_tls_port: u16 = 0, "cluster-announce-client-tls-port", integer(0, 65535), [];
+    cluster_announce_client_tls_port: u16 = 0, "cluster-announce-client-tls-port", integer(0, 65535), [NEWER] => cluster_addresses;
     /// The host name announced to clients.
-    cluster_announce_hostname: String = String::new(), "cluster-announce-hostname", Kind::OptionalText(checks::host_name), [];
+    cluster_announce_hostname: String = String::new(), "cluster-announce-hostname", Kind::OptionalText(checks::host_name), [] => cluster_addresses;
     /// A readable name of the node, for the logs of the cluster.
-    cluster_announce_human_nodename: String = String::new(), "cluster-announce-human-nodename", Kind::OptionalText(checks::human_node_name), [];
+    cluster_announce_human_nodename: String = String::new(), "cluster-announce-human-nodename", Kind::OptionalText(checks::human_node_name), [] => cluster_addresses;
     /// The address announced to other nodes.
-    cluster_announce_ip: String = String::new(), "cluster-announce-ip", ADDRESS, [];
+    cluster_announce_ip: String = String::new(), "cluster-announce-ip", ADDRESS, [] => cluster_addresses;
     /// The port announced to other nodes. 0 means the real port.
-    cluster_announce_port: u16 = 0, "cluster-announce-port", integer(0, 65535), [];
+    cluster_announce_port: u16 = 0, "cluster-announce-port", integer(0, 65535), [] => cluster_addresses;
     /// The TLS port announced to other nodes. 0 means the real TLS port.
-    cluster_announce_tls_port: u16 = 0, "cluster-announce-tls-port", integer(0, 65535), [];
+    cluster_announce_tls_port: u16 = 0, "cluster-announce-tls-port", integer(0, 65535), [] => cluster_addresses;
     /// Seconds for which a forgotten node cannot return (Valkey 9).
     cluster_blacklist_ttl_seconds: u64 = 60, "cluster-blacklist-ttl", integer(0, LONG), [HIDDEN];
     /// The percentage of commands that are checked for use in a cluster (Redis 8).
@@ -537,12 +541,12 @@ directives! {
     /// Whether the server is a node of a cluster.
     cluster_enabled: bool = false, "cluster-enabled", Kind::Bool, [IMMUTABLE];
     /// The maximum number of bytes that wait on a bus link. 0 means no limit.
-    cluster_link_sendbuf_limit_bytes: u64 = 0, "cluster-link-sendbuf-limit", memory(0, UNSIGNED_LONG), [];
+    cluster_link_sendbuf_limit_bytes: u64 = 0, "cluster-link-sendbuf-limit", memory(0, UNSIGNED_LONG), [] => bus;
     /// Whether nodes detect the crash of a primary immediately, instead of after the node timeout. Only Shoal has this
     /// directive.
-    cluster_fast_failure_detection: bool = true, "cluster-fast-failure-detection", Kind::Bool, [];
+    cluster_fast_failure_detection: bool = true, "cluster-fast-failure-detection", Kind::Bool, [NEWER];
     /// Whether a primary asks its best replica to take over when it receives SIGTERM. Only Shoal has this directive.
-    cluster_handover_on_shutdown: bool = true, "cluster-handover-on-shutdown", Kind::Bool, [];
+    cluster_handover_on_shutdown: bool = true, "cluster-handover-on-shutdown", Kind::Bool, [NEWER];
     /// Milliseconds after which a manual failover is cancelled (Valkey 9).
     cluster_manual_failover_timeout_ms: u32 = 5000, "cluster-manual-failover-timeout", integer(1, INT), [HIDDEN];
     /// The minimum number of replicas that a primary keeps when one of them moves to another primary.
@@ -554,7 +558,7 @@ directives! {
     /// The bus port. 0 means the client port plus 10000.
     cluster_port: u16 = 0, "cluster-port", integer(0, 65535), [IMMUTABLE];
     /// The kind of node name that clients receive.
-    cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip, "cluster-preferred-endpoint-type", Kind::Choice(EndpointType::WORDS), [];
+    cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip, "cluster-preferred-endpoint-type", Kind::Choice(EndpointType::WORDS), [] => cluster_addresses;
     /// Whether this replica never starts a failover automatically.
     cluster_replica_no_failover: bool = false, "cluster-replica-no-failover" / "cluster-slave-no-failover", Kind::Bool, [];
     /// The maximum age of a replica's data for a failover, in node timeouts. 0 means no limit.
@@ -568,9 +572,9 @@ directives! {
     /// Milliseconds for which a slot migration may pause writes (Redis 8).
     cluster_slot_migration_write_pause_timeout_ms: u64 = 10000, "cluster-slot-migration-write-pause-timeout", integer(0, LONG), [HIDDEN];
     /// The maximum number of finished slot migrations that CLUSTER GETSLOTMIGRATIONS shows.
-    cluster_slot_migration_log_max_len: u32 = 1000, "cluster-slot-migration-log-max-len", integer(0, INT), [];
+    cluster_slot_migration_log_max_len: u32 = 1000, "cluster-slot-migration-log-max-len", integer(0, INT), [NEWER];
     /// The maximum number of bytes per second that a slot migration sends while it copies the keys. 0 means no limit.
-    cluster_slot_migration_max_rate_bytes: u64 = 0, "cluster-slot-migration-max-rate", memory(0, UNSIGNED_LONG), [];
+    cluster_slot_migration_max_rate_bytes: u64 = 0, "cluster-slot-migration-max-rate", memory(0, UNSIGNED_LONG), [NEWER];
     /// Whether one slot without an owner stops the whole cluster.
     cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Kind::Bool, [];
     /// The maximum number of unsent bytes at the end of a slot migration (Valkey 9). -1 means no limit.

@@ -91,6 +91,8 @@ impl Flags {
     pub const MULTIPLE: Self = Self(1 << 5);
     /// CONFIG SET with the same value counts as a change, because the contents of the file may be different.
     pub const VOLATILE: Self = Self(1 << 6);
+    /// Redis 7.2 does not have the directive, but patterns find it. A test compares all others with Redis.
+    pub const NEWER: Self = Self(1 << 7);
 
     /// Whether all properties of `other` are set.
     pub const fn contains(self, other: Self) -> bool {

@@ -27,6 +27,7 @@ mod load;
 mod lookup;
 mod number;
 mod ports;
+mod reconfigure;
 mod rewrite;
 mod substitutes;
 #[cfg(test)]
@@ -54,6 +55,7 @@ pub use directives::{Config, Directive};
 pub use kind::{Flags, Kind};
 pub use load::{FileAccess, FileDirectives, LoadError, Mode, RenamedCommand, SentinelLine, UserLine};
 pub use number::{format_memory, parse_memory};
+pub use reconfigure::{Consequence, Reconfigure, Reconfigured};
 pub use rewrite::SentinelText;
 
 /// The Redis version that the server reports to clients and tools.

@@ -76,36 +76,8 @@ mod tests {
     use crate::testing::NoFiles;
     use std::collections::{BTreeMap, BTreeSet};
 
-    /// Directives that Redis 7.2 does not have.
-    const OWN: &[&str] = &[
-        "cluster-fast-failure-detection",
-        "cluster-handover-on-shutdown",
-        "cluster-slot-migration-log-max-len",
-        "cluster-slot-migration-max-rate",
-        "cluster-announce-client-ipv4",
-        "cluster-announce-client-ipv6",
-        "cluster-announce-client-port",
-        "cluster-announce-client-tls-port",
-        "cluster-slot-stats-enabled",
-        "dual-channel-replication-enabled",
-        "rdb-version-compat",
-        "maxclients-admin-reserve",
-        "lua-memory-limit",
-        "metrics-port",
-        "replica-protect-data",
-        // Names of Valkey 8 for directives of Redis.
-        "aof-rewrite-cpulist",
-        "bgsave-cpulist",
-        "bio-cpulist",
-        "commandlog-execution-slower-than",
-        "commandlog-slow-execution-max-len",
-        "primaryauth",
-        "primaryuser",
-        "server-cpulist",
-        // Directives of Redis 8 and Valkey 8 with an effect. The others are hidden.
-        "availability-zone",
-        "hide-user-data-from-log",
-    ];
+    /// Names of Valkey 8 for directives of Redis.
+    const NEWER_NAMES: &[&str] = &["aof-rewrite-cpulist", "bgsave-cpulist", "bio-cpulist", "commandlog-execution-slower-than", "commandlog-slow-execution-max-len", "primaryauth", "primaryuser", "server-cpulist"];
 
     /// The output of `CONFIG GET *` from Redis 7.2.4, started without a configuration file.
     fn reference() -> BTreeMap<String, String> {
@@ -120,7 +92,8 @@ mod tests {
             .matching(&["*"])
             .into_iter()
             .map(|(name, value)| (String::from_utf8(name).unwrap(), String::from_utf8(value).unwrap()))
-            .filter(|(name, _)| !OWN.contains(&name.as_str()))
+            .filter(|(name, _)| !NEWER_NAMES.contains(&name.as_str()))
+            .filter(|(name, _)| !Config::directive(name.as_bytes()).unwrap().flags.contains(Flags::NEWER))
             .collect();
         let reference = reference();
         for (name, value) in &reference {

@@ -1,7 +1,7 @@
 //! The certificates that the configuration names: their loading, their reloading, and warnings before they expire.
 
 use crate::log_line;
-use shoal_config::{AuthClients, Change, Config, SetError};
+use shoal_config::{AuthClients, Config, Reconfigured};
 use shoal_state_machine::Now;
 use shoal_tls::{ClientCertificates, Identity, Settings, SharedTls, Tls, Trust};
 use std::sync::Arc;
@@ -63,13 +63,10 @@ impl Certificates {
     ///
     /// # Errors
     /// The files or settings cannot be used. The earlier ones stay.
-    pub fn apply(&mut self, config: &Config, change: &Change) -> Result<(), SetError> {
-        let Some(name) = change.directives.iter().find(|name| name.starts_with("tls-")) else {
-            return Ok(());
-        };
+    pub fn apply(&mut self, config: &Config) -> Reconfigured {
         settings(config).and_then(|settings| self.replace(settings)).map_err(|reason| {
             log_line!(Warning, "{reason}");
-            SetError::failed(name, "Unable to update TLS configuration. Check server logs.".to_owned())
+            "Unable to update TLS configuration. Check server logs.".to_owned()
         })?;
         self.interval_s = config.tls_auto_reload_interval_seconds.into();
         Ok(())

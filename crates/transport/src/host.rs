@@ -10,7 +10,7 @@ use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::SnapshotWriter;
 use mio::Registry;
 use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
-use shoal_config::{AppendFsync, Change, Config, SetError};
+use shoal_config::{AppendFsync, Consequence, Reconfigured, Reconfigure, Config};
 use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
 use shoal_node::{
     AofHealth, AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash,
@@ -27,7 +27,6 @@ use std::time::Duration;
 
 /// Work of the program that is due now and then.
 pub type Tick = Box<dyn FnMut(Now)>;
-pub type ApplyConfiguration = Box<dyn FnMut(&Config, &Change) -> Result<(), SetError>>;
 
 /// Auxiliary fields are within the first bytes of a snapshot.
 const SNAPSHOT_START_BYTES: u64 = 4096;
@@ -48,7 +47,8 @@ pub struct ShellHost {
     pub bus: Option<BusHandle>,
     pub listeners: SharedListeners,
     pub registry: Registry,
-    pub apply: ApplyConfiguration,
+    /// The parts of the program that follow CONFIG SET.
+    pub program: Box<dyn Reconfigure>,
     pub tick: Tick,
 }
 
@@ -58,28 +58,43 @@ impl ShellHost {
         self.exchanges.secure(config.tls_cluster.then(|| self.listeners.security()));
     }
 
-    /// Replaces the listening sockets after a change of `bind` or `port`. The old sockets are closed first, so the caller must
-    /// open them again after an error.
-    fn replace_listeners(&mut self, config: &Config, changed: &'static str) -> Result<(), SetError> {
-        let (addresses, backlog) = (&config.bind.0, config.tcp_backlog);
-        let replaced = match changed {
-            "tls-port" => self.listeners.replace_tls(addresses, config.tls_port, backlog),
-            "port" => self.listeners.replace_tcp(addresses, config.port, backlog),
-            _ => self
-                .listeners
-                .replace_tcp(addresses, config.port, backlog)
-                .and_then(|()| self.listeners.replace_tls(addresses, config.tls_port, backlog)),
-        };
-        replaced.map_err(|error| {
-            let text = format!("Could not create server TCP listening socket {error}");
-            self.log.write(LogLevel::Warning, &text);
-            let reason = if changed == "bind" {
-                "Failed to bind to specified addresses."
-            } else {
-                "Unable to listen on this port. Check server logs."
-            };
-            SetError::failed(changed, reason.to_owned())
-        })
+    /// Logs why sockets could not be opened, and returns the reason for the client.
+    fn not_listening(&self, error: &impl std::fmt::Display) -> String {
+        self.log.write(LogLevel::Warning, &format!("Could not create server TCP listening socket {error}"));
+        "Unable to listen on this port. Check server logs.".to_owned()
+    }
+}
+
+/// The old sockets are closed first. After an error, the undoing of the change opens them again.
+impl Reconfigure for ShellHost {
+    fn addresses(&mut self, config: &Config) -> Reconfigured {
+        let replaced = self.tcp_port(config).and_then(|()| self.tls_port(config));
+        replaced.map_err(|_| "Failed to bind to specified addresses.".to_owned())
+    }
+
+    fn tcp_port(&mut self, config: &Config) -> Reconfigured {
+        let replaced = self.listeners.replace_tcp(&config.bind.0, config.port, config.tcp_backlog);
+        replaced.map_err(|error| self.not_listening(&error))
+    }
+
+    fn tls_port(&mut self, config: &Config) -> Reconfigured {
+        let replaced = self.listeners.replace_tls(&config.bind.0, config.tls_port, config.tcp_backlog);
+        replaced.map_err(|error| self.not_listening(&error))
+    }
+
+    fn snapshot_name(&mut self, config: &Config) -> Reconfigured {
+        self.snapshots.file_name.clone_from(&config.dbfilename);
+        self.received_snapshot.file_name.clone_from(&config.dbfilename);
+        Ok(())
+    }
+
+    fn bus(&mut self, config: &Config) -> Reconfigured {
+        self.secure_exchanges(config);
+        if let Some(bus) = &self.bus {
+            bus.limit_send_buffers(config.cluster_link_sendbuf_limit_bytes);
+            bus.use_tls(config.tls_cluster);
+        }
+        Ok(())
     }
 }
 
@@ -289,34 +304,9 @@ impl ClusterBus for ShellHost {
 }
 
 impl Configuration for ShellHost {
-    fn apply(&mut self, config: &Config, change: &Change) -> Result<(), SetError> {
-        (self.apply)(config, change)?;
-        self.snapshots.file_name.clone_from(&config.dbfilename);
-        self.received_snapshot.file_name.clone_from(&config.dbfilename);
-        if let Some(bus) = &self.bus {
-            bus.limit_send_buffers(config.cluster_link_sendbuf_limit_bytes);
-        }
-        if change.contains("tls-cluster") {
-            self.secure_exchanges(config);
-            if let Some(bus) = &self.bus {
-                bus.use_tls(config.tls_cluster);
-            }
-        }
-        for directive in ["bind", "port", "tls-port"] {
-            if change.contains(directive) {
-                if let Err(error) = self.replace_listeners(config, directive) {
-                    // The old addresses worked before this change.
-                    let _ = self.replace_listeners(change.previous(), directive);
-                    let _ = (self.apply)(change.previous(), change);
-                    return Err(error);
-                }
-                if directive == "bind" {
-                    // All listening sockets are new.
-                    break;
-                }
-            }
-        }
-        Ok(())
+    fn reconfigure(&mut self, consequence: Consequence, config: &Config) -> Reconfigured {
+        consequence.run(&mut *self.program, config)?;
+        consequence.run(self, config)
     }
 
     fn read(&mut self, path: &str) -> Result<Option<Vec<u8>>, String> {

@@ -30,6 +30,5 @@ mod snapshot;
 
 pub use bus::BusSettings;
 pub use disk::{Disk, DiskFile, SharedDisk, SystemDisk};
-pub use host::ApplyConfiguration;
 pub use process_stats::{allocator_name, purge_old};
 pub use server::{LoadFailure, Server, ServerSettings, StopReason};

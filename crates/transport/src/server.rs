@@ -9,7 +9,7 @@ use crate::aof::AofFiles;
 use crate::background_free::BackgroundFree;
 use crate::bus::BusHandle;
 use crate::disk::SharedDisk;
-use crate::host::{ApplyConfiguration, ShellHost, Tick};
+use crate::host::{ShellHost, Tick};
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::{Progress, SnapshotWriter};
 use mio::Token;
@@ -51,7 +51,7 @@ pub struct ServerSettings {
     /// A socket that becomes readable when a signal arrives, and the function that returns the requests.
     pub signals: Option<(std::os::unix::net::UnixStream, TakeSignals)>,
     /// Applies configuration changes in the binary.
-    pub apply: ApplyConfiguration,
+    pub program: Box<dyn shoal_config::Reconfigure>,
     /// Called several times a second.
     pub tick: Tick,
     /// Called after SIGHUP.
@@ -119,7 +119,7 @@ impl Server {
             bus,
             listeners: sockets.listeners().clone(),
             registry,
-            apply: settings.apply,
+            program: settings.program,
             tick: settings.tick,
         };
         host.secure_exchanges(&node.core().config);

@@ -5,24 +5,10 @@ use crate::context::{NodeContext, NodeHandler};
 use crate::node::Parts;
 use crate::replication::LoadKind;
 use shoal_cluster::ClusterCommand;
-use shoal_config::{Change, LogLevel, SetContext, SetError};
+use shoal_config::{Config, Consequence, LogLevel, Reconfigure, Reconfigured, SetContext, SetError};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 use shoal_server_core::Stats;
 
-
-/// Directives that change the replies of CLUSTER SLOTS and CLUSTER SHARDS.
-const SHOWN_BY_CLUSTER: &[&str] = &[
-    "cluster-announce-client-ipv4",
-    "cluster-announce-client-ipv6",
-    "cluster-announce-client-port",
-    "cluster-announce-client-tls-port",
-    "cluster-announce-ip",
-    "cluster-announce-port",
-    "cluster-announce-tls-port",
-    "cluster-announce-hostname",
-    "cluster-announce-human-nodename",
-    "cluster-preferred-endpoint-type",
-];
 
 pub(super) fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let patterns: Vec<&[u8]> = arguments.rest().collect();
@@ -42,39 +28,25 @@ pub(super) fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
         context.node.base.dataset.is_loading() || context.node.replication.load_kind() != LoadKind::Hidden;
     let client = SetContext { is_loading, is_local_client: context.session.identity.is_local };
     let change = context.node.base.core.config.set(&words, client).map_err(as_reply)?;
-    if let Err(error) = context.host.configuration().apply(&context.node.base.core.config, &change) {
-        context.node.base.core.config.restore(change);
-        return Err(as_reply(error));
-    }
-    if change.contains("aof-disable-auto-gc") {
-        context.node.persistence.aof.delete_history(&mut context.node.base.below(context.now, context.host));
-    }
-    if change.contains("appendonly")
-        && let Err(reason) = context
-            .node
-            .persistence
-            .aof
-            .follow_directive(&mut context.node.base.below(context.now, context.host))
-    {
-        // The other directives are already active. They are restored too.
-        let _ = context.host.configuration().apply(change.previous(), &change);
-        context.node.base.core.config.restore(change);
-        return Err(as_reply(SetError::failed("appendonly", reason)));
+    for (consequence, directive) in &change.consequences {
+        if let Err(reason) = run(context, *consequence) {
+            context.node.base.core.config.restore(&change);
+            // The failed consequence may have done a part of its work, so it runs again too.
+            for (done, _) in change.consequences.range(..=consequence) {
+                let _ = run(context, *done);
+            }
+            return Err(as_reply(SetError::failed(directive, reason)));
+        }
     }
     let Parts { below, replication, cluster, .. } = &mut context.parts();
     below.configure();
     cluster.configure(below);
     replication.primary.count_good_replicas(below);
-    if context.node.base.is_cluster() && SHOWN_BY_CLUSTER.iter().any(|name| change.contains(name)) {
-        // The next CLUSTER SLOTS or CLUSTER SHARDS must show the change. An old view is better than none.
-        let _ = context.run_cluster_command(ClusterCommand::Refresh);
-    }
-
     let core = &mut context.node.base.core;
     let names_password = words.iter().step_by(2).any(|name| name.eq_ignore_ascii_case(b"requirepass"));
     // An unchanged password closes a server that rules have opened.
     let closes = names_password && core.users.needs_no_password();
-    core.user_configuration_changed(change.contains("requirepass") || closes);
+    core.user_configuration_changed(closes);
     if names_password && core.users.ignores_default_password() {
         context.host.log(
             LogLevel::Warning,
@@ -84,46 +56,68 @@ pub(super) fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
     for warning in &change.warnings {
         context.host.log(LogLevel::Warning, warning);
     }
-    show_listeners(context, &change);
-    warn_of_small_memory(context, &change);
-    if change.contains("maxmemory") {
-        context.node.eviction.limit_changed(&context.node.base.core.config);
-    }
     context.reply().ok();
     Ok(())
 }
 
-/// Updates the listeners that INFO shows.
-fn show_listeners(context: &mut NodeContext<'_>, change: &Change) {
-    if !["port", "tls-port", "bind"].iter().any(|name| change.contains(name)) {
-        return;
-    }
-    let node = &mut *context.node;
-    let listeners = &mut node.base.core.identity.listeners;
-    listeners.retain(|listener| listener.starts_with("name=unix,"));
-    let config = &node.base.core.config;
-    let addresses = config.bind.0.join(",bind=");
-    for (kind, port) in [("tls", config.tls_port), ("tcp", config.port)] {
-        if port != 0 {
-            listeners.insert(0, format!("name={kind},bind={addresses},port={port}"));
-        }
-    }
+/// Makes the shell and the node agree with the configuration in force.
+fn run(context: &mut NodeContext<'_>, consequence: Consequence) -> Reconfigured {
+    let config = context.node.base.core.config.clone();
+    context.host.configuration().reconfigure(consequence, &config)?;
+    consequence.run(context, &config)
 }
 
-/// Logs a warning if the new memory limit is below the memory in use.
-fn warn_of_small_memory(context: &mut NodeContext<'_>, change: &Change) {
-    let limit = context.node.base.core.config.maxmemory_bytes;
-    if limit == 0 || !change.contains("maxmemory") {
-        return;
+impl Reconfigure for NodeContext<'_> {
+    fn append_only(&mut self, _: &Config) -> Reconfigured {
+        let Parts { below, persistence, .. } = &mut self.parts();
+        persistence.aof.follow_directive(below)
     }
-    let used = context.host.process().stats().used_memory_bytes;
-    if limit < used {
-        let text = format!(
-            "WARNING: the new maxmemory value set via CONFIG SET ({limit}) is smaller than the current memory usage \
-             ({used}). This will result in key eviction and/or the inability to accept new write commands depending \
-             on the maxmemory-policy."
-        );
-        context.host.log(LogLevel::Warning, &text);
+
+    fn aof_history(&mut self, _: &Config) -> Reconfigured {
+        let Parts { below, persistence, .. } = &mut self.parts();
+        persistence.aof.delete_history(below);
+        Ok(())
+    }
+
+    fn cluster_addresses(&mut self, _: &Config) -> Reconfigured {
+        if self.node.base.is_cluster() {
+            let Parts { below, cluster, .. } = &mut self.parts();
+            cluster.configure(below);
+            // The next CLUSTER SLOTS or CLUSTER SHARDS must show the change. An old view is better than none.
+            let _ = self.run_cluster_command(ClusterCommand::Refresh);
+        }
+        Ok(())
+    }
+
+    fn shown_listeners(&mut self, config: &Config) -> Reconfigured {
+        let listeners = &mut self.node.base.core.identity.listeners;
+        listeners.retain(|listener| listener.starts_with("name=unix,"));
+        let addresses = config.bind.0.join(",bind=");
+        for (kind, port) in [("tls", config.tls_port), ("tcp", config.port)] {
+            if port != 0 {
+                listeners.insert(0, format!("name={kind},bind={addresses},port={port}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn password(&mut self, _: &Config) -> Reconfigured {
+        self.node.base.core.user_configuration_changed(true);
+        Ok(())
+    }
+
+    fn memory_limit(&mut self, config: &Config) -> Reconfigured {
+        self.node.eviction.limit_changed(config);
+        let (limit, used) = (config.maxmemory_bytes, self.host.process().stats().used_memory_bytes);
+        if limit != 0 && limit < used {
+            let text = format!(
+                "WARNING: the new maxmemory value set via CONFIG SET ({limit}) is smaller than the current memory usage \
+                 ({used}). This will result in key eviction and/or the inability to accept new write commands depending \
+                 on the maxmemory-policy."
+            );
+            self.host.log(LogLevel::Warning, &text);
+        }
+        Ok(())
     }
 }
 
@@ -196,7 +190,7 @@ pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 #[cfg(test)]
 mod tests {
     use crate::testing::Fixture;
-    use shoal_config::SetError;
+    use shoal_config::Consequence;
 
     #[test]
     fn values_are_read_and_set() {
@@ -218,21 +212,23 @@ mod tests {
                 "-ERR CONFIG SET failed (possibly related to argument 'daemonize') - can't set immutable config",
             ),
         ]);
-        assert_eq!(fixture.host.applied, [vec!["maxmemory", "timeout"]]);
+        assert_eq!(fixture.host.applied, [(Consequence::memory_limit, 6379)]);
         assert!(fixture.host.has_logged("smaller than the current memory usage (2097152)"));
     }
 
     #[test]
     fn a_failed_change_is_reverted() {
         let mut fixture = Fixture::new();
-        fixture.host.apply_error = Some(SetError::failed("port", "Unable to listen on this port"));
+        fixture.host.refused = Some((Consequence::tcp_port, "Unable to listen on this port"));
         fixture.check_all(&[
             (
-                "CONFIG SET port 7000",
+                "CONFIG SET port 7000 maxclients 9 maxmemory 1",
                 "-ERR CONFIG SET failed (possibly related to argument 'port') - Unable to listen on this port",
             ),
             ("CONFIG GET port", "[\"port\", \"6379\"]"),
         ]);
+        let (limit, port) = (Consequence::file_limit, Consequence::tcp_port);
+        assert_eq!(fixture.host.applied, [(limit, 7000), (port, 7000), (limit, 6379), (port, 6379)]);
     }
 
     #[test]

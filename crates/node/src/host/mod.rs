@@ -8,7 +8,7 @@ pub(crate) use cluster_config::{NO_PACKET_FILTER, cluster_config};
 pub use shoal_server_core::{CoreHost, LogLevel};
 
 use shoal_cluster::{ClusterCommand, CommandResult, LinkId, MachineMessage, NodeMessage};
-use shoal_config::{AppendFsync, Change, Config, SetError};
+use shoal_config::{AppendFsync, Consequence, Reconfigured, Config};
 use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::SnapshotOptions;
@@ -419,11 +419,11 @@ pub trait ClusterBus {
 
 /// The configuration file, and the parts of the configuration that the shell applies.
 pub trait Configuration {
-    /// Applies a changed configuration to the shell: ports, log and limits.
+    /// Runs a consequence of CONFIG SET for the parts outside the node.
     ///
     /// # Errors
-    /// The change cannot be applied. The caller must restore the previous configuration.
-    fn apply(&mut self, config: &Config, change: &Change) -> Result<(), SetError>;
+    /// The reason why the change cannot be applied.
+    fn reconfigure(&mut self, consequence: Consequence, config: &Config) -> Reconfigured;
 
     /// The text of the configuration file, or `None` if the file does not exist yet.
     ///

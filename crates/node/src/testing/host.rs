@@ -7,7 +7,7 @@ use crate::host::{
     SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
 };
 use shoal_cluster::{ClusterCommand, CommandReply, CommandResult, MachineMessage, NodeMessage};
-use shoal_config::{AppendFsync, Change, Config, SetError};
+use shoal_config::{AppendFsync, Consequence, Reconfigured, Config};
 use shoal_protocol::value::Value;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::snapshot::Snapshot;
@@ -43,10 +43,10 @@ pub struct TestHost {
     pub cancelled_snapshots: usize,
     /// The append-only file.
     pub aof: TestAof,
-    /// The directives of each configuration change that the node applied.
-    pub applied: Vec<Vec<&'static str>>,
-    /// The error with which changes of the configuration fail.
-    pub apply_error: Option<SetError>,
+    /// The consequences of CONFIG SET that have run, each with the configured port.
+    pub applied: Vec<(Consequence, u16)>,
+    /// The consequence that fails once, with the reason.
+    pub refused: Option<(Consequence, &'static str)>,
     /// The CLUSTER commands that the node sent to the cluster state machine.
     pub cluster_commands: Vec<ClusterCommand>,
     /// The waiting messages from the cluster state machine.
@@ -104,7 +104,7 @@ impl Default for TestHost {
             cancelled_snapshots: 0,
             aof: TestAof::default(),
             applied: Vec::new(),
-            apply_error: None,
+            refused: None,
             cluster_commands: Vec::new(),
             cluster_answers: VecDeque::new(),
             cluster_result: Ok(CommandReply::Ok),
@@ -322,12 +322,12 @@ impl ClusterBus for TestHost {
 }
 
 impl Configuration for TestHost {
-    fn apply(&mut self, _config: &Config, change: &Change) -> Result<(), SetError> {
-        if let Some(error) = &self.apply_error {
-            return Err(error.clone());
+    fn reconfigure(&mut self, consequence: Consequence, config: &Config) -> Reconfigured {
+        self.applied.push((consequence, config.port));
+        match self.refused.take_if(|(refused, _)| *refused == consequence) {
+            Some((_, reason)) => Err(reason.to_owned()),
+            None => Ok(()),
         }
-        self.applied.push(change.directives.clone());
-        Ok(())
     }
 
     fn read(&mut self, path: &str) -> Result<Option<Vec<u8>>, String> {

@@ -13,7 +13,7 @@ use crate::server::leftovers;
 use crate::server::startup::{self, Prepared};
 use crate::server::unused_data;
 use shoal_cluster::nodes_conf::NodesConf;
-use shoal_config::{Change, Config, Mode, SetError, ShutdownOptions};
+use shoal_config::{Config, Mode, Reconfigure, Reconfigured, ShutdownOptions};
 use shoal_event_loop::error_text;
 use shoal_event_loop::{Clock, Listeners, SignalRequests, TakeSignals, describe_crash};
 use shoal_node::{Node, NodeSettings, ShutdownRequest};
@@ -135,13 +135,7 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Server, String> {
             let certificates = Arc::clone(&certificates);
             move |now| certificates.lock().unwrap_or_else(PoisonError::into_inner).tick(now)
         }),
-        apply: apply_configuration(
-            prepared.program.clone(),
-            Arc::clone(&score),
-            stop_options,
-            locks,
-            Arc::clone(&certificates),
-        ),
+        program: Box::new(Program { name: prepared.program.clone(), score: Arc::clone(&score), stop_options, locks, certificates: Arc::clone(&certificates) }),
         reload: Box::new(move || {
             logging::reopen();
             certificates.lock().unwrap_or_else(PoisonError::into_inner).reload();
@@ -341,67 +335,69 @@ fn role_changed(score: Arc<Mutex<Config>>) -> Box<dyn FnMut(bool)> {
     })
 }
 
-/// Returns a function that applies a changed configuration to the process. `program` is the name with which the program was
-/// called.
-fn apply_configuration(
-    program: String,
+/// The parts of the process that follow CONFIG SET.
+struct Program {
+    /// The name with which the program was called.
+    name: String,
     score: Arc<Mutex<Config>>,
     stop_options: Arc<Mutex<StopOptions>>,
-    mut locks: DataLocks,
+    locks: DataLocks,
     certificates: Arc<Mutex<Certificates>>,
-) -> shoal_transport::ApplyConfiguration {
-    Box::new(move |config, change| {
-        if let Some(name) = ["dir", "dbfilename", "appendonly"].into_iter().find(|name| change.contains(name))
-        {
-            locks.update(config).map_err(|reason| SetError::failed(name, reason))?;
-        }
-        let applied = apply_change(config, change)
-            .and_then(|()| certificates.lock().unwrap_or_else(PoisonError::into_inner).apply(config, change));
-        if let Err(error) = applied {
-            // The server keeps its data files, so it also needs their locks again.
-            let _ = locks.update(change.previous());
-            return Err(error);
-        }
-        *stop_options.lock().unwrap_or_else(PoisonError::into_inner) = StopOptions::of(config);
-        if change.contains("oom-score-adj") || change.contains("oom-score-adj-values") {
-            // Only the score settings change. In a cluster, the role comes from the other nodes.
-            let mut known = score.lock().unwrap_or_else(PoisonError::into_inner);
-            known.oom_score_adj = config.oom_score_adj;
-            known.oom_score_adj_values = config.oom_score_adj_values;
-            startup::set_oom_score(&known);
-        }
-        let is_shown = ["proc-title-template", "port", "tls-port", "bind", "unixsocket"];
-        if config.set_proc_title && is_shown.iter().any(|name| change.contains(name)) {
-            title::set(&title::expand(config, Mode::Server, &program));
-        }
-        Ok(())
-    })
 }
 
-fn apply_change(config: &Config, change: &Change) -> Result<(), SetError> {
-    if change.contains("loglevel") {
-        logging::set_level(config.loglevel);
+impl Reconfigure for Program {
+    fn data_locks(&mut self, config: &Config) -> Reconfigured {
+        self.locks.update(config)
     }
-    if change.contains("maxclients") {
+
+    fn file_limit(&mut self, config: &Config) -> Reconfigured {
         let possible = crate::process::limits::raise_file_limit(config.maxclients).unwrap_or(0);
         if possible < config.maxclients {
-            return Err(SetError::failed(
-                "maxclients",
-                format!(
-                    "The operating system is not able to handle the specified number of clients, try with {possible}"
-                ),
+            return Err(format!(
+                "The operating system is not able to handle the specified number of clients, try with {possible}"
             ));
         }
+        Ok(())
     }
-    if change.contains("dir") {
-        std::env::set_current_dir(&config.dir.0)
-            .map_err(|error| SetError::failed("dir", error_text(&error)))?;
+
+    fn directory(&mut self, config: &Config) -> Reconfigured {
+        std::env::set_current_dir(&config.dir.0).map_err(|error| error_text(&error))
     }
-    if change.contains("use-exit-on-panic") {
+
+    fn certificates(&mut self, config: &Config) -> Reconfigured {
+        self.certificates.lock().unwrap_or_else(PoisonError::into_inner).apply(config)
+    }
+
+    fn shown_listeners(&mut self, config: &Config) -> Reconfigured {
+        if config.set_proc_title {
+            title::set(&title::expand(config, Mode::Server, &self.name));
+        }
+        Ok(())
+    }
+
+    fn log_level(&mut self, config: &Config) -> Reconfigured {
+        logging::set_level(config.loglevel);
+        Ok(())
+    }
+
+    fn crash_reports(&mut self, config: &Config) -> Reconfigured {
         crate::process::crash::set_exit_on_panic(config.use_exit_on_panic);
-    }
-    if change.contains("crash-log-enabled") {
         crate::process::crash::set_signals_reported(config.crash_log_enabled);
+        Ok(())
     }
-    Ok(())
+
+    fn oom_score(&mut self, config: &Config) -> Reconfigured {
+        // Only the score settings change. In a cluster, the role comes from the other nodes.
+        let mut known = self.score.lock().unwrap_or_else(PoisonError::into_inner);
+        known.oom_score_adj = config.oom_score_adj;
+        known.oom_score_adj_values = config.oom_score_adj_values;
+        startup::set_oom_score(&known);
+        Ok(())
+    }
+
+    fn stop_options(&mut self, config: &Config) -> Reconfigured {
+        *self.stop_options.lock().unwrap_or_else(PoisonError::into_inner) = StopOptions::of(config);
+        Ok(())
+    }
 }
+
