@@ -2,6 +2,4 @@
 
 pub mod commands;
 pub mod config;
-pub mod placement;
-pub mod replies;
 pub mod server;

@@ -1,9 +1,9 @@
 //! The commands of pools in `proxy.toml`. The command table of Redis decides: it names the keys of each command.
 
 use super::Route;
-use crate::replies::JoinKind;
 use shoal_protocol::command::{COMMANDS, Flags, KeyFlags};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
+use shoal_upstream::replies::JoinKind;
 
 /// The route of each command, or `None` if the pool refuses it.
 #[derive(Debug)]

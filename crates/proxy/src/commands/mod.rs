@@ -9,8 +9,8 @@ mod twemproxy;
 pub use full::FullRules;
 
 use crate::config::{Access, PoolConfig, ServersConfig, Style};
-use crate::replies::JoinKind;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
+use shoal_upstream::replies::JoinKind;
 
 /// The way of a request through a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

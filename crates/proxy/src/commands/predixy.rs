@@ -3,8 +3,8 @@
 use super::{ListedRules, Route, Rule};
 use crate::config::predixy::CustomCommand;
 use crate::config::{Access, Style};
-use crate::replies::JoinKind;
 use shoal_protocol::{ErrorReply, Request};
+use shoal_upstream::replies::JoinKind;
 
 const ANY: usize = usize::MAX;
 

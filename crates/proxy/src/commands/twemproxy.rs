@@ -5,7 +5,7 @@
 
 use super::{ListedRules, Route};
 use crate::config::{Access, Style};
-use crate::replies::JoinKind;
+use shoal_upstream::replies::JoinKind;
 
 const ANY: usize = usize::MAX;
 

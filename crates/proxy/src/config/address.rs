@@ -1,51 +1,33 @@
 //! Addresses of servers, and the address for clients.
 
+use shoal_upstream::layout::Address;
 use std::fmt;
 
 /// The highest permissions of a socket file.
 const MODE_MAX: u32 = 0o777;
 
-/// The address of a server.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Address {
-    Tcp {
-        /// A name, or an IP address without brackets.
-        host: String,
-        port: u16,
-    },
-    /// The path of a Unix socket.
-    Unix(String),
-}
-
-impl Address {
-    /// Reads `host:port` or `/path`.
-    pub fn parse(text: &str) -> Option<Self> {
-        match Listen::parse(text).ok()? {
-            Listen::Tcp { host, port } => Some(Self::Tcp { host, port }),
-            Listen::Unix { path, mode: None } => Some(Self::Unix(path)),
-            Listen::Unix { .. } => None,
-        }
-    }
-
-    /// The reason why no server can have this address, if the host is neither a name nor an IP address.
-    pub fn fault(&self) -> Option<String> {
-        let Self::Tcp { host, port } = self else { return None };
-        let is_ipv6 = host.split('%').next().is_some_and(|ip| ip.parse::<core::net::Ipv6Addr>().is_ok());
-        let is_name =
-            !host.is_empty() && host.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter));
-        // The text before `@` is probably a password.
-        let host = host.rsplit_once('@').map_or_else(|| host.clone(), |(_, host)| format!("...@{host}"));
-        (!is_ipv6 && !is_name).then(|| format!("'{host}:{port}' is not an address. Write one host:port, without a scheme, a password or a weight"))
+/// Reads `host:port` or `/path`.
+pub fn parse_address(text: &str) -> Option<Address> {
+    match Listen::parse(text).ok()? {
+        Listen::Tcp { host, port } => Some(Address::Tcp { host, port }),
+        Listen::Unix { path, mode: None } => Some(Address::Unix(path)),
+        Listen::Unix { .. } => None,
     }
 }
 
-impl fmt::Display for Address {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tcp { host, port } => write!(formatter, "{host}:{port}"),
-            Self::Unix(path) => formatter.write_str(path),
-        }
-    }
+/// The reason why no server can have this address, if the host is neither a name nor an IP address.
+pub fn address_fault(address: &Address) -> Option<String> {
+    let Address::Tcp { host, port } = address else { return None };
+    let is_ipv6 = host.split('%').next().is_some_and(|ip| ip.parse::<core::net::Ipv6Addr>().is_ok());
+    let is_name =
+        !host.is_empty() && host.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter));
+    // The text before `@` is probably a password.
+    let host = host.rsplit_once('@').map_or_else(|| host.clone(), |(_, host)| format!("...@{host}"));
+    (!is_ipv6 && !is_name).then(|| {
+        format!(
+            "'{host}:{port}' is not an address. Write one host:port, without a scheme, a password or a weight"
+        )
+    })
 }
 
 /// The address on which clients connect.

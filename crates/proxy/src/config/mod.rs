@@ -7,19 +7,18 @@ mod error;
 pub mod nutcracker;
 pub mod own;
 pub mod predixy;
-mod shards;
 mod tls;
 mod warnings;
 
-pub use address::{Address, Listen};
+pub use address::Listen;
 pub use authority::{Access, Authority};
 pub use encoding::parse_bytes;
 pub use error::ConfigError;
 pub use predixy::{Override, PredixyConfig, ReadFile};
-pub use shards::{Centre, Centres, GroupConfig, Layout, ReadPolicy, ServerAddress, ShardsConfig, Spread};
+pub use shoal_upstream::layout::*;
 pub use tls::TlsConfig;
 
-use crate::placement::{Distribution, HashTag, KeyHash};
+use address::{address_fault, parse_address};
 use shoal_config::UserLine;
 use std::path::Path;
 
@@ -169,32 +168,4 @@ impl PoolConfig {
             predixy: None,
         }
     }
-}
-
-/// The servers of a pool, and the rule that distributes the keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ServersConfig {
-    /// Independent servers with weights, as in twemproxy.
-    Ring(RingConfig),
-    /// Primaries with replicas.
-    Shards(ShardsConfig),
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RingConfig {
-    pub hash: KeyHash,
-    pub tag: Option<HashTag>,
-    pub distribution: Distribution,
-    /// A failed server leaves the ring, and its keys go to the others.
-    pub ejects: bool,
-    pub servers: Vec<RingServer>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RingServer {
-    pub address: Address,
-    /// The name decides which keys the server gets. It is also shown in the statistics.
-    pub name: String,
-    /// 1 or more.
-    pub weight: u32,
 }

@@ -11,12 +11,12 @@ mod tls;
 
 use super::{
     Address, BACKLOG, ConfigError, KEEPALIVE_SECONDS, Listen, PoolConfig, ProxyConfig, RingConfig,
-    RingServer, ServersConfig, Style, predixy, warnings,
+    RingServer, ServersConfig, Style, address_fault, parse_address, predixy, warnings,
 };
-use crate::placement::{Distribution, HashTag, KeyHash};
 use shoal_acl::Users;
 use shoal_config::UserLine;
 use shoal_protocol::quoting::split_arguments;
+use shoal_upstream::placement::{Distribution, HashTag, KeyHash};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use toml::de::{DeTable, DeValue};
@@ -294,7 +294,7 @@ fn read_pool(name: String, mut keys: Keys) -> Result<PoolConfig, ConfigError> {
 /// Refuses wrong addresses, unless the pool can work with its other ones.
 fn check_addresses(keys: &Keys, servers: &ServersConfig) -> Result<(), ConfigError> {
     let addresses = warnings::addresses(servers);
-    let faults: Vec<String> = addresses.iter().filter_map(|address| address.fault()).collect();
+    let faults: Vec<String> = addresses.iter().copied().filter_map(address_fault).collect();
     let needs_all = matches!(servers, ServersConfig::Ring(ring) if !ring.ejects);
     let Some(fault) = faults.first().filter(|_| needs_all || faults.len() == addresses.len()) else {
         return Ok(());
@@ -365,7 +365,7 @@ fn read_server(pool: &Keys, index: usize, server: Value) -> Result<RingServer, C
         other => other,
     };
     let mut keys = pool.inner("servers", index, table)?;
-    let address = keys.converted("address", ADDRESS, Address::parse)?;
+    let address = keys.converted("address", ADDRESS, parse_address)?;
     let address = address.ok_or_else(|| keys.wrong("address", "is missing"))?;
     let name = keys.text("name")?.unwrap_or_else(|| address.to_string());
     let weight = keys.number("weight", 1..=u32::MAX, 1)?;

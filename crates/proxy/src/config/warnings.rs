@@ -1,6 +1,6 @@
 //! Settings that a file may have, but that do not have the effect which their author probably expects.
 
-use super::{Address, Layout, PoolConfig, ServersConfig, Style};
+use super::{Address, Layout, PoolConfig, ServersConfig, Style, address_fault};
 use shoal_acl::Users;
 
 /// The warnings about a pool in any format.
@@ -23,7 +23,7 @@ pub fn of_pool(pool: &PoolConfig) -> Vec<String> {
         ),
     ];
     let texts = cases.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned());
-    let faults = addresses(&pool.servers).into_iter().filter_map(Address::fault);
+    let faults = addresses(&pool.servers).into_iter().filter_map(address_fault);
     let mut users = Users::default();
     // The reader of the file has refused wrong lines.
     pool.users.iter().for_each(|line| drop(users.set_from_line(&line.arguments)));

@@ -4,10 +4,10 @@ use super::ProxyServer;
 use super::links::{Expected, Link, Purpose, State, Task};
 use super::servers::Data;
 use crate::config::Style;
-use crate::replies::{Answer, Redirection, error};
 use shoal_protocol::{CommandId, OutputBuffer};
 use shoal_server_core::Handle;
 use shoal_state_machine::Now;
+use shoal_upstream::replies::{Answer, Redirection, error};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Replies after which the proxy gives up a connection, as twemproxy does.

@@ -5,10 +5,10 @@ use super::report::PoolReport;
 use super::requests::Call;
 use super::{Action, ProxyServer, predixy};
 use crate::config::Style;
-use crate::replies::Answer;
 use shoal_protocol::{OutputBuffer, Reply};
 use shoal_server_core::info::{Lines, cpu_info, is_wanted};
 use shoal_state_machine::Now;
+use shoal_upstream::replies::Answer;
 
 /// The present state of the process, for INFO.
 #[derive(Clone, Debug, Default)]

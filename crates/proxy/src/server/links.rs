@@ -4,12 +4,12 @@ use super::report::PoolReport;
 use super::servers::Role;
 use super::{Action, LinkId, ProxyServer};
 use crate::config::{PoolConfig, Style};
-use crate::replies::{Answer, Batch, ReplyScanner, error};
 use shoal_protocol::command::Flags;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, OutputBuffer};
 use shoal_server_core::{ClientKind, Close, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_upstream::replies::{Answer, Batch, ReplyScanner, error};
 use std::collections::VecDeque;
 
 /// The maximum number of unanswered requests on a connection. Clients with further ones wait.

@@ -46,7 +46,6 @@ pub use servers::Role;
 
 use crate::commands::Rules;
 use crate::config::{Address, Layout, PoolConfig, ServerAddress, ServersConfig, Style};
-use crate::replies::{Answer, ReplyQueue};
 use discovery::Discovery;
 use limits::{Load, Memory, PauseCause, Paused};
 use links::{Link, Task};
@@ -63,6 +62,7 @@ use shoal_server_core::{
     RequestStatus, ServerIdentity, Service,
 };
 use shoal_state_machine::{Monotonic, Now, Rng};
+use shoal_upstream::replies::{Answer, ReplyQueue};
 use subscriber::Subscriber;
 use tracking::Tracking;
 use transactions::{Messages, Transaction};

@@ -7,10 +7,10 @@ use super::links::{Expected, Task};
 use super::requests::Call;
 use super::servers::Data;
 use crate::config::ServersConfig;
-use crate::replies::elements;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId};
 use shoal_state_machine::Now;
+use shoal_upstream::replies::elements;
 
 /// The limits for the time between two questions to a replica.
 const CHECK_MS: std::ops::RangeInclusive<u64> = 50..=1000;

@@ -9,11 +9,11 @@ use super::wait::Wait;
 use super::{PauseCause, ProxyServer};
 use crate::commands::{Found, Route, Rules};
 use crate::config::{Access, Style};
-use crate::replies::{Answer, CURSORS_PER_SERVER, Errors, Join, JoinKind, error};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Reply, Request, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
+use shoal_upstream::replies::{Answer, CURSORS_PER_SERVER, Errors, Join, JoinKind, error};
 use std::collections::BTreeMap;
 
 /// The text of twemproxy.

@@ -14,12 +14,12 @@ use super::replicas::needs_primary;
 use super::servers::{Data, Role};
 use super::{PROBE_MS, ProxyServer, scripts};
 use crate::config::{Address, ServerAddress};
-use crate::replies::{Answer, Redirection};
 use shoal_protocol::command::Flags;
 use shoal_protocol::request::Limits;
 use shoal_protocol::{CommandId, RequestReader, keys};
 use shoal_server_core::Handle;
 use shoal_state_machine::{Monotonic, Now};
+use shoal_upstream::replies::{Answer, Redirection};
 
 /// The time that a request waits for a server if the pool has no time limit.
 pub(super) const HOLD_LIMIT_MS: u64 = 10_000;

@@ -7,10 +7,10 @@ use super::requests::Call;
 use crate::commands::Route;
 use crate::config::authority::Entry;
 use crate::config::{Authority, PoolConfig, PredixyConfig, Style};
-use crate::replies::Answer;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, keys};
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Now;
+use shoal_upstream::replies::Answer;
 
 /// The text of predixy.
 const DENIED: &str = "ERR auth permission deny";

@@ -13,11 +13,11 @@ use super::wait::FAILOVER_MS;
 use super::{PauseCause, ProxyServer};
 use crate::commands::Route;
 use crate::config::Style;
-use crate::replies::{Redirection, error};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{CommandId, errors};
 use shoal_server_core::{Close, Handle, RequestStatus, not_for_subscribers};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_upstream::replies::{Redirection, error};
 
 /// The size of unread messages at which a subscriber is disconnected, as in Redis.
 const UNREAD_MAX_BYTES: usize = 32 * 1024 * 1024;

@@ -6,9 +6,9 @@
 use super::links::{Expected, Purpose};
 use super::requests::Call;
 use super::{PauseCause, ProxyServer};
-use crate::replies::{bulk, elements};
 use shoal_protocol::{CommandId, ErrorReply, OutputBuffer};
 use shoal_server_core::{Handle, RequestStatus};
+use shoal_upstream::replies::{bulk, elements};
 
 /// The servers do not know the ids that clients of the proxy have.
 const NO_REDIRECT: ErrorReply = ErrorReply::new(

@@ -14,11 +14,11 @@ use super::requests::{Call, NO_SERVER, encoded};
 use super::{PauseCause, ProxyServer};
 use crate::commands::Route;
 use crate::config::Style;
-use crate::replies::error;
 use shoal_protocol::command::Flags;
 use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
+use shoal_upstream::replies::error;
 use std::collections::BTreeSet;
 
 /// The maximum size of the commands that the proxy queues for a transaction.

@@ -18,8 +18,8 @@ mod tests;
 use super::{
     ConfigError, KEEPALIVE_SECONDS, Listen, PoolConfig, ProxyConfig, RingConfig, ServersConfig, Style,
 };
-use crate::placement::{Distribution, HashTag, KeyHash};
 use document::{Entry, Pool, Text};
+use shoal_upstream::placement::{Distribution, HashTag, KeyHash};
 
 /// The values of missing lines.
 const RETRY_MS: u64 = 30_000;

@@ -2,9 +2,9 @@
 
 use super::{ADDRESS, Keys};
 use crate::config::{
-    Address, ConfigError, GroupConfig, Layout, ReadPolicy, ServerAddress, ShardsConfig, Spread,
+    ConfigError, GroupConfig, Layout, ReadPolicy, ServerAddress, ShardsConfig, Spread, parse_address,
 };
-use crate::placement::GroupHash;
+use shoal_upstream::placement::GroupHash;
 use toml::Value;
 
 const REFRESH_MS: u32 = 1000;
@@ -85,7 +85,7 @@ fn addresses(
         return Err(keys.wrong(key, "must not be empty"));
     }
     let read = |(index, value): (usize, Value)| {
-        let address = value.as_str().and_then(Address::parse);
+        let address = value.as_str().and_then(parse_address);
         let address = address
             .ok_or_else(|| keys.wrong_entry(key, index, &format!("has {value}, which is not {ADDRESS}")))?;
         Ok(ServerAddress { address, password: password.cloned() })

@@ -3,10 +3,10 @@
 use super::lines::Entry;
 use super::values;
 use crate::config::{
-    Address, Centres, ConfigError, GroupConfig, Layout, PoolConfig, ReadPolicy, ServerAddress, ServersConfig,
-    ShardsConfig, Spread,
+    Centres, ConfigError, GroupConfig, Layout, PoolConfig, ReadPolicy, ServerAddress, ServersConfig,
+    ShardsConfig, Spread, parse_address,
 };
-use crate::placement::{GroupHash, HashTag};
+use shoal_upstream::placement::{GroupHash, HashTag};
 
 const PRIORITY_MAX: u32 = 100;
 const DATABASES_MAX: u32 = 128;
@@ -155,7 +155,7 @@ fn addresses(lines: &[Entry], password: Option<&String>) -> Result<Vec<ServerAdd
         let text = line.text()?;
         let (own, address) =
             text.rsplit_once('@').map_or((None, text), |(own, address)| (Some(own), address));
-        let address = Address::parse(address).filter(|_| line.key == "+");
+        let address = parse_address(address).filter(|_| line.key == "+");
         let address =
             address.ok_or_else(|| line.error(format!("{text} is not an address like + 127.0.0.1:6379")))?;
         let password = own.filter(|own| !own.is_empty()).map(str::to_owned).or_else(|| password.cloned());

@@ -5,7 +5,7 @@ use crate::config::{
     Access, Address, Centre, GroupConfig, Layout, ServerAddress, ServersConfig, ShardsConfig, Spread,
     authority,
 };
-use crate::placement::{GroupHash, HashTag};
+use shoal_upstream::placement::{GroupHash, HashTag};
 
 const POOL: &str = "StandaloneServerPool {\n RefreshMethod fixed\n Group a {\n + 127.0.0.1:6379\n }\n}\n";
 

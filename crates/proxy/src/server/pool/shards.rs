@@ -1,10 +1,10 @@
 //! Primaries with replicas: groups of servers, or the nodes of a cluster.
 
 use crate::config::{Layout, ReadPolicy, ShardsConfig, Spread};
-use crate::placement::hash_part;
 use crate::server::servers::{Data, Role, Servers};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
+use shoal_upstream::placement::hash_part;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shard {

@@ -1,7 +1,56 @@
-//! Pools whose servers have replicas: groups of servers, and clusters.
+//! The servers of a pool, as a configuration names them.
 
-use super::Address;
-use crate::placement::{GroupHash, HashTag};
+use crate::placement::{Distribution, GroupHash, HashTag, KeyHash};
+use std::fmt;
+
+/// The address of a server.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Address {
+    Tcp {
+        /// A name, or an IP address without brackets.
+        host: String,
+        port: u16,
+    },
+    /// The path of a Unix socket.
+    Unix(String),
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp { host, port } => write!(formatter, "{host}:{port}"),
+            Self::Unix(path) => formatter.write_str(path),
+        }
+    }
+}
+
+/// The servers of a pool, and the rule that distributes the keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServersConfig {
+    /// Independent servers with weights, as in twemproxy.
+    Ring(RingConfig),
+    /// Primaries with replicas.
+    Shards(ShardsConfig),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RingConfig {
+    pub hash: KeyHash,
+    pub tag: Option<HashTag>,
+    pub distribution: Distribution,
+    /// A failed server leaves the ring, and its keys go to the others.
+    pub ejects: bool,
+    pub servers: Vec<RingServer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RingServer {
+    pub address: Address,
+    /// The name decides which keys the server gets. It is also shown in the statistics.
+    pub name: String,
+    /// 1 or more.
+    pub weight: u32,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardsConfig {

@@ -43,15 +43,18 @@ pub struct ReplyQueue {
 }
 
 impl ReplyQueue {
+    #[inline]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// The size of the replies that wait for earlier ones.
+    #[inline]
     pub fn bytes(&self) -> usize {
         self.ready_bytes
     }

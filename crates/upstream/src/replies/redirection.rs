@@ -1,6 +1,6 @@
 //! Errors that mean that a request can succeed later, or on another server.
 
-use crate::config::Address;
+use crate::layout::Address;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redirection {
