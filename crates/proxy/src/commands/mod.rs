@@ -8,7 +8,7 @@ mod twemproxy;
 
 pub use full::FullRules;
 
-use crate::config::{Access, PoolConfig, ServersConfig, Style};
+use crate::config::{Access, CommandList, PoolConfig, ServersConfig};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
 use shoal_upstream::replies::JoinKind;
 
@@ -77,12 +77,12 @@ pub enum Rules {
 
 impl Rules {
     pub fn new(config: &PoolConfig) -> Self {
-        match config.style {
-            Style::Twemproxy => Self::Listed(twemproxy::rules()),
-            Style::Predixy => {
+        match config.dialect.commands {
+            CommandList::Twemproxy => Self::Listed(twemproxy::rules()),
+            CommandList::Predixy => {
                 Self::Listed(predixy::rules(config.predixy.as_ref().map_or(&[], |own| &own.custom_commands)))
             }
-            Style::Shoal => Self::Full(match &config.servers {
+            CommandList::Full => Self::Full(match &config.servers {
                 ServersConfig::Shards(shards) if shards.is_cluster() => FullRules::for_cluster(),
                 _ => FullRules::default(),
             }),
@@ -97,12 +97,15 @@ pub struct ListedRules {
     rules: Vec<Option<Rule>>,
     /// The commands that the configuration file adds.
     custom: Vec<(String, Rule)>,
-    style: Style,
+    refusal: Refusal,
 }
 
+/// The error for a command without a rule.
+type Refusal = fn(Option<&Command>, &Request<'_>) -> ErrorReply;
+
 impl ListedRules {
-    fn new(style: Style) -> Self {
-        Self { rules: vec![None; CommandId::COUNT], custom: Vec::new(), style }
+    fn new(refusal: Refusal) -> Self {
+        Self { rules: vec![None; CommandId::COUNT], custom: Vec::new(), refusal }
     }
 
     /// Adds a rule for each of these names.
@@ -128,32 +131,15 @@ impl ListedRules {
         let custom = || self.custom.iter().find(|(custom, _)| custom.as_bytes().eq_ignore_ascii_case(name));
         let rule = listed
             .or_else(|| custom().map(|(_, rule)| rule))
-            .ok_or_else(|| self.refusal(command, request))?;
+            .ok_or_else(|| (self.refusal)(command, request))?;
         let count = request.len();
         let has_pairs = matches!(rule.route, Route::Split(JoinKind::Status | JoinKind::Lowest));
         if count < rule.words_min || count > rule.words_max || has_pairs && count.is_multiple_of(2) {
             return Err(errors::wrong_arity(&String::from_utf8_lossy(name).to_lowercase()));
         }
-        if self.style == Style::Predixy && command.is_some_and(|command| command.id == CommandId::Script) {
+        if command.is_some_and(|command| command.id == CommandId::Script) {
             predixy::check_script(request)?;
         }
         Ok(Found { command, access: rule.access, route: rule.route })
-    }
-
-    /// The error for a command without a rule.
-    fn refusal(&self, command: Option<&Command>, request: &Request<'_>) -> ErrorReply {
-        let name = request.argument(0);
-        if self.style == Style::Predixy {
-            return ErrorReply::with_words("ERR unknown command '{}'", &[&name.to_ascii_lowercase()]);
-        }
-        let Some(command) = command else {
-            let arguments: Vec<&[u8]> = request.iter().skip(1).collect();
-            return errors::unknown_command(name, &arguments);
-        };
-        let text = format!(
-            "ERR unsupported command '{}'. Pools of nutcracker.yml accept the commands of twemproxy",
-            command.name
-        );
-        text.into()
     }
 }

@@ -1,8 +1,8 @@
 //! The commands that predixy 1.0.5 accepts, and those that its configuration file adds.
 
 use super::{ListedRules, Route, Rule};
+use crate::config::Access;
 use crate::config::predixy::CustomCommand;
-use crate::config::{Access, Style};
 use shoal_protocol::{ErrorReply, Request};
 use shoal_upstream::replies::JoinKind;
 
@@ -10,7 +10,9 @@ const ANY: usize = usize::MAX;
 
 /// The rules for pools of `predixy.conf`.
 pub fn rules(custom: &[CustomCommand]) -> ListedRules {
-    let mut rules = ListedRules::new(Style::Predixy);
+    let mut rules = ListedRules::new(|_, request| {
+        ErrorReply::with_words("ERR unknown command '{}'", &[&request.argument(0).to_ascii_lowercase()])
+    });
     add_reads(&mut rules);
     add_writes(&mut rules);
     rules.add(Access::Admin, "config", 2..=4, Route::Here);

@@ -4,14 +4,15 @@
 //! the data where they were written before.
 
 use super::{ListedRules, Route};
-use crate::config::{Access, Style};
+use crate::config::Access;
+use shoal_protocol::{Command, ErrorReply, Request, errors};
 use shoal_upstream::replies::JoinKind;
 
 const ANY: usize = usize::MAX;
 
 /// The rules for pools of `nutcracker.yml`.
 pub fn rules() -> ListedRules {
-    let mut rules = ListedRules::new(Style::Twemproxy);
+    let mut rules = ListedRules::new(refusal);
     let key = Route::Key(1);
     // twemproxy has no rights for single commands.
     let mut add = |names: &str, words, route| rules.add(Access::Write, names, words, route);
@@ -51,4 +52,13 @@ pub fn rules() -> ListedRules {
     add("mget", 2..=ANY, Route::Split(JoinKind::Values));
     add("mset", 3..=ANY, Route::Split(JoinKind::Status));
     rules
+}
+
+fn refusal(command: Option<&Command>, request: &Request<'_>) -> ErrorReply {
+    let Some(Command { name, .. }) = command else {
+        let arguments: Vec<&[u8]> = request.iter().skip(1).collect();
+        return errors::unknown_command(request.argument(0), &arguments);
+    };
+    format!("ERR unsupported command '{name}'. Pools of nutcracker.yml accept the commands of twemproxy")
+        .into()
 }

@@ -2,6 +2,7 @@
 
 mod address;
 pub mod authority;
+mod dialect;
 mod encoding;
 mod error;
 pub mod nutcracker;
@@ -12,6 +13,7 @@ mod warnings;
 
 pub use address::Listen;
 pub use authority::{Access, Authority};
+pub use dialect::{CommandList, Dialect, Login};
 pub use encoding::parse_bytes;
 pub use error::ConfigError;
 pub use predixy::{Override, PredixyConfig, ReadFile};
@@ -26,14 +28,6 @@ use std::path::Path;
 const BACKLOG: u32 = 512;
 /// The silence after which Linux checks a connection by default.
 const KEEPALIVE_SECONDS: u32 = 7200;
-
-/// The program whose clients and operators the proxy must satisfy. It decides which commands are allowed, and the texts of errors.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Style {
-    Twemproxy,
-    Predixy,
-    Shoal,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxyConfig {
@@ -79,7 +73,7 @@ pub fn parse(
 /// An address for clients, and the servers behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolConfig {
-    pub style: Style,
+    pub dialect: Dialect,
     pub name: String,
     pub listen: Listen,
     /// The number of threads that serve clients. Each has its own connections to the servers.
@@ -141,9 +135,9 @@ impl PoolConfig {
     }
 
     /// A pool without servers. It has no limits, no passwords and one thread.
-    pub fn new(style: Style, listen: Listen) -> Self {
+    pub fn new(dialect: Dialect, listen: Listen) -> Self {
         Self {
-            style,
+            dialect,
             name: String::new(),
             listen,
             threads: 1,

@@ -10,8 +10,8 @@ mod shards;
 mod tls;
 
 use super::{
-    Address, BACKLOG, ConfigError, KEEPALIVE_SECONDS, Listen, PoolConfig, ProxyConfig, RingConfig,
-    RingServer, ServersConfig, Style, address_fault, parse_address, predixy, warnings,
+    Address, BACKLOG, ConfigError, Dialect, KEEPALIVE_SECONDS, Listen, PoolConfig, ProxyConfig, RingConfig,
+    RingServer, ServersConfig, address_fault, parse_address, predixy, warnings,
 };
 use shoal_acl::Users;
 use shoal_config::UserLine;
@@ -285,7 +285,7 @@ fn read_pool(name: String, mut keys: Keys) -> Result<PoolConfig, ConfigError> {
         slow_ms: Some(u64::from(keys.number("slow_ms", 0..=u32::MAX, 0)?)).filter(|&ms| ms > 0),
         servers,
         name,
-        ..PoolConfig::new(Style::Shoal, listen)
+        ..PoolConfig::new(Dialect::SHOAL, listen)
     };
     keys.finish()?;
     Ok(config)
@@ -398,7 +398,7 @@ mod tests {
             ],
         };
         let expected = PoolConfig {
-            style: Style::Shoal,
+            dialect: Dialect::SHOAL,
             name: "my pool".to_owned(),
             listen: Listen::Unix { path: "/run/a.sock".to_owned(), mode: Some(0o660) },
             threads: 2,

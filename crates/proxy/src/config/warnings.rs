@@ -1,6 +1,6 @@
 //! Settings that a file may have, but that do not have the effect which their author probably expects.
 
-use super::{Address, Layout, PoolConfig, ServersConfig, Style, address_fault};
+use super::{Address, Layout, PoolConfig, ServersConfig, address_fault};
 use shoal_acl::Users;
 
 /// The warnings about a pool in any format.
@@ -18,7 +18,7 @@ pub fn of_pool(pool: &PoolConfig) -> Vec<String> {
             "clients without a login have all rights. Set 'password', or add \"default off\" to 'users'",
         ),
         (
-            pool.style == Style::Twemproxy && has_password && pool.database != 0,
+            !pool.dialect.links.selects_with_password && has_password && pool.database != 0,
             "'redis_db' has no effect beside 'redis_auth', as in twemproxy. The data are in database 0",
         ),
     ];

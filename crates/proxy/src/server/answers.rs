@@ -3,15 +3,13 @@
 use super::ProxyServer;
 use super::links::{Expected, Link, Purpose, State, Task};
 use super::servers::Data;
-use crate::config::Style;
 use shoal_protocol::{CommandId, OutputBuffer};
 use shoal_server_core::Handle;
 use shoal_state_machine::Now;
+use shoal_upstream::FailureText;
 use shoal_upstream::replies::{Answer, Redirection, error};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Replies after which the proxy gives up a connection, as twemproxy does.
-const GIVE_UP_AFTER: [&[u8]; 3] = [b"-OOM ", b"-BUSY ", b"-LOADING "];
 /// The texts of twemproxy.
 const BAD_REPLY: &str = "Invalid argument";
 const TIMED_OUT: &str = "Connection timed out";
@@ -96,8 +94,8 @@ impl ProxyServer {
     /// Handles a reply of a server. Returns false if the connection has ended.
     #[inline]
     fn take_reply(&mut self, now: Now, index: usize, reply: &[u8]) -> bool {
-        let is_old = self.config.style == Style::Twemproxy;
-        if is_old && reply[0] == b'-' && GIVE_UP_AFTER.iter().any(|start| reply.starts_with(start)) {
+        let fatal_errors = self.config.dialect.links.fatal_errors;
+        if reply[0] == b'-' && fatal_errors.iter().any(|start| reply.starts_with(start)) {
             self.fail_open_link(now, index, BAD_REPLY);
             return false;
         }
@@ -168,7 +166,7 @@ impl ProxyServer {
             let text = format!("refuses a request of the proxy: {}", text.trim_end());
             self.notice(server, &text);
             // Without its password or its database, the connection is useless. The old proxies continue with it.
-            if self.config.style == Style::Shoal {
+            if self.config.dialect.links.needs_setup {
                 self.fail_open_link(now, index, &text);
                 return false;
             }
@@ -304,10 +302,10 @@ impl ProxyServer {
 
     /// The error for clients. Old files keep the texts of the old programs.
     fn error_text(&self, server: Option<usize>, reason: &str) -> String {
-        match self.config.style {
-            Style::Twemproxy => return reason.to_owned(),
-            Style::Predixy => return "server connection close".to_owned(),
-            Style::Shoal => {}
+        match self.config.dialect.links.failure_text {
+            FailureText::Reason => return reason.to_owned(),
+            FailureText::Fixed(text) => return text.to_owned(),
+            FailureText::Explained => {}
         }
         let reason = match reason {
             BAD_REPLY => "does not speak the protocol of Redis",

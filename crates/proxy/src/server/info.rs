@@ -4,7 +4,6 @@ use super::links::Recipient;
 use super::report::PoolReport;
 use super::requests::Call;
 use super::{Action, ProxyServer, predixy};
-use crate::config::Style;
 use shoal_protocol::{OutputBuffer, Reply};
 use shoal_server_core::info::{Lines, cpu_info, is_wanted};
 use shoal_state_machine::Now;
@@ -45,7 +44,7 @@ impl ProxyServer {
         for Question { to, words } in std::mem::take(&mut self.questions) {
             let mut output = OutputBuffer::new();
             let mut reply = Reply::new(&mut output, false);
-            if self.config.style != Style::Predixy {
+            if self.config.predixy.is_none() {
                 reply.bulk(self.info(now, report, process, &words).as_bytes());
                 self.answer(&to, Answer::Reply(&output.to_vec()));
                 continue;

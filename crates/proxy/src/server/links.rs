@@ -3,7 +3,7 @@
 use super::report::PoolReport;
 use super::servers::Role;
 use super::{Action, LinkId, ProxyServer};
-use crate::config::{PoolConfig, Style};
+use crate::config::PoolConfig;
 use shoal_protocol::command::Flags;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, OutputBuffer};
@@ -599,11 +599,10 @@ impl ProxyServer {
         self.core.clients.mark_pending(handle);
     }
 
-    /// The requests that prepare a connection. twemproxy sends SELECT first, and a server with a password refuses it then. So with a
-    /// password, all data are in database 0, where pools with its files must find them.
+    /// The requests that prepare a connection.
     fn setup_requests(&self, index: usize) -> Vec<Vec<String>> {
         let Link { kind, server, purpose, .. } = self.links[index];
-        let PoolConfig { server_password, style, .. } = &self.config;
+        let PoolConfig { server_password, dialect, .. } = &self.config;
         let server = server.map(|server| &self.servers[server]);
         let role = server.map_or(Role::Primary, |server| server.role);
         let request = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect();
@@ -612,7 +611,7 @@ impl ProxyServer {
         let password = server.and_then(|server| server.password.as_ref()).or(common);
         let auth = password.map(|password| request(&["AUTH", password]));
         let hello = kind.is_resp3.then(|| request(&["HELLO", "3"]));
-        let uses_database = kind.database != 0 && (password.is_none() || *style != Style::Twemproxy);
+        let uses_database = kind.database != 0 && (password.is_none() || dialect.links.selects_with_password);
         let select = uses_database.then(|| request(&["SELECT", &kind.database.to_string()]));
         // Without it, the replica of a cluster refuses reads.
         let reads_replica =

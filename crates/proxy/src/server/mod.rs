@@ -45,7 +45,7 @@ pub use report::{CommandReport, PoolReport, ServerReport};
 pub use servers::Role;
 
 use crate::commands::Rules;
-use crate::config::{Address, Layout, PoolConfig, ServerAddress, ServersConfig, Style};
+use crate::config::{Address, Layout, PoolConfig, ServerAddress, ServersConfig};
 use discovery::Discovery;
 use limits::{Load, Memory, PauseCause, Paused};
 use links::{Link, Task};
@@ -288,7 +288,7 @@ impl ProxyServer {
     /// Sets up the servers of the configuration.
     fn use_config(&mut self, now: Now) {
         let config = &self.config;
-        self.keeps_requests = config.style != Style::Twemproxy;
+        self.keeps_requests = config.dialect.links.repeats_requests;
         self.limit_ms = config.timeout_ms.map_or(0, |ms| u32::try_from(ms).unwrap_or(u32::MAX));
         self.report.name.clone_from(&config.name);
         self.report.monitors = monitors(config);

@@ -2,29 +2,25 @@
 
 use super::requests::Call;
 use super::{Client, PauseCause, ProxyServer, cluster_view};
-use crate::config::Style;
-use shoal_acl::DEFAULT_NAME;
+use crate::commands::Rules;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, errors};
 use shoal_server_core::{Close, ConnectionContext, Handle, RequestStatus, commands};
 
-/// The texts of twemproxy and predixy.
-pub(super) const WRONG_PASSWORD: &[u8] = b"-ERR invalid password\r\n";
-pub(super) const NO_PASSWORD: &[u8] = b"-ERR Client sent AUTH, but no password is set\r\n";
-
 impl ProxyServer {
     /// Runs a command that needs no server.
     pub(super) fn run_here(&mut self, call: Call<'_>) -> RequestStatus {
-        let Call { client, request, .. } = call;
-        match (self.config.style, call.id()) {
-            (style, Some(CommandId::Quit)) => {
-                if style != Style::Twemproxy {
+        let client = call.client;
+        match call.id() {
+            Some(CommandId::Quit) => {
+                if self.config.dialect.confirms_quit {
                     self.reply(client, b"+OK\r\n");
                 }
                 return self.end_after_replies(client);
             }
-            (Style::Shoal, Some(CommandId::Info)) => self.ask_for_info(&call),
-            (Style::Shoal, Some(CommandId::Reset)) => {
+            Some(CommandId::Info) => self.ask_for_info(&call),
+            _ if matches!(self.rules, Rules::Listed(_)) => self.run_listed_command(call),
+            Some(CommandId::Reset) => {
                 if !self.clients[client.0 as usize].replies.is_empty() {
                     return self.pause(client, PauseCause::Replies);
                 }
@@ -32,19 +28,7 @@ impl ProxyServer {
                 self.clients[client.0 as usize] = Client::default();
                 self.run_connection_command(call);
             }
-            (Style::Shoal, _) => self.run_connection_command(call),
-            (Style::Predixy, _) => self.run_predixy_command(call),
-            (Style::Twemproxy, Some(CommandId::Auth)) => {
-                if self.config.password.is_none() {
-                    return self.answer_here(client, NO_PASSWORD);
-                }
-                let is_right = self.core.users.authenticate(DEFAULT_NAME, request.argument(1)).is_some();
-                if let Some(session) = self.core.clients.session_mut(client) {
-                    session.is_authenticated = is_right;
-                }
-                self.reply(client, if is_right { b"+OK\r\n" } else { WRONG_PASSWORD });
-            }
-            (Style::Twemproxy, _) => self.reply(client, b"+PONG\r\n"),
+            _ => self.run_connection_command(call),
         }
         RequestStatus::Done
     }

@@ -1,4 +1,4 @@
-//! The commands that predixy carries out itself.
+//! The commands that predixy carries out itself. twemproxy has only AUTH and PING of them.
 
 use super::info::ProcessReport;
 use super::latency::Steps;
@@ -18,13 +18,12 @@ pub const VERSION: &str = "1.0.5";
 const REDIS_VERSION: &str = "7.2.4";
 
 impl ProxyServer {
-    pub(super) fn run_predixy_command(&mut self, call: Call<'_>) {
+    pub(super) fn run_listed_command(&mut self, call: Call<'_>) {
         let Call { client, request, .. } = call;
         let mut output = OutputBuffer::new();
         let mut reply = Reply::new(&mut output, false);
         match call.id() {
             Some(CommandId::Auth) => return self.authenticate(&call),
-            Some(CommandId::Info) => return self.ask_for_info(&call),
             Some(CommandId::Config) => return self.run_config(&call),
             Some(CommandId::Select) => {
                 if self.select(client, request.argument(1)).is_err() {

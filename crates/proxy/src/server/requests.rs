@@ -8,7 +8,7 @@ use super::rights::option_with_other_keys;
 use super::wait::Wait;
 use super::{PauseCause, ProxyServer};
 use crate::commands::{Found, Route, Rules};
-use crate::config::{Access, Style};
+use crate::config::Access;
 use shoal_protocol::command::Flags;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Reply, Request, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
@@ -117,7 +117,7 @@ impl ProxyServer {
         if !is_affected || matches!(call.id(), Some(CommandId::Quit | CommandId::Reset)) {
             return None;
         }
-        Some(if self.config.style == Style::Predixy {
+        Some(if self.config.dialect.has_raw_transactions {
             self.begin_raw(call)
         } else {
             self.run_in_transaction(call)
@@ -247,15 +247,15 @@ impl ProxyServer {
             return Ok(home);
         }
         let server = self.pool.server_at(home, is_read, &self.servers, &mut self.rng);
-        let is_old = self.config.style == Style::Predixy;
+        let dialect = &self.config.dialect.links;
         let text = match server {
             Some(server) if !self.servers[server].health.is_away() => return Ok(server),
-            Some(_) if is_old => "no server connection avaliable".to_owned(),
-            None if is_old => "no server avaliable".to_owned(),
             Some(server) => {
-                format!("{}: the proxy cannot connect to this server", self.servers[server].report.name)
+                let name = &self.servers[server].report.name;
+                let named = || format!("{name}: the proxy cannot connect to this server");
+                dialect.away_text.map_or_else(named, str::to_owned)
             }
-            None => "the proxy knows no server for this request".to_owned(),
+            None => dialect.no_server_text.to_owned(),
         };
         Err(error(&text))
     }
@@ -467,11 +467,7 @@ impl ProxyServer {
         if step == 2 && request.len().is_multiple_of(2) {
             return self.refuse(client, &errors::wrong_arity(&call.name()));
         }
-        let errors = match self.config.style {
-            Style::Twemproxy => Errors::OneText,
-            Style::Predixy => Errors::Hidden,
-            Style::Shoal => Errors::Shown,
-        };
+        let errors = self.config.dialect.split_errors;
         let is_one = errors != Errors::OneText && self.pool.has_one_home() && self.permits_all_keys(&call);
         let parts = if is_one {
             Some(vec![Part { home: 0, places: Vec::new(), is_denied: false }])

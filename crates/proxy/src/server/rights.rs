@@ -2,11 +2,11 @@
 
 use super::ProxyServer;
 use super::links::Expected;
-use super::own_commands::{NO_PASSWORD, WRONG_PASSWORD};
 use super::requests::Call;
 use crate::commands::Route;
 use crate::config::authority::Entry;
-use crate::config::{Authority, PoolConfig, PredixyConfig, Style};
+use crate::config::{Authority, Login, PoolConfig, PredixyConfig};
+use shoal_acl::DEFAULT_NAME;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, keys};
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Now;
@@ -14,6 +14,9 @@ use shoal_upstream::replies::Answer;
 
 /// The text of predixy.
 const DENIED: &str = "ERR auth permission deny";
+/// The texts of twemproxy and predixy.
+const WRONG_PASSWORD: &[u8] = b"-ERR invalid password\r\n";
+const NO_PASSWORD: &[u8] = b"-ERR Client sent AUTH, but no password is set\r\n";
 
 impl ProxyServer {
     fn authority(&self) -> Option<&Authority> {
@@ -40,7 +43,7 @@ impl ProxyServer {
     /// The reply to a client without the rights.
     #[inline]
     pub(super) fn check_rights(&mut self, call: &Call<'_>) -> Result<(), ErrorReply> {
-        if self.config.style == Style::Shoal {
+        if self.config.dialect.login == Login::Users {
             return match call.command {
                 Some(command) if !self.is_unrestricted(call.client) => {
                     self.check_user(call.now, call.client, command, &call.request)
@@ -140,12 +143,23 @@ impl ProxyServer {
         }
     }
 
-    /// Runs AUTH. After a wrong password, a client has the rights of a new one.
+    /// Runs AUTH in a pool without users. After a wrong password, a client has the rights of a new one.
     pub(super) fn authenticate(&mut self, call: &Call<'_>) {
-        let Some(authority) = self.authority() else { return self.reply(call.client, NO_PASSWORD) };
-        let entry = authority.entry(call.request.argument(1));
-        self.clients[call.client.0 as usize].rights = entry;
-        self.reply(call.client, if entry.is_some() { b"+OK\r\n" } else { WRONG_PASSWORD });
+        let password = call.request.argument(1);
+        let is_right = if let Some(authority) = self.authority() {
+            let entry = authority.entry(password);
+            self.clients[call.client.0 as usize].rights = entry;
+            entry.is_some()
+        } else if self.config.dialect.login == Login::Password && self.config.password.is_some() {
+            let is_right = self.core.users.authenticate(DEFAULT_NAME, password).is_some();
+            if let Some(session) = self.core.clients.session_mut(call.client) {
+                session.is_authenticated = is_right;
+            }
+            is_right
+        } else {
+            return self.reply(call.client, NO_PASSWORD);
+        };
+        self.reply(call.client, if is_right { b"+OK\r\n" } else { WRONG_PASSWORD });
     }
 }
 

@@ -12,7 +12,6 @@ use super::subscriber::{Heard, Subscriber, Topic};
 use super::wait::FAILOVER_MS;
 use super::{PauseCause, ProxyServer};
 use crate::commands::Route;
-use crate::config::Style;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{CommandId, errors};
 use shoal_server_core::{Close, Handle, RequestStatus, not_for_subscribers};
@@ -44,7 +43,9 @@ impl ProxyServer {
         }
         let refusal = match call.id() {
             Some(CommandId::Quit | CommandId::Reset) => return None,
-            Some(CommandId::Ping) if self.config.style == Style::Predixy || request.len() > 2 => return None,
+            Some(CommandId::Ping) if !self.config.dialect.has_subscriber_pong || request.len() > 2 => {
+                return None;
+            }
             Some(CommandId::Ping) => {
                 let mut reply = Vec::new();
                 encode_request(&[b"pong".as_slice(), request.argument(1)], &mut reply);

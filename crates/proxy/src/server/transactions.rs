@@ -13,7 +13,6 @@ use super::links::{ASKING, Expected, Task};
 use super::requests::{Call, NO_SERVER, encoded};
 use super::{PauseCause, ProxyServer};
 use crate::commands::Route;
-use crate::config::Style;
 use shoal_protocol::command::Flags;
 use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
@@ -181,7 +180,7 @@ impl ProxyServer {
             _ => {}
         }
         let is_exec = request.argument(0).eq_ignore_ascii_case(b"exec");
-        if self.config.style != Style::Shoal || !is_exec {
+        if !self.config.dialect.aborts_on_refused_exec || !is_exec {
             return self.refuse(client, refusal);
         }
         // EXEC itself is wrong. This ends the transaction, as in Redis.

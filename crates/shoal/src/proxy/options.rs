@@ -1,7 +1,7 @@
 //! The command line, which is that of twemproxy. The configuration file may also be a plain word.
 
 use shoal_config::LogLevel;
-use shoal_proxy::config::{Listen, Override, PoolConfig, Style};
+use shoal_proxy::config::{Listen, Override, PoolConfig};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -96,14 +96,17 @@ impl StatisticsAddress {
     /// The host of `--stats-addr`. Without it, the statistics of `proxy.toml` are not open wider than any of its pools.
     pub fn host<'a>(&'a self, pools: &'a [PoolConfig]) -> &'a str {
         const LOCAL: &str = "127.0.0.1";
-        let hosts = pools.iter().filter(|pool| pool.style == Style::Shoal).map(|pool| match &pool.listen {
-            Listen::Tcp { host, .. } if host == "*" => ALL_ADDRESSES,
-            // The statistics on `::` would take IPv4 too, but the pool does not.
-            Listen::Tcp { host, .. } if !matches!(host.as_str(), "::" | "::*") && !host.starts_with('-') => {
-                host
-            }
-            _ => LOCAL,
-        });
+        let hosts =
+            pools.iter().filter(|pool| pool.dialect.confines_statistics).map(|pool| match &pool.listen {
+                Listen::Tcp { host, .. } if host == "*" => ALL_ADDRESSES,
+                // The statistics on `::` would take IPv4 too, but the pool does not.
+                Listen::Tcp { host, .. }
+                    if !matches!(host.as_str(), "::" | "::*") && !host.starts_with('-') =>
+                {
+                    host
+                }
+                _ => LOCAL,
+            });
         let common = hosts.reduce(|one, other| if one == other { one } else { LOCAL });
         self.host.as_deref().or(common).unwrap_or(ALL_ADDRESSES)
     }
@@ -301,6 +304,7 @@ fn apply(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_proxy::config::Dialect;
 
     fn read(line: &str) -> Result<Invocation, String> {
         parse("nutcracker", line.split_whitespace().map(OsString::from).collect())
@@ -374,17 +378,17 @@ mod tests {
 
     #[test]
     fn the_statistics_are_not_wider_than_the_pools() {
-        for (style, addresses, expected) in [
-            (Style::Shoal, "127.0.0.1:1", "127.0.0.1"),
-            (Style::Shoal, "/a.sock", "127.0.0.1"),
-            (Style::Shoal, "10.0.0.1:1 10.0.0.1:2", "10.0.0.1"),
-            (Style::Shoal, "0.0.0.0:1 10.0.0.1:2", "127.0.0.1"),
-            (Style::Shoal, "*:1", "0.0.0.0"),
-            (Style::Twemproxy, "127.0.0.1:1", "0.0.0.0"),
+        for (dialect, addresses, expected) in [
+            (Dialect::SHOAL, "127.0.0.1:1", "127.0.0.1"),
+            (Dialect::SHOAL, "/a.sock", "127.0.0.1"),
+            (Dialect::SHOAL, "10.0.0.1:1 10.0.0.1:2", "10.0.0.1"),
+            (Dialect::SHOAL, "0.0.0.0:1 10.0.0.1:2", "127.0.0.1"),
+            (Dialect::SHOAL, "*:1", "0.0.0.0"),
+            (Dialect::TWEMPROXY, "127.0.0.1:1", "0.0.0.0"),
         ] {
             let pools: Vec<_> = addresses
                 .split(' ')
-                .map(|text| PoolConfig::new(style, Listen::parse(text).unwrap()))
+                .map(|text| PoolConfig::new(dialect, Listen::parse(text).unwrap()))
                 .collect();
             assert_eq!(StatisticsAddress::default().host(&pools), expected, "{addresses}");
         }

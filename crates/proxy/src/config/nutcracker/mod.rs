@@ -16,7 +16,7 @@ mod server_line;
 mod tests;
 
 use super::{
-    ConfigError, KEEPALIVE_SECONDS, Listen, PoolConfig, ProxyConfig, RingConfig, ServersConfig, Style,
+    ConfigError, Dialect, KEEPALIVE_SECONDS, Listen, PoolConfig, ProxyConfig, RingConfig, ServersConfig,
 };
 use document::{Entry, Pool, Text};
 use shoal_upstream::placement::{Distribution, HashTag, KeyHash};
@@ -74,7 +74,7 @@ fn read_pool(pool: Pool) -> Result<PoolConfig, ConfigError> {
         failure_limit: FAILURE_LIMIT,
         retry_ms: RETRY_MS,
         name: name.text,
-        ..PoolConfig::new(Style::Twemproxy, Listen::Tcp { host: String::new(), port: 0 })
+        ..PoolConfig::new(Dialect::TWEMPROXY, Listen::Tcp { host: String::new(), port: 0 })
     };
     for (index, entry) in entries.iter().enumerate() {
         if entries[..index].iter().any(|other| other.key.text == entry.key.text) {

@@ -58,7 +58,7 @@ fn all_directives() {
         failure_limit: 1,
         retry_ms: 2000,
         ..PoolConfig::new(
-            Style::Twemproxy,
+            Dialect::TWEMPROXY,
             Listen::Unix { path: "/run/nut.sock".to_owned(), mode: Some(0o660) },
         )
     };

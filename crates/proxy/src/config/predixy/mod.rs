@@ -30,7 +30,7 @@ pub use lines::ReadFile;
 pub use log::{LogConfig, Rotation, SAMPLES};
 pub use values::bytes;
 
-use super::{Authority, ConfigError, Listen, PoolConfig, ProxyConfig, Style};
+use super::{Authority, ConfigError, Dialect, Listen, PoolConfig, ProxyConfig};
 use lines::Entry;
 use std::path::Path;
 
@@ -141,7 +141,7 @@ pub fn parse(
         threads,
         memory_max_bytes,
         client_timeout_seconds,
-        ..PoolConfig::new(Style::Predixy, listen)
+        ..PoolConfig::new(Dialect::PREDIXY, listen)
     };
     let config = PoolConfig { predixy: Some(Box::new(own)), ..pool::read(pool, base, centres)? };
     Ok(ProxyConfig { metrics: None, pools: vec![config], warnings })

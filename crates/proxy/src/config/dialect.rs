@@ -1,0 +1,93 @@
+//! The rules and texts that the clients and operators of a pool expect. The format of the file chooses them.
+
+use shoal_upstream::replies::Errors;
+use shoal_upstream::{FailureText, LinkDialect};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Dialect {
+    pub commands: CommandList,
+    pub login: Login,
+    pub links: LinkDialect,
+    /// The errors of requests that are split between servers.
+    pub split_errors: Errors,
+    /// Whether the commands of a transaction reach the server unchecked.
+    pub has_raw_transactions: bool,
+    /// Whether a refused EXEC ends its transaction, as in Redis.
+    pub aborts_on_refused_exec: bool,
+    /// Whether a subscriber gets an array for PING, as from Redis.
+    pub has_subscriber_pong: bool,
+    pub confirms_quit: bool,
+    /// Whether the statistics use the host of the pool by default, and not all addresses.
+    pub confines_statistics: bool,
+}
+
+/// The commands that a pool accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommandList {
+    Twemproxy,
+    Predixy,
+    /// The command table of Redis decides.
+    Full,
+}
+
+/// The source of the rights of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Login {
+    /// One password allows everything.
+    Password,
+    /// A password selects an entry of the section `Authority`.
+    Authority,
+    Users,
+}
+
+impl Dialect {
+    pub const SHOAL: Self = Self {
+        commands: CommandList::Full,
+        login: Login::Users,
+        links: LinkDialect::SHOAL,
+        split_errors: Errors::Shown,
+        has_raw_transactions: false,
+        aborts_on_refused_exec: true,
+        has_subscriber_pong: true,
+        confirms_quit: true,
+        confines_statistics: true,
+    };
+
+    pub const TWEMPROXY: Self = Self {
+        commands: CommandList::Twemproxy,
+        login: Login::Password,
+        links: LinkDialect {
+            repeats_requests: false,
+            fatal_errors: &[b"-OOM ", b"-BUSY ", b"-LOADING "],
+            needs_setup: false,
+            // twemproxy sends SELECT first, and a server with a password refuses it then. So with a password, all data are in
+            // database 0, where pools with its files must find them.
+            selects_with_password: false,
+            failure_text: FailureText::Reason,
+            ..LinkDialect::SHOAL
+        },
+        split_errors: Errors::OneText,
+        aborts_on_refused_exec: false,
+        confirms_quit: false,
+        confines_statistics: false,
+        ..Self::SHOAL
+    };
+
+    pub const PREDIXY: Self = Self {
+        commands: CommandList::Predixy,
+        login: Login::Authority,
+        links: LinkDialect {
+            needs_setup: false,
+            failure_text: FailureText::Fixed("server connection close"),
+            away_text: Some("no server connection avaliable"),
+            no_server_text: "no server avaliable",
+            ..LinkDialect::SHOAL
+        },
+        split_errors: Errors::Hidden,
+        has_raw_transactions: true,
+        aborts_on_refused_exec: false,
+        has_subscriber_pong: false,
+        confines_statistics: false,
+        ..Self::SHOAL
+    };
+}

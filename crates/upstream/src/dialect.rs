@@ -1,0 +1,40 @@
+//! The rules for connections to servers, and the texts of their errors. The old proxies differ in them.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LinkDialect {
+    /// Whether requests may be sent again.
+    pub repeats_requests: bool,
+    /// The beginnings of errors after which a connection is given up.
+    pub fatal_errors: &'static [&'static [u8]],
+    /// Whether a connection ends if the server refuses its password, its database or a similar request.
+    pub needs_setup: bool,
+    /// Whether a connection with a password selects its database.
+    pub selects_with_password: bool,
+    pub failure_text: FailureText,
+    /// The error while the server of a key is away. `None` names the server.
+    pub away_text: Option<&'static str>,
+    /// The error while a key has no server.
+    pub no_server_text: &'static str,
+}
+
+/// The error for the requests of a failed connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureText {
+    /// The name of the server, and an explanation.
+    Explained,
+    /// Only the text of the system, or that of twemproxy.
+    Reason,
+    Fixed(&'static str),
+}
+
+impl LinkDialect {
+    pub const SHOAL: Self = Self {
+        repeats_requests: true,
+        fatal_errors: &[],
+        needs_setup: true,
+        selects_with_password: true,
+        failure_text: FailureText::Explained,
+        away_text: None,
+        no_server_text: "the proxy knows no server for this request",
+    };
+}
