@@ -121,13 +121,6 @@ pub struct ReadPolicy {
     pub centres: Option<Centres>,
 }
 
-impl ReadPolicy {
-    /// Whether a replica can answer while the primary works.
-    pub fn uses_replicas(&self) -> bool {
-        self.centres.is_some() || self.listed_replica.max(self.found_replica) >= self.primary
-    }
-}
-
 /// Data centres, as the one in which the proxy runs sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Centres {

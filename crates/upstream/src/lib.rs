@@ -1,8 +1,48 @@
-//! Requests for other servers, without sockets and without a clock.
+//! Carries the requests of clients to other servers, and their replies back in order. It has no sockets and no clock.
+//!
+//! ```text
+//!            key ──▶ Pool ──▶ links.rs ───────────────────────────▶
+//!  owner                         ▲ retries.rs: redirected or held     servers
+//!  clients ◀── ReplyQueue ◀── Join ◀── answers.rs ◀── ReplyScanner ◀──
+//! ```
+//!
+//! All clients share a few connections to each server. The servers reply in order, so a connection only remembers who asked.
+//!
+//! The owner of an [`Upstream`] has the sessions of clients and connections, and lends its `ClientCore` for each call. It decides
+//! which requests may run, and finds out which servers exist. It must take the [`Event`]s before it handles its next input.
 
+mod answers;
+mod clients;
 mod dialect;
+mod latency;
 pub mod layout;
+mod links;
+mod own_links;
 pub mod placement;
+mod pool;
+mod replicas;
 pub mod replies;
+mod retries;
+mod scripts;
+mod servers;
+mod stream_ends;
+#[cfg(test)]
+mod tests;
+mod tunnels;
+mod upstream;
+mod views;
+mod wait;
 
+pub use answers::{Input, Origin};
+pub use clients::{Messages, OPEN_REQUESTS, Shape};
 pub use dialect::{FailureText, LinkDialect};
+pub use latency::{LatencyMonitor, Steps};
+pub use links::{ASKING, Expected, LinkId, Task};
+pub use own_links::{Binding, Fault};
+pub use pool::Pool;
+pub use replicas::needs_primary;
+pub use retries::HOLD_LIMIT_MS;
+pub use servers::{Role, Server, ServerReport};
+pub use upstream::{Counters, Event, Settings, Upstream};
+pub use views::{NamedShard, View};
+pub use wait::FAILOVER_MS;

@@ -10,7 +10,7 @@ mod shards;
 mod tls;
 
 use super::{
-    Address, BACKLOG, ConfigError, Dialect, KEEPALIVE_SECONDS, Listen, PoolConfig, ProxyConfig, RingConfig,
+    BACKLOG, ConfigError, Dialect, KEEPALIVE_SECONDS, Listen, PoolConfig, ProxyConfig, RingConfig,
     RingServer, ServersConfig, address_fault, parse_address, predixy, warnings,
 };
 use shoal_acl::Users;
@@ -376,7 +376,7 @@ fn read_server(pool: &Keys, index: usize, server: Value) -> Result<RingServer, C
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::TlsConfig;
+    use crate::config::{Address, TlsConfig};
 
     const POOL: &str = "[pools.alpha]\nlisten = \"127.0.0.1:22121\"\nservers = [\"127.0.0.1:6379\"]\n";
 

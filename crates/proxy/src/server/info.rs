@@ -1,6 +1,5 @@
 //! INFO, which needs the counters of all threads of the pool.
 
-use super::links::Recipient;
 use super::report::PoolReport;
 use super::requests::Call;
 use super::{Action, ProxyServer, predixy};
@@ -8,6 +7,7 @@ use shoal_protocol::{OutputBuffer, Reply};
 use shoal_server_core::info::{Lines, cpu_info, is_wanted};
 use shoal_state_machine::Now;
 use shoal_upstream::replies::Answer;
+use shoal_upstream::{Expected, Shape};
 
 /// The present state of the process, for INFO.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ pub struct ProcessReport {
 /// INFO, which needs the counters of all threads.
 #[derive(Debug)]
 pub(super) struct Question {
-    to: Recipient,
+    expected: Expected,
     words: Vec<String>,
 }
 
@@ -32,24 +32,21 @@ impl ProxyServer {
     pub(super) fn ask_for_info(&mut self, call: &Call<'_>) {
         let words =
             call.request.iter().skip(1).map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-        let number = self.clients[call.client.0 as usize].replies.expect();
-        if let Some(to) = self.expected(call, number, 0).to {
-            self.questions.push(Question { to, words });
-            self.actions.push(Action::Gather);
-        }
+        let expected = self.expect(call, Shape::Whole);
+        self.questions.push(Question { expected, words });
+        self.actions.push(Action::Gather);
     }
 
     /// Answers INFO with the counters of all threads.
     pub fn gathered(&mut self, now: Now, report: &PoolReport, process: &ProcessReport) {
-        for Question { to, words } in std::mem::take(&mut self.questions) {
+        for Question { expected, words } in std::mem::take(&mut self.questions) {
             let mut output = OutputBuffer::new();
             let mut reply = Reply::new(&mut output, false);
-            if self.config.predixy.is_none() {
-                reply.bulk(self.info(now, report, process, &words).as_bytes());
-                self.answer(&to, Answer::Reply(&output.to_vec()));
-                continue;
-            }
-            match predixy::info(&self.config, report, process, &words) {
+            let text = match self.config.predixy {
+                Some(_) => predixy::info(&self.config, report, process, &words),
+                None => Ok(Some(self.info(now, report, process, &words))),
+            };
+            match text {
                 Ok(Some(text)) => reply.bulk(text.as_bytes()),
                 Ok(None) => {
                     self.actions.push(Action::ResetCounters);
@@ -57,8 +54,9 @@ impl ProxyServer {
                 }
                 Err(text) => reply.error(&format!("ERR {text}").into()),
             }
-            self.answer(&to, Answer::Reply(&output.to_vec()));
+            self.upstream.answer(&mut self.core, &expected, Answer::Reply(&output.to_vec()));
         }
+        self.settle();
     }
 
     /// The text of INFO in pools of `proxy.toml`.

@@ -1,20 +1,12 @@
 //! The limits for requests, unread replies and memory. Each one hits the client that causes the load.
 
 use super::{Action, ProxyServer};
-use shoal_server_core::{ClientKind, Close, Handle, RequestStatus};
+use shoal_server_core::{ClientKind, Handle, RequestStatus};
 use shoal_state_machine::{Monotonic, Now};
 
-/// The number of unanswered requests from which a client waits. Within the range, the size of its replies decides.
-pub(super) const OPEN_REQUESTS: std::ops::RangeInclusive<usize> = 4..=16 * 1024;
-/// The probable size of a client's open replies. Other clients of the connection wait behind them.
-const OPEN_REPLIES_BYTES: usize = 4 * 1024 * 1024;
-/// The probable size of the first replies.
-const FIRST_REPLY_BYTES: usize = 32 * 1024;
 /// The unread replies from which a client waits while it reads. A client that does not read may be sending a pipeline, and would
 /// wait for ever.
 const READING_MAX_BYTES: u64 = 64 * 1024 * 1024;
-/// The unread replies at which a client is disconnected, in a pool without a memory limit.
-const UNREAD_MAX_BYTES: usize = 1024 * 1024 * 1024;
 /// A client with less memory is never disconnected for the memory limit.
 const SMALL_CLIENT_BYTES: usize = 64 * 1024;
 /// The time in which all threads can disconnect their largest clients. Afterwards, requests are refused.
@@ -37,29 +29,16 @@ pub(super) enum PauseCause {
     Link(usize),
 }
 
-/// The size of a client's replies, and whether it reads them.
-#[derive(Debug)]
+/// Whether a client reads its replies.
+#[derive(Debug, Default)]
 pub(super) struct Load {
-    /// Rises at once, and falls slowly.
-    reply_bytes: usize,
     /// The number of looks at unread replies since the client has last read.
     looks: u8,
     /// The client has read since the last search for idle clients.
     was_active: bool,
 }
 
-impl Default for Load {
-    fn default() -> Self {
-        Self { reply_bytes: FIRST_REPLY_BYTES, looks: 0, was_active: false }
-    }
-}
-
 impl Load {
-    #[inline]
-    pub fn replied(&mut self, bytes: usize) {
-        self.reply_bytes = bytes.max(self.reply_bytes - self.reply_bytes / 16);
-    }
-
     #[inline]
     pub fn has_read(&mut self) {
         (self.looks, self.was_active) = (0, true);
@@ -67,12 +46,6 @@ impl Load {
 
     fn is_reading(&self) -> bool {
         self.looks < 2
-    }
-
-    #[inline]
-    fn has_enough(&self, open: usize) -> bool {
-        open >= *OPEN_REQUESTS.start()
-            && (open >= *OPEN_REQUESTS.end() || open.saturating_mul(self.reply_bytes) >= OPEN_REPLIES_BYTES)
     }
 }
 
@@ -128,16 +101,16 @@ impl ProxyServer {
         let output_bytes = self.core.clients.session(client).map_or(0, |session| session.output.len());
         let state = &self.clients[client.0 as usize];
         let max_bytes = self.memory.max_bytes.map_or(u64::MAX, |max| max / 8).min(READING_MAX_BYTES);
-        state.load.has_enough(state.replies.len() * limit_divisor)
+        self.upstream.has_enough(client, limit_divisor)
             || (output_bytes * limit_divisor) as u64 > max_bytes && state.load.is_reading()
-            || self.memory.is_over() && !state.replies.is_empty()
+            || self.memory.is_over() && self.upstream.owes_replies(client)
     }
 
     /// Whether a client must wait for a shared connection. A client without open requests has not filled it.
     #[inline]
     pub(super) fn is_full_for(&self, client: Handle, link: usize, limit_divisor: usize) -> bool {
-        let state = &self.clients[client.0 as usize];
-        self.is_full(link, limit_divisor) && (!state.replies.is_empty() || state.tunnel.is_some())
+        self.upstream.is_full(&self.core, link, limit_divisor)
+            && (self.upstream.owes_replies(client) || self.upstream.tunnel(client).is_some())
     }
 
     /// Whether the cause of a pause still exists. It must end clearly, so that the client does not stop again at once.
@@ -146,7 +119,8 @@ impl ProxyServer {
         match paused.cause {
             PauseCause::Client => self.is_busy(paused.client, 2),
             PauseCause::Replies => {
-                !state.replies.is_empty() || state.subscriber.as_ref().is_some_and(|own| own.is_changing())
+                self.upstream.owes_replies(paused.client)
+                    || state.subscriber.as_ref().is_some_and(|own| own.is_changing())
             }
             PauseCause::Link(index) => self.is_full_for(paused.client, index, 2),
         }
@@ -180,14 +154,6 @@ impl ProxyServer {
         self.has_chores |= self.paused.iter().any(|paused| paused.cause == PauseCause::Client);
     }
 
-    /// Disconnects a client that has this size of unread replies and gets another one, if that is too much.
-    #[inline]
-    pub(super) fn limit_unread(&mut self, client: Handle, bytes: usize) {
-        if bytes > UNREAD_MAX_BYTES && self.memory.max_bytes.is_none() {
-            self.expel(client, "has 1 GiB of unread replies");
-        }
-    }
-
     /// The memory is over its limit. Disconnects the largest client, if it has a great part of it or does not read.
     pub(super) fn free_memory(&mut self, now: Now) {
         self.memory.over_since.get_or_insert(now.monotonic);
@@ -196,31 +162,31 @@ impl ProxyServer {
         let clients = self.core.clients.iter().filter(|(_, session)| session.kind == ClientKind::Normal);
         let sizes = clients.filter_map(|(client, session)| {
             let state = self.clients.get(client.0 as usize);
-            let bytes = session.output.len() + session.input_bytes + state.map_or(0, super::Client::bytes);
+            let queued_bytes =
+                state.and_then(|state| state.transaction.as_ref()).map_or(0, |own| own.bytes());
+            let bytes = session.output.len()
+                + session.input_bytes
+                + queued_bytes
+                + self.upstream.waiting_bytes(client);
             let is_cause = bytes as u64 >= great_bytes || state.is_some_and(|state| !state.load.is_reading());
             (is_cause && bytes >= SMALL_CLIENT_BYTES).then_some((client, bytes))
         });
         if let Some((client, bytes)) = sizes.max_by_key(|&(_, bytes)| bytes) {
-            self.expel(client, &format!("needs {bytes} bytes, and the proxy has reached its memory limit"));
+            self.upstream.expel(
+                &mut self.core,
+                client,
+                &format!("needs {bytes} bytes, and the proxy has reached its memory limit"),
+            );
             self.memory.over_since = Some(now.monotonic);
-        }
-    }
-
-    /// Disconnects a client, and writes the reason to the log.
-    pub(super) fn expel(&mut self, client: Handle, reason: &str) {
-        if let Some(session) = self.core.clients.session(client).filter(|session| session.close != Close::Now)
-        {
-            let (pool, address) = (&self.config.name, &session.identity.address);
-            self.notices
-                .push(format!("Pool {pool}: the client at {address} is disconnected, because it {reason}"));
-            self.core.close(client, Close::Now);
         }
     }
 
     /// Disconnects silent clients. A client that waits for a reply or a message, or reads one, is not silent.
     pub(super) fn close_idle_clients(&mut self, now: Now) {
         for (client, state) in (0..).map(Handle).zip(&mut self.clients) {
-            let waits = !state.replies.is_empty() || state.subscriber.is_some() || state.tunnel.is_some();
+            let waits = self.upstream.owes_replies(client)
+                || state.subscriber.is_some()
+                || self.upstream.tunnel(client).is_some();
             if (std::mem::replace(&mut state.load.was_active, waits) || waits)
                 && let Some(session) = self.core.clients.session_mut(client)
             {

@@ -1,58 +1,39 @@
-//! A pool with its clients and its connections to servers, without the sockets.
+//! A pool with its clients, without the sockets.
 //!
 //! ```text
-//!            requests                                      requests, joined by server
-//!  clients ───────────▶ requests.rs ── key ──▶ Ring ──▶ links.rs ───────────────────▶ servers
-//!          ◀─────────── ReplyQueue ◀── Join ◀────────── ReplyScanner ◀───────────────
-//!            in order                                      replies
+//!  clients ──▶ requests.rs: rights, own commands, transactions, splitting ──▶ Upstream ──▶ servers
+//!                                                     Discovery ── views ──────▲
 //! ```
 //!
-//! All clients share a few connections to each server. The servers reply in order, so a connection only remembers who asked.
+//! The [`Upstream`] has the connections to servers, repeats requests, and keeps the replies in order.
 
-mod answers;
 mod cluster_view;
 mod discovery;
-mod failover;
 mod info;
-mod latency;
 mod limits;
-mod links;
 mod own_commands;
-mod pool;
 mod predixy;
 mod raw;
-mod replicas;
 mod report;
 mod requests;
-mod retries;
 mod rights;
-mod scripts;
-mod servers;
-mod stream_ends;
 mod subscriber;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod tracking;
 mod transactions;
-mod tunnels;
-mod wait;
 
 pub use info::ProcessReport;
-pub use latency::Steps;
 pub use predixy::VERSION as PREDIXY_VERSION;
-pub use report::{CommandReport, PoolReport, ServerReport};
-pub use servers::Role;
+pub use report::{CommandReport, PoolReport};
+pub use shoal_upstream::{LinkId, ServerReport};
 
 use crate::commands::Rules;
-use crate::config::{Address, Layout, PoolConfig, ServerAddress, ServersConfig};
+use crate::config::{Address, PoolConfig};
 use discovery::Discovery;
 use limits::{Load, Memory, PauseCause, Paused};
-use links::{Link, Task};
-use pool::{Pool, RingPool, ShardPool};
 use raw::RawTransaction;
-use retries::Held;
-use servers::{Server, Servers};
 use shoal_config::{Config, FileDirectives};
 use shoal_protocol::Request;
 use shoal_protocol::command::COMMANDS;
@@ -61,19 +42,15 @@ use shoal_server_core::{
     ClientCore, ClientKind, ClientService, Close, CoreHost, Handle, Identity, LinkFailure, LogLevel,
     RequestStatus, ServerIdentity, Service,
 };
-use shoal_state_machine::{Monotonic, Now, Rng};
-use shoal_upstream::replies::{Answer, ReplyQueue};
+use shoal_state_machine::{Monotonic, Now};
+use shoal_upstream::{Event, Origin, Settings, Upstream};
 use subscriber::Subscriber;
-use tracking::Tracking;
-use transactions::{Messages, Transaction};
-use wait::Wait;
+use transactions::Transaction;
 
 /// The time between two looks at slow readers, incomplete subscriptions and replaced primaries.
 const CHORES_MS: u64 = 100;
 /// The time between two searches for silent clients.
 const IDLE_CHECK_MS: u64 = 1000;
-/// The time limit for the test of a failed server.
-const PROBE_MS: u32 = 1000;
 
 /// What a pool asks the event loop to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,67 +71,15 @@ pub enum Action {
     Configure(Box<PoolConfig>),
 }
 
-/// An attempt to connect to a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LinkId {
-    index: u32,
-    /// The number of earlier attempts at this place.
-    attempt: u32,
-}
-
-/// The requests of a client that are not finished.
+/// The state of a client beside its open requests.
 #[derive(Debug, Default)]
 struct Client {
-    replies: ReplyQueue,
-    /// The connection ends after the last reply.
-    is_ending: bool,
-    /// The next request runs after the last reply.
-    waits_for_replies: bool,
-    /// The last request waits for data on a server.
-    wait: Option<Wait>,
     transaction: Option<Box<Transaction>>,
-    /// The messages to publish if the last EXEC succeeds.
-    messages: Messages,
+    raw: Option<RawTransaction>,
     subscriber: Option<Box<Subscriber>>,
     load: Load,
-    /// The database after SELECT.
-    database: Option<u32>,
     /// The place of its rights in the configuration of predixy. `None` means those of new clients.
     rights: Option<usize>,
-    raw: Option<RawTransaction>,
-    tracking: Option<Box<Tracking>>,
-    /// The connection that carries all bytes in both directions.
-    tunnel: Option<usize>,
-    /// The number of requests and parts that are on their way to a server, and the version of the pool that has chosen it.
-    sent: u32,
-    version: u64,
-    /// The number of the latest request that can change data.
-    last_write: u64,
-    /// Requests that wait for their next attempt, in their order.
-    held: Vec<Held>,
-    retry_at: Monotonic,
-}
-
-impl Client {
-    /// The memory for waiting replies and queued commands.
-    fn bytes(&self) -> usize {
-        self.replies.bytes() + self.transaction.as_ref().map_or(0, |transaction| transaction.bytes())
-    }
-
-    fn awaits_trial(&self) -> bool {
-        self.held.iter().rev().any(|held| held.expected.task == Task::Trial)
-    }
-
-    fn subscribes_on(&self, link: usize) -> bool {
-        self.subscriber.as_ref().is_some_and(|subscriber| subscriber.has_link(link))
-    }
-
-    /// After WATCH, a client must see the present values. A replica that loses its primary would neither wake a waiting client nor
-    /// invalidate a cache.
-    #[inline]
-    fn may_read_replica(&self) -> bool {
-        self.transaction.is_none() && self.wait.is_none() && self.tracking.is_none()
-    }
 }
 
 /// See the module's comment.
@@ -162,35 +87,18 @@ pub struct ProxyServer {
     core: ClientCore,
     config: PoolConfig,
     rules: Rules,
-    pool: Pool,
-    servers: Servers,
+    upstream: Upstream,
     /// `None` if the servers of the pool never change.
     discovery: Option<Discovery>,
-    links: Vec<Link>,
     /// By the handles of the clients.
     clients: Vec<Client>,
     paused: Vec<Paused>,
-    /// The clients with held requests, and the size of these.
-    holding: Vec<Handle>,
-    held_bytes: usize,
-    /// Whether requests may be sent again. twemproxy never does it.
-    keeps_requests: bool,
-    /// The time limit for a request, or 0.
-    limit_ms: u32,
-    /// Requests that need this time appear in the log.
-    slow_us: u64,
-    /// A second since 1970, and the number of such lines in it.
-    slow_lines: (u64, u32),
     /// The clients that wait for INFO.
     questions: Vec<info::Question>,
     actions: Vec<Action>,
-    rng: Rng,
+    /// Only the counters that neither `core` nor `upstream` has.
     report: PoolReport,
     memory: Memory,
-    /// The version of the pool to which the subscriptions are adapted.
-    followed_version: Option<u64>,
-    /// `None` if no replica gets reads.
-    replica_check_at: Option<Monotonic>,
     /// See [`CHORES_MS`].
     has_chores: bool,
     chores_at: Monotonic,
@@ -205,35 +113,26 @@ impl ProxyServer {
     /// # Errors
     /// The text to show for a configuration that cannot be carried out.
     pub fn new(now: Now, config: PoolConfig, identity: ServerIdentity, seed: u64) -> Result<Self, String> {
+        let discovery = Discovery::new(now.monotonic, &config.servers);
         let mut server = Self {
             core: ClientCore::new(core_config(&config), identity, |_| true, now)?,
             rules: Rules::new(&config),
-            pool: Pool::Shards(ShardPool::default()),
-            servers: Servers::default(),
-            discovery: None,
-            links: Vec::new(),
+            upstream: Upstream::new(now, settings(&config, discovery.is_some()), seed),
+            discovery,
             clients: Vec::new(),
             paused: Vec::new(),
-            holding: Vec::new(),
-            held_bytes: 0,
-            keeps_requests: false,
-            limit_ms: 0,
-            slow_us: u64::MAX,
-            slow_lines: (0, 0),
             questions: Vec::new(),
             actions: Vec::new(),
-            rng: Rng::new(seed),
             report: PoolReport::default(),
             memory: Memory::default(),
-            followed_version: None,
-            replica_check_at: None,
             has_chores: false,
             chores_at: now.monotonic,
             idle_check_at: now.monotonic,
             notices: Vec::new(),
             config,
         };
-        server.use_config(now);
+        server.use_limits();
+        server.settle();
         Ok(server)
     }
 
@@ -250,34 +149,10 @@ impl ProxyServer {
             return;
         }
         self.rules = Rules::new(&self.config);
-        self.end_all_held();
-        let channels = self.channel_address();
-        let servers = std::mem::take(&mut self.servers);
-        for link in &mut self.links {
-            link.server = None;
-        }
-        self.use_config(now);
-        for server in self.servers.iter_mut() {
-            if let Some((_, old)) = servers.iter().find(|(_, old)| old.report.name == server.report.name) {
-                (server.health, server.report) = (old.health, old.report.clone());
-            }
-        }
-        if let Pool::Ring(ring) = &mut self.pool {
-            ring.update(&self.servers);
-        }
-        let has_new_channels = channels != self.channel_address();
-        self.end_bound_links(has_new_channels);
-        self.end_retired_links();
-    }
-
-    /// The address of the server that has the channels of the pool.
-    fn channel_address(&mut self) -> Option<Address> {
-        self.primary_of(b"").map(|server| self.servers[server].address.clone())
-    }
-
-    fn primary_of(&mut self, key: &[u8]) -> Option<usize> {
-        let home = self.pool.home_of(key, &mut self.rng)?;
-        self.pool.server_at(home, false, &self.servers, &mut self.rng)
+        self.discovery = Discovery::new(now.monotonic, &self.config.servers);
+        self.lose_homes();
+        self.upstream.reconfigure(&mut self.core, now, settings(&self.config, self.discovery.is_some()));
+        self.settle();
     }
 
     #[inline]
@@ -285,55 +160,9 @@ impl ProxyServer {
         self.core.clients.session(client).is_some_and(|session| session.is_resp3)
     }
 
-    /// Sets up the servers of the configuration.
-    fn use_config(&mut self, now: Now) {
-        let config = &self.config;
-        self.keeps_requests = config.dialect.links.repeats_requests;
-        self.limit_ms = config.timeout_ms.map_or(0, |ms| u32::try_from(ms).unwrap_or(u32::MAX));
-        self.report.name.clone_from(&config.name);
-        self.report.monitors = monitors(config);
-        let mut servers = Servers::default();
-        match &config.servers {
-            ServersConfig::Ring(ring) => {
-                for server in &ring.servers {
-                    let address = ServerAddress { address: server.address.clone(), password: None };
-                    servers.add(Server::new(&address, &server.name, Role::Primary));
-                }
-                self.pool = Pool::Ring(RingPool::new(ring.clone(), &servers));
-                self.discovery = None;
-            }
-            ServersConfig::Shards(shards) => {
-                let mut pool = ShardPool::new(shards);
-                self.discovery = Discovery::new(now.monotonic, shards);
-                if let (Layout::Groups { groups, .. }, None) = (&shards.layout, &self.discovery) {
-                    for (shard, group) in groups.iter().enumerate() {
-                        let mut add = |(place, server): (usize, &ServerAddress)| {
-                            let role = if place == 0 { Role::Primary } else { Role::ListedReplica };
-                            servers.add(Server::new(server, &server.address.to_string(), role))
-                        };
-                        let members: Vec<usize> = group.servers.iter().enumerate().map(&mut add).collect();
-                        pool.set_shard(
-                            shard,
-                            members.first().copied(),
-                            members.iter().skip(1).copied().collect(),
-                        );
-                    }
-                }
-                self.pool = Pool::Shards(pool);
-            }
-        }
-        self.servers = servers;
-        self.followed_version = None;
-        self.replica_check_at = matches!(self.pool, Pool::Shards(_)).then_some(now.monotonic);
-        self.use_limits();
-        if self.config.preconnect {
-            self.preconnect();
-        }
-    }
-
     fn use_limits(&mut self) {
         self.memory.set_limit(self.config.memory_max_bytes);
-        self.slow_us = self.config.slow_ms.map_or(u64::MAX, |ms| ms.saturating_mul(1000));
+        self.upstream.set_limits(self.config.slow_ms, self.config.memory_max_bytes.is_none());
     }
 
     /// Ends the connections of clients as soon as they have their replies.
@@ -341,13 +170,17 @@ impl ProxyServer {
         let clients = self.core.clients.iter().filter(|(_, session)| session.kind == ClientKind::Normal);
         let clients: Vec<Handle> = clients.map(|(client, _)| client).collect();
         for client in clients {
-            let state = self.clients.get(client.0 as usize);
-            if state.is_none_or(|state| state.replies.is_empty() || state.wait.is_some()) {
-                self.core.close(client, Close::AfterReply);
-            } else {
+            if self.can_get_replies(client) {
                 self.end_after_replies(client);
+            } else {
+                self.core.close(client, Close::AfterReply);
             }
         }
+    }
+
+    /// Whether a client that is leaving still gets replies. Data for a client that has left would be lost, so its waiting ends at once.
+    fn can_get_replies(&self, client: Handle) -> bool {
+        self.upstream.owes_replies(client) && !self.upstream.is_blocked(client)
     }
 
     pub fn has_clients(&self) -> bool {
@@ -356,14 +189,14 @@ impl ProxyServer {
 
     /// The counters since the start, and the present numbers.
     pub fn report(&self) -> PoolReport {
-        let stats = &self.core.stats;
-        let open: usize = self.clients.iter().map(|client| client.replies.len()).sum();
+        let (stats, counters) = (&self.core.stats, self.upstream.counters());
         let commands = COMMANDS.iter().zip(&stats.commands).filter(|(_, stats)| stats.calls > 0);
-        let mut report = PoolReport {
+        PoolReport {
+            name: self.config.name.clone(),
             accepted: stats.connections,
             clients: self.core.clients.count() as u64,
             client_errors: stats.protocol_errors,
-            responses: self.report.requests.saturating_sub(open as u64),
+            responses: self.report.requests.saturating_sub(self.upstream.open_requests() as u64),
             received_bytes: stats.input_bytes,
             sent_bytes: stats.output_bytes,
             commands: commands
@@ -374,46 +207,19 @@ impl ProxyServer {
                     latencies: stats.latencies.clone(),
                 })
                 .collect(),
-            ..self.report.clone()
-        };
-        let mut places = Vec::new();
-        for (index, server) in self.servers.iter().filter(|(_, server)| server.role != Role::Sentinel) {
-            places.resize(index + 1, None);
-            places[index] = Some(report.servers.len());
-            report.servers.push(self.server_report(index, server));
+            refused: counters.refused,
+            ejections: counters.ejections,
+            servers: self.upstream.server_reports(),
+            monitors: counters.monitors.clone(),
+            ..self.report
         }
-        self.links.iter().for_each(|link| link.count(&mut report, &places));
-        report
-    }
-
-    fn server_report(&self, index: usize, server: &Server) -> ServerReport {
-        let mut report = ServerReport { is_away: server.health.is_away(), ..server.report.clone() };
-        if let (Pool::Shards(pool), ServersConfig::Shards(config)) = (&self.pool, &self.config.servers) {
-            report.role = Some(server.role);
-            let has_server =
-                |shard: &&pool::Shard| shard.primary == Some(index) || shard.replicas.contains(&index);
-            report.shard =
-                pool.shards().iter().find(has_server).map(|shard| shard.name.clone()).unwrap_or_default();
-            let centres = config.reading.centres.as_ref();
-            let centre =
-                centres.and_then(|centres| Some(&centres.centres[centres.of(&server.address.to_string())?]));
-            report.centre = centre.map(|centre| centre.name.clone()).unwrap_or_default();
-        }
-        report
     }
 
     /// Sets the counters to 0.
     pub fn reset_counters(&mut self) {
         self.core.stats = shoal_server_core::Stats::default();
-        self.report = PoolReport {
-            name: std::mem::take(&mut self.report.name),
-            monitors: monitors(&self.config),
-            ..PoolReport::default()
-        };
-        for server in self.servers.iter_mut() {
-            let name = std::mem::take(&mut server.report.name);
-            server.report = ServerReport { name, ..ServerReport::default() };
-        }
+        self.report = PoolReport::default();
+        self.upstream.reset_counters();
     }
 
     /// Tells the pool how much memory the process uses.
@@ -421,97 +227,64 @@ impl ProxyServer {
         self.memory.set_used(bytes);
     }
 
-    /// Whether the pool is a cluster.
-    fn is_cluster(&self) -> bool {
-        matches!(&self.pool, Pool::Shards(pool) if pool.is_cluster())
+    /// Writes a line to the log.
+    fn notice(&mut self, text: &str) {
+        self.notices.push(format!("Pool {}: {text}", self.config.name));
     }
 
-    /// The number of failures after which a server gets no more requests. `None` means that it always does.
-    fn failure_limit(&self) -> Option<u32> {
-        let has_limit = match &self.pool {
-            Pool::Ring(ring) => ring.ejects(),
-            Pool::Shards(_) => true,
-        };
-        has_limit.then_some(self.config.failure_limit)
-    }
-
-    /// Records that a connection to a server has failed.
-    fn server_failed(&mut self, now: Now, server: usize, reason: &str) {
-        let (limit, retry_ms) = (self.failure_limit(), self.config.retry_ms);
-        self.refresh_soon();
-        if !self.servers.failed(now, server, limit, retry_ms) {
-            return;
-        }
-        self.report.ejections += 1;
-        match &mut self.pool {
-            Pool::Ring(ring) => {
-                ring.update(&self.servers);
-                self.followed_version = None;
-                self.notice(server, &format!("is ejected for {retry_ms} ms: {reason}"));
-            }
-            Pool::Shards(_) => {
-                self.notice(server, &format!("gets no more requests until it answers: {reason}"));
-            }
-        }
-    }
-
-    /// A failed server has answered.
-    fn server_returned(&mut self, now: Now, server: usize) {
-        if matches!(self.pool, Pool::Shards(_)) {
-            self.servers.forgive(server);
-            self.followed_version = None;
-            self.notice(server, "answers again");
-            self.retry_now(now);
-        }
-    }
-
-    /// Tries the failed servers whose time has come.
-    fn try_failed_servers(&mut self, now: Now) {
-        for server in self.servers.take_due(now.monotonic, self.config.retry_ms) {
-            if let Pool::Ring(ring) = &mut self.pool {
-                self.servers.forgive(server);
-                ring.update(&self.servers);
-                self.followed_version = None;
-                self.notice(server, "returns to the pool");
-            } else if self.servers[server].role == Role::Sentinel {
-                self.servers.forgive(server);
-            } else {
-                self.probe(now, server, PROBE_MS);
-            }
-        }
-    }
-
-    /// Writes a line about a server to the log.
-    fn notice(&mut self, server: usize, text: &str) {
-        let name = &self.servers[server].report.name;
-        self.notices.push(format!("Pool {}: server {name} {text}", self.config.name));
-    }
-
-    /// Gives a client the answer to a request or to a part of it.
+    /// Handles the events of the upstream. It must follow each input.
     #[inline]
-    fn answer(&mut self, to: &links::Recipient, answer: Answer<'_>) {
-        let session = self.core.clients.session_mut(to.client).filter(|session| session.id == to.client_id);
-        let Some(session) = session.filter(|session| session.close != Close::Now) else { return };
-        let client = &mut self.clients[to.client.0 as usize];
-        let (Answer::Reply(reply) | Answer::Error(reply)) = answer;
-        client.load.replied(reply.len());
-        let unread_bytes = session.output.len() + client.replies.bytes();
-        client.replies.answer(to.number, to.part, answer, &mut session.output);
-        if client.is_ending && client.replies.is_empty() {
-            session.close = Close::AfterReply;
+    fn settle(&mut self) {
+        while let Some(event) = self.upstream.take_event() {
+            self.handle(event);
         }
-        self.core.clients.mark_pending(to.client);
-        self.limit_unread(to.client, unread_bytes);
     }
 
-    fn has_new_servers(&self) -> bool {
-        self.followed_version != Some(self.pool.version())
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Connect { link, address } => self.actions.push(Action::Connect { link, address }),
+            Event::Disconnect(link) => self.actions.push(Action::Disconnect(link)),
+            Event::LinkLost { client, link } => {
+                // The client learns that it has lost its transaction.
+                if self.clients[client.0 as usize].raw.take().is_some() {
+                    self.core.close(client, Close::AfterReply);
+                }
+                self.lose_subscriptions(client, link);
+            }
+            Event::ViewInDoubt => self.discovery.iter_mut().for_each(Discovery::hurry),
+            Event::SourceFailed(at) => self.discovery.iter_mut().for_each(|own| own.try_next_source(at)),
+            Event::Notice(text) => self.notice(&text),
+        }
+    }
+
+    fn take_discovery(&mut self, now: Now, reply: &[u8]) {
+        let Some(discovery) = &mut self.discovery else { return };
+        match discovery.take_answer(reply, self.upstream.source_address()) {
+            Some(Ok(view)) => self.has_chores |= self.upstream.apply_view(&mut self.core, now, view),
+            Some(Err(error)) => {
+                discovery.try_next_source(now.monotonic);
+                self.upstream.drop_source(&mut self.core, now);
+                error.iter().for_each(|error| self.notice(error));
+            }
+            None => {}
+        }
     }
 }
 
-/// The latency monitors of predixy, without measurements.
-fn monitors(config: &PoolConfig) -> Vec<Steps> {
-    config.predixy.iter().flat_map(|own| own.monitors.iter().map(Steps::new)).collect()
+fn settings(config: &PoolConfig, has_views: bool) -> Settings {
+    Settings {
+        dialect: config.dialect.links,
+        servers: config.servers.clone(),
+        has_views,
+        password: config.server_password.clone(),
+        database: config.database,
+        limit_ms: config.timeout_ms.map_or(0, |ms| u32::try_from(ms).unwrap_or(u32::MAX)),
+        connections_per_server: config.connections_per_server,
+        preconnect: config.preconnect,
+        failure_limit: config.failure_limit,
+        retry_ms: config.retry_ms,
+        monitors: config.predixy.as_ref().map(|own| own.monitors.clone()).unwrap_or_default(),
+    }
 }
 
 fn core_config(config: &PoolConfig) -> Config {
@@ -537,25 +310,32 @@ impl Service for ProxyServer {
     }
 
     fn work(&mut self, host: &mut Self::Host) {
-        if self.wake_at().is_some() || self.has_new_servers() || self.memory.is_over() {
+        if self.wake_at().is_some() || self.upstream.pool().has_changed() || self.memory.is_over() {
             let now = host.now();
-            self.check_deadlines(now);
-            self.try_failed_servers(now);
-            if self.has_new_servers() {
-                self.follow_servers(now);
+            self.upstream.check_servers(&mut self.core, now);
+            self.settle();
+            if self.upstream.take_change(now) {
+                for client in (0..self.clients.len() as u32).map(Handle) {
+                    self.renew_subscriptions(now, client);
+                    self.upstream.track_everywhere(&mut self.core, client);
+                }
             }
             if self.has_chores && self.chores_at <= now.monotonic {
                 (self.has_chores, self.chores_at) = (false, now.monotonic.plus_ms(CHORES_MS));
                 self.look_at_readers();
-                self.end_replaced_links(now);
+                self.has_chores |= self.upstream.end_replaced_links(&mut self.core, now);
+                self.settle();
                 self.tend_subscribers(now);
             }
             if self.memory.is_over() {
                 self.free_memory(now);
             }
-            self.check_replicas(now);
-            self.retry_held(now);
-            self.discover(now);
+            self.upstream.send_due(&mut self.core, now);
+            self.settle();
+            if let Some(discovery) = &mut self.discovery {
+                discovery.ask(&mut self.upstream, &mut self.core, now);
+                self.settle();
+            }
             if self.config.client_timeout_seconds > 0 && self.idle_check_at <= now.monotonic {
                 self.idle_check_at = now.monotonic.plus_ms(IDLE_CHECK_MS);
                 self.close_idle_clients(now);
@@ -570,13 +350,10 @@ impl Service for ProxyServer {
     fn commit(&mut self, _: &mut Self::Host) {}
 
     fn wake_at(&self) -> Option<Monotonic> {
-        let deadlines = self.links.iter().filter_map(Link::deadline);
         let idle_check = (self.config.client_timeout_seconds > 0).then_some(self.idle_check_at);
         let discovery = self.discovery.as_ref().map(Discovery::wake_at);
         let chores = self.has_chores.then_some(self.chores_at);
-        let others =
-            [self.servers.wake_at(), self.retry_at(), discovery, idle_check, chores, self.replica_check_at];
-        deadlines.chain(others.into_iter().flatten()).min()
+        [self.upstream.wake_at(), discovery, idle_check, chores].into_iter().flatten().min()
     }
 
     fn has_more(&self) -> bool {
@@ -614,29 +391,26 @@ impl ClientService for ProxyServer {
         request: Request<'_>,
     ) -> RequestStatus {
         let status = self.run_request(now, handle, request);
+        self.settle();
         // A deferred request comes again.
         self.report.requests += u64::from(status != RequestStatus::Deferred);
         status
     }
 
     fn protocol_error(&mut self, handle: Handle, error: ProtocolError) {
-        let has_replies =
-            self.clients.get(handle.0 as usize).is_some_and(|client| !client.replies.is_empty());
-        if !has_replies {
+        if !self.upstream.owes_replies(handle) {
             return self.core.protocol_error(handle, error);
         }
         // The replies to earlier requests come first.
         self.core.stats.protocol_errors += 1;
         self.refuse(handle, &format!("ERR {error}").into());
         self.end_after_replies(handle);
+        self.settle();
     }
 
     fn has_deferred_request(&self, handle: Handle) -> bool {
         // Data for a client that has left would be lost.
-        let waits = self
-            .clients
-            .get(handle.0 as usize)
-            .is_some_and(|client| client.wait.is_some() && !client.replies.is_empty());
+        let waits = self.upstream.is_blocked(handle) && self.upstream.owes_replies(handle);
         !waits && self.core.clients.session(handle).is_some_and(|session| session.is_deferred)
     }
 
@@ -651,25 +425,22 @@ impl ClientService for ProxyServer {
     }
 
     fn input_ended(&mut self, handle: Handle) -> bool {
-        let client = self.clients.get_mut(handle.0 as usize);
-        // Data for a client that has left would be lost, so its waiting ends at once.
-        let still_reads = |client: &&mut Client| !client.replies.is_empty() && client.wait.is_none();
-        let Some(client) = client.filter(still_reads) else { return false };
-        client.is_ending = true;
-        true
+        let still_reads = self.can_get_replies(handle);
+        if still_reads {
+            self.upstream.end_with_last_reply(handle);
+        }
+        still_reads
     }
 
     fn disconnected(&mut self, now: Now, _: &mut Self::Host, handle: Handle) {
         let Some(mut session) = self.core.clients.remove(handle) else { return };
         if session.kind == ClientKind::Server {
-            self.link_ended(now, handle);
-            return;
+            self.upstream.link_ended(&mut self.core, now, handle);
+            return self.settle();
         }
         self.core.forget(handle, &mut session);
-        self.end_own_links(handle);
-        if self.clients.len() > handle.0 as usize {
-            self.drop_held(handle);
-        }
+        self.upstream.forget(&mut self.core, handle);
+        self.settle();
         self.paused.retain(|paused| paused.client != handle);
         if let Some(client) = self.clients.get_mut(handle.0 as usize) {
             *client = Client::default();
@@ -684,22 +455,28 @@ impl ClientService for ProxyServer {
         link: LinkId,
         identity: Identity,
     ) -> Option<Handle> {
-        self.open_link(now, link, identity)
+        self.upstream.open_link(&mut self.core, now, link, identity)
     }
 
     fn link_failed(&mut self, now: Now, _: &mut Self::Host, link: LinkId, failure: &LinkFailure) {
-        if let Some(index) = self.index_of(link) {
-            self.fail_link(now, index, &failure.reason);
-        }
+        self.upstream.link_failed(&mut self.core, now, link, &failure.reason);
+        self.settle();
     }
 
     fn wants_link_input(&self, link: LinkId, _: Handle) -> bool {
-        self.index_of(link).is_none_or(|index| !self.is_tunnel_full(index))
+        self.upstream.wants_input(&self.core, link)
     }
 
     fn link_input(&mut self, now: Now, _: &mut Self::Host, link: LinkId, _: Handle, bytes: &[u8]) {
-        if let Some(index) = self.index_of(link) {
-            self.read_replies(now, index, bytes);
+        let Some(mut input) = self.upstream.input(link, bytes) else { return };
+        while let Some((origin, reply)) = self.upstream.read(&mut self.core, now, &mut input) {
+            self.settle();
+            match origin {
+                Origin::Feed { client, link } => self.deliver(now, client, link, reply),
+                Origin::Tracking(client) => self.pass_invalidation(client, reply),
+                Origin::Source => self.take_discovery(now, reply),
+            }
         }
+        self.settle();
     }
 }

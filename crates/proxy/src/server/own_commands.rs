@@ -21,10 +21,10 @@ impl ProxyServer {
             Some(CommandId::Info) => self.ask_for_info(&call),
             _ if matches!(self.rules, Rules::Listed(_)) => self.run_listed_command(call),
             Some(CommandId::Reset) => {
-                if !self.clients[client.0 as usize].replies.is_empty() {
+                if self.upstream.owes_replies(client) {
                     return self.pause(client, PauseCause::Replies);
                 }
-                self.end_own_links(client);
+                self.upstream.forget(&mut self.core, client);
                 self.clients[client.0 as usize] = Client::default();
                 self.run_connection_command(call);
             }
@@ -35,9 +35,8 @@ impl ProxyServer {
 
     /// Closes the connection of a client as soon as it has all replies.
     pub(super) fn end_after_replies(&mut self, client: Handle) -> RequestStatus {
-        let state = &mut self.clients[client.0 as usize];
-        state.is_ending = true;
-        if state.replies.is_empty() {
+        self.upstream.end_with_last_reply(client);
+        if !self.upstream.owes_replies(client) {
             self.core.close(client, Close::AfterReply);
         } else if let Some(session) = self.core.clients.session_mut(client) {
             // No further request of this client is read.
@@ -77,11 +76,7 @@ impl ProxyServer {
         self.core.clients.put_back(handle, session);
         self.reply(handle, &reply);
         if outcome.is_ok() && matches!(command.id, CommandId::Select | CommandId::Hello) {
-            // The client uses other shared connections from now on.
-            self.clients[handle.0 as usize].waits_for_replies = true;
-            if let Some(link) = self.own_link(handle) {
-                self.adapt_own_link(now, handle, link);
-            }
+            self.upstream.follow_session(&mut self.core, now, handle);
         }
     }
 
@@ -89,7 +84,7 @@ impl ProxyServer {
         let database = parse_i64(database).ok_or(errors::NOT_AN_INTEGER)?;
         let database = i32::try_from(database).map_err(|_| errors::NOT_AN_INT32)?;
         let database = u32::try_from(database).ok().filter(|&database| database < self.config.databases);
-        self.clients[client.0 as usize].database = Some(database.ok_or(errors::DB_OUT_OF_RANGE)?);
+        self.upstream.select(client, database.ok_or(errors::DB_OUT_OF_RANGE)?);
         Ok(())
     }
 }

@@ -1,14 +1,13 @@
 //! The commands that predixy carries out itself. twemproxy has only AUTH and PING of them.
 
 use super::info::ProcessReport;
-use super::latency::Steps;
-use super::report::{PoolReport, ServerReport};
+use super::report::PoolReport;
 use super::requests::Call;
-use super::servers::Role;
 use super::{Action, ProxyServer};
 use crate::config::predixy::{LatencyMonitor, SAMPLES, bytes};
 use crate::config::{PoolConfig, PredixyConfig};
 use shoal_protocol::{CommandId, OutputBuffer, Reply};
+use shoal_upstream::{Role, ServerReport, Steps};
 use std::fmt::Write;
 
 const WRONG_ARGUMENT: &[u8] = b"-ERR argument wrong\r\n";
@@ -29,7 +28,7 @@ impl ProxyServer {
                 if self.select(client, request.argument(1)).is_err() {
                     return self.reply(client, b"-ERR invalid DB index\r\n");
                 }
-                self.clients[client.0 as usize].waits_for_replies = true;
+                self.upstream.wait_for_replies(client);
                 reply.ok();
             }
             Some(CommandId::Command) => reply.array(0),

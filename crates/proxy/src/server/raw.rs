@@ -2,13 +2,13 @@
 //! commands are passed on as they are.
 
 use super::ProxyServer;
-use super::links::Task;
 use super::requests::Call;
 use crate::commands::Route;
 use crate::config::Access;
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
+use shoal_upstream::Task;
 
 const FORBIDDEN: &[u8] = b"-ERR forbid transaction in current server pool\r\n";
 
@@ -32,14 +32,14 @@ impl ProxyServer {
                 return self.answer_here(client, format!("-ERR {name} without MULTI\r\n").as_bytes());
             }
         };
-        if !self.pool.has_one_home() {
+        if !self.upstream.pool().has_one_home() {
             return self.answer_here(client, FORBIDDEN);
         }
-        let server = match self.reach(0, false) {
+        let server = match self.upstream.reach(0, false) {
             Ok(server) => server,
             Err(error) => return self.answer_here(client, &error),
         };
-        let link = self.take_own_link(client, server);
+        let link = self.upstream.take_own_link(&self.core, client, server);
         self.clients[client.0 as usize].raw = Some(RawTransaction { link, is_collecting: is_multi });
         self.pass_raw(now, client, request, link);
         RequestStatus::Done
@@ -71,15 +71,15 @@ impl ProxyServer {
         };
         self.pass_raw(now, client, request, link);
         if ends {
-            let state = &mut self.clients[client.0 as usize];
-            (state.raw, state.waits_for_replies) = (None, true);
-            self.free_own_link(link);
+            self.clients[client.0 as usize].raw = None;
+            self.upstream.wait_for_replies(client);
+            self.upstream.free_own_link(&mut self.core, link);
         }
         RequestStatus::Done
     }
 
     fn pass_raw(&mut self, now: Now, client: Handle, request: Request<'_>, link: usize) {
         let call = Call { now, client, command: None, access: Access::Write, route: Route::Own, request };
-        self.forward_as(call, link, Task::Bound);
+        self.forward(call, link, Task::Bound);
     }
 }

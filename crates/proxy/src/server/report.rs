@@ -1,8 +1,7 @@
 //! The counters of a pool, under the names that twemproxy's statistics have.
 
-use super::latency::Steps;
-use super::servers::Role;
 use shoal_server_core::Histogram;
+use shoal_upstream::{ServerReport, Steps};
 
 /// Adds the counters of a list to those of another report.
 macro_rules! add_all {
@@ -38,44 +37,6 @@ pub struct PoolReport {
     pub monitors: Vec<Steps>,
 }
 
-#[derive(Clone, Debug, Default)]
-pub struct ServerReport {
-    pub name: String,
-    /// `None` for independent servers.
-    pub role: Option<Role>,
-    /// The name of the group, or the id of the primary.
-    pub shard: String,
-    pub centre: String,
-    pub is_away: bool,
-    /// Attempts to connect, and connections, since the start.
-    pub attempts: u64,
-    pub opened: u64,
-    /// Connections now.
-    pub connections: u64,
-    /// Connections that the server has ended.
-    pub ends: u64,
-    /// Connections that failed for another reason.
-    pub errors: u64,
-    pub timeouts: u64,
-    /// The time of the last ejection in microseconds since 1970, or 0.
-    pub ejected_at_unix_us: u64,
-    pub requests: u64,
-    pub request_bytes: u64,
-    pub responses: u64,
-    pub response_bytes: u64,
-    /// Requests that wait for a connection, and their size.
-    pub waiting: u64,
-    pub waiting_bytes: u64,
-    /// Requests without a reply, and their size.
-    pub unanswered: u64,
-    pub unanswered_bytes: u64,
-    /// The time from the arrival of a request to the reply of the server, and its sum in microseconds.
-    pub latencies: Histogram,
-    pub duration_us: u64,
-    /// The latency monitors of predixy.
-    pub monitors: Vec<Steps>,
-}
-
 #[derive(Clone, Debug)]
 pub struct CommandReport {
     pub name: &'static str,
@@ -91,7 +52,7 @@ impl PoolReport {
         add_all!(self, other: refused, ejections);
         for server in other.servers {
             match self.servers.iter_mut().find(|own| own.name == server.name) {
-                Some(own) => own.add(&server),
+                Some(own) => add_server(own, &server),
                 None => self.servers.push(server),
             }
         }
@@ -108,13 +69,11 @@ impl PoolReport {
     }
 }
 
-impl ServerReport {
-    fn add(&mut self, other: &Self) {
-        add_all!(self, other: attempts, opened, connections, ends, errors, timeouts, requests, request_bytes);
-        add_all!(self, other: responses, response_bytes, waiting, waiting_bytes, unanswered, unanswered_bytes, duration_us);
-        self.is_away |= other.is_away;
-        self.ejected_at_unix_us = self.ejected_at_unix_us.max(other.ejected_at_unix_us);
-        self.latencies.add(&other.latencies);
-        self.monitors.iter_mut().zip(&other.monitors).for_each(|(own, other)| own.add(other));
-    }
+fn add_server(sum: &mut ServerReport, other: &ServerReport) {
+    add_all!(sum, other: attempts, opened, connections, ends, errors, timeouts, requests, request_bytes);
+    add_all!(sum, other: responses, response_bytes, waiting, waiting_bytes, unanswered, unanswered_bytes, duration_us);
+    sum.is_away |= other.is_away;
+    sum.ejected_at_unix_us = sum.ejected_at_unix_us.max(other.ejected_at_unix_us);
+    sum.latencies.add(&other.latencies);
+    sum.monitors.iter_mut().zip(&other.monitors).for_each(|(own, other)| own.add(other));
 }

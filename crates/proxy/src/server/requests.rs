@@ -1,11 +1,6 @@
 //! The way of a client's request: checks, the choice of servers, and splitting.
 
-use super::links::{Expected, Recipient, Task};
-use super::pool::Pool;
-use super::replicas::needs_primary;
-use super::retries::Held;
 use super::rights::option_with_other_keys;
-use super::wait::Wait;
 use super::{PauseCause, ProxyServer};
 use crate::commands::{Found, Route, Rules};
 use crate::config::Access;
@@ -13,7 +8,8 @@ use shoal_protocol::command::Flags;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Reply, Request, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
-use shoal_upstream::replies::{Answer, CURSORS_PER_SERVER, Errors, Join, JoinKind, error};
+use shoal_upstream::replies::{CURSORS_PER_SERVER, Errors, Join, JoinKind, error};
+use shoal_upstream::{Expected, Shape, Task, needs_primary};
 use std::collections::BTreeMap;
 
 /// The text of twemproxy.
@@ -47,6 +43,9 @@ impl Call<'_> {
     }
 }
 
+/// The connection to the server of a home, or the error if it has none that works.
+type Way = Result<usize, Vec<u8>>;
+
 /// The words of a split request that belong together.
 struct Part {
     home: usize,
@@ -60,6 +59,7 @@ impl ProxyServer {
         let index = client.0 as usize;
         if self.clients.len() <= index {
             self.clients.resize_with(index + 1, Default::default);
+            self.upstream.admit(client);
         }
         if self.is_busy(client, 1) {
             return self.pause(client, PauseCause::Client);
@@ -70,7 +70,7 @@ impl ProxyServer {
         if self.clients[index].raw.is_some() {
             return self.run_raw(now, client, request);
         }
-        if let Some(link) = self.clients[index].tunnel {
+        if let Some(link) = self.upstream.tunnel(client) {
             return match self.check_user_in_tunnel(now, client, &request) {
                 Ok(()) => self.pass_through_tunnel(client, link, &request),
                 Err(refusal) => self.refuse(client, &refusal),
@@ -100,19 +100,11 @@ impl ProxyServer {
         {
             return Some(status);
         }
-        let version = self.pool.version();
-        let state = &mut self.clients[client.0 as usize];
-        if state.version != version {
-            state.waits_for_replies |= !state.replies.is_empty();
-            state.version = version;
-        }
-        if state.transaction.is_none() && !state.waits_for_replies && !route.needs_own_link() {
-            return None;
-        }
-        if let Some(status) = self.must_wait_for_replies(client, route) {
-            return Some(status);
-        }
         let transaction = self.clients[client.0 as usize].transaction.as_ref();
+        let changes_link = transaction.map_or(route.needs_own_link(), |own| !own.is_collecting());
+        if self.upstream.must_wait(client, changes_link) {
+            return Some(self.pause(client, PauseCause::Replies));
+        }
         let is_affected = route == Route::Own || transaction.is_some_and(|own| own.is_collecting());
         if !is_affected || matches!(call.id(), Some(CommandId::Quit | CommandId::Reset)) {
             return None;
@@ -130,28 +122,26 @@ impl ProxyServer {
             Route::Here => return self.run_here(call),
             Route::Subscription if self.discovery.is_some() => return self.run_subscription(call),
             Route::Any | Route::Tunnel | Route::Tracking => Ok(None),
-            Route::Key(place) => Ok(Some(self.pool.home_of(request.argument(place), &mut self.rng))),
-            Route::Subscription | Route::Channels => Ok(Some(self.pool.home_of(b"", &mut self.rng))),
+            Route::Key(place) => Ok(Some(self.upstream.home_of(request.argument(place)))),
+            Route::Subscription | Route::Channels => Ok(Some(self.upstream.home_of(b""))),
             Route::Keys | Route::Waiting | Route::Own => self.home_of_keys(call),
             Route::Split(kind) => return self.split(call, kind),
             Route::All(kind) => return self.send_to_all(call, kind),
             Route::Scan => return self.scan(call),
         };
         let home = match home {
-            Ok(home) => home.unwrap_or_else(|| self.pool.any_home(&mut self.rng)),
+            Ok(home) => home.unwrap_or_else(|| self.upstream.any_home()),
             Err(refusal) => return self.refuse(client, &refusal),
         };
         let Some(home) = home else { return self.answer_here(client, &error(NO_SERVER)) };
         if route == Route::Waiting {
-            let state = &mut self.clients[client.0 as usize];
-            (state.waits_for_replies, state.wait) =
-                (true, Some(Wait::new(call.now.monotonic, call.id(), &request)));
+            self.upstream.block(call.now, client, call.id(), &request);
             self.send_to_primary(&call, home, encoded(&request), (Task::Waiting, 0));
             return RequestStatus::Done;
         }
-        let server = match self.reach(home, self.suits_replica(&call)) {
+        let server = match self.upstream.reach(home, self.suits_replica(&call)) {
             Ok(server) => server,
-            Err(error) => return self.delay(call, home, error),
+            Err(error) => return self.delay(call, home, &error),
         };
         if route == Route::Subscription {
             return self.run_subscription(call);
@@ -160,31 +150,33 @@ impl ProxyServer {
             return self.run_tracking(call, server);
         }
         if route == Route::Tunnel {
-            return self.open_tunnel(call, server);
+            let link = self.upstream.open_tunnel(&mut self.core, call.now, client, server);
+            return self.pass_through_tunnel(client, link, &request);
         }
-        let link = self.choose_link(server, client);
+        let link = self.upstream.choose_link(&mut self.core, server, client);
         if self.is_full_for(client, link, 1) {
             return self.pause(client, PauseCause::Link(link));
         }
-        self.forward(call, link);
-        if call.id() == Some(CommandId::EvalRo) && self.servers[server].is_replica() {
-            self.share_script(&call, home);
+        self.forward(call, link, Task::Usual);
+        if call.id() == Some(CommandId::EvalRo) && self.upstream.pool().server(server).is_replica() {
+            self.upstream.share_script(&mut self.core, call.now, client, home, request.argument(1));
         }
         RequestStatus::Done
     }
 
     /// Sends a whole request on this connection.
     #[inline]
-    pub(super) fn forward(&mut self, call: Call<'_>, link: usize) {
-        self.forward_as(call, link, Task::Usual);
+    pub(super) fn forward(&mut self, call: Call<'_>, link: usize, task: Task) {
+        let expected = self.expect(&call, Shape::Whole).with_task(task, 0);
+        self.upstream.send(&mut self.core, link, expected, |output| call.request.write_to(output));
     }
 
-    #[inline]
-    pub(super) fn forward_as(&mut self, call: Call<'_>, link: usize, task: Task) {
-        let number = self.clients[call.client.0 as usize].replies.expect();
-        self.send(link, Expected { task, ..self.expected(&call, number, 0) }, |output| {
-            call.request.write_to(output);
-        });
+    fn pass_through_tunnel(&mut self, client: Handle, link: usize, request: &Request<'_>) -> RequestStatus {
+        if self.upstream.is_full(&self.core, link, 1) {
+            return self.pause(client, PauseCause::Link(link));
+        }
+        self.upstream.send_stream(&mut self.core, link, |output| request.write_to(output));
+        RequestStatus::Done
     }
 
     /// Sends these bytes for a request to the primary of a home, now or as soon as there is one.
@@ -195,11 +187,12 @@ impl ProxyServer {
         request: Vec<u8>,
         (task, skipped): (Task, u32),
     ) {
-        let number = self.clients[call.client.0 as usize].replies.expect();
-        let expected = Expected { task, skipped, ..self.expected(call, number, 0) };
-        match self.reach(home, false) {
-            Ok(server) => self.send_encoded(call.now, server, expected, &request, false),
-            Err(error) => self.delay_part(call, expected, (home, request), error),
+        let expected = self.expect(call, Shape::Whole).with_task(task, skipped);
+        match self.upstream.reach(home, false) {
+            Ok(server) => {
+                self.upstream.send_encoded(&mut self.core, call.now, server, expected, &request, false);
+            }
+            Err(error) => self.delay_part(call, expected, (home, request), &error),
         }
     }
 
@@ -209,7 +202,7 @@ impl ProxyServer {
         call.access == Access::Read
             && !matches!(call.route, Route::All(_))
             && !call.command.is_some_and(needs_primary)
-            && self.clients[call.client.0 as usize].may_read_replica()
+            && self.upstream.may_read_replica(call.client)
     }
 
     /// The way of a request.
@@ -231,33 +224,10 @@ impl ProxyServer {
                 Ok(Found {
                     command: Some(command),
                     access,
-                    route: rules.find(command, request, self.pool.has_one_home())?,
+                    route: rules.find(command, request, self.upstream.pool().has_one_home())?,
                 })
             }
         }
-    }
-
-    /// The server for requests to this home.
-    ///
-    /// # Errors
-    /// The reply if there is none that works.
-    #[inline]
-    pub(super) fn reach(&mut self, home: usize, is_read: bool) -> Result<usize, Vec<u8>> {
-        if matches!(self.pool, Pool::Ring(_)) {
-            return Ok(home);
-        }
-        let server = self.pool.server_at(home, is_read, &self.servers, &mut self.rng);
-        let dialect = &self.config.dialect.links;
-        let text = match server {
-            Some(server) if !self.servers[server].health.is_away() => return Ok(server),
-            Some(server) => {
-                let name = &self.servers[server].report.name;
-                let named = || format!("{name}: the proxy cannot connect to this server");
-                dialect.away_text.map_or_else(named, str::to_owned)
-            }
-            None => dialect.no_server_text.to_owned(),
-        };
-        Err(error(&text))
     }
 
     /// The home of all keys of a request. `None` if it has no keys, and `Some(None)` without a server.
@@ -266,18 +236,18 @@ impl ProxyServer {
         let Call { request, .. } = call;
         let Some(command) = call.command.filter(|_| matches!(self.rules, Rules::Full(_))) else {
             // The old programs look only at the first key.
-            return Ok(Some(self.pool.home_of(request.argument(1), &mut self.rng)));
+            return Ok(Some(self.upstream.home_of(request.argument(1))));
         };
         if (command.first_key, command.last_key) == (1, 1) && !command.flags.contains(Flags::MOVABLEKEYS) {
-            return Ok(Some(self.pool.home_of(request.argument(1), &mut self.rng)));
+            return Ok(Some(self.upstream.home_of(request.argument(1))));
         }
-        if !self.pool.has_one_home() && option_with_other_keys(command, &request).is_some() {
+        if !self.upstream.pool().has_one_home() && option_with_other_keys(command, &request).is_some() {
             return Err(OTHER_KEYS);
         }
         let mut found: Option<Option<usize>> = None;
         let mut is_split = false;
         keys::for_each(command, &request, |key| {
-            let home = self.pool.home_of(key, &mut self.rng);
+            let home = self.upstream.home_of(key);
             is_split |= *found.get_or_insert(home) != home;
         });
         if is_split {
@@ -304,9 +274,9 @@ impl ProxyServer {
     }
 
     /// Lets a whole request wait for its server, or answers it with the error.
-    fn delay(&mut self, call: Call<'_>, home: usize, error: Vec<u8>) -> RequestStatus {
-        let number = self.clients[call.client.0 as usize].replies.expect();
-        self.delay_part(&call, self.expected(&call, number, 0), (home, encoded(&call.request)), error);
+    fn delay(&mut self, call: Call<'_>, home: usize, error: &[u8]) -> RequestStatus {
+        let expected = self.expect(&call, Shape::Whole);
+        self.delay_part(&call, expected, (home, encoded(&call.request)), error);
         RequestStatus::Done
     }
 
@@ -315,23 +285,39 @@ impl ProxyServer {
         call: &Call<'_>,
         expected: Expected,
         (home, request): (usize, Vec<u8>),
-        error: Vec<u8>,
+        error: &[u8],
     ) {
-        let held = Held { expected, home, is_read: self.suits_replica(call), request, error: error.clone() };
-        // The others depend on the connection that they would get now.
-        let can_wait = !matches!(call.route, Route::Subscription | Route::Tunnel | Route::Tracking);
-        if (!can_wait || !self.send_elsewhere(call.now, held))
-            && let Some(to) = &expected.to
-        {
-            self.report.refused += 1;
-            self.answer(to, Answer::Error(&error));
+        // These depend on the connection that they would get now.
+        if matches!(call.route, Route::Subscription | Route::Tunnel | Route::Tracking) {
+            return self.upstream.refuse(&mut self.core, &expected, error);
+        }
+        let is_read = self.suits_replica(call);
+        self.upstream.delay(&mut self.core, call.now, expected, (home, is_read), request, error);
+    }
+
+    /// Sends a request or a part on its connection. Without one, it waits or gets the error.
+    #[inline]
+    fn send_or_delay(
+        &mut self,
+        call: &Call<'_>,
+        expected: Expected,
+        (home, link): (usize, &Way),
+        write: impl Fn(&mut OutputBuffer),
+    ) {
+        match link {
+            Ok(link) => self.upstream.send(&mut self.core, *link, expected, write),
+            Err(error) => {
+                let mut bytes = OutputBuffer::new();
+                write(&mut bytes);
+                self.delay_part(call, expected, (home, bytes.to_vec()), error);
+            }
         }
     }
 
     /// Sends a whole request to one server of each home.
     fn send_to_all(&mut self, call: Call<'_>, kind: JoinKind) -> RequestStatus {
         let Call { client, request, .. } = call;
-        let homes = self.pool.all_homes(&self.servers);
+        let homes = self.upstream.pool().all_homes();
         if homes.is_empty() {
             return self.answer_here(client, &error(NO_SERVER));
         }
@@ -339,30 +325,24 @@ impl ProxyServer {
             Ok(links) => links,
             Err(status) => return status,
         };
-        let replies = &mut self.clients[client.0 as usize].replies;
-        let number = replies.expect_parts(Join::of_whole(kind, links.len()));
-        for (part, (home, link)) in homes.into_iter().zip(links).enumerate() {
-            let expected = self.expected(&call, number, part as u32);
-            match link {
-                Ok(link) => self.send(link, expected, |output| request.write_to(output)),
-                Err(error) => self.delay_part(&call, expected, (home, encoded(&request)), error),
-            }
+        let expected = self.expect(&call, Shape::Parts(Join::of_whole(kind, links.len())));
+        for (part, way) in homes.into_iter().zip(&links).enumerate() {
+            self.send_or_delay(&call, expected.part(part), way, |output| request.write_to(output));
         }
         RequestStatus::Done
     }
 
-    /// The connections to the servers of these homes, or the errors for those without a working server. The error is the status of a
-    /// client that must wait.
+    /// The ways to these homes. The error is the status of a client that must wait.
     fn links_to(
         &mut self,
         call: Call<'_>,
         homes: impl Iterator<Item = usize>,
-    ) -> Result<Vec<Result<usize, Vec<u8>>>, RequestStatus> {
+    ) -> Result<Vec<Way>, RequestStatus> {
         let is_read = self.suits_replica(&call);
         let mut links = Vec::new();
         for home in homes {
-            let server = self.reach(home, is_read);
-            links.push(server.map(|server| self.choose_link(server, call.client)));
+            let server = self.upstream.reach(home, is_read);
+            links.push(server.map(|server| self.upstream.choose_link(&mut self.core, server, call.client)));
         }
         let full = links.iter().flatten().copied().find(|&link| self.is_full_for(call.client, link, 1));
         match full {
@@ -374,15 +354,15 @@ impl ProxyServer {
     /// Sends SCAN to the server that the cursor names, with the cursor of this server.
     fn scan(&mut self, call: Call<'_>) -> RequestStatus {
         let Call { client, request, .. } = call;
-        let homes = self.pool.all_homes(&self.servers);
+        let homes = self.upstream.pool().all_homes();
         let cursor = str::from_utf8(request.argument(1)).ok().and_then(|cursor| cursor.parse::<u64>().ok());
         let place =
             cursor.map(|cursor| (cursor / CURSORS_PER_SERVER, (cursor % CURSORS_PER_SERVER) as usize));
         let Some((cursor, place)) = place.filter(|&(_, place)| place < homes.len()) else {
             return self.answer_here(client, b"-ERR invalid cursor\r\n");
         };
-        let link = match self.links_to(call, std::iter::once(homes[place])) {
-            Ok(mut links) => links.pop(),
+        let links = match self.links_to(call, std::iter::once(homes[place])) {
+            Ok(links) => links,
             Err(status) => return status,
         };
         let write = |output: &mut OutputBuffer| {
@@ -393,53 +373,30 @@ impl ProxyServer {
             (2..request.len()).for_each(|index| request.write_word_to(index, output));
         };
         let kind = JoinKind::Page { server: place as u32, servers: homes.len() as u32 };
-        let number = self.clients[client.0 as usize].replies.expect_parts(Join::of_whole(kind, 1));
-        let expected = self.expected(&call, number, 0);
-        match link {
-            Some(Ok(link)) => self.send(link, expected, write),
-            other => {
-                let mut bytes = OutputBuffer::new();
-                write(&mut bytes);
-                let error = other.and_then(Result::err).unwrap_or_default();
-                self.delay_part(&call, expected, (homes[place], bytes.to_vec()), error);
-            }
-        }
+        let expected = self.expect(&call, Shape::Parts(Join::of_whole(kind, 1)));
+        self.send_or_delay(&call, expected, (homes[place], &links[0]), write);
         RequestStatus::Done
     }
 
-    /// The reply that a server will send to a request, or to a part of it.
+    /// Gives the reply to a request its place in the order.
     #[inline]
-    pub(super) fn expected(&self, call: &Call<'_>, number: u64, part: u32) -> Expected {
-        let client_id = self.core.clients.session(call.client).map_or(0, |session| session.id);
-        Expected {
-            to: Some(Recipient { client: call.client, client_id, number, part }),
-            command: call.command,
-            ..Expected::unanswered(call.now, self.limit_ms)
-        }
+    pub(super) fn expect(&mut self, call: &Call<'_>, shape: Shape) -> Expected {
+        self.upstream.expect(&self.core, call.now, call.client, call.command, shape)
     }
 
     /// Answers a request without a server.
     pub(super) fn reply(&mut self, client: Handle, reply: &[u8]) {
-        if reply.starts_with(b"-") {
-            self.report.refused += 1;
-        }
-        if let Some(session) = self.core.clients.session_mut(client) {
-            let replies = &mut self.clients[client.0 as usize].replies;
-            let unread_bytes = session.output.len() + replies.bytes();
-            replies.reply(reply, &mut session.output);
-            self.limit_unread(client, unread_bytes);
-            self.core.clients.mark_pending(client);
-        }
+        self.upstream.reply(&mut self.core, client, reply);
     }
 
     /// The parts of a request, or `None` if no server can have one of the keys.
     fn parts(&mut self, call: &Call<'_>, kind: JoinKind, step: usize) -> Option<Vec<Part>> {
         let mut parts: Vec<Part> = Vec::new();
         // A cluster has up to 16384 homes, so a search through the parts would take long.
-        let mut known = self.is_cluster().then(BTreeMap::new);
+        let mut known = self.upstream.pool().is_cluster().then(BTreeMap::new);
         for (place, at) in (1..call.request.len()).step_by(step).enumerate() {
             let key = call.request.argument(at);
-            let home = self.pool.home_of(key, &mut self.rng)?;
+            let home = self.upstream.home_of(key)?;
             let is_denied = !self.permits(call, Some(key));
             let found = match &known {
                 // Each key of MSETNX stands alone, as in predixy.
@@ -468,7 +425,8 @@ impl ProxyServer {
             return self.refuse(client, &errors::wrong_arity(&call.name()));
         }
         let errors = self.config.dialect.split_errors;
-        let is_one = errors != Errors::OneText && self.pool.has_one_home() && self.permits_all_keys(&call);
+        let is_one =
+            errors != Errors::OneText && self.upstream.pool().has_one_home() && self.permits_all_keys(&call);
         let parts = if is_one {
             Some(vec![Part { home: 0, places: Vec::new(), is_denied: false }])
         } else {
@@ -479,31 +437,23 @@ impl ProxyServer {
             Ok(links) => links,
             Err(status) => return status,
         };
-        let replies = &mut self.clients[client.0 as usize].replies;
         if is_one || parts.len() == 1 && errors != Errors::Hidden {
             let hides_errors = errors == Errors::OneText && parts[0].places.len() > 1;
-            match &links[0] {
-                Ok(link) => {
-                    let number = if hides_errors { replies.expect_all() } else { replies.expect() };
-                    self.send(*link, self.expected(&call, number, 0), |output| request.write_to(output));
-                    return RequestStatus::Done;
-                }
-                Err(error) => return self.delay(call, parts[0].home, error.clone()),
-            }
+            let expected =
+                self.expect(&call, if hides_errors { Shape::WholeWithOneError } else { Shape::Whole });
+            self.send_or_delay(&call, expected, (parts[0].home, &links[0]), |output| {
+                request.write_to(output);
+            });
+            return RequestStatus::Done;
         }
         let places = parts.iter().map(|part| part.places.clone()).collect();
-        let number = replies.expect_parts(Join::new(kind, places, errors));
-        for (index, (part, link)) in parts.iter().zip(links).enumerate() {
-            let expected = self.expected(&call, number, index as u32);
-            let write = |output: &mut OutputBuffer| write_part(&request, &part.places, step, output);
-            match link {
-                _ if part.is_denied => self.deny_part(&expected),
-                Ok(link) => self.send(link, expected, write),
-                Err(error) => {
-                    let mut bytes = OutputBuffer::new();
-                    write(&mut bytes);
-                    self.delay_part(&call, expected, (part.home, bytes.to_vec()), error);
-                }
+        let expected = self.expect(&call, Shape::Parts(Join::new(kind, places, errors)));
+        for (index, (part, link)) in parts.iter().zip(&links).enumerate() {
+            if part.is_denied {
+                self.deny_part(&expected.part(index));
+            } else {
+                let write = |output: &mut OutputBuffer| write_part(&request, &part.places, step, output);
+                self.send_or_delay(&call, expected.part(index), (part.home, link), write);
             }
         }
         RequestStatus::Done

@@ -1,7 +1,6 @@
 //! The rights of clients: the users of `proxy.toml`, and the section `Authority` of `predixy.conf`.
 
 use super::ProxyServer;
-use super::links::Expected;
 use super::requests::Call;
 use crate::commands::Route;
 use crate::config::authority::Entry;
@@ -10,6 +9,7 @@ use shoal_acl::DEFAULT_NAME;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, keys};
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Now;
+use shoal_upstream::Expected;
 use shoal_upstream::replies::Answer;
 
 /// The text of predixy.
@@ -117,20 +117,20 @@ impl ProxyServer {
             Ok(changed) => {
                 for client in changed {
                     let state = self.clients.get(client.0 as usize);
-                    if state.is_some_and(|state| state.subscriber.is_some() || state.tunnel.is_some()) {
+                    if state.is_some_and(|state| state.subscriber.is_some())
+                        || self.upstream.tunnel(client).is_some()
+                    {
                         self.core.close(client, Close::Now);
                     }
                 }
             }
-            Err(reason) => self.notices.push(format!("Pool {}: {reason}", self.config.name)),
+            Err(reason) => self.notice(&reason),
         }
     }
 
     /// The answer to the keys of a split command that the client cannot use.
     pub(super) fn deny_part(&mut self, expected: &Expected) {
-        if let Some(to) = &expected.to {
-            self.answer(to, Answer::Error(format!("-{DENIED}\r\n").as_bytes()));
-        }
+        self.upstream.answer(&mut self.core, expected, Answer::Error(format!("-{DENIED}\r\n").as_bytes()));
     }
 
     /// Lets clients keep the rights of their passwords under a new configuration.

@@ -7,16 +7,15 @@
 //! ```
 
 use super::requests::Call;
-use super::retries::HOLD_LIMIT_MS;
 use super::subscriber::{Heard, Subscriber, Topic};
-use super::wait::FAILOVER_MS;
 use super::{PauseCause, ProxyServer};
 use crate::commands::Route;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{CommandId, errors};
 use shoal_server_core::{Close, Handle, RequestStatus, not_for_subscribers};
 use shoal_state_machine::{Monotonic, Now};
-use shoal_upstream::replies::{Redirection, error};
+use shoal_upstream::replies::error;
+use shoal_upstream::{FAILOVER_MS, HOLD_LIMIT_MS};
 
 /// The size of unread messages at which a subscriber is disconnected, as in Redis.
 const UNREAD_MAX_BYTES: usize = 32 * 1024 * 1024;
@@ -70,18 +69,17 @@ impl ProxyServer {
         let Some(subscriber) = &mut self.clients[client.0 as usize].subscriber else { return };
         match subscriber.hear(link, frame, session.is_resp3, &mut session.output) {
             Heard::Nothing if session.output.len() + subscriber.bytes() > UNREAD_MAX_BYTES => {
-                self.expel(client, "is a subscriber and reads too slowly");
+                self.upstream.expel(&mut self.core, client, "is a subscriber and reads too slowly");
             }
             Heard::Nothing => {}
             Heard::Elsewhere(redirection) => {
                 subscriber.renew_at = Some(now.monotonic);
-                if let (Redirection::Moved { slot, address }, true) = (redirection, self.is_cluster()) {
-                    self.learn_move(slot, address, self.links[link].server);
-                }
-                self.refresh_soon();
+                self.upstream.learn_redirection(link, redirection);
             }
             Heard::Refusal => self.cancel_subscription(now, client, frame),
-            Heard::Loss => self.expel(client, "has a subscription that a server refuses"),
+            Heard::Loss => {
+                self.upstream.expel(&mut self.core, client, "has a subscription that a server refuses");
+            }
         }
         self.finish_subscription(now, client);
     }
@@ -118,11 +116,12 @@ impl ProxyServer {
 
     /// Moves all subscriptions of a client to the present servers.
     pub(super) fn renew_subscriptions(&mut self, now: Now, client: Handle) {
-        let is_cluster = self.is_cluster();
+        let is_cluster = self.upstream.pool().is_cluster();
         let Some(subscriber) = &mut self.clients[client.0 as usize].subscriber else { return };
-        let primaries = self.pool.primaries(&self.servers);
-        let is_primary =
-            |address: &_| primaries.iter().any(|&server| self.servers[server].address == *address);
+        let primaries = self.upstream.pool().primaries();
+        let is_primary = |address: &_| {
+            primaries.iter().any(|&server| self.upstream.pool().server(server).address == *address)
+        };
         // Each node of a cluster has all messages, and a move could lose some.
         subscriber.main.take_if(|main| !is_cluster || !is_primary(main));
         let former: Vec<usize> = subscriber
@@ -136,12 +135,12 @@ impl ProxyServer {
         subscriber.renew_at = None;
         let since = subscriber.unserved_since.take().unwrap_or(now.monotonic);
         let topics: Vec<Topic> = subscriber.topics().iter().cloned().collect();
-        former.into_iter().for_each(|link| self.end_private_link(link));
+        former.into_iter().for_each(|link| self.upstream.end_private_link(&mut self.core, link));
         if self.place_topics(now, client, &topics) {
             return;
         }
         if now.monotonic.ms_since(since) >= FAILOVER_MS {
-            self.expel(client, "has a subscription without a server");
+            self.upstream.expel(&mut self.core, client, "has a subscription without a server");
         } else if let Some(subscriber) = self.subscriber(client) {
             subscriber.unserved_since = Some(since);
         }
@@ -155,8 +154,8 @@ impl ProxyServer {
     /// Tells the servers which of these topics the client has. Returns false if one has no working server.
     fn place_topics(&mut self, now: Now, client: Handle, topics: &[Topic]) -> bool {
         let Some(mut subscriber) = self.clients[client.0 as usize].subscriber.take() else { return true };
-        subscriber.main = subscriber.main.take().or_else(|| self.channel_address());
-        let main = subscriber.main.as_ref().and_then(|main| self.servers.find(main, false));
+        subscriber.main = subscriber.main.take().or_else(|| self.upstream.channel_address());
+        let main = subscriber.main.as_ref().and_then(|main| self.upstream.pool().find(main));
         let (mut is_served, mut is_complete) = (true, true);
         for topic in topics {
             let is_wanted = subscriber.topics().contains(topic);
@@ -167,24 +166,25 @@ impl ProxyServer {
                 is_open
             });
             is_served &= !is_wanted || !servers.is_empty();
-            let addresses: Vec<_> = servers.iter().map(|&server| &self.servers[server].address).collect();
+            let addresses: Vec<_> =
+                servers.iter().map(|&server| &self.upstream.pool().server(server).address).collect();
             for (link, request) in subscriber.place(topic, &addresses) {
-                self.send_stream(link, |output| output.extend(&request));
+                self.upstream.send_stream(&mut self.core, link, |output| output.extend(&request));
             }
         }
         if !is_served || !is_complete {
             subscriber.renew_at.get_or_insert(now.monotonic.plus_ms(RENEW_MS));
             self.has_chores = true;
-            self.refresh_soon();
+            self.upstream.doubt_view();
         }
         self.clients[client.0 as usize].subscriber = Some(subscriber);
         is_served
     }
 
     fn servers_of(&mut self, topic: &Topic, main: Option<usize>) -> Vec<usize> {
-        let server = match topic.shard_channel().filter(|_| self.is_cluster()) {
-            Some(channel) => self.primary_of(channel),
-            None if topic.has_key_events() => return self.pool.primaries(&self.servers),
+        let server = match topic.shard_channel().filter(|_| self.upstream.pool().is_cluster()) {
+            Some(channel) => self.upstream.primary_of(channel),
+            None if topic.has_key_events() => return self.upstream.pool().primaries(),
             None => main,
         };
         server.into_iter().collect()
@@ -192,12 +192,13 @@ impl ProxyServer {
 
     /// Gives a subscriber a connection to a server. Returns false if it has none, and the server is away.
     fn open_feed(&mut self, client: Handle, subscriber: &mut Subscriber, server: usize) -> bool {
-        if subscriber.links().any(|(_, address, _)| *address == self.servers[server].address) {
+        let address = self.upstream.pool().server(server).address.clone();
+        if subscriber.links().any(|(_, known, _)| *known == address) {
             return true;
         }
-        let is_working = !self.servers[server].health.is_away();
+        let is_working = !self.upstream.pool().server(server).is_away();
         if is_working {
-            subscriber.add_link(self.take_own_link(client, server), self.servers[server].address.clone());
+            subscriber.add_link(self.upstream.take_feed_link(&self.core, client, server), address);
         }
         is_working
     }
@@ -223,9 +224,9 @@ impl ProxyServer {
         let Some(ended) = state.take_if(|own| own.topics().is_empty() && !own.is_changing()) else { return };
         for (link, _, is_clean) in ended.links() {
             if is_clean {
-                self.free_own_link(link);
+                self.upstream.free_own_link(&mut self.core, link);
             } else {
-                self.end_private_link(link);
+                self.upstream.end_private_link(&mut self.core, link);
             }
         }
     }

@@ -16,7 +16,7 @@ use std::path::Path;
 /// `k1` belongs to the first server, and `hello` to the second.
 const POOL: &str = "alpha:\n  listen: 127.0.0.1:1\n  redis: true\n  hash_tag: '{}'\n  timeout: 400\n  SETTINGS\n  servers:\n   \
     - 127.0.0.1:7001:1 one\n   - 127.0.0.1:7002:1 two\n";
-const CLIENT_REQUESTS_MAX: usize = *limits::OPEN_REQUESTS.end();
+const CLIENT_REQUESTS_MAX: usize = *shoal_upstream::OPEN_REQUESTS.end();
 
 /// An array of these words. A word that begins with a colon is a number.
 fn frame(words: &str) -> String {
@@ -340,7 +340,7 @@ fn a_new_configuration_loses_no_client() {
     assert_eq!(fixture.output(client), "");
     fixture.answer(7001, "$1\r\na\r\n");
     assert_eq!(fixture.output(client), "$1\r\na\r\n$1\r\nb\r\n$3\r\nnew\r\n");
-    assert_eq!(fixture.server.index_of(old.0), None, "the old connection has ended");
+    assert_eq!(fixture.server.upstream.index_of(old.0), None, "the old connection has ended");
     let report = fixture.server.report();
     assert_eq!(report.servers.iter().map(|server| server.requests).collect::<Vec<_>>(), [2, 1]);
 }

@@ -1,30 +1,18 @@
-//! Client-side caching. A client with CLIENT TRACKING has its own connection to each server that it uses, because each server must
-//! remember the keys that it has read.
+//! Client-side caching.
 //!
 //! The client gets an invalidation after the replies to its earlier requests. So it cannot keep a value that has changed since.
 
-use super::links::{Expected, Purpose};
-use super::requests::Call;
+use super::requests::{Call, encoded};
 use super::{PauseCause, ProxyServer};
-use shoal_protocol::{CommandId, ErrorReply, OutputBuffer};
+use shoal_protocol::{CommandId, ErrorReply};
 use shoal_server_core::{Handle, RequestStatus};
+use shoal_upstream::Task;
 use shoal_upstream::replies::{bulk, elements};
 
 /// The servers do not know the ids that clients of the proxy have.
 const NO_REDIRECT: ErrorReply = ErrorReply::new(
     "ERR the proxy does not support REDIRECT. Use HELLO 3 to get the messages on this connection",
 );
-
-#[derive(Debug, Default)]
-pub(super) struct Tracking {
-    /// The request that begins the tracking on each connection.
-    setup: Vec<u8>,
-    /// The servers and their connections.
-    links: Vec<(usize, usize)>,
-    /// CLIENT CACHING, which must come directly before the next command.
-    caching: Vec<u8>,
-    is_broadcast: bool,
-}
 
 impl ProxyServer {
     /// Runs CLIENT TRACKING and similar commands.
@@ -34,37 +22,28 @@ impl ProxyServer {
         if has_option(b"redirect") {
             return self.refuse(client, &NO_REDIRECT);
         }
-        if call.id() == Some(CommandId::ClientTracking) && !self.clients[client.0 as usize].replies.is_empty()
-        {
+        match call.id() {
             // The client gets new connections.
-            return self.pause(client, PauseCause::Replies);
-        }
-        let mut bytes = OutputBuffer::new();
-        request.write_to(&mut bytes);
-        let tracking = &mut self.clients[client.0 as usize].tracking;
-        match (call.id(), tracking.as_mut()) {
-            (Some(CommandId::ClientCaching), Some(tracking)) => {
-                tracking.caching = bytes.to_vec();
-                return self.answer_here(client, b"+OK\r\n");
+            Some(CommandId::ClientTracking) if self.upstream.owes_replies(client) => {
+                return self.pause(client, PauseCause::Replies);
             }
-            (Some(CommandId::ClientTracking), _) => {
-                let old = tracking.take().map(|tracking| tracking.links).unwrap_or_default();
-                old.iter().for_each(|&(_, link)| self.end_private_link(link));
-                // On this connection, the request of the client itself begins the tracking.
-                let link = self.take_link(client, server, Purpose::Private);
-                let new = Tracking {
-                    setup: bytes.to_vec(),
-                    links: vec![(server, link)],
-                    caching: Vec::new(),
-                    is_broadcast: has_option(b"bcast"),
-                };
-                self.clients[client.0 as usize].tracking = Some(Box::new(new));
-                self.forward(call, link);
-                self.track_everywhere(client);
+            Some(CommandId::ClientTracking) => {
+                let link = self.upstream.begin_tracking(
+                    &mut self.core,
+                    client,
+                    server,
+                    encoded(&request),
+                    has_option(b"bcast"),
+                );
+                self.forward(call, link, Task::Usual);
+                self.upstream.track_everywhere(&mut self.core, client);
+            }
+            Some(CommandId::ClientCaching) if self.upstream.set_caching(client, encoded(&request)) => {
+                self.reply(client, b"+OK\r\n");
             }
             _ => {
-                let link = self.choose_link(server, client);
-                self.forward(call, link);
+                let link = self.upstream.choose_link(&mut self.core, server, client);
+                self.forward(call, link, Task::Usual);
             }
         }
         RequestStatus::Done
@@ -72,8 +51,7 @@ impl ProxyServer {
 
     /// Passes on a push message. The server does not know the user, so a broadcast can name keys that the user may not read.
     pub(super) fn pass_invalidation(&mut self, client: Handle, message: &[u8]) {
-        let is_broadcast =
-            self.clients[client.0 as usize].tracking.as_ref().is_some_and(|tracking| tracking.is_broadcast);
+        let is_broadcast = self.upstream.has_broadcast(client);
         let session = self
             .core
             .clients
@@ -88,40 +66,5 @@ impl ProxyServer {
             let start = format!(">2\r\n$10\r\ninvalidate\r\n*{}\r\n", keys.len());
             self.reply(client, &[start.into_bytes(), keys.concat()].concat());
         }
-    }
-
-    /// With BCAST, all servers must report changes, also those of keys that the client has not read.
-    pub(super) fn track_everywhere(&mut self, client: Handle) {
-        if self.clients[client.0 as usize].tracking.as_ref().is_none_or(|tracking| !tracking.is_broadcast) {
-            return;
-        }
-        for home in self.pool.all_homes(&self.servers) {
-            if let Ok(server) = self.reach(home, false) {
-                self.choose_link(server, client);
-            }
-        }
-    }
-
-    /// The own connection of a client with client-side caching.
-    pub(super) fn private_link(&mut self, server: usize, client: Handle) -> Option<usize> {
-        let tracking = self.clients[client.0 as usize].tracking.as_mut()?;
-        let caching = std::mem::take(&mut tracking.caching);
-        let known = tracking.links.iter().find(|(other, _)| *other == server).map(|&(_, link)| link);
-        let link = match known {
-            Some(link) => link,
-            None => {
-                let setup = tracking.setup.clone();
-                let link = self.take_link(client, server, Purpose::Private);
-                if let Some(tracking) = &mut self.clients[client.0 as usize].tracking {
-                    tracking.links.push((server, link));
-                }
-                self.send(link, Expected::unlimited(), |output| output.extend(&setup));
-                link
-            }
-        };
-        if !caching.is_empty() {
-            self.send(link, Expected::unlimited(), |output| output.extend(&caching));
-        }
-        Some(link)
     }
 }

@@ -9,7 +9,6 @@
 //! Two connections can overtake each other. So a client that changes between its own connection and the shared ones first gets all
 //! its replies.
 
-use super::links::{ASKING, Expected, Task};
 use super::requests::{Call, NO_SERVER, encoded};
 use super::{PauseCause, ProxyServer};
 use crate::commands::Route;
@@ -18,6 +17,7 @@ use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, errors, keys}
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
 use shoal_upstream::replies::error;
+use shoal_upstream::{ASKING, Binding, Fault, Messages, Shape, Task};
 use std::collections::BTreeSet;
 
 /// The maximum size of the commands that the proxy queues for a transaction.
@@ -35,58 +35,21 @@ const UNSUITABLE: ErrorReply = ErrorReply::new(
 const LOST: ErrorReply =
     ErrorReply::new("ERR the server of this transaction has changed or has closed the connection");
 
-/// A transaction, from WATCH or MULTI on.
+/// A transaction, from WATCH or MULTI on. Its connection and its fault are in a [`Binding`].
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
-    /// The servers can change, so they get the commands only with EXEC.
-    is_movable: bool,
     home: Option<usize>,
-    link: Option<usize>,
     is_collecting: bool,
-    fault: Option<Fault>,
     /// The commands that no server has yet, and their number.
     queued: OutputBuffer,
     queued_count: u32,
     /// The requests PUBLISH. Outside of a cluster, only the server of the channels has subscribers.
     messages: Messages,
-    /// The keys of the first WATCH, and whether a node that imports their slot has them. Other keys may not be there yet.
+    /// The keys of the first WATCH.
     watched: BTreeSet<Vec<u8>>,
-    is_asking: bool,
-}
-
-/// Encoded requests, and their number.
-pub(super) type Messages = (Vec<u8>, u32);
-
-/// The reason why EXEC must fail. A later one in this list replaces an earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fault {
-    /// The server of the keys does not watch them.
-    Unwatched,
-    /// A command was refused.
-    Refused,
-    /// The connection with the earlier commands was lost, so no further command is accepted.
-    Lost,
 }
 
 impl Transaction {
-    pub fn fail(&mut self, fault: Fault) {
-        self.fault = self.fault.max(Some(fault));
-    }
-
-    /// A connection of the client has ended.
-    pub fn lose_link(&mut self, link: usize) {
-        if self.link.take_if(|own| *own == link).is_some() {
-            self.fail(if self.is_movable { Fault::Unwatched } else { Fault::Lost });
-        }
-    }
-
-    /// The pool has a new configuration, in which the keys can have another home.
-    pub fn lose_home(&mut self) {
-        if self.home.take().is_some() {
-            self.fail(Fault::Lost);
-        }
-    }
-
     /// Whether MULTI has begun it.
     pub fn is_collecting(&self) -> bool {
         self.is_collecting
@@ -100,32 +63,14 @@ impl Transaction {
     fn take_queued(&mut self) -> (Vec<u8>, u32) {
         ([MULTI, &std::mem::take(&mut self.queued).to_vec()].concat(), std::mem::take(&mut self.queued_count))
     }
-
-    /// Accepts a command whose keys have this home.
-    fn admit(&mut self, call: &Call<'_>, home: Option<usize>) -> Result<(), ErrorReply> {
-        if self.fault == Some(Fault::Lost) {
-            return Err(LOST);
-        }
-        if home.is_some_and(|home| *self.home.get_or_insert(home) != home) {
-            return Err(UNSUITABLE);
-        }
-        if let Some(command) = call.command.filter(|_| self.is_asking) {
-            keys::for_each(command, &call.request, |key| {
-                if !self.watched.contains(key) {
-                    self.fail(Fault::Unwatched);
-                }
-            });
-        }
-        let bytes: usize = call.request.iter().map(<[u8]>::len).sum();
-        if self.bytes() + bytes > QUEUED_MAX_BYTES { Err(TOO_LARGE) } else { Ok(()) }
-    }
 }
 
 impl ProxyServer {
     /// Runs a request after MULTI, or one that begins or ends a transaction.
     pub(super) fn run_in_transaction(&mut self, call: Call<'_>) -> RequestStatus {
         let Call { now, client, .. } = call;
-        let Transaction { link, is_collecting, is_movable, .. } = *self.transaction(client);
+        let Binding { link, is_movable, .. } = self.upstream.binding(client);
+        let is_collecting = self.transaction(client).is_collecting;
         let mut outcome = Ok(());
         match (call.id(), is_collecting) {
             (_, true) if call.command.is_some_and(|command| command.flags.contains(Flags::NO_MULTI)) => {
@@ -142,7 +87,7 @@ impl ProxyServer {
             (Some(CommandId::Multi), false) => {
                 self.transaction(client).is_collecting = true;
                 match link.filter(|_| !is_movable) {
-                    Some(link) => self.forward_as(call, link, Task::Bound),
+                    Some(link) => self.forward(call, link, Task::Bound),
                     None => self.reply(client, OK),
                 }
             }
@@ -150,18 +95,12 @@ impl ProxyServer {
             (_, false) => outcome = Err(format!("ERR {} without MULTI", call.name().to_uppercase()).into()),
         }
         let Err(refusal) = outcome else { return RequestStatus::Done };
-        let transaction = self.transaction(client);
         if is_collecting {
-            transaction.fail(Fault::Refused);
-        } else if transaction.link.is_none() && transaction.fault.is_none() {
+            self.upstream.fail_transaction(client, Fault::Refused);
+        } else if matches!(self.upstream.binding(client), Binding { link: None, fault: None, .. }) {
             self.discard(now, client);
         }
         self.refuse(client, &refusal)
-    }
-
-    /// The connection of the transaction of a client.
-    pub(super) fn own_link(&self, client: Handle) -> Option<usize> {
-        self.clients[client.0 as usize].transaction.as_ref()?.link
     }
 
     /// Answers a request that cannot run. In a transaction, EXEC then fails, too.
@@ -172,11 +111,12 @@ impl ProxyServer {
         request: &Request<'_>,
         refusal: &ErrorReply,
     ) -> RequestStatus {
-        let state = &mut self.clients[client.0 as usize];
-        match &mut state.transaction {
-            Some(transaction) if transaction.is_collecting => transaction.fail(Fault::Refused),
+        match &self.clients[client.0 as usize].transaction {
+            Some(transaction) if transaction.is_collecting => {
+                self.upstream.fail_transaction(client, Fault::Refused);
+            }
             // WATCH may still be on its way.
-            Some(_) if !state.replies.is_empty() => return self.pause(client, PauseCause::Replies),
+            Some(_) if self.upstream.owes_replies(client) => return self.pause(client, PauseCause::Replies),
             _ => {}
         }
         let is_exec = request.argument(0).eq_ignore_ascii_case(b"exec");
@@ -189,84 +129,58 @@ impl ProxyServer {
         self.refuse(client, &ErrorReply::with_words(text, &[refusal.reason()]))
     }
 
-    /// Gives the transaction of a client a connection to this server, instead of its present one.
-    pub(super) fn bind_transaction(&mut self, client: Handle, server: usize, is_asking: bool) -> usize {
-        if let Some(old) = self.transaction(client).link.take() {
-            self.free_own_link(old);
+    /// The pool has a new configuration, in which the keys of transactions can have other homes.
+    pub(super) fn lose_homes(&mut self) {
+        for (client, state) in (0..).map(Handle).zip(&mut self.clients) {
+            if state.transaction.as_mut().is_some_and(|transaction| transaction.home.take().is_some()) {
+                self.upstream.fail_transaction(client, Fault::Lost);
+            }
         }
-        let link = self.private_link(server, client).unwrap_or_else(|| self.take_own_link(client, server));
-        let transaction = self.transaction(client);
-        (transaction.link, transaction.is_asking) = (Some(link), is_asking);
-        transaction.fault.take_if(|fault| *fault == Fault::Unwatched);
-        link
-    }
-
-    /// The reply to WATCH or EXEC if the server of the watched keys cannot run it. The client then repeats its transaction.
-    pub(super) fn lose_watch(&mut self, client: Handle, command: Option<CommandId>) -> &'static [u8] {
-        if command == Some(CommandId::Watch) {
-            self.transaction(client).fail(Fault::Unwatched);
-            return OK;
-        }
-        if self.is_resp3(client) { b"_\r\n" } else { b"*-1\r\n" }
-    }
-
-    /// Sends the messages of a transaction to the server of the channels, if EXEC has succeeded on another one.
-    pub(super) fn publish_after_exec(&mut self, now: Now, client: Handle, reply: &[u8]) {
-        let (requests, count) = std::mem::take(&mut self.clients[client.0 as usize].messages);
-        if count > 0
-            && matches!(reply, [b'*', b'1'..=b'9', ..])
-            && let Some(server) = self.primary_of(b"")
-        {
-            let link = self.choose_link(server, client);
-            let expected = Expected {
-                task: Task::Ignored,
-                skipped: count - 1,
-                ..Expected::unanswered(now, self.limit_ms)
-            };
-            self.send(link, expected, |output| output.extend(&requests));
-        }
-    }
-
-    /// Whether the client must get its replies before this request runs.
-    pub(super) fn must_wait_for_replies(&mut self, client: Handle, route: Route) -> Option<RequestStatus> {
-        let state = &mut self.clients[client.0 as usize];
-        let is_careful = state.waits_for_replies
-            || state
-                .transaction
-                .as_ref()
-                .map_or(route.needs_own_link(), |transaction| !transaction.is_collecting);
-        if !is_careful || state.replies.is_empty() {
-            (state.waits_for_replies, state.wait) = (false, None);
-            return None;
-        }
-        Some(self.pause(client, PauseCause::Replies))
     }
 
     /// The transaction of a client, which begins if there is none.
     fn transaction(&mut self, client: Handle) -> &mut Transaction {
-        let new = || Box::new(Transaction { is_movable: self.discovery.is_some(), ..Transaction::default() });
-        self.clients[client.0 as usize].transaction.get_or_insert_with(new)
+        self.clients[client.0 as usize].transaction.get_or_insert_default()
+    }
+
+    /// Accepts a command whose keys have this home.
+    fn admit(&mut self, call: &Call<'_>, home: Option<usize>) -> Result<Binding, ErrorReply> {
+        let binding = self.upstream.binding(call.client);
+        let transaction = self.clients[call.client.0 as usize].transaction.get_or_insert_default();
+        if binding.fault == Some(Fault::Lost) {
+            return Err(LOST);
+        }
+        if home.is_some_and(|home| *transaction.home.get_or_insert(home) != home) {
+            return Err(UNSUITABLE);
+        }
+        if let Some(command) = call.command.filter(|_| binding.is_asking) {
+            keys::for_each(command, &call.request, |key| {
+                if !transaction.watched.contains(key) {
+                    self.upstream.fail_transaction(call.client, Fault::Unwatched);
+                }
+            });
+        }
+        let bytes: usize = call.request.iter().map(<[u8]>::len).sum();
+        if transaction.bytes() + bytes > QUEUED_MAX_BYTES { Err(TOO_LARGE) } else { Ok(binding) }
     }
 
     fn watch(&mut self, call: Call<'_>) -> Result<(), ErrorReply> {
         let Call { now, client, request, .. } = call;
         let home = self.home_of_keys(call)?.flatten().ok_or(UNSUITABLE)?;
-        let transaction = self.transaction(client);
-        let is_first = transaction.home.is_none();
-        transaction.admit(&call, Some(home))?;
-        let Transaction { link, is_movable, is_asking, .. } = *transaction;
+        let is_first = self.transaction(client).home.is_none();
+        let Binding { link, is_movable, is_asking, .. } = self.admit(&call, Some(home))?;
         match link {
             _ if !is_movable => self.forward_in_transaction(call, home)?,
             _ if is_first => {
-                transaction.watched = request.iter().skip(1).map(<[u8]>::to_vec).collect();
-                transaction.fail(Fault::Unwatched);
+                self.transaction(client).watched = request.iter().skip(1).map(<[u8]>::to_vec).collect();
+                self.upstream.fail_transaction(client, Fault::Unwatched);
                 self.send_to_primary(&call, home, encoded(&request), (Task::FirstWatch, 0));
             }
             Some(link) => {
                 if is_asking {
-                    self.send_ignored(now, link, ASKING);
+                    self.upstream.send_ignored(&mut self.core, now, link, ASKING);
                 }
-                self.forward_as(call, link, Task::Watched);
+                self.forward(call, link, Task::Watched);
             }
             None => self.reply(client, OK),
         }
@@ -275,24 +189,24 @@ impl ProxyServer {
 
     /// Takes a command between MULTI and EXEC.
     fn queue(&mut self, call: Call<'_>) -> Result<(), ErrorReply> {
-        let (is_one, is_cluster) = (self.pool.has_one_home(), self.is_cluster());
+        let (is_one, is_cluster) = (self.upstream.pool().has_one_home(), self.upstream.pool().is_cluster());
         let is_message = matches!(call.id(), Some(CommandId::Publish | CommandId::Spublish));
         let home = match call.route {
             Route::Keys | Route::Own | Route::Waiting | Route::Split(_) => self.home_of_keys(call)?,
-            Route::Key(place) => Some(self.pool.home_of(call.request.argument(place), &mut self.rng)),
+            Route::Key(place) => Some(self.upstream.home_of(call.request.argument(place))),
             Route::Any => None,
             Route::Here if matches!(call.id(), Some(CommandId::Ping | CommandId::Echo)) => None,
             Route::All(_) | Route::Scan | Route::Channels if is_one || is_message => None,
             _ => return Err(UNSUITABLE),
         };
         let home = home.map(|home| home.ok_or(UNSUITABLE)).transpose()?.or(is_one.then_some(0));
+        let binding = self.admit(&call, home)?;
         let transaction = self.transaction(call.client);
-        transaction.admit(&call, home)?;
         if is_message && !is_one && !is_cluster {
             transaction.messages.0.extend(encoded(&call.request));
             transaction.messages.1 += 1;
         }
-        if let Some(home) = transaction.home.filter(|_| !transaction.is_movable) {
+        if let Some(home) = transaction.home.filter(|_| !binding.is_movable) {
             return self.forward_in_transaction(call, home);
         }
         call.request.write_to(&mut transaction.queued);
@@ -303,72 +217,68 @@ impl ProxyServer {
 
     /// Sends a command on the connection of the transaction, which the first one chooses.
     fn forward_in_transaction(&mut self, call: Call<'_>, home: usize) -> Result<(), ErrorReply> {
-        if let Some(link) = self.own_link(call.client) {
-            self.forward_as(call, link, Task::Bound);
+        if let Some(link) = self.upstream.binding(call.client).link {
+            self.forward(call, link, Task::Bound);
             return Ok(());
         }
         let text = |error: Vec<u8>| ErrorReply::with_words("{}", &[error[1..].trim_ascii_end()]);
-        let server = self.reach(home, false).map_err(text)?;
-        let link = self.bind_transaction(call.client, server, false);
+        let server = self.upstream.reach(home, false).map_err(text)?;
+        let link = self.upstream.bind_transaction(&mut self.core, call.client, server, false);
         let transaction = self.transaction(call.client);
         if transaction.is_collecting {
             let (requests, skipped) = transaction.take_queued();
-            let expected = Expected { skipped, ..Expected::unanswered(call.now, self.limit_ms) };
-            self.send(link, expected, |output| output.extend(&requests));
+            self.upstream.send_own(&mut self.core, call.now, link, &requests, skipped);
         }
-        self.forward_as(call, link, Task::Bound);
+        self.forward(call, link, Task::Bound);
         Ok(())
     }
 
     fn execute_transaction(&mut self, call: Call<'_>) {
         let Call { now, client, request, .. } = call;
-        let channels = self.pool.home_of(b"", &mut self.rng);
-        let transaction = self.transaction(client);
-        let Transaction { home, link, fault, is_movable, is_asking, .. } = *transaction;
+        let channels = self.upstream.home_of(b"");
+        let Binding { link, fault, is_movable, is_asking } = self.upstream.binding(client);
         if let Some(fault) = fault {
             self.discard(now, client);
             if fault == Fault::Unwatched {
-                let reply = self.lose_watch(client, call.id());
+                let reply = self.upstream.lose_watch(&self.core, client, call.id());
                 return self.reply(client, reply);
             }
             self.refuse(client, &errors::EXEC_ABORT);
             return;
         }
-        let ((mut requests, count), home) = (transaction.take_queued(), home.or(channels));
+        let mut transaction = self.clients[client.0 as usize].transaction.take().unwrap_or_default();
+        let ((mut requests, count), home) = (transaction.take_queued(), transaction.home.or(channels));
         requests.extend(encoded(&request));
-        let messages =
-            if home == channels { Messages::default() } else { std::mem::take(&mut transaction.messages) };
-        let state = &mut self.clients[client.0 as usize];
-        (state.transaction, state.messages, state.waits_for_replies) = (None, messages, true);
+        self.upstream.end_transaction(client);
+        self.upstream
+            .await_exec(client, if home == channels { Messages::default() } else { transaction.messages });
         match (link, home) {
             (Some(link), _) if is_movable => {
-                let number = state.replies.expect();
+                let expected = self.expect(&call, Shape::Whole).with_task(Task::Watched, count + 1);
                 if is_asking {
-                    self.send_ignored(now, link, ASKING);
+                    self.upstream.send_ignored(&mut self.core, now, link, ASKING);
                 }
-                let expected =
-                    Expected { task: Task::Watched, skipped: count + 1, ..self.expected(&call, number, 0) };
-                self.send(link, expected, |output| output.extend(&requests));
+                self.upstream.send(&mut self.core, link, expected, |output| output.extend(&requests));
             }
-            (Some(link), _) => self.forward_as(call, link, Task::Bound),
+            (Some(link), _) => self.forward(call, link, Task::Bound),
             (None, _) if count == 0 => self.reply(client, b"*0\r\n"),
             (None, Some(home)) => self.send_to_primary(&call, home, requests, (Task::Usual, count + 1)),
             (None, None) => self.reply(client, &error(NO_SERVER)),
         }
         if let Some(link) = link {
-            self.free_own_link(link);
+            self.upstream.free_own_link(&mut self.core, link);
         }
     }
 
     /// Ends the transaction of a client without EXEC. Its connection is free after the last reply.
     fn discard(&mut self, now: Now, client: Handle) {
-        let state = &mut self.clients[client.0 as usize];
-        let Some(transaction) = state.transaction.take() else { return };
-        let Some(link) = transaction.link else { return };
-        state.waits_for_replies = true;
-        let has_multi = transaction.is_collecting && !transaction.is_movable;
+        let Some(transaction) = self.clients[client.0 as usize].transaction.take() else { return };
+        let is_movable = self.upstream.binding(client).is_movable;
+        let Some(link) = self.upstream.end_transaction(client) else { return };
+        self.upstream.wait_for_replies(client);
+        let has_multi = transaction.is_collecting && !is_movable;
         let request = if has_multi { b"*1\r\n$7\r\nDISCARD\r\n" } else { b"*1\r\n$7\r\nUNWATCH\r\n" };
-        self.send(link, Expected::unanswered(now, self.limit_ms), |output| output.extend(request));
-        self.free_own_link(link);
+        self.upstream.send_own(&mut self.core, now, link, request, 0);
+        self.upstream.free_own_link(&mut self.core, link);
     }
 }

@@ -25,6 +25,7 @@ pub struct HashTag {
 
 /// The part of a key that is hashed: the text between the first opening character and the next closing one, or the whole key if
 /// that text is missing or empty.
+#[inline]
 pub fn hash_part(key: &[u8], tag: Option<HashTag>) -> &[u8] {
     let find = || {
         let HashTag { open, close } = tag?;

@@ -4,21 +4,12 @@ use super::lines::Entry;
 use super::values;
 use crate::config::{Access, ConfigError};
 use shoal_protocol::{Command, CommandId};
+use shoal_upstream::LatencyMonitor;
 
 /// The limits of predixy.
 const CUSTOM_MAX: usize = 16;
 const WORDS_MAX: u32 = 9999;
 const STEPS_MAX: usize = 1000;
-
-/// A histogram of the time that some commands need.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LatencyMonitor {
-    pub name: String,
-    /// By the ids of the commands. The last value is for commands without an id.
-    pub covers: Vec<bool>,
-    /// The ends of the steps in microseconds, in ascending order.
-    pub steps_us: Vec<u64>,
-}
 
 /// A command that the configuration file adds.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -25,9 +25,10 @@ mod tests;
 mod unused;
 mod values;
 
-pub use extras::{CustomCommand, LatencyMonitor};
+pub use extras::CustomCommand;
 pub use lines::ReadFile;
 pub use log::{LogConfig, Rotation, SAMPLES};
+pub use shoal_upstream::LatencyMonitor;
 pub use values::bytes;
 
 use super::{Authority, ConfigError, Dialect, Listen, PoolConfig, ProxyConfig};

@@ -63,8 +63,11 @@ fn exec_fails_if_watched_keys_move() {
 fn a_message_of_a_transaction_reaches_the_server_of_the_channels() {
     let mut fixture = Fixture::full();
     let client = fixture.connect();
-    let (channels, other, key) =
-        if fixture.server.primary_of(b"") == Some(0) { (7001, 7002, "hello") } else { (7002, 7001, "k1") };
+    let (channels, other, key) = if fixture.server.upstream.primary_of(b"") == Some(0) {
+        (7001, 7002, "hello")
+    } else {
+        (7002, 7001, "k1")
+    };
     fixture.ask_all(client, &format!("MULTI,PUBLISH a m,INCR {key},EXEC"));
     assert!(!fixture.links.contains_key(&channels));
     fixture.answer(other, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:0\r\n:1\r\n");

@@ -1,8 +1,9 @@
 //! The servers that a pool knows, and their health.
 
-use super::links::LinkKind;
-use super::report::ServerReport;
-use crate::config::{Address, ServerAddress};
+use crate::latency::Steps;
+use crate::layout::{Address, ServerAddress};
+use crate::links::LinkKind;
+use shoal_server_core::Histogram;
 use shoal_state_machine::{Monotonic, Now};
 use std::ops::{Index, IndexMut};
 
@@ -43,6 +44,7 @@ impl Health {
         self.failures > 0
     }
 
+    #[inline]
     pub fn is_away(&self) -> bool {
         self.away_until.is_some()
     }
@@ -54,19 +56,19 @@ pub struct Server {
     /// `None` means the password of the pool.
     pub password: Option<String>,
     pub role: Role,
-    pub health: Health,
-    pub data: Data,
+    pub(crate) health: Health,
+    pub(crate) data: Data,
     /// The number of requests without a reply.
-    pub open_requests: u32,
+    pub(crate) open_requests: u32,
     /// The shared connections by their kind, as indexes of the pool's connections.
-    pub links: Vec<(LinkKind, Box<[usize]>)>,
-    pub report: ServerReport,
+    pub(crate) links: Vec<(LinkKind, Box<[usize]>)>,
+    pub(crate) report: ServerReport,
     /// The server has left the pool, and its place can be used again.
     is_gone: bool,
 }
 
 impl Server {
-    pub fn new(address: &ServerAddress, name: &str, role: Role) -> Self {
+    pub(crate) fn new(address: &ServerAddress, name: &str, role: Role) -> Self {
         Self {
             address: address.address.clone(),
             password: address.password.clone(),
@@ -80,13 +82,56 @@ impl Server {
         }
     }
 
+    #[inline]
+    pub fn is_away(&self) -> bool {
+        self.health.is_away()
+    }
+
     pub fn is_replica(&self) -> bool {
         matches!(self.role, Role::ListedReplica | Role::FoundReplica)
     }
 
-    pub fn is_unchecked_replica(&self) -> bool {
+    pub(crate) fn is_unchecked_replica(&self) -> bool {
         self.is_replica() && self.data == Data::Unknown
     }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct ServerReport {
+    pub name: String,
+    /// `None` for independent servers.
+    pub role: Option<Role>,
+    /// The name of the group, or the id of the primary.
+    pub shard: String,
+    pub centre: String,
+    pub is_away: bool,
+    /// Attempts to connect, and connections, since the start.
+    pub attempts: u64,
+    pub opened: u64,
+    /// Connections now.
+    pub connections: u64,
+    /// Connections that the server has ended.
+    pub ends: u64,
+    /// Connections that failed for another reason.
+    pub errors: u64,
+    pub timeouts: u64,
+    /// The time of the last ejection in microseconds since 1970, or 0.
+    pub ejected_at_unix_us: u64,
+    pub requests: u64,
+    pub request_bytes: u64,
+    pub responses: u64,
+    pub response_bytes: u64,
+    /// Requests that wait for a connection, and their size.
+    pub waiting: u64,
+    pub waiting_bytes: u64,
+    /// Requests without a reply, and their size.
+    pub unanswered: u64,
+    pub unanswered_bytes: u64,
+    /// The time from the arrival of a request to the reply of the server, and its sum in microseconds.
+    pub latencies: Histogram,
+    pub duration_us: u64,
+    /// The latency monitors of predixy.
+    pub monitors: Vec<Steps>,
 }
 
 /// See the module's comment. A server keeps its index as long as it belongs to the pool.
@@ -96,12 +141,14 @@ pub struct Servers(Vec<Server>);
 impl Index<usize> for Servers {
     type Output = Server;
 
+    #[inline]
     fn index(&self, server: usize) -> &Server {
         &self.0[server]
     }
 }
 
 impl IndexMut<usize> for Servers {
+    #[inline]
     fn index_mut(&mut self, server: usize) -> &mut Server {
         &mut self.0[server]
     }

@@ -1,10 +1,10 @@
 //! The time that requests need, by server, by command, and in the latency monitors of predixy.
 
-use super::ProxyServer;
-use super::links::{Expected, Recipient};
-use super::retries::ACCEPTED;
-use crate::config::predixy::LatencyMonitor;
+use crate::links::{Expected, Recipient};
+use crate::retries::ACCEPTED;
+use crate::upstream::Upstream;
 use shoal_protocol::{Command, CommandId, RequestReader};
+use shoal_server_core::ClientCore;
 use shoal_state_machine::Now;
 
 /// The maximum number of lines about slow requests in a second.
@@ -13,14 +13,35 @@ const SLOW_LINES_MAX: u32 = 20;
 /// The number of requests that SLOWLOG shows.
 const SLOW_REQUESTS_MAX: usize = 128;
 
+/// The lines of the log about slow requests.
+#[derive(Debug, Default)]
+pub(crate) struct SlowLines {
+    /// The time from which a request is slow.
+    pub from_us: Option<u64>,
+    /// A second since 1970, and the number of lines in it.
+    second: u64,
+    count: u32,
+}
+
+/// A histogram of the time that some commands need.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LatencyMonitor {
+    pub name: String,
+    /// By the ids of the commands. The last value is for commands without an id.
+    pub covers: Vec<bool>,
+    /// The ends of the steps in microseconds, in ascending order.
+    pub steps_us: Vec<u64>,
+}
+
 /// The requests of a latency monitor by their duration: the sum of microseconds and the number for each step. The last step has no
 /// end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Steps(pub Vec<(u64, u64)>);
 
 impl Steps {
-    pub fn new(monitor: &LatencyMonitor) -> Self {
-        Self(vec![(0, 0); monitor.steps_us.len() + 1])
+    /// The steps of these monitors, without measurements.
+    pub(crate) fn for_all(monitors: &[LatencyMonitor]) -> Vec<Self> {
+        monitors.iter().map(|monitor| Self(vec![(0, 0); monitor.steps_us.len() + 1])).collect()
     }
 
     fn record(&mut self, monitor: &LatencyMonitor, duration_us: u64) {
@@ -38,32 +59,38 @@ impl Steps {
     }
 }
 
-impl ProxyServer {
+impl Upstream {
     /// Records the reply of a server to a request of a client.
     #[inline]
-    pub(super) fn record_latency(&mut self, index: usize, expected: &Expected, duration_us: u64) {
+    pub(crate) fn record_latency(
+        &mut self,
+        core: &mut ClientCore,
+        index: usize,
+        expected: &Expected,
+        duration_us: u64,
+    ) {
         if let Some(command) = expected.command {
-            self.core.account(command, duration_us);
+            core.account(command, duration_us);
         }
         let Some(server) = self.links[index].server else { return };
-        let report = &mut self.servers[server].report;
+        let report = &mut self.pool.servers[server].report;
         report.latencies.record_us(duration_us);
         report.duration_us += duration_us;
-        let Some(predixy) = &self.config.predixy else { return };
+        let monitors = &self.settings.monitors;
         let id = expected.command.map_or(CommandId::COUNT, |command| command.id as usize);
-        for (place, monitor) in predixy.monitors.iter().enumerate().filter(|(_, monitor)| monitor.covers[id])
-        {
+        for (place, monitor) in monitors.iter().enumerate().filter(|(_, monitor)| monitor.covers[id]) {
             if report.monitors.is_empty() {
-                report.monitors = predixy.monitors.iter().map(Steps::new).collect();
+                report.monitors = Steps::for_all(monitors);
             }
             report.monitors[place].record(monitor, duration_us);
-            self.report.monitors[place].record(monitor, duration_us);
+            self.counters.monitors[place].record(monitor, duration_us);
         }
     }
 
     /// Writes a slow request to the log.
-    pub(super) fn record_slow_request(
+    pub(crate) fn record_slow_request(
         &mut self,
+        core: &mut ClientCore,
         now: Now,
         index: usize,
         to: &Recipient,
@@ -71,24 +98,24 @@ impl ProxyServer {
         duration_us: u64,
     ) {
         let second = now.unix_s();
-        if self.slow_lines.0 != second {
-            self.slow_lines = (second, 0);
+        let lines = &mut self.slow_lines;
+        if lines.second != second {
+            (lines.second, lines.count) = (second, 0);
         }
-        self.slow_lines.1 += 1;
-        let Some(server) = self.links[index].server.filter(|_| self.slow_lines.1 <= SLOW_LINES_MAX) else {
+        lines.count += 1;
+        let Some(server) = self.links[index].server.filter(|_| lines.count <= SLOW_LINES_MAX) else {
             return;
         };
         let mut reader = RequestReader::new();
         reader.feed(request);
-        let (Ok(Some(request)), Some(session)) =
-            (reader.next(&ACCEPTED), self.core.clients.session(to.client))
+        let (Ok(Some(request)), Some(session)) = (reader.next(&ACCEPTED), core.clients.session(to.client))
         else {
             return;
         };
         let Some(command) = Command::lookup(request.argument(0)) else { return };
         // The log of slow commands shortens long words and hides passwords.
-        self.core.slow_log.add(now, session, command, &request, duration_us, SLOW_REQUESTS_MAX);
-        let words = self.core.slow_log.iter().next().map(|entry| entry.words.clone()).unwrap_or_default();
+        core.slow_log.add(now, session, command, &request, duration_us, SLOW_REQUESTS_MAX);
+        let words = core.slow_log.iter().next().map(|entry| entry.words.clone()).unwrap_or_default();
         let words: Vec<String> = words.iter().map(|word| word.escape_ascii().to_string()).collect();
         let text = format!(
             "needed {} ms for '{}' of {}",

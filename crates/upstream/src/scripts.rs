@@ -3,7 +3,7 @@
 //! If the text could be a refusal, the same server gets a trial: an empty script with the same keys. The client's script is sent again
 //! only if the server refuses the trial too.
 
-use super::retries::ACCEPTED;
+use crate::retries::ACCEPTED;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, RequestReader, keys};
 

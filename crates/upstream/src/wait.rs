@@ -1,14 +1,14 @@
 //! The time limits of a command that waits for data, such as BLPOP. The command keeps its end when it moves to another server.
 
-use super::links::Expected;
-use super::retries::ACCEPTED;
-use super::stream_ends::StreamEnds;
+use crate::links::Expected;
+use crate::retries::ACCEPTED;
+use crate::stream_ends::StreamEnds;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{CommandId, Request, RequestReader};
 use shoal_state_machine::Monotonic;
 
 /// The time for which a waiting client stays without a server. By default, Sentinels begin a failover after 30 seconds.
-pub(super) const FAILOVER_MS: u64 = 60_000;
+pub const FAILOVER_MS: u64 = 60_000;
 /// The time that a server may need to notice a timeout. A command that has waited this long has also found a working server.
 const SLACK_MS: u64 = 1000;
 /// The time in which the proxy learns of a failover that has closed a connection.

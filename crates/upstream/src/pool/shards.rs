@@ -1,10 +1,10 @@
 //! Primaries with replicas: groups of servers, or the nodes of a cluster.
 
-use crate::config::{Layout, ReadPolicy, ShardsConfig, Spread};
-use crate::server::servers::{Data, Role, Servers};
+use crate::layout::{Layout, ReadPolicy, ShardsConfig, Spread};
+use crate::placement::hash_part;
+use crate::servers::{Data, Role, Servers};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
-use shoal_upstream::placement::hash_part;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shard {
@@ -17,7 +17,6 @@ pub struct Shard {
 /// The slots of a cluster. Each has the index of its shard.
 const NO_SHARD: u16 = u16::MAX;
 
-#[derive(Default)]
 pub struct ShardPool {
     /// The rule for the keys of groups. `None` for a cluster.
     spread: Option<Spread>,
@@ -48,12 +47,25 @@ impl ShardPool {
         self.version
     }
 
+    #[inline]
     pub fn is_cluster(&self) -> bool {
         self.spread.is_none()
     }
 
+    #[inline]
     pub fn shards(&self) -> &[Shard] {
         &self.shards
+    }
+
+    /// The index of the shard to which a server belongs.
+    pub fn shard_with(&self, server: usize) -> Option<usize> {
+        self.shards.iter().position(|shard| shard.primary == Some(server) || shard.replicas.contains(&server))
+    }
+
+    /// The name of the data centre of a server.
+    pub fn centre_of(&self, address: &str) -> Option<&str> {
+        let centres = self.reading.centres.as_ref()?;
+        Some(&centres.centres[centres.of(address)?].name)
     }
 
     /// Replaces the servers of a group.
@@ -107,6 +119,7 @@ impl ShardPool {
         self.slots.iter().position(|&other| usize::from(other) == shard).unwrap_or_default()
     }
 
+    #[inline]
     fn shard_at(&self, home: usize) -> Option<&Shard> {
         let shard = if self.is_cluster() { usize::from(*self.slots.get(home)?) } else { home };
         self.shards.get(shard)

@@ -1,13 +1,14 @@
 //! The replies of servers: each one finds its client. If a connection fails, its requests get an error or another server.
 
-use super::ProxyServer;
-use super::links::{Expected, Link, Purpose, State, Task};
-use super::servers::Data;
+use crate::dialect::FailureText;
+use crate::links::{Expected, Link, LinkId, Purpose, State, Task};
+use crate::replies::{Answer, Redirection, error};
+use crate::servers::Data;
+use crate::upstream::Upstream;
 use shoal_protocol::{CommandId, OutputBuffer};
-use shoal_server_core::Handle;
+use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::Now;
-use shoal_upstream::FailureText;
-use shoal_upstream::replies::{Answer, Redirection, error};
+use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The texts of twemproxy.
@@ -19,6 +20,27 @@ const HUNG_UP: &str = "unknown";
 const RECHECK_MS: u64 = 50;
 /// The capacity that a connection without requests keeps.
 const KEPT_REQUESTS: usize = 1024;
+
+/// Received bytes of a connection, behind the incomplete reply before them.
+#[derive(Debug)]
+pub struct Input<'a> {
+    index: usize,
+    attempt: u32,
+    bytes: Cow<'a, [u8]>,
+    /// The end of the replies that were handled.
+    at: usize,
+}
+
+/// The connection of a reply or message that the owner must handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// That of a subscriber.
+    Feed { client: Handle, link: usize },
+    /// That of a client with client-side caching. The message is an invalidation.
+    Tracking(Handle),
+    /// That of [`Upstream::choose_source`].
+    Source,
+}
 
 /// Removes the first bytes of a buffer.
 fn take_front(buffer: &mut OutputBuffer, count: usize) -> Vec<u8> {
@@ -49,113 +71,127 @@ fn cannot_repeat(expected: &VecDeque<Expected>) -> Vec<bool> {
     is_lost
 }
 
-impl ProxyServer {
-    /// Passes the replies in new bytes to the clients.
-    pub(super) fn read_replies(&mut self, now: Now, index: usize, bytes: &[u8]) {
+impl Upstream {
+    /// Begins to read new bytes. The owner must call [`Upstream::read`] until it returns `None`.
+    #[inline]
+    pub fn input<'a>(&mut self, link: LinkId, bytes: &'a [u8]) -> Option<Input<'a>> {
+        let index = self.index_of(link)?;
         let mut partial = std::mem::take(&mut self.links[index].partial);
-        let is_continued = !partial.is_empty();
-        if is_continued {
+        let bytes = if partial.is_empty() {
+            Cow::Borrowed(bytes)
+        } else {
             partial.extend_from_slice(bytes);
-        }
-        let input = if is_continued { partial.as_slice() } else { bytes };
-        let (mut at, attempt) = (0, self.links[index].attempt);
+            Cow::Owned(partial)
+        };
+        Some(Input { index, attempt: self.links[index].attempt, bytes, at: 0 })
+    }
+
+    /// Passes replies to their clients, up to the next one that the owner must handle.
+    pub fn read<'a>(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        input: &'a mut Input<'_>,
+    ) -> Option<(Origin, &'a [u8])> {
+        let Input { index, attempt, .. } = *input;
+        // A reply can end the use of its connection.
         let has_ended = |link: &Link| link.state == State::Closed || link.attempt != attempt;
-        while at < input.len() {
-            if has_ended(&self.links[index]) {
-                // A reply before has ended the use of the connection.
-                return;
+        while input.at < input.bytes.len() {
+            let (start, rest) = (input.at, &input.bytes[input.at..]);
+            if has_ended(&self.links[index]) || self.deliver_from_tunnel(core, index, rest) {
+                return None;
             }
-            if self.deliver_from_tunnel(index, &input[at..]) {
-                return;
-            }
-            let length = match self.links[index].scanner.end(&input[at..]) {
+            let length = match self.links[index].scanner.end(rest) {
                 Ok(Some(length)) => length,
                 Ok(None) => break,
-                Err(_) => return self.fail_open_link(now, index, BAD_REPLY),
+                Err(_) => {
+                    self.fail_open_link(core, now, index, BAD_REPLY);
+                    return None;
+                }
             };
-            let reply = &input[at..at + length];
-            at += length;
-            if !self.take_reply(now, index, reply) {
-                return;
+            input.at += length;
+            if let Some(origin) = self.take_reply(core, now, index, &rest[..length]) {
+                return Some((origin, &input.bytes[start..input.at]));
             }
         }
-        if has_ended(&self.links[index]) {
-            return;
-        }
-        let link = &mut self.links[index];
+        let link = Some(&mut self.links[index]).filter(|link| !has_ended(link))?;
         // The buffer of a large reply is freed at its end.
-        link.partial = if is_continued && at == 0 { partial } else { input[at..].to_vec() };
+        link.partial = match input.at {
+            0 => std::mem::take(&mut input.bytes).into_owned(),
+            at => input.bytes[at..].to_vec(),
+        };
         if link.expected.is_empty() && link.expected.capacity() > 4 * KEPT_REQUESTS {
             link.expected.shrink_to(KEPT_REQUESTS);
         }
-        self.end_if_unneeded(index);
+        self.end_if_unneeded(core, index);
+        None
     }
 
-    /// Handles a reply of a server. Returns false if the connection has ended.
+    /// Handles a reply of a server, unless it is for the owner.
     #[inline]
-    fn take_reply(&mut self, now: Now, index: usize, reply: &[u8]) -> bool {
-        let fatal_errors = self.config.dialect.links.fatal_errors;
+    fn take_reply(&mut self, core: &mut ClientCore, now: Now, index: usize, reply: &[u8]) -> Option<Origin> {
+        let fatal_errors = self.settings.dialect.fatal_errors;
         if reply[0] == b'-' && fatal_errors.iter().any(|start| reply.starts_with(start)) {
-            self.fail_open_link(now, index, BAD_REPLY);
-            return false;
+            self.fail_open_link(core, now, index, BAD_REPLY);
+            return None;
         }
         let link = &mut self.links[index];
-        if link.expected.is_empty()
-            && let Some(owner) = link.owner
-            && self.clients[owner.0 as usize].subscribes_on(index)
-        {
-            self.deliver(now, owner, index, reply);
-            return true;
-        }
-        if link.purpose == Purpose::Private
-            && reply[0] == b'>'
-            && let Some(owner) = link.owner
-        {
-            self.pass_invalidation(owner, reply);
-            return true;
+        match (link.purpose, link.owner) {
+            (Purpose::Feed, Some(client)) if link.expected.is_empty() => {
+                return Some(Origin::Feed { client, link: index });
+            }
+            (Purpose::Private, Some(client)) if reply[0] == b'>' => return Some(Origin::Tracking(client)),
+            _ => {}
         }
         if link.expected.front().is_some_and(|first| link.batch.skip(first.skipped, reply)) {
-            return true;
+            return None;
         }
         // A reply without a request: no later reply would reach its client.
         let Some(expected) = link.expected.pop_front() else {
-            self.fail_open_link(now, index, BAD_REPLY);
-            return false;
+            self.fail_open_link(core, now, index, BAD_REPLY);
+            return None;
         };
         let cause = if expected.skipped > 0 { link.batch.finish(reply) } else { None };
-        self.take_expected(now, index, &expected, cause.as_deref().unwrap_or(reply))
+        self.take_expected(core, now, index, &expected, cause.as_deref().unwrap_or(reply))
     }
 
-    /// Handles the reply to a request. Returns false if the connection has ended.
+    /// Handles the reply to a request, unless it is for the owner.
     #[inline]
-    fn take_expected(&mut self, now: Now, index: usize, expected: &Expected, reply: &[u8]) -> bool {
+    fn take_expected(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        index: usize,
+        expected: &Expected,
+        reply: &[u8],
+    ) -> Option<Origin> {
         let link = &mut self.links[index];
         let is_setup = link.setup_missing > 0;
         link.setup_missing = link.setup_missing.saturating_sub(1);
         let is_discovery = link.purpose == Purpose::Discovery;
         if let Some(server) = link.server {
-            let place = &mut self.servers[server];
+            let place = &mut self.pool.servers[server];
             place.open_requests = place.open_requests.saturating_sub(1);
             place.report.responses += 1;
             place.report.response_bytes += reply.len() as u64;
-            if self.servers.answered(server) {
+            if self.pool.servers.answered(server) {
                 self.server_returned(now, server);
             }
         }
-        if expected.to.is_none() && self.keeps_requests {
+        if expected.to.is_none() && self.settings.dialect.repeats_requests {
             self.links[index].kept.consume(expected.request_bytes as usize);
         }
         if expected.to.is_some() {
-            self.pass_on(now, index, expected, reply);
+            self.pass_on(core, now, index, expected, reply);
         } else if expected.task == Task::Trial {
-            self.take_trial(now, index, reply);
+            self.take_trial(core, now, index, reply);
         } else if expected.task == Task::StreamEnd {
             let reader = self.links[index].expected.back().and_then(|last| last.to);
             if let Some(wait) = reader.and_then(|to| self.clients[to.client.0 as usize].wait.as_mut()) {
                 wait.streams.take_answer(reply);
             }
         } else if is_discovery && !is_setup {
-            self.take_discovery(now, reply);
+            return Some(Origin::Source);
         } else if let Some(server) = self.links[index].server.filter(|_| expected.task == Task::ReplicaCheck)
         {
             self.take_replica_check(server, reply);
@@ -166,54 +202,56 @@ impl ProxyServer {
             let text = format!("refuses a request of the proxy: {}", text.trim_end());
             self.notice(server, &text);
             // Without its password or its database, the connection is useless. The old proxies continue with it.
-            if self.config.dialect.links.needs_setup {
-                self.fail_open_link(now, index, &text);
-                return false;
+            if self.settings.dialect.needs_setup {
+                self.fail_open_link(core, now, index, &text);
+                return None;
             }
         }
         if is_setup {
-            self.send_waiting(index);
+            self.send_waiting(core, index);
         }
-        true
+        None
     }
 
     /// Gives a client its reply, or sends the request again.
     #[inline]
-    fn pass_on(&mut self, now: Now, index: usize, expected: &Expected, reply: &[u8]) {
+    fn pass_on(&mut self, core: &mut ClientCore, now: Now, index: usize, expected: &Expected, reply: &[u8]) {
         let Some(to) = &expected.to else { return };
         let duration_us = now.monotonic.0.saturating_sub(expected.since.0);
-        if self.keeps_requests {
+        if self.settings.dialect.repeats_requests {
             let count = expected.request_bytes as usize;
             let redirection = if reply[0] == b'-' { Redirection::read(reply) } else { None };
-            let is_slow = duration_us >= self.slow_us;
-            self.sent_ended(to);
+            let is_slow = self.slow_lines.from_us.is_some_and(|from_us| duration_us >= from_us);
+            self.sent_ended(core, to);
             let is_miss = self.is_miss_of_replica(index, expected, reply);
             let must_look = is_miss || redirection.is_some() || is_slow || self.is_held(to);
             let kept = &mut self.links[index].kept;
             if must_look {
                 let request = take_front(kept, count);
-                if is_miss && self.read_from_primary(now, expected, &request)
-                    || self.redirect(now, index, expected, redirection, &request, reply)
+                if is_miss && self.read_from_primary(core, now, expected, &request)
+                    || self.redirect(core, now, index, expected, (redirection, reply), &request)
                 {
                     return;
                 }
                 if is_slow {
-                    self.record_slow_request(now, index, to, &request, duration_us);
+                    self.record_slow_request(core, now, index, to, &request, duration_us);
                 }
             } else {
                 kept.consume(count);
             }
         }
-        if expected.command.is_some_and(|command| command.id == CommandId::Exec) && self.is_connected(to) {
-            self.publish_after_exec(now, to.client, reply);
+        if expected.command.is_some_and(|command| command.id == CommandId::Exec)
+            && self.is_connected(core, to)
+        {
+            self.publish_after_exec(core, now, to.client, reply);
         }
-        self.record_latency(index, expected, duration_us);
-        self.answer(to, Answer::Reply(reply));
+        self.record_latency(core, index, expected, duration_us);
+        self.answer(core, expected, Answer::Reply(reply));
     }
 
     /// Ends requests that are over their time limit, and the connections with them. A late reply could otherwise reach another
     /// request.
-    pub(super) fn check_deadlines(&mut self, now: Now) {
+    pub(crate) fn check_deadlines(&mut self, core: &mut ClientCore, now: Now) {
         for index in 0..self.links.len() {
             if self.links[index].deadline().is_none_or(|deadline| deadline > now.monotonic) {
                 continue;
@@ -226,83 +264,89 @@ impl ProxyServer {
                 continue;
             }
             if let Some(server) = link.server {
-                self.servers[server].report.timeouts += 1;
+                self.pool.servers[server].report.timeouts += 1;
             }
-            self.fail_open_link(now, index, TIMED_OUT);
+            self.fail_open_link(core, now, index, TIMED_OUT);
         }
     }
 
     /// The other side has closed a connection.
-    pub(super) fn link_ended(&mut self, now: Now, handle: Handle) {
+    pub fn link_ended(&mut self, core: &mut ClientCore, now: Now, handle: Handle) {
         let Some(index) = self.links.iter().position(|link| link.state == State::Open(handle)) else {
             return;
         };
         if let Some(server) = self.links[index].server {
-            self.servers[server].report.ends += 1;
-            self.servers[server].data = Data::Unknown;
+            self.pool.servers[server].report.ends += 1;
+            self.pool.servers[server].data = Data::Unknown;
             self.replica_check_at = self.replica_check_at.map(|at| at.min(now.monotonic.plus_ms(RECHECK_MS)));
         }
         if self.links[index].expected.is_empty() {
             // A healthy server can close connections that it finds idle. A new one shows whether it still works.
             let is_shared = self.links[index].purpose == Purpose::Shared;
-            self.reset(index);
-            if self.failure_limit().is_some() && is_shared {
+            self.reset(core, index);
+            if self.pool.avoids_failed_servers() && is_shared {
                 self.connect(index);
             }
             return;
         }
-        self.fail_link(now, index, HUNG_UP);
+        self.fail_link(core, now, index, HUNG_UP);
+    }
+
+    /// An attempt to connect has failed.
+    pub fn link_failed(&mut self, core: &mut ClientCore, now: Now, link: LinkId, reason: &str) {
+        if let Some(index) = self.index_of(link) {
+            self.fail_link(core, now, index, reason);
+        }
     }
 
     /// Closes a connection, and answers its requests with an error.
-    pub(super) fn fail_open_link(&mut self, now: Now, index: usize, reason: &str) {
-        self.disconnect(index);
-        self.fail_link(now, index, reason);
+    pub(crate) fn fail_open_link(&mut self, core: &mut ClientCore, now: Now, index: usize, reason: &str) {
+        self.disconnect(core, index);
+        self.fail_link(core, now, index, reason);
     }
 
     /// Records a failure of a closed connection. Its requests get an error, or go to another server.
-    pub(super) fn fail_link(&mut self, now: Now, index: usize, reason: &str) {
+    fn fail_link(&mut self, core: &mut ClientCore, now: Now, index: usize, reason: &str) {
         let Link { server, purpose, .. } = self.links[index];
         let was_ready = self.links[index].is_ready();
         if let Some(server) = server {
-            self.servers[server].report.errors += 1;
-            self.servers[server].data = Data::Unknown;
+            self.pool.servers[server].report.errors += 1;
+            self.pool.servers[server].data = Data::Unknown;
             self.server_failed(now, server, reason);
         }
         let error = error(&self.error_text(server, reason));
         while !self.links[index].trials.is_empty() {
-            self.take_trial(now, index, b"");
+            self.take_trial(core, now, index, b"");
         }
         let mut kept = std::mem::take(&mut self.links[index].kept);
-        let expected = self.reset(index);
+        let expected = self.reset(core, index);
         // The server has read none of the requests if the connection was not ready.
         let is_lost = if was_ready { cannot_repeat(&expected) } else { vec![false; expected.len()] };
         for (expected, is_lost) in expected.into_iter().zip(is_lost) {
-            let request = if self.keeps_requests {
+            let request = if self.settings.dialect.repeats_requests {
                 take_front(&mut kept, expected.request_bytes as usize)
             } else {
                 Vec::new()
             };
             let Some(to) = expected.to else { continue };
-            self.sent_ended(&to);
+            self.sent_ended(core, &to);
             let wait = self.clients[to.client.0 as usize]
                 .wait
                 .as_mut()
                 .filter(|_| was_ready && expected.task == Task::Waiting);
             let is_lost = is_lost || wait.is_some_and(|wait| !wait.lose(now.monotonic, server, &expected));
-            if is_lost || !self.save_request(now, server, expected, request, &error) {
-                self.report.refused += 1;
-                self.answer(&to, Answer::Error(&error));
+            if is_lost || !self.save_request(core, now, server, expected, request, &error) {
+                self.refuse(core, &expected, &error);
             }
         }
         if purpose == Purpose::Discovery {
-            self.discovery_failed(now);
+            self.source_failed(now);
         }
     }
 
     /// The error for clients. Old files keep the texts of the old programs.
     fn error_text(&self, server: Option<usize>, reason: &str) -> String {
-        match self.config.dialect.links.failure_text {
+        match self.settings.dialect.failure_text {
             FailureText::Reason => return reason.to_owned(),
             FailureText::Fixed(text) => return text.to_owned(),
             FailureText::Explained => {}
@@ -313,7 +357,7 @@ impl ProxyServer {
             TIMED_OUT => "has not replied in time",
             system => system,
         };
-        let name = server.map_or("a removed server", |server| &self.servers[server].report.name);
+        let name = server.map_or("a removed server", |server| &self.pool.servers[server].report.name);
         format!("{name}: {reason}")
     }
 }

@@ -1,9 +1,9 @@
 //! Independent servers. A key belongs to one of those that are not ejected.
 
-use crate::config::RingConfig;
-use crate::server::servers::Servers;
+use crate::layout::RingConfig;
+use crate::placement::{Ring, Server, hash_part};
+use crate::servers::Servers;
 use shoal_state_machine::Rng;
-use shoal_upstream::placement::{Ring, Server, hash_part};
 
 pub struct RingPool {
     config: RingConfig,
@@ -17,6 +17,7 @@ impl RingPool {
         Self { config, ring }
     }
 
+    #[inline]
     pub fn has_one_server(&self) -> bool {
         self.config.servers.len() == 1
     }

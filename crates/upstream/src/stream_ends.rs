@@ -1,8 +1,8 @@
 //! The ids `$` and `+` of a blocked XREAD. On the next server they would skip entries, so the proxy asks the first one for their values.
 
+use crate::replies::{Redirection, bulk, elements};
 use shoal_protocol::Request;
 use shoal_protocol::value::encode_request;
-use shoal_upstream::replies::{Redirection, bulk, elements};
 
 #[derive(Debug, Default)]
 pub(super) struct StreamEnds {

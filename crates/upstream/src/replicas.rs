@@ -2,22 +2,22 @@
 //!
 //! The proxy asks each replica itself. Sentinels and other nodes learn only later that it has restarted without data.
 
-use super::ProxyServer;
-use super::links::{Expected, Task};
-use super::requests::Call;
-use super::servers::Data;
-use crate::config::ServersConfig;
+use crate::layout::ServersConfig;
+use crate::links::{Expected, Task};
+use crate::replies::elements;
+use crate::servers::Data;
+use crate::upstream::Upstream;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId};
+use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::Now;
-use shoal_upstream::replies::elements;
 
 /// The limits for the time between two questions to a replica.
 const CHECK_MS: std::ops::RangeInclusive<u64> = 50..=1000;
 
 /// Whether a command that only reads depends on more than the data.
 #[inline]
-pub(super) fn needs_primary(command: &Command) -> bool {
+pub fn needs_primary(command: &Command) -> bool {
     use CommandId as Id;
     let has_cursor = matches!(command.id, Id::Scan | Id::Hscan | Id::Sscan | Id::Zscan);
     let uses_access_times = matches!(command.id, Id::Touch | Id::ObjectIdletime | Id::ObjectFreq);
@@ -61,12 +61,12 @@ fn may_be_miss(command: CommandId, reply: &[u8]) -> bool {
     }
 }
 
-impl ProxyServer {
+impl Upstream {
     /// Whether a replica may lack a key because MIGRATE has moved it. Only its primary knows that the slot is migrating.
     #[inline]
-    pub(super) fn is_miss_of_replica(&self, link: usize, expected: &Expected, reply: &[u8]) -> bool {
-        let server = self.links[link].server.map(|server| &self.servers[server]);
-        self.is_cluster()
+    pub(crate) fn is_miss_of_replica(&self, link: usize, expected: &Expected, reply: &[u8]) -> bool {
+        let server = self.links[link].server.map(|server| &self.pool.servers[server]);
+        self.pool.is_cluster()
             && server.is_some_and(|server| server.is_replica() && server.data == Data::Current)
             && expected.redirections == 0
             && expected.task == Task::Usual
@@ -75,20 +75,26 @@ impl ProxyServer {
     }
 
     /// Repeats a read on the primary. Returns false if the primary fails, or if the read would see a later write of its client.
-    pub(super) fn read_from_primary(&mut self, now: Now, expected: &Expected, request: &[u8]) -> bool {
-        let Some(to) = expected.to.filter(|to| self.is_connected(to)) else { return false };
-        let (Some(home), _) = self.read_again(to.client, request) else { return false };
+    pub(crate) fn read_from_primary(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        expected: &Expected,
+        request: &[u8],
+    ) -> bool {
+        let Some(to) = expected.to.filter(|to| self.is_connected(core, to)) else { return false };
+        let (Some(home), _) = self.read_again(core, to.client, request) else { return false };
         let Ok(primary) = self.reach(home, false) else { return false };
         if self.clients[to.client.0 as usize].last_write > to.number {
             return false;
         }
-        self.send_encoded(now, primary, Expected { redirections: 1, ..*expected }, request, false);
+        self.send_encoded(core, now, primary, Expected { redirections: 1, ..*expected }, request, false);
         true
     }
 
     /// Asks the replicas for their state if it is time.
-    pub(super) fn check_replicas(&mut self, now: Now) {
-        let ServersConfig::Shards(shards) = &self.config.servers else { return };
+    pub(crate) fn check_replicas(&mut self, core: &mut ClientCore, now: Now) {
+        let ServersConfig::Shards(shards) = &self.settings.servers else { return };
         let is_due = self.replica_check_at.take_if(|at| *at <= now.monotonic).is_some();
         if !is_due || shards.reading.listed_replica.max(shards.reading.found_replica) == 0 {
             return;
@@ -96,21 +102,20 @@ impl ProxyServer {
         self.replica_check_at =
             Some(now.monotonic.plus_ms(shards.refresh_ms.clamp(*CHECK_MS.start(), *CHECK_MS.end())));
         let replicas =
-            self.servers.iter().filter(|(_, server)| server.is_replica() && !server.health.is_away());
+            self.pool.servers.iter().filter(|(_, server)| server.is_replica() && !server.health.is_away());
         for server in replicas.map(|(index, _)| index).collect::<Vec<_>>() {
             let link = self.connect_shared(server);
             if self.links[link].expected.iter().any(|expected| expected.task == Task::ReplicaCheck) {
-                self.servers[server].data = self.servers[server].data.min(Data::Old);
+                self.pool.servers[server].data = self.pool.servers[server].data.min(Data::Old);
                 continue;
             }
-            let expected = Expected { task: Task::ReplicaCheck, ..Expected::unanswered(now, self.limit_ms) };
-            self.send(link, expected, |output| output.extend(b"*1\r\n$4\r\nINFO\r\n"));
+            self.send_question(core, now, link, Task::ReplicaCheck, b"*1\r\n$4\r\nINFO\r\n", false);
         }
     }
 
-    pub(super) fn take_replica_check(&mut self, server: usize, reply: &[u8]) {
+    pub(crate) fn take_replica_check(&mut self, server: usize, reply: &[u8]) {
         let data = data_in(reply);
-        let text = match (std::mem::replace(&mut self.servers[server].data, data), data) {
+        let text = match (std::mem::replace(&mut self.pool.servers[server].data, data), data) {
             (old, new) if old == new => return,
             (Data::Unknown, Data::Current) if reply.starts_with(b"-") => {
                 "refuses INFO, and gets reads without a check of its data"
@@ -124,13 +129,20 @@ impl ProxyServer {
     }
 
     /// A replica runs EVAL_RO. The primary needs the script too, because it gets the client's EVALSHA_RO.
-    pub(super) fn share_script(&mut self, call: &Call<'_>, home: usize) {
+    pub fn share_script(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        client: Handle,
+        home: usize,
+        script: &[u8],
+    ) {
         let Ok(primary) = self.reach(home, false) else { return };
-        let link = self.choose_link(primary, call.client);
-        if !self.is_full(link, 2) {
+        let link = self.choose_link(core, primary, client);
+        if !self.is_full(core, link, 2) {
             let mut request = Vec::new();
-            encode_request(&[&b"SCRIPT"[..], b"LOAD", call.request.argument(1)], &mut request);
-            self.send_ignored(call.now, link, &request);
+            encode_request(&[&b"SCRIPT"[..], b"LOAD", script], &mut request);
+            self.send_ignored(core, now, link, &request);
         }
     }
 }
