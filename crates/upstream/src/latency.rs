@@ -79,7 +79,7 @@ impl Upstream {
         let monitors = &self.settings.monitors;
         let id = expected.command.map_or(CommandId::COUNT, |command| command.id as usize);
         for (place, monitor) in monitors.iter().enumerate().filter(|(_, monitor)| monitor.covers[id]) {
-            if report.monitors.is_empty() {
+            if report.monitors.len() != monitors.len() {
                 report.monitors = Steps::for_all(monitors);
             }
             report.monitors[place].record(monitor, duration_us);

@@ -618,6 +618,21 @@ fn a_new_configuration_also_changes_the_commands() {
 }
 
 #[test]
+fn a_new_configuration_can_add_a_latency_monitor() {
+    let pool = "StandaloneServerPool {\nRefreshMethod fixed\nGroup a {\n+ 127.0.0.1:7001\n}\n}\n";
+    let monitor =
+        |name| format!("LatencyMonitor {name} {{\nCommands {{\n+ all\n}}\nTimeSpan {{\n+ 9\n}}\n}}\n");
+    let mut fixture = Fixture::with(pool);
+    let client = fixture.connect();
+    for monitors in [monitor("a"), monitor("a") + &monitor("b")] {
+        fixture.server.reconfigure(fixture.clock.now, Fixture::with(&(monitors + pool)).server.config);
+        fixture.ask(client, "GET k1");
+        fixture.answer(7001, "+a\r\n");
+        assert_eq!(fixture.output(client), "+a\r\n");
+    }
+}
+
+#[test]
 fn the_error_for_broken_input_follows_the_earlier_replies() {
     let mut fixture = Fixture::full();
     let client = fixture.connect();
