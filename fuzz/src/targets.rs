@@ -7,12 +7,12 @@ use shoal_formats::ziplist::Ziplist;
 use shoal_formats::zipmap::Zipmap;
 use shoal_formats::{aof, dump_payload, listpack, rdb};
 use shoal_protocol::request::{Limits, RequestReader};
+use shoal_protocol::scanner::ReplyScanner;
 use shoal_protocol::value::{Decoder, Value};
 use shoal_replication::{
     Consent, Expectation, Framing, Handshake, HandshakeSettings, Introduction, ReplicationId, Transfer,
 };
 use shoal_state_machine::{Monotonic, Now};
-use shoal_upstream::replies::ReplyScanner;
 
 use shoal_store::digest::keyspace_digest;
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};

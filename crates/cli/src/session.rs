@@ -20,6 +20,7 @@ use crate::text::lossy;
 use hints::Hints;
 use replies::Replies;
 use shoal_client::{Address, Client, ClientError, io_error_text};
+use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
 use state::Transaction;
 use std::sync::Arc;
@@ -518,13 +519,13 @@ impl Session {
         if !redirection.host.is_empty() {
             self.options.host = redirection.host;
         }
-        self.options.port = redirection.port;
+        self.options.port = redirection.port.into();
         if self.interactive {
             let (host, port) = (&self.options.host, self.options.port);
             self.remark(&format!("-> Redirected to slot [{}] located at {host}:{port}", redirection.slot));
         }
         self.redirected = true;
-        self.send_asking = redirection.ask;
+        self.send_asking = redirection.is_ask;
     }
 
     /// Prints a value in the chosen format. With `verbatim`, prints it as raw text.
@@ -556,30 +557,6 @@ impl Session {
             return;
         }
         self.print(&push, false);
-    }
-}
-
-/// A `-MOVED` or `-ASK` error.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Redirection {
-    pub ask: bool,
-    slot: i64,
-    pub host: String,
-    pub port: i64,
-}
-
-impl Redirection {
-    pub(crate) fn parse(error: &[u8]) -> Option<Self> {
-        let text = std::str::from_utf8(error).ok()?;
-        let mut words = text.split(' ');
-        let ask = match words.next()? {
-            "MOVED" => false,
-            "ASK" => true,
-            _ => return None,
-        };
-        let slot = words.next()?.parse().ok()?;
-        let (host, port) = words.next()?.rsplit_once(':')?;
-        Some(Self { ask, slot, host: host.to_owned(), port: port.parse().ok()? })
     }
 }
 
@@ -616,19 +593,6 @@ fn is_shown_raw(words: &[Vec<u8>]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn redirections_are_read() {
-        let parse = |text: &str| Redirection::parse(text.as_bytes());
-        let expected =
-            |ask, slot, host: &str, port| Some(Redirection { ask, slot, host: host.to_owned(), port });
-        assert_eq!(parse("MOVED 3999 127.0.0.1:6381"), expected(false, 3999, "127.0.0.1", 6381));
-        assert_eq!(parse("ASK 1 ::1:7000"), expected(true, 1, "::1", 7000));
-        assert_eq!(parse("MOVED 1 :7000"), expected(false, 1, "", 7000));
-        for other in ["ERR no", "MOVED", "MOVED x y", "ASK 1 host", "MOVED 1 h:p"] {
-            assert_eq!(parse(other), None, "{other}");
-        }
-    }
 
     #[test]
     fn some_replies_are_texts() {

@@ -7,20 +7,7 @@ use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 
-/// The number at the beginning of `text`, as C's `atoi` and `strtoll` read it, saturating.
-pub(crate) fn leading_integer(text: &[u8]) -> i64 {
-    let text = text.trim_ascii_start();
-    let (negative, digits) = match text {
-        [b'-', rest @ ..] => (true, rest),
-        [b'+', rest @ ..] => (false, rest),
-        rest => (false, rest),
-    };
-    let mut number: i64 = 0;
-    for digit in digits.iter().take_while(|byte| byte.is_ascii_digit()) {
-        number = number.saturating_mul(10).saturating_add(i64::from(digit - b'0'));
-    }
-    if negative { -number } else { number }
-}
+pub(crate) use shoal_protocol::number::leading_integer;
 
 /// The decimal number at the beginning of `text`, as C's `atof` reads it (without exponents and hexadecimals).
 pub(crate) fn leading_number(text: &[u8]) -> f64 {

@@ -3,14 +3,17 @@
 //! All functions here are pure. Server, proxy, client and cluster manager share them.
 
 pub mod arguments;
+pub mod cluster_nodes;
 pub mod command;
 pub mod errors;
 pub mod glob;
 pub mod keys;
 pub mod number;
 pub mod quoting;
+pub mod redirection;
 pub mod reply;
 pub mod request;
+pub mod scanner;
 pub mod secrets;
 pub mod slot;
 pub mod value;

@@ -23,6 +23,21 @@ pub fn parse_u64(text: &[u8]) -> Option<u64> {
     parse_digits(text)
 }
 
+/// The number at the beginning of `text`, as C's `atoi` and `strtoll` read it, saturating.
+pub fn leading_integer(text: &[u8]) -> i64 {
+    let text = text.trim_ascii_start();
+    let (negative, digits) = match text {
+        [b'-', rest @ ..] => (true, rest),
+        [b'+', rest @ ..] => (false, rest),
+        rest => (false, rest),
+    };
+    let mut number: i64 = 0;
+    for digit in digits.iter().take_while(|byte| byte.is_ascii_digit()) {
+        number = number.saturating_mul(10).saturating_add(i64::from(digit - b'0'));
+    }
+    if negative { -number } else { number }
+}
+
 /// The longest decimal form of an unsigned 64-bit integer.
 const MAX_DIGITS: usize = 20;
 

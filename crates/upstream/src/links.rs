@@ -1,9 +1,10 @@
 //! The connections to servers.
 
-use crate::replies::{Batch, ReplyScanner};
+use crate::replies::Batch;
 use crate::servers::{Role, ServerReport};
 use crate::upstream::{Event, Settings, Upstream};
 use shoal_protocol::command::Flags;
+use shoal_protocol::scanner::ReplyScanner;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, OutputBuffer};
 use shoal_server_core::{ClientCore, ClientKind, Close, Handle, Identity};

@@ -12,6 +12,7 @@ use super::report::Row;
 use super::server::{Core, Server};
 use shoal_client::wait_for;
 use shoal_harness::{Kind, Outcome, process};
+use shoal_protocol::redirection::Redirection;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -198,15 +199,15 @@ impl Nodes {
                 }
                 let reply = clients[at].call(&["SET", key, "value"])?;
                 let Some(error) = reply.as_error() else { break };
-                let place = error.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
-                let found = self.servers.iter().position(|server| Some(server.port) == place);
-                match (error.split(' ').next(), found) {
-                    (Some("MOVED"), Some(index)) => *owner = index,
-                    (Some("ASK"), Some(index)) => {
-                        written.others += 1;
-                        asked = Some(index);
-                    }
-                    _ => written.others += 1,
+                let named = Redirection::parse(error.as_bytes());
+                let found = named
+                    .as_ref()
+                    .and_then(|named| self.servers.iter().position(|server| server.port == named.port));
+                if let (Some(index), Some(Redirection { is_ask: false, .. })) = (found, named) {
+                    *owner = index;
+                } else {
+                    written.others += 1;
+                    asked = found;
                 }
             }
             written.slowest_ms = written.slowest_ms.max(sent.elapsed().as_secs_f64() * 1000.0);

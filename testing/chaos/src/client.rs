@@ -2,6 +2,7 @@
 
 use crate::network::address;
 use shoal_client::{Client as Connection, ClientError, Timeouts};
+use shoal_protocol::redirection::Redirection;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 use shoal_state_machine::Rng;
@@ -164,9 +165,8 @@ impl ProxyClient {
 
 /// Returns the address in a redirection error such as `MOVED 1234 10.77.0.1:7000`.
 fn redirection(error: &str) -> Option<SocketAddr> {
-    let mut words = error.split(' ');
-    matches!(words.next(), Some("MOVED" | "ASK")).then_some(())?;
-    words.nth(1)?.parse().ok()
+    let Redirection { host, port, .. } = Redirection::parse(error.as_bytes())?;
+    Some(SocketAddr::new(host.parse().ok()?, port))
 }
 
 #[cfg(test)]

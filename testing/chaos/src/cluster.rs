@@ -6,6 +6,7 @@ use crate::disk::Disk;
 use crate::network::{Network, address};
 use shoal_client::wait_for;
 use shoal_harness::{Daemon, process, trial};
+use shoal_protocol::cluster_nodes::{parse_node, ranges};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -256,31 +257,23 @@ fn parse(text: &str, nodes: usize) -> Outcome<View> {
     let mut index_of = BTreeMap::new();
     let mut follows = Vec::new();
     for line in text.lines() {
-        let words: Vec<&str> = line.split(' ').collect();
-        let [name, place, flags, primary, _, _, _, link, slots @ ..] = words.as_slice() else {
-            return Err(format!("not understood: {line}"));
-        };
-        if flags.contains("fail") || flags.contains("handshake") || flags.contains("noaddr") {
+        let node = parse_node(line).ok_or_else(|| format!("not understood: {line}"))?;
+        if node.flags.iter().any(|flag| flag.contains("fail") || flag == "handshake" || flag == "noaddr") {
             return Err(format!("a node is not well: {line}"));
         }
-        if *link != "connected" {
+        if node.has_flag("disconnected") {
             return Err(format!("a link is missing: {line}"));
         }
-        let host = place.split(':').next().unwrap_or_default();
-        let index = (0..nodes).find(|&index| address(index).to_string() == host);
+        let index = (0..nodes).find(|&index| address(index).to_string() == node.host);
         let index = index.ok_or_else(|| format!("a stranger: {line}"))?;
-        index_of.insert((*name).to_owned(), index);
-        if *primary != "-" {
-            follows.push((index, (*primary).to_owned()));
+        let slots = ranges(&node.slots);
+        // The ranges follow eight other words.
+        if line.split(' ').count() != 8 + slots.len() {
+            return Err(format!("a slot is on its way, or is not understood: {line}"));
         }
-        for range in slots {
-            if range.starts_with('[') {
-                return Err(format!("a slot is on its way: {line}"));
-            }
-            let (first, last) = range.split_once('-').unwrap_or((range, range));
-            let number = |text: &str| text.parse::<u16>().map_err(|_| format!("not understood: {line}"));
-            view.ranges.push((number(first)?, number(last)?, index));
-        }
+        view.ranges.extend(slots.into_iter().map(|(first, last)| (first, last, index)));
+        follows.extend(node.primary_id.map(|primary| (index, primary)));
+        index_of.insert(node.id, index);
     }
     view.ranges.sort_unstable();
     for (replica, primary) in follows {

@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 use shoal_client::{Address, Client, Timeouts, wait_for};
 use shoal_harness::process::{Finished, caught};
 use shoal_harness::{Outcome, Port};
+use shoal_protocol::cluster_nodes::parse_node;
 use shoal_protocol::slot::SLOT_COUNT;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -281,18 +282,13 @@ fn nodes(port: u16) -> Option<Vec<Node>> {
 }
 
 fn read(line: &str) -> Option<Node> {
-    let words: Vec<&str> = line.split(' ').collect();
-    let flags: Vec<&str> = words.get(2)?.split(',').collect();
-    let count = |range: &&str| {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        Some(last.parse::<u32>().ok()? - first.parse::<u32>().ok()? + 1)
-    };
+    let node = parse_node(line)?;
     Some(Node {
-        id: (*words.first()?).to_owned(),
-        port: words.get(1)?.split('@').next()?.rsplit_once(':')?.1.parse().ok()?,
-        primary: words.get(3).filter(|id| **id != "-").map(|id| (*id).to_owned()),
-        is_primary: flags.contains(&"master"),
-        is_failing: flags.iter().any(|flag| flag.starts_with("fail")),
-        slots: words.iter().skip(8).filter(|range| !range.starts_with('[')).filter_map(count).sum(),
+        port: node.port.try_into().ok()?,
+        is_primary: node.has_flag("master"),
+        is_failing: node.flags.iter().any(|flag| flag.starts_with("fail")),
+        slots: node.slots.len() as u32,
+        id: node.id,
+        primary: node.primary_id,
     })
 }

@@ -1,12 +1,6 @@
 //! Counts the replies in a stream without storing them. The load generator needs only their number and the errors.
 
-use memchr::memchr;
-
-/// The maximum length of an incomplete line. The scanner rejects longer ones.
-const LINE_LENGTH_MAX: usize = 64 * 1024;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct NotResp;
+use shoal_protocol::scanner::{NotAReply, ReplyScanner};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reply<'a> {
@@ -18,94 +12,42 @@ pub(super) enum Reply<'a> {
 /// The parse state between two reads.
 #[derive(Debug, Default)]
 pub(super) struct Scanner {
-    /// The number of unfinished values in the current reply. 0 between replies.
-    missing: u64,
-    /// The number of missing bytes of a string, including its line end.
-    skip: u64,
+    ends: ReplyScanner,
+    /// The first byte of the current reply.
+    kind: Option<u8>,
     /// The beginning of a line that has not arrived completely.
     line: Vec<u8>,
-    /// The current reply is a push message. It does not answer a request.
-    push: bool,
 }
 
 impl Scanner {
     /// Parses received bytes. Calls `on_reply` for each reply that ends in them.
-    pub(super) fn feed(&mut self, bytes: &[u8], mut on_reply: impl FnMut(Reply<'_>)) -> Result<(), NotResp> {
+    pub(super) fn feed(
+        &mut self,
+        bytes: &[u8],
+        mut on_reply: impl FnMut(Reply<'_>),
+    ) -> Result<(), NotAReply> {
+        let mut joined = std::mem::take(&mut self.line);
         let mut rest = bytes;
-        while !rest.is_empty() {
-            if self.skip > 0 {
-                let skipped = self.skip.min(rest.len() as u64);
-                self.skip -= skipped;
-                rest = &rest[skipped as usize..];
-                if self.skip == 0 {
-                    self.end_value(Reply::Good, &mut on_reply);
-                }
-                continue;
-            }
-            let Some(end) = memchr(b'\n', rest) else {
-                if self.line.len() + rest.len() > LINE_LENGTH_MAX {
-                    return Err(NotResp);
-                }
-                self.line.extend_from_slice(rest);
-                return Ok(());
+        if !joined.is_empty() {
+            joined.extend_from_slice(bytes);
+            rest = &joined;
+        }
+        while let Some(&first) = rest.first() {
+            let kind = *self.kind.get_or_insert(first);
+            let Some(length) = self.ends.end(rest)? else {
+                self.line = rest[self.ends.skip(rest.len())..].to_vec();
+                return if self.line.contains(&b'\n') { Err(NotAReply) } else { Ok(()) };
             };
-            if self.line.is_empty() {
-                self.header(&rest[..end], &mut on_reply)?;
-            } else {
-                let mut line = std::mem::take(&mut self.line);
-                line.extend_from_slice(&rest[..end]);
-                self.header(&line, &mut on_reply)?;
-                line.clear();
-                self.line = line;
+            match kind {
+                // A push message does not answer a request.
+                b'>' => {}
+                b'-' => on_reply(Reply::Error(&rest[1..length - 2])),
+                _ => on_reply(Reply::Good),
             }
-            rest = &rest[end + 1..];
+            (self.kind, rest) = (None, &rest[length..]);
         }
         Ok(())
     }
-
-    fn header(&mut self, line: &[u8], on_reply: &mut impl FnMut(Reply<'_>)) -> Result<(), NotResp> {
-        let line = line.strip_suffix(b"\r").ok_or(NotResp)?;
-        let (&kind, text) = line.split_first().ok_or(NotResp)?;
-        if self.missing == 0 {
-            self.missing = 1;
-            self.push = kind == b'>';
-        }
-        match kind {
-            b'-' => self.end_value(Reply::Error(text), on_reply),
-            b'+' | b':' | b'_' | b'#' | b',' | b'(' => self.end_value(Reply::Good, on_reply),
-            b'$' | b'=' | b'!' => match length(text)? {
-                None => self.end_value(Reply::Good, on_reply),
-                Some(length) => self.skip = length + 2,
-            },
-            b'*' | b'~' | b'>' => {
-                self.missing += length(text)?.unwrap_or(0);
-                self.end_value(Reply::Good, on_reply);
-            }
-            b'%' => {
-                self.missing += length(text)?.unwrap_or(0) * 2;
-                self.end_value(Reply::Good, on_reply);
-            }
-            b'|' => self.missing += length(text)?.unwrap_or(0) * 2,
-            _ => return Err(NotResp),
-        }
-        Ok(())
-    }
-
-    fn end_value(&mut self, reply: Reply<'_>, on_reply: &mut impl FnMut(Reply<'_>)) {
-        self.missing -= 1;
-        if self.missing == 0 && !self.push {
-            on_reply(reply);
-        }
-    }
-}
-
-/// Parses a length. Returns `None` for -1.
-fn length(text: &[u8]) -> Result<Option<u64>, NotResp> {
-    let text = std::str::from_utf8(text).map_err(|_| NotResp)?;
-    if text == "-1" {
-        return Ok(None);
-    }
-    text.parse::<u32>().map(|length| Some(u64::from(length))).map_err(|_| NotResp)
 }
 
 #[cfg(test)]
@@ -145,7 +87,12 @@ mod tests {
     #[test]
     fn garbage_is_noticed() {
         for garbage in [b"hello\r\n".as_slice(), b"$x\r\n", b"+OK\n", b"\r\n"] {
-            assert_eq!(Scanner::default().feed(garbage, |_| ()), Err(NotResp), "{}", garbage.escape_ascii());
+            assert_eq!(
+                Scanner::default().feed(garbage, |_| ()),
+                Err(NotAReply),
+                "{}",
+                garbage.escape_ascii()
+            );
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::client::{Cluster, Member};
 use super::log::{Level, log};
-use super::node::{Node, OpenSlots, ranges, signature};
+use super::node::{Node, OpenSlots, describe, ranges, signature};
 use super::{equipment, links};
 use crate::console::out;
 use crate::exit::Step;
@@ -127,7 +127,7 @@ pub(super) fn views(members: &mut [Member]) -> Vec<Option<Vec<Node>>> {
 /// Checks a cluster and prints the results. Returns the findings.
 pub(super) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
     print_headline(cluster);
-    cluster.members.iter().for_each(|member| out!("{}\n", member.node.describe(cluster.style)));
+    cluster.members.iter().for_each(|member| out!("{}\n", describe(&member.node, cluster.style)));
     check_configuration(cluster, search_multiple_owners)
 }
 

@@ -8,7 +8,7 @@ use super::fix_ambiguous::{self, Verdict};
 use super::info::KeyCounts;
 use super::log::{Level, log};
 use super::moving::MoveOptions;
-use super::node::format_slots;
+use super::node::{describe, format_slots};
 use super::serving;
 use super::value_types::able_owner;
 use crate::console::out;
@@ -27,7 +27,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut cluster = super::load(arguments, options)?;
     KeyCounts::collect(&mut cluster)?.print(&cluster);
     check::print_headline(&cluster);
-    cluster.members.iter().for_each(|member| out!("{}\n", member.node.describe(cluster.style)));
+    cluster.members.iter().for_each(|member| out!("{}\n", describe(&member.node, cluster.style)));
     let views = check::views(&mut cluster.members);
     let mut findings = check::diagnose(&cluster.nodes(), &views);
     let mut is_sound = findings.consistent;

@@ -6,6 +6,7 @@ use super::plan::Plan;
 use super::survey::{self, NodeReport};
 use super::{connect, connect_to, group};
 use shoal_client::{Address, Client, ClientError};
+use shoal_protocol::cluster_nodes::parse_node;
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -72,11 +73,9 @@ pub(super) fn still_running(nodes: &BTreeSet<Added>) -> String {
 }
 
 fn cluster_member(line: &str) -> Option<Added> {
-    let mut fields = line.split(' ').skip(1);
-    let (host, port) = fields.next()?.split_once('@')?.0.rsplit_once(':')?;
-    let (port, flags) = (port.parse().ok()?, fields.next()?);
-    let is_other = !host.is_empty() && port != 0 && !flags.contains("handshake") && !flags.contains("myself");
-    is_other.then(|| Added { host: host.to_owned(), port, is_sentinel: false })
+    let node = parse_node(line).filter(|node| !node.has_flag("handshake") && !node.has_flag("myself"))?;
+    let port = u16::try_from(node.port).ok().filter(|port| *port != 0 && !node.host.is_empty())?;
+    Some(Added { host: node.host, port, is_sentinel: false })
 }
 
 fn group_member(line: &str) -> Option<Added> {

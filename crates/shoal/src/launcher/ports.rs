@@ -4,6 +4,7 @@
 use super::connect;
 use super::directory::DataDirectory;
 use super::plan::BUS_PORT_OFFSET;
+use shoal_protocol::cluster_nodes::parse_node;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::Duration;
@@ -34,15 +35,10 @@ pub(super) fn configured_bus_port(directory: &DataDirectory, port: u16) -> u16 {
     own.filter(|own| *own != 0).unwrap_or(port.saturating_add(BUS_PORT_OFFSET))
 }
 
-/// The bus port in a line of CLUSTER NODES.
-pub(super) fn bus_port_in(line: &str) -> Option<u16> {
-    line.split_once('@')?.1.split([',', ' ']).next()?.parse().ok()
-}
-
 /// The command with which a node meets the running node on this port.
 pub(super) fn meet_words(port: u16) -> [String; 5] {
     let nodes = connect(port).and_then(|mut client| client.text(&["CLUSTER", "NODES"])).unwrap_or_default();
-    let bus_port = nodes.lines().find(|line| line.contains("myself")).and_then(bus_port_in);
-    let bus_port = bus_port.unwrap_or(port.saturating_add(BUS_PORT_OFFSET));
+    let own = nodes.lines().filter_map(parse_node).find(|node| node.has_flag("myself"));
+    let bus_port = own.map_or(port.saturating_add(BUS_PORT_OFFSET).into(), |own| own.bus_port);
     ["CLUSTER", "MEET", "127.0.0.1", &port.to_string(), &bus_port.to_string()].map(str::to_owned)
 }

@@ -10,85 +10,42 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::plan::{Plan, SLOT_COUNT};
-use super::ports::{bus_port_in, meet_words};
+use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
-use super::survey::slots_of;
 use super::{Failure, connect};
 use shoal_client::{Client, ClientError};
+use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
 
 /// The time limit for each step of a repair.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// A node in the view of another one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Known {
-    id: String,
-    port: u16,
-    bus_port: Option<u16>,
-    is_primary: bool,
-    primary_id: Option<String>,
-    /// Its slots as ranges, for example `0-5460`.
-    slots: Vec<String>,
-}
-
-impl Known {
-    fn has_slots(&self) -> bool {
-        !self.slots.is_empty()
-    }
-}
 
 /// What a running node says about itself and the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct View {
     port: u16,
     id: String,
-    nodes: Vec<Known>,
+    nodes: Vec<Node>,
 }
 
 impl View {
     fn read(port: u16, text: &str) -> Option<Self> {
-        let mut nodes = Vec::new();
-        let mut own = None;
-        for line in text.lines() {
-            let fields: Vec<&str> = line.split(' ').collect();
-            let flags: Vec<&str> = fields.get(2)?.split(',').collect();
-            if flags.contains(&"handshake") {
-                continue;
-            }
-            let id = (*fields.first()?).to_owned();
-            if flags.contains(&"myself") {
-                own = Some(id.clone());
-            }
-            let address = fields.get(1)?.split('@').next()?;
-            nodes.push(Known {
-                id,
-                port: address.rsplit_once(':')?.1.parse().ok()?,
-                bus_port: bus_port_in(line),
-                is_primary: flags.contains(&"master"),
-                primary_id: fields.get(3).filter(|id| **id != "-").map(|id| (*id).to_owned()),
-                slots: fields
-                    .iter()
-                    .skip(8)
-                    .filter(|range| !range.is_empty() && !range.starts_with('['))
-                    .map(|range| (*range).to_owned())
-                    .collect(),
-            });
-        }
-        Some(Self { port, id: own?, nodes })
+        let mut nodes = parse_nodes(text)?;
+        nodes.retain(|node| !node.has_flag("handshake"));
+        Some(Self { port, id: nodes.iter().find(|node| node.has_flag("myself"))?.id.clone(), nodes })
     }
 
     fn knows(&self, id: &str) -> bool {
         self.nodes.iter().any(|node| node.id == id)
     }
 
-    fn own(&self) -> Option<&Known> {
+    fn own(&self) -> Option<&Node> {
         self.nodes.iter().find(|node| node.id == self.id)
     }
 
     /// Whether the node is a primary without slots.
     fn is_bare(&self) -> bool {
-        self.own().is_some_and(|own| own.is_primary && !own.has_slots())
+        self.own().is_some_and(|own| own.has_flag("master") && own.slots.is_empty())
     }
 }
 
@@ -125,7 +82,7 @@ pub(super) fn repair(
 /// Two nodes that both have new bus ports cannot find each other.
 fn announce_bus_ports(views: &[View]) {
     for (port, own) in views.iter().filter_map(|view| Some((view.port, view.own()?))) {
-        let is_outdated = |known: &Known| known.id == own.id && known.bus_port != own.bus_port;
+        let is_outdated = |known: &Node| known.id == own.id && known.bus_port != own.bus_port;
         for view in views.iter().filter(|view| view.nodes.iter().any(is_outdated)) {
             let _ = call(view.port, &meet_words(port).each_ref().map(String::as_str));
         }
@@ -156,9 +113,9 @@ fn strangers(views: &[View]) -> Vec<View> {
     let is_of_cluster = |view: &&View| hub.knows(&view.id) && view.knows(&hub.id);
     let cluster: Vec<&View> = views.iter().filter(is_of_cluster).collect();
     let owners: BTreeSet<&str> =
-        hub.nodes.iter().filter(|node| node.has_slots()).map(|node| node.id.as_str()).collect();
+        hub.nodes.iter().filter(|node| !node.slots.is_empty()).map(|node| node.id.as_str()).collect();
     let is_foreign = |view: &View| {
-        let own_nodes = view.nodes.iter().filter(|node| node.has_slots());
+        let own_nodes = view.nodes.iter().filter(|node| !node.slots.is_empty());
         own_nodes.clone().count() > 0 && !own_nodes.clone().any(|node| owners.contains(node.id.as_str()))
     };
     let is_apart = |view: &&View| {
@@ -175,21 +132,27 @@ fn replace_lost(plan: &Plan, done: &mut Vec<String>, interrupt: &mut Interrupt) 
     let running: BTreeSet<&str> = all.iter().map(|view| view.id.as_str()).collect();
     let is_taken = |port: u16| all.iter().any(|view| view.port == port);
     // The others drop the address of a lost node when a new one answers there.
-    let is_lost = |node: &&Known| {
+    let is_lost = |node: &&Node| {
         !running.contains(node.id.as_str())
-            && if node.port == 0 { plan.ports().all(is_taken) } else { is_taken(node.port) }
+            && if node.port == 0 {
+                plan.ports().all(is_taken)
+            } else {
+                u16::try_from(node.port).is_ok_and(is_taken)
+            }
     };
     for lost in hub.nodes.iter().filter(is_lost) {
         let heir = all
             .iter()
             .find(|view| view.own().is_some_and(|own| own.primary_id.as_deref() == Some(lost.id.as_str())));
-        if lost.has_slots() {
+        if !lost.slots.is_empty() {
             let Some(heir) = heir else { continue };
             // The lost node may have a vote that an election needs, so the replica takes over without votes.
             let _ = call(heir.port, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
             let has_taken_over = || {
                 views(plan).iter().any(|view| {
-                    view.id == heir.id && !view.is_bare() && view.own().is_some_and(|own| own.is_primary)
+                    view.id == heir.id
+                        && !view.is_bare()
+                        && view.own().is_some_and(|own| own.has_flag("master"))
                 })
             };
             if !wait(interrupt, has_taken_over)? {
@@ -198,7 +161,7 @@ fn replace_lost(plan: &Plan, done: &mut Vec<String>, interrupt: &mut Interrupt) 
             done.push(format!(
                 "127.0.0.1:{} has taken over the slots {} of a lost node.",
                 heir.port,
-                lost.slots.join(" ")
+                range_texts(&lost.slots).join(" ")
             ));
         }
         let has_forgotten = || {
@@ -218,23 +181,24 @@ fn replace_lost(plan: &Plan, done: &mut Vec<String>, interrupt: &mut Interrupt) 
 pub(super) fn missing_slots(plan: &Plan) -> Option<String> {
     let all = views(plan);
     let hub = hub(&all)?;
-    let is_running = |node: &Known| view_of(node.port).is_some_and(|view| view.id == node.id);
-    let owned: u32 = hub.nodes.iter().flat_map(|node| &node.slots).map(|range| slots_of(range)).sum();
+    let is_running =
+        |node: &Node| u16::try_from(node.port).ok().and_then(view_of).is_some_and(|view| view.id == node.id);
+    let owned: u32 = hub.nodes.iter().map(|node| node.slots.len() as u32).sum();
     let mut parts: Vec<String> = hub
         .nodes
         .iter()
-        .filter(|node| node.has_slots() && !is_running(node))
+        .filter(|node| !node.slots.is_empty() && !is_running(node))
         .map(|node| {
             let owner = match node.port {
                 0 => "a deleted node".to_owned(),
-                port if plan.ports().any(|own| own == port) => {
+                port if plan.ports().any(|own| i64::from(own) == port) => {
                     format!("127.0.0.1:{port}, which does not run")
                 }
                 port => {
                     format!("127.0.0.1:{port}, which does not run and is not in this directory; start it")
                 }
             };
-            format!("the slots {} belong to {owner}", node.slots.join(" "))
+            format!("the slots {} belong to {owner}", range_texts(&node.slots).join(" "))
         })
         .collect();
     if owned < SLOT_COUNT {
@@ -253,8 +217,8 @@ pub(super) fn missing_slots(plan: &Plan) -> Option<String> {
 fn make_replica(plan: &Plan, port: u16, interrupt: &mut Interrupt) -> Result<Option<String>, Failure> {
     let views = views(plan);
     let Some(hub) = hub(&views) else { return Ok(None) };
-    let primaries = hub.nodes.iter().filter(|node| node.is_primary && node.has_slots());
-    let replicas_of = |primary: &&Known| {
+    let primaries = hub.nodes.iter().filter(|node| node.has_flag("master") && !node.slots.is_empty());
+    let replicas_of = |primary: &&Node| {
         hub.nodes.iter().filter(|node| node.primary_id.as_deref() == Some(primary.id.as_str())).count()
     };
     let Some(primary) = primaries.min_by_key(replicas_of) else { return Ok(None) };

@@ -9,6 +9,7 @@ use super::plan::{Plan, SLOT_COUNT};
 use super::progress::{Interrupt, Progress};
 use super::{Failure, connect, repair};
 use shoal_client::{Client, ClientError};
+use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
 
 /// A problem that lasts this long will not pass by itself, unless replicas are copying data.
 const STUCK_LIMIT: Duration = Duration::from_secs(10);
@@ -227,28 +228,24 @@ pub(super) fn ask(mut client: Client) -> Result<Answer, ClientError> {
 
 /// Parses the replies of one node.
 fn read(nodes: &str, cluster: &str, replication: &str) -> Option<Answer> {
-    let lines: Vec<Vec<&str>> = nodes.lines().map(|line| line.split(' ').collect()).collect();
-    let myself = lines.iter().find(|fields| fields.get(2).is_some_and(|flags| flags.contains("myself")))?;
-    let primary_id = myself.get(3).filter(|id| **id != "-").map(|id| (*id).to_string());
-    // An address is `ip:port@bus,hostname`.
-    let address = |fields: &Vec<&str>| Some(fields.get(1)?.split('@').next()?.to_string());
-    let primary = lines.iter().find(|fields| fields.first().copied() == primary_id.as_deref());
-    let is_primary = myself.get(2)?.split(',').any(|flag| flag == "master");
-    let slots = myself.get(8..).unwrap_or_default().iter();
-    let peer = |fields: &Vec<&str>| {
-        let is_healthy = *fields.get(7)? == "connected" && !fields.get(2)?.contains("fail");
-        Some(((*fields.first()?).to_owned(), fields.iter().skip(8).map(|range| slots_of(range)).sum()))
-            .filter(|_| is_healthy)
-    };
+    let nodes = parse_nodes(nodes)?;
+    let myself = nodes.iter().find(|node| node.has_flag("myself"))?;
+    let primary = nodes.iter().find(|node| Some(&node.id) == myself.primary_id.as_ref());
+    let is_primary = myself.has_flag("master");
+    let is_healthy =
+        |node: &&Node| !node.flags.iter().any(|flag| flag == "disconnected" || flag.contains("fail"));
     Some(Answer {
-        peers: lines.iter().filter_map(peer).collect(),
+        peers: nodes
+            .iter()
+            .filter(is_healthy)
+            .map(|node| (node.id.clone(), node.slots.len() as u32))
+            .collect(),
         is_copying: info_field(replication, "master_sync_in_progress") == Some("1"),
-        id: (*myself.first()?).into(),
+        id: myself.id.clone(),
         role: if is_primary { Role::Primary } else { Role::Replica },
-        replica_of: primary.and_then(address),
-        primary_id,
-        // A slot in migration is in brackets.
-        slots: slots.filter(|range| !range.starts_with('[')).map(|range| (*range).into()).collect(),
+        replica_of: primary.map(Node::address),
+        primary_id: myself.primary_id.clone(),
+        slots: range_texts(&myself.slots),
         cluster_state: info_field(cluster, "cluster_state")?.into(),
         known_nodes: info_field(cluster, "cluster_known_nodes")?.parse().ok()?,
         is_link_up: is_primary || info_field(replication, "master_link_status") == Some("up"),
@@ -277,7 +274,7 @@ fn online_replica(line: &str) -> Option<u16> {
     field("port")?.parse().ok()
 }
 
-pub(super) fn slots_of(range: &str) -> u32 {
+fn slots_of(range: &str) -> u32 {
     let (first, last) = range.split_once('-').unwrap_or((range, range));
     match (first.parse::<u32>(), last.parse::<u32>()) {
         (Ok(first), Ok(last)) if last >= first => last - first + 1,

@@ -1,7 +1,8 @@
 //! Joins the replies to the parts of a request that was split between servers.
 
-use super::{ReplyScanner, error};
+use super::error;
 use shoal_protocol::number::parse_i64;
+use shoal_protocol::scanner::ReplyScanner;
 
 /// The error for a request of which a part has failed, as in twemproxy.
 pub const PART_FAILED: &str = "Invalid argument";

@@ -1,16 +1,14 @@
-//! The replies of servers: their ends, their order, and the parts of split requests.
+//! The replies of servers: their order, and the parts of split requests.
 
 mod batch;
 mod join;
 mod queue;
 mod redirection;
-mod scanner;
 
 pub use batch::Batch;
 pub use join::{CURSORS_PER_SERVER, Errors, Join, JoinKind, bulk, elements};
 pub use queue::{Answer, ReplyQueue};
 pub use redirection::Redirection;
-pub use scanner::{NotAReply, ReplyScanner};
 
 /// An error reply with this text after `ERR`.
 pub fn error(text: &str) -> Vec<u8> {

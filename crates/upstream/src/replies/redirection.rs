@@ -1,6 +1,7 @@
 //! Errors that mean that a request can succeed later, or on another server.
 
 use crate::layout::Address;
+use shoal_protocol::redirection::Redirection as Named;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redirection {
@@ -28,18 +29,12 @@ impl Redirection {
         if TEMPORARY.iter().any(|start| reply.starts_with(start)) {
             return Some(Self::Later);
         }
-        let mut words = str::from_utf8(reply).ok()?.split_whitespace();
-        let kind = words.next()?;
-        let slot = words.next()?.parse().ok();
-        // An address of IPv6 has no brackets here. An empty one means that the server does not know it.
-        let (host, port) = words.next()?.rsplit_once(':')?;
-        let address = Address::Tcp { host: host.to_owned(), port: port.parse().ok()? };
-        match kind {
-            "-MOVED" | "-ASK" if port == "0" || host == "?" => Some(Self::Later),
-            "-MOVED" => Some(Self::Moved { slot: slot?, address }),
-            "-ASK" => Some(Self::Ask { address }),
-            _ => None,
+        let Named { is_ask, slot, host, port } = Named::parse(reply.strip_prefix(b"-")?)?;
+        if port == 0 || host == "?" {
+            return Some(Self::Later);
         }
+        let address = Address::Tcp { host, port };
+        Some(if is_ask { Self::Ask { address } } else { Self::Moved { slot, address } })
     }
 }
 

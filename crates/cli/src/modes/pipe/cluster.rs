@@ -10,10 +10,11 @@ use super::super::primaries;
 use crate::cluster::node::Node;
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
-use crate::session::{Complaints, Redirection, Session};
+use crate::session::{Complaints, Session};
 use crate::text::lossy;
 use shoal_client::{Client, io_error_text};
 use shoal_protocol::keys;
+use shoal_protocol::redirection::Redirection;
 use shoal_protocol::request::{Limits, Request, RequestReader};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
@@ -286,8 +287,8 @@ fn connect(session: &Session, host: &str, port: i64) -> Step<Client> {
 
 /// The address in an ASK error.
 fn asked_address(error: &str, current_host: &str) -> Option<(String, i64)> {
-    let Redirection { host, port, .. } = Redirection::parse(error.as_bytes()).filter(|found| found.ask)?;
-    Some((if host.is_empty() { current_host.to_owned() } else { host }, port))
+    let Redirection { host, port, .. } = Redirection::parse(error.as_bytes()).filter(|found| found.is_ask)?;
+    Some((if host.is_empty() { current_host.to_owned() } else { host }, port.into()))
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ pub struct ReplyScanner {
     /// The position after the last complete line or string, from the begin of the reply. It can be after the end of the received
     /// bytes.
     position: usize,
-    /// The number of values that are still missing. It is not used while `position` is 0.
+    /// The number of values that are still missing. Both are 0 between two replies.
     missing: u64,
 }
 
@@ -39,8 +39,9 @@ impl ReplyScanner {
     ///
     /// # Errors
     /// The bytes are not a reply.
+    #[inline]
     pub fn end(&mut self, bytes: &[u8]) -> Result<Option<usize>, NotAReply> {
-        if self.position == 0 {
+        if self.position == 0 && self.missing == 0 {
             self.missing = 1;
         }
         while self.missing > 0 {
@@ -77,6 +78,14 @@ impl ReplyScanner {
         Ok(Some(length))
     }
 
+    /// Skips the beginning of an incomplete reply of which `length` bytes have arrived, for a caller that does not keep replies. Returns
+    /// the number of skipped bytes. The next call of [`Self::end`] must begin after them, and counts from there.
+    pub fn skip(&mut self, length: usize) -> usize {
+        let skipped = self.position.min(length);
+        self.position -= skipped;
+        skipped
+    }
+
     fn expect(&mut self, count: i64, values_each: u64) -> Result<(), NotAReply> {
         let count = u64::try_from(count).unwrap_or(0);
         self.missing = self.missing.saturating_add(count.saturating_mul(values_each));
@@ -99,8 +108,9 @@ fn line_length(bytes: &[u8]) -> Result<Option<usize>, NotAReply> {
     }
 }
 
+#[inline]
 fn number(line: &[u8]) -> Result<i64, NotAReply> {
-    shoal_protocol::number::parse_i64(line).ok_or(NotAReply)
+    crate::number::parse_i64(line).ok_or(NotAReply)
 }
 
 #[cfg(test)]
