@@ -15,6 +15,7 @@
 
 mod benchmark;
 mod cluster;
+mod connection;
 mod console;
 mod exit;
 mod format;
@@ -72,7 +73,7 @@ fn version() -> String {
 fn run(arguments: &[Vec<u8>]) -> Step<i32> {
     let (mut options, command) = options::parse(arguments)?;
     if options.ask_password {
-        options.password =
+        options.server.password =
             Some(repl::ask_password("Please input password: ")?).filter(|text| !text.is_empty());
     }
     if options.cluster.command.is_some() {

@@ -62,11 +62,9 @@ impl Group {
         let mut client = client.map_err(|error| io_error_text(&error))?;
         let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name];
         let mut reply = client.run(&words);
-        if let (Err(ClientError::Refused(error)), Some(password)) = (&reply, login.password)
+        if let (Err(ClientError::Refused(error)), Some(words)) = (&reply, login.request())
             && error.starts_with("NOAUTH")
         {
-            let words: Vec<&[u8]> =
-                [b"AUTH".as_slice()].into_iter().chain(login.user).chain([password]).collect();
             client.run(&words).map_err(|error| error.to_string())?;
             reply = client.run(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name]);
         }
@@ -92,6 +90,13 @@ impl Group {
 pub(crate) struct Login<'a> {
     pub user: Option<&'a [u8]>,
     pub password: Option<&'a [u8]>,
+}
+
+impl<'a> Login<'a> {
+    /// The AUTH command, if there is a password.
+    pub fn request(&self) -> Option<Vec<&'a [u8]>> {
+        Some([b"AUTH".as_slice()].into_iter().chain(self.user).chain([self.password?]).collect())
+    }
 }
 
 #[cfg(test)]

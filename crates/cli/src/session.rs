@@ -131,7 +131,7 @@ impl Session {
         if self.connection.is_none() {
             return "not connected> ".to_owned();
         }
-        let mut prompt = match self.options.address() {
+        let mut prompt = match self.options.server.address() {
             Address::Unix(path) => format!("redis {}", path.display()),
             Address::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
             Address::Tcp { host, port } => format!("{host}:{port}"),
@@ -152,16 +152,16 @@ impl Session {
     pub(crate) fn connect(&mut self, complaints: Complaints) -> Result<(), Failed> {
         self.connection = None;
         self.database = 0;
-        self.is_database_refused = self.options.database != 0;
+        self.is_database_refused = self.options.server.database != 0;
         self.end_transaction();
-        if self.options.group.is_used() {
+        if self.options.server.group.is_used() {
             self.find_primary(complaints)?;
         }
         // A redirection always names a port, even if the first server was reached through a Unix socket.
         let address = if self.redirected {
-            Address::Tcp { host: self.options.host.clone(), port: self.options.port }
+            Address::Tcp { host: self.options.server.host.clone(), port: self.options.server.port }
         } else {
-            self.options.address()
+            self.options.server.address()
         };
         match Client::connect(&address, self.options.timeouts()) {
             Ok(connection) => self.connection = Some(connection),
@@ -186,7 +186,7 @@ impl Session {
     /// Asks the Sentinels for the primary. During a failover, waits for the new one.
     fn find_primary(&mut self, complaints: Complaints) -> Result<(), Failed> {
         let options = &self.options;
-        let (host, port) = options.group.primary(&options.login()).map_err(|reason| {
+        let (host, port) = options.server.group.primary(&options.server.login()).map_err(|reason| {
             if complaints == Complaints::Print {
                 err!("{reason}");
             }
@@ -198,15 +198,15 @@ impl Session {
         } else {
             err!(
                 "The primary {address} is not reachable. Waiting for a failover of {}...",
-                options.group.name
+                options.server.group.name
             );
-            options.group.wait_for_primary(&options.login())
+            options.server.group.wait_for_primary(&options.server.login())
         };
         let Some((host, port)) = found else {
             err!("The Sentinels have not named a reachable primary in time.");
             return Err(Failed);
         };
-        (self.options.host, self.options.port) = (host, port);
+        (self.options.server.host, self.options.server.port) = (host, port);
         Ok(())
     }
 
@@ -220,8 +220,8 @@ impl Session {
     }
 
     fn authenticate(&mut self) -> Result<(), Failed> {
-        let Some(password) = self.options.password.clone() else { return Ok(()) };
-        let reply = match self.options.user.clone() {
+        let Some(password) = self.options.server.password.clone() else { return Ok(()) };
+        let reply = match self.options.server.user.clone() {
             Some(user) => self.ask(&[b"AUTH", &user, &password])?,
             None => self.ask(&[b"AUTH", &password])?,
         };
@@ -235,7 +235,7 @@ impl Session {
     }
 
     fn select_database(&mut self) -> Result<(), Failed> {
-        let wanted = self.options.database;
+        let wanted = self.options.server.database;
         self.is_database_refused = false;
         if wanted == self.database {
             return Ok(());
@@ -299,7 +299,7 @@ impl Session {
             if self.send(words)?.is_err() {
                 self.connection = None;
                 self.require_restorable_state(words)?;
-                if self.options.group.is_used() && !self.interactive && self.left != 0 {
+                if self.options.server.group.is_used() && !self.interactive && self.left != 0 {
                     continue;
                 }
                 return Ok(Err(Failed));
@@ -357,7 +357,7 @@ impl Session {
     /// Reports that the nodes redirect the command in a circle.
     fn give_up_redirections(&mut self) {
         (self.redirected, self.send_asking) = (false, false);
-        let (host, port) = (&self.options.host, self.options.port);
+        let (host, port) = (&self.options.server.host, self.options.server.port);
         err!(
             "Error: redirected {REDIRECTIONS_MAX} times, now to {host}:{port}. The nodes do not agree on who has the slot:"
         );
@@ -510,18 +510,18 @@ impl Session {
             return Ok(Ok(Read::Gone));
         }
         err!("Error: {error}");
-        let can_continue = self.interactive || self.options.group.is_used();
+        let can_continue = self.interactive || self.options.server.group.is_used();
         if can_continue && error.is_disconnect() { Ok(Err(Failed)) } else { Err(Exit(1)) }
     }
 
     fn redirect(&mut self, redirection: Redirection) {
         // A node that does not know its own address sends an empty host. This means the current host.
         if !redirection.host.is_empty() {
-            self.options.host = redirection.host;
+            self.options.server.host = redirection.host;
         }
-        self.options.port = redirection.port.into();
+        self.options.server.port = redirection.port.into();
         if self.interactive {
-            let (host, port) = (&self.options.host, self.options.port);
+            let (host, port) = (&self.options.server.host, self.options.server.port);
             self.remark(&format!("-> Redirected to slot [{}] located at {host}:{port}", redirection.slot));
         }
         self.redirected = true;

@@ -32,7 +32,7 @@ impl Member {
 /// Asks a node for the members of the cluster, and prints them.
 pub(super) fn discover(options: &Options) -> Step<Vec<Member>> {
     let mut members = Vec::new();
-    let nodes = known_nodes(&options.address(), options)?;
+    let nodes = known_nodes(&options.server.address(), options)?;
     for node in &nodes {
         let is_wanted = match options.readers {
             Readers::Primaries => !node.is_replica(),
@@ -42,7 +42,7 @@ pub(super) fn discover(options: &Options) -> Step<Vec<Member>> {
         if !is_wanted {
             continue;
         }
-        let host = if node.host.is_empty() { options.host.clone() } else { node.host.clone() };
+        let host = if node.host.is_empty() { options.server.host.clone() } else { node.host.clone() };
         let address = Address::Tcp { host, port: node.port };
         let owner = node.primary_id.as_ref().unwrap_or(&node.id);
         let slots = nodes.iter().find(|other| other.id == *owner).map(|owner| owner.slots.clone());

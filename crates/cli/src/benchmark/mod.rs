@@ -27,7 +27,7 @@ use options::{Options, Output, Readers};
 use pace::Pause;
 use report::Outcome;
 use request::{SUITE, Template, check_tests};
-use server::{ServerConfiguration, authentication};
+use server::ServerConfiguration;
 use shoal_client::{Address, io_error_text};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Barrier, Mutex, OnceLock, mpsc};
@@ -42,9 +42,9 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step {
     if let Some(names) = options.tests.as_deref().filter(|_| command.is_empty()) {
         check_tests(names)?;
     }
-    if options.group.is_used() {
-        match options.group.primary(&options.login()) {
-            Ok((host, port)) => (options.host, options.port) = (host, port),
+    if options.server.group.is_used() {
+        match options.server.group.primary(&options.server.login()) {
+            Ok((host, port)) => (options.server.host, options.server.port) = (host, port),
             Err(reason) => fail!("{reason}"),
         }
     }
@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step {
             options.threads = members.len();
         }
     } else {
-        configuration = ServerConfiguration::fetch(&options.address(), &options)?;
+        configuration = ServerConfiguration::fetch(&options.server.address(), &options)?;
         if configuration.is_none() {
             err!("WARNING: Could not fetch server CONFIG");
         }
@@ -129,7 +129,7 @@ impl Benchmark {
         let options = &self.options;
         let mut template =
             Template::new(request, options.pipeline, options.key_count.is_some(), options.cluster);
-        if let Some(words) = authentication(options) {
+        if let Some(words) = options.server.login().request() {
             template.push_prefix(&words);
         }
         if options.readers != Readers::Primaries {
@@ -138,8 +138,8 @@ impl Benchmark {
         if options.tracking {
             template.push_prefix(&[b"CLIENT", b"TRACKING", b"on"]);
         }
-        if options.database != 0 {
-            template.push_prefix(&[b"SELECT", options.database.to_string().as_bytes()]);
+        if options.server.database != 0 {
+            template.push_prefix(&[b"SELECT", options.server.database.to_string().as_bytes()]);
         }
         if options.resp3 {
             template.push_prefix(&[b"HELLO", b"3"]);
@@ -150,7 +150,7 @@ impl Benchmark {
     /// The servers that get the requests.
     fn addresses(&self) -> Vec<Address> {
         if self.members.is_empty() {
-            vec![self.options.address()]
+            vec![self.options.server.address()]
         } else {
             self.members.iter().map(|member| member.address.clone()).collect()
         }
@@ -204,7 +204,7 @@ impl Benchmark {
             latency_sum_us: AtomicU64::new(0),
             stop: AtomicBool::new(false),
             refresh: &refresh,
-            follower: options.group.is_used().then_some(&follower),
+            follower: options.server.group.is_used().then_some(&follower),
         };
         let mut progress = Progress::new(title, options);
         let (histogram, elapsed) = match drive(&shared, options, &mut progress) {

@@ -1,15 +1,13 @@
 //! The command line of the benchmark. Parsing and `--help` use the same table with one row per option.
 
+use crate::connection::{ConnectionOptions, Setting};
 use crate::console::{err, out};
 use crate::exit::{Exit, Step, fail};
 use crate::options::seconds;
 use crate::repeated::Given;
-use crate::sentinel::{Group, Login};
 use crate::text::{lossy, option_integer, option_number};
 use crate::tls::TlsOptions;
-use crate::{uri, version};
-use shoal_client::{Address, Preferences};
-use std::path::PathBuf;
+use crate::version;
 use std::time::Duration;
 
 const THREADS_MAX: i64 = 500;
@@ -46,14 +44,7 @@ pub(super) enum Readers {
 /// All settings from the command line.
 #[derive(Clone, Debug)]
 pub(super) struct Options {
-    pub host: String,
-    pub port: i64,
-    pub socket: Option<PathBuf>,
-    /// The group whose primary is used instead of `host` and `port`.
-    pub group: Group,
-    pub user: Option<Vec<u8>>,
-    pub password: Option<Vec<u8>>,
-    pub database: i64,
+    pub server: ConnectionOptions,
     pub clients: u64,
     pub requests: u64,
     pub data_length: usize,
@@ -72,8 +63,6 @@ pub(super) struct Options {
     pub cluster: bool,
     pub tracking: bool,
     pub resp3: bool,
-    pub tls: TlsOptions,
-    pub preferences: Preferences,
     /// The time of each test, instead of a number of requests.
     pub duration: Option<Duration>,
     /// The time at the beginning of each test that is not measured.
@@ -94,13 +83,7 @@ pub(super) struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            host: "127.0.0.1".to_owned(),
-            port: 6379,
-            socket: None,
-            group: Group::default(),
-            user: None,
-            password: None,
-            database: 0,
+            server: ConnectionOptions::default(),
             clients: 50,
             requests: 100_000,
             data_length: 3,
@@ -117,8 +100,6 @@ impl Default for Options {
             cluster: false,
             tracking: false,
             resp3: false,
-            tls: TlsOptions::default(),
-            preferences: Preferences::default(),
             duration: None,
             warmup: Duration::ZERO,
             rate: 0,
@@ -131,21 +112,10 @@ impl Default for Options {
     }
 }
 
-impl Options {
-    pub(super) fn address(&self) -> Address {
-        match &self.socket {
-            Some(path) => Address::Unix(path.clone()),
-            None => Address::Tcp { host: self.host.clone(), port: self.port },
-        }
-    }
-
-    pub(super) fn login(&self) -> Login<'_> {
-        Login { user: self.user.as_deref(), password: self.password.as_deref() }
-    }
-}
-
 enum Action {
     Flag(fn(&mut Options)),
+    Text(fn(&mut Options, &[u8])),
+    Connection(Setting),
     Value(fn(&mut Options, &[u8]) -> Step),
     Integer(fn(&mut Options, i64)),
     Number(fn(&mut Options, f64)),
@@ -163,72 +133,34 @@ const fn row(usage: &'static str, explanation: &'static str, action: Action) -> 
     Row { usage, explanation, action }
 }
 
-use Action::{Flag, Integer, Number, Value};
+use Action::{Connection, Flag, Integer, Number, Text, Value};
 
 const ROWS: &[Row] = &[
-    row(
-        "-h <hostname>",
-        "Host of the server (default: 127.0.0.1)",
-        Value(|options, value| {
-            options.host = lossy(value).into_owned();
-            Ok(())
-        }),
-    ),
-    row("-p <port>", "Port of the server (default: 6379)", Integer(|options, port| options.port = port)),
-    row(
-        "-s <socket>",
-        "Unix socket of the server, instead of host and port",
-        Value(|options, value| {
-            options.socket = Some(PathBuf::from(lossy(value).into_owned()));
-            Ok(())
-        }),
-    ),
+    row("-h <hostname>", "Host of the server (default: 127.0.0.1)", Connection(Setting::Host)),
+    row("-p <port>", "Port of the server (default: 6379)", Connection(Setting::Port)),
+    row("-s <socket>", "Unix socket of the server, instead of host and port", Connection(Setting::Socket)),
     row(
         "--sentinel <host:port,...>",
         "Ask these Sentinels for the primary, and follow a failover",
-        Value(|options, value| {
-            options.group.set_sentinels(&lossy(value));
-            Ok(())
-        }),
+        Connection(Setting::Sentinels),
     ),
     row(
         "--master-name <name>",
         "Name of the group for --sentinel (default: mymaster)",
-        Value(|options, value| {
-            options.group.name = lossy(value).into_owned();
-            Ok(())
-        }),
+        Connection(Setting::GroupName),
     ),
-    row(
-        "-a <password>",
-        "Password",
-        Value(|options, value| {
-            options.password = Some(value.to_vec());
-            Ok(())
-        }),
-    ),
-    row(
-        "--user <username>",
-        "User for AUTH; needs -a",
-        Value(|options, value| {
-            options.user = Some(value.to_vec());
-            Ok(())
-        }),
-    ),
-    row("-u <uri>", "redis://[[user:]password@][host[:port]][/database]", Value(set_uri)),
+    row("-a <password>", "Password", Connection(Setting::Password)),
+    row("--user <username>", "User for AUTH; needs -a", Connection(Setting::User)),
+    row("-u <uri>", "redis://[[user:]password@][host[:port]][/database]", Connection(Setting::Uri)),
     row(
         "-c <clients>",
         "Parallel connections (default: 50)",
-        Integer(|options, count| {
-            options.clients = count.max(1).unsigned_abs();
-        }),
+        Integer(|options, count| options.clients = count.max(1).unsigned_abs()),
     ),
     row(
         "-n <requests>",
         "Requests in all (default: 100000)",
-        Integer(|options, count| {
-            options.requests = count.max(0).unsigned_abs();
-        }),
+        Integer(|options, count| options.requests = count.max(0).unsigned_abs()),
     ),
     row(
         "--duration <sec>",
@@ -248,15 +180,9 @@ const ROWS: &[Row] = &[
     row(
         "-d <size>",
         "Bytes of a value of SET and the like (default: 3)",
-        Integer(|options, length| {
-            options.data_length = length.clamp(1, DATA_LENGTH_MAX) as usize;
-        }),
+        Integer(|options, length| options.data_length = length.clamp(1, DATA_LENGTH_MAX) as usize),
     ),
-    row(
-        "--dbnum <db>",
-        "Number of the database (default: 0)",
-        Integer(|options, number| options.database = number),
-    ),
+    row("--dbnum <db>", "Number of the database (default: 0)", Connection(Setting::Database)),
     row("-3", "Speak RESP3", Flag(|options| options.resp3 = true)),
     row(
         "--threads <num>",
@@ -290,9 +216,7 @@ const ROWS: &[Row] = &[
     row(
         "-k <boolean>",
         "1: keep connections, 0: a new one for each request (default: 1)",
-        Integer(|options, keep| {
-            options.keep_alive = keep != 0;
-        }),
+        Integer(|options, keep| options.keep_alive = keep != 0),
     ),
     row(
         "-r <keyspacelen>",
@@ -312,9 +236,7 @@ const ROWS: &[Row] = &[
     row(
         "-P <numreq>",
         "Requests sent at once (default: 1)",
-        Integer(|options, count| {
-            options.pipeline = u32::try_from(count.max(1)).unwrap_or(1);
-        }),
+        Integer(|options, count| options.pipeline = u32::try_from(count.max(1)).unwrap_or(1)),
     ),
     row("-q", "Only the requests per second", Flag(|options| options.output = Output::Quiet)),
     row(
@@ -331,10 +253,9 @@ const ROWS: &[Row] = &[
     row(
         "-t <tests>",
         "Only these tests, separated by commas: ping_inline, ping_mbulk,\nset, get, incr, lpush, … (without effect if a command is given)",
-        Value(|options, value| {
+        Text(|options, value| {
             let names = lossy(value).to_lowercase();
             options.tests.get_or_insert_default().extend(names.split(',').map(str::to_owned));
-            Ok(())
         }),
     ),
     row(
@@ -358,14 +279,14 @@ const ROWS: &[Row] = &[
             );
         }),
     ),
-    row("--tls", TlsOptions::HELP, Flag(|options| options.tls.is_on = true)),
+    row("--tls", TlsOptions::HELP, Flag(|options| options.server.tls.is_on = true)),
     row(
         "-4",
         "Prefer IPv4 addresses of a host name (default)",
-        Flag(|options| options.preferences.ipv6 = false),
+        Flag(|options| options.server.preferences.ipv6 = false),
     ),
-    row("-6", "Prefer IPv6 addresses of a host name", Flag(|options| options.preferences.ipv6 = true)),
-    row("--mptcp", "Use Multipath TCP", Flag(|options| options.preferences.multipath = true)),
+    row("-6", "Prefer IPv6 addresses of a host name", Flag(|options| options.server.preferences.ipv6 = true)),
+    row("--mptcp", "Use Multipath TCP", Flag(|options| options.server.preferences.multipath = true)),
     row("--help", "This text", Action::Help),
     row("--version", "The version", Action::Version),
     row("-v", "The same", Action::Version),
@@ -381,7 +302,7 @@ pub(super) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
             index += 1;
             break;
         }
-        if let Some(count) = options.tls.take(&arguments[index..], &mut given) {
+        if let Some(count) = options.server.tls.take(&arguments[index..], &mut given) {
             index += count;
             continue;
         }
@@ -402,6 +323,11 @@ pub(super) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
                 match action {
                     Integer(apply) => apply(&mut options, option_integer(&lossy(argument), value)?),
                     Number(apply) => apply(&mut options, option_number(&lossy(argument), value)?),
+                    Text(apply) => apply(&mut options, value),
+                    Connection(Setting::Uri) => {
+                        options.server.set(Setting::Uri, "", value).map_err(|_| invalid(argument))?;
+                    }
+                    Connection(setting) => options.server.set(*setting, &lossy(argument), value)?,
                     Value(apply) if apply(&mut options, value).is_ok() => {}
                     _ => return Err(invalid(argument)),
                 }
@@ -417,12 +343,7 @@ pub(super) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
     }
     let (words, command) = arguments.split_at(index);
     check(&options, words, command)?;
-    // An empty name or password means that there is none.
-    for text in [&mut options.user, &mut options.password] {
-        text.take_if(|text| text.is_empty());
-    }
-    options.tls.apply()?;
-    shoal_client::prefer(options.preferences);
+    options.server.apply()?;
     Ok((options, command.to_vec()))
 }
 
@@ -431,7 +352,7 @@ fn check(options: &Options, words: &[Vec<u8>], command: &[Vec<u8>]) -> Step {
     if options.requests == 0 && !options.idle {
         fail!("Option -n needs at least one request.");
     }
-    if options.group.is_used() && (options.socket.is_some() || options.cluster) {
+    if options.server.group.is_used() && (options.server.socket.is_some() || options.cluster) {
         fail!("Option --sentinel cannot be used with --cluster or -s.");
     }
     if options.readers != Readers::Primaries {
@@ -477,22 +398,6 @@ fn help_text() -> String {
     text
 }
 
-fn set_uri(options: &mut Options, text: &[u8]) -> Step {
-    let server = match uri::parse(text) {
-        Ok(server) => server,
-        Err(error) => fail!("{error}"),
-    };
-    options.tls.is_on |= server.tls;
-    options.user = server.user.or(options.user.take());
-    options.password = server.password.or(options.password.take());
-    options.port = server.port.unwrap_or(options.port);
-    options.database = server.database.unwrap_or(options.database);
-    if let Some(host) = server.host {
-        options.host = host;
-    }
-    Ok(())
-}
-
 fn set_key_count(options: &mut Options, value: &[u8]) -> Step {
     // A word with a minus that is not a number is an option. The number is missing then.
     if value.strip_prefix(b"-").is_some_and(|rest| !rest.first().is_some_and(u8::is_ascii_digit)) {
@@ -524,8 +429,8 @@ mod tests {
     #[test]
     fn empty_names_and_passwords_mean_none() {
         let (options, _) = parsed("-u redis://:secret@h").unwrap();
-        assert_eq!((options.user, options.password), (None, Some(b"secret".to_vec())));
-        assert_eq!(parsed("-a  -q").unwrap().0.password, None);
+        assert_eq!((options.server.user, options.server.password), (None, Some(b"secret".to_vec())));
+        assert_eq!(parsed("-a  -q").unwrap().0.server.password, None);
     }
 
     #[test]

@@ -45,7 +45,7 @@ pub(super) fn open(address: &Address, options: &Options) -> Step<Option<Client>>
             return Ok(None);
         }
     };
-    if let Some(words) = authentication(options) {
+    if let Some(words) = options.server.login().request() {
         match connection.call(&words) {
             Ok(reply) => {
                 if let Some(error) = reply.as_error() {
@@ -60,15 +60,6 @@ pub(super) fn open(address: &Address, options: &Options) -> Step<Option<Client>>
         }
     }
     Ok(Some(connection))
-}
-
-/// The AUTH command, if there is a password.
-pub(super) fn authentication(options: &Options) -> Option<Vec<&[u8]>> {
-    let password = options.password.as_deref()?;
-    let mut words: Vec<&[u8]> = vec![b"AUTH"];
-    words.extend(options.user.as_deref());
-    words.push(password);
-    Some(words)
 }
 
 fn complain(address: &Address, error: &str) {

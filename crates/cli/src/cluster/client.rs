@@ -81,10 +81,7 @@ impl Member {
         let limits = (reply_limit(None, options), reply_limit(Some(b"MIGRATE"), options));
         let mut member = Self { node, connection, limits, is_late: false, login };
         member.limit_waiting(limits.0);
-        if let Some(password) = &options.password {
-            let mut words: Vec<&[u8]> = vec![b"AUTH"];
-            words.extend(options.user.as_deref());
-            words.push(password);
+        if let Some(words) = options.server.login().request() {
             member.call_or_complain(&words)?;
         }
         Ok(member)

@@ -168,8 +168,8 @@ fn connect(host: &str, port: i64, options: &Options) -> Step<Member> {
         cluster.from_password.clone()
     };
     let mut own = options.clone();
-    own.user = cluster.from_user.clone();
-    own.password = password;
+    own.server.user = cluster.from_user.clone();
+    own.server.password = password;
     Member::connect_as(Login::Source, Node::at(host, port), &own)
 }
 

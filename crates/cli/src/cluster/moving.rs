@@ -309,7 +309,7 @@ fn migrate_request(target: &Member, keys: &[Vec<u8>], replace: bool, options: &O
 
 /// The arguments that MIGRATE needs to authenticate at the target.
 pub(super) fn authentication(options: &Options) -> Vec<&[u8]> {
-    match (&options.user, &options.password) {
+    match (&options.server.user, &options.server.password) {
         (_, None) => Vec::new(),
         (None, Some(password)) => vec![b"AUTH", password],
         (Some(user), Some(password)) => vec![b"AUTH2", user, password],

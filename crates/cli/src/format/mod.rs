@@ -8,11 +8,12 @@ pub(crate) mod tty;
 use shoal_protocol::value::Value;
 
 /// The forms in which replies are printed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum OutputFormat {
     /// For people, with numbers, quotes and types.
     Tty,
     /// The bytes as the server sent them.
+    #[default]
     Raw,
     /// Comma-separated values.
     Csv,

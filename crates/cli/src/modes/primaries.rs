@@ -23,7 +23,7 @@ pub(super) fn find(session: &mut Session) -> Step<Vec<Node>> {
     nodes.retain(|node| !node.is_replica() && !node.slots.is_empty());
     for node in nodes.iter_mut().filter(|node| node.host.is_empty()) {
         // A node that does not know its own address is at the current one.
-        node.host.clone_from(&session.options.host);
+        node.host.clone_from(&session.options.server.host);
     }
     if nodes.is_empty() {
         fail!("Error: no node of the cluster has slots");
@@ -33,9 +33,9 @@ pub(super) fn find(session: &mut Session) -> Step<Vec<Node>> {
 
 /// Moves a session to a node. The error has been printed.
 pub(super) fn go_to(session: &mut Session, node: &Node) -> Step {
-    session.options.socket = None;
-    session.options.host.clone_from(&node.host);
-    session.options.port = node.port;
+    session.options.server.socket = None;
+    session.options.server.host.clone_from(&node.host);
+    session.options.server.port = node.port;
     match session.connect(Complaints::Print) {
         Ok(()) => Ok(()),
         Err(_) => fail!("Error: the keys of {}:{} are missing", node.host, node.port),

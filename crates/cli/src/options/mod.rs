@@ -4,15 +4,14 @@
 
 pub(crate) mod table;
 
+use crate::connection::{ConnectionOptions, Setting};
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
 use crate::format::{Delimiters, OutputFormat};
 use crate::repeated::Given;
-use crate::sentinel::{Group, Login};
 use crate::text::{lossy, option_integer, option_number, read_standard_input};
-use crate::tls::TlsOptions;
-use crate::{uri, version};
-use shoal_client::{Address, Preferences, Timeouts};
+use crate::version;
+use shoal_client::Timeouts;
 use shoal_protocol::quoting::split_arguments;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,8 +19,6 @@ use table::{Action, Row};
 
 /// The column in which the explanations of `--help` begin.
 const HELP_COLUMN: usize = 21;
-/// The server's port if none is given.
-const PORT_DEFAULT: i64 = 6379;
 /// Seconds without a reply after which `--pipe` gives up.
 const PIPE_TIMEOUT_S_DEFAULT: i64 = 30;
 /// The options that say what to work on. They can have only one value.
@@ -38,9 +35,10 @@ const SINGLE: [&str; 10] = [
     "--cluster-by",
 ];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ProtocolChoice {
     /// The default protocol of the server, which is RESP2.
+    #[default]
     Default,
     /// The option `-3`. The client uses RESP3 or reports an error.
     Resp3,
@@ -85,9 +83,10 @@ impl Mode {
 }
 
 /// The argument that is read from standard input.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum StandardInput {
     /// No argument.
+    #[default]
     Unused,
     LastArgument,
     /// The argument that is equal to this tag, with `-X`.
@@ -103,7 +102,7 @@ pub(crate) enum ManagerStyle {
     Trib,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterOptions {
     /// The command of the manager. `None` if the manager is not used.
     pub command: Option<Vec<u8>>,
@@ -161,59 +160,26 @@ pub(crate) struct ClusterOptions {
     pub primary_id: Option<String>,
 }
 
-impl Default for ClusterOptions {
-    fn default() -> Self {
+impl ClusterOptions {
+    fn new() -> Self {
         Self {
-            command: None,
-            style: ManagerStyle::default(),
-            arguments: Vec::new(),
-            replicas: 0,
-            yes: false,
-            only_primaries: false,
-            only_replicas: false,
-            search_multiple_owners: false,
-            fix_with_unreachable_primaries: false,
-            from: None,
-            from_user: None,
-            from_password: None,
-            from_ask_password: false,
-            to: None,
-            slots: 0,
-            weights: Vec::new(),
             threshold: 2.0,
-            use_empty_primaries: false,
-            simulate: false,
-            if_needed: false,
-            by: None,
-            save_directory: None,
-            delete: false,
             timeout_ms: 60_000,
             connect_timeout_ms: 5_000,
             reply_timeout_ms: 30_000,
             wait_timeout_ms: 120_000,
-            fix_owner: None,
             pipeline: 10,
-            replace: false,
-            copy: false,
-            as_replica: false,
-            primary_id: None,
+            ..Self::default()
         }
     }
 }
 
 /// All settings from the command line and the environment.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
-    pub host: String,
-    pub port: i64,
-    pub socket: Option<PathBuf>,
-    /// The group whose primary is used instead of `host` and `port`.
-    pub group: Group,
-    pub user: Option<Vec<u8>>,
-    pub password: Option<Vec<u8>>,
+    pub server: ConnectionOptions,
     pub ask_password: bool,
     pub no_auth_warning: bool,
-    pub database: i64,
     /// The number of times a command runs. Negative values mean no limit.
     pub repeat: i64,
     pub interval: Duration,
@@ -230,7 +196,6 @@ pub(crate) struct Options {
     /// How many keys `--hotkeys` lists.
     pub hot_keys: usize,
     pub verbose: bool,
-    pub tls: TlsOptions,
     modes: Vec<Mode>,
     pub latency_history: bool,
     pub monochrome: bool,
@@ -241,7 +206,6 @@ pub(crate) struct Options {
     pub scan_cursor: Vec<u8>,
     /// The time limit for connecting.
     pub connect_timeout: Option<Duration>,
-    pub preferences: Preferences,
     /// The argument `SAMPLES` of MEMORY USAGE. With 0 the server decides.
     pub memory_samples: i64,
     pub rdb_file: Option<PathBuf>,
@@ -257,77 +221,18 @@ impl Options {
     fn new() -> Self {
         let terminal = console::is_output_terminal();
         Self {
-            host: "127.0.0.1".to_owned(),
-            port: PORT_DEFAULT,
-            socket: None,
-            group: Group::default(),
-            user: None,
-            password: None,
-            ask_password: false,
-            no_auth_warning: false,
-            database: 0,
             repeat: 1,
-            interval: Duration::ZERO,
-            protocol: ProtocolChoice::Default,
-            resp2: false,
-            standard_input: StandardInput::Unused,
-            quoted_input: false,
             format: if terminal { OutputFormat::Tty } else { OutputFormat::Raw },
-            delimiters: Delimiters::default(),
             show_pushes: terminal,
-            error_code: false,
             hot_keys: 16,
-            cluster_mode: false,
-            verbose: false,
-            tls: TlsOptions::default(),
-            modes: Vec::new(),
-            latency_history: false,
-            monochrome: false,
-            pattern: None,
-            scan_count: None,
-            scan_cursor: Vec::new(),
-            connect_timeout: None,
-            preferences: Preferences::default(),
-            memory_samples: 0,
-            rdb_file: None,
-            functions_only: false,
             pipe_timeout_s: PIPE_TIMEOUT_S_DEFAULT,
-            lru_keys: 0,
-            intrinsic_latency_s: 0,
-            eval: None,
-            cluster: ClusterOptions::default(),
+            cluster: ClusterOptions::new(),
+            ..Self::default()
         }
     }
 
     pub(crate) fn mode(&self) -> Option<Mode> {
         self.modes.iter().min().copied()
-    }
-
-    pub(crate) fn address(&self) -> Address {
-        match &self.socket {
-            Some(path) => Address::Unix(path.clone()),
-            None => Address::Tcp { host: self.host.clone(), port: self.port },
-        }
-    }
-
-    pub(crate) fn login(&self) -> Login<'_> {
-        Login { user: self.user.as_deref(), password: self.password.as_deref() }
-    }
-
-    fn apply_uri(&mut self, text: &[u8]) -> Step {
-        let server = match uri::parse(text) {
-            Ok(server) => server,
-            Err(error) => fail!("{error}"),
-        };
-        self.tls.is_on |= server.tls;
-        self.user = server.user.or(self.user.take());
-        self.password = server.password.or(self.password.take());
-        self.port = server.port.unwrap_or(self.port);
-        self.database = server.database.unwrap_or(self.database);
-        if let Some(host) = server.host {
-            self.host = host;
-        }
-        Ok(())
     }
 
     fn check(&self) -> Step {
@@ -343,34 +248,26 @@ impl Options {
             }
             err!("WARNING: Several modes are given. Only {} counts.", self.mode().map_or("", Mode::option));
         }
-        if self.socket.is_some() && self.cluster_mode {
+        if self.server.socket.is_some() && self.cluster_mode {
             fail!("Options -c and -s are mutually exclusive.");
         }
-        if self.group.is_used() && (self.socket.is_some() || self.cluster_mode) {
+        if self.server.group.is_used() && (self.server.socket.is_some() || self.cluster_mode) {
             fail!("Option --sentinel cannot be used with -c or -s.");
         }
         if self.resp2 && self.protocol == ProtocolChoice::Resp3 {
             fail!("Options -2 and -3 are mutually exclusive.");
         }
-        if !self.no_auth_warning && self.password.is_some() {
+        if !self.no_auth_warning && self.server.password.is_some() {
             err!(
                 "Warning: Using a password with '-a' or '-u' option on the command line interface may not be safe."
             );
         }
-        self.tls.apply()
+        Ok(())
     }
 
     /// The time limits of a connection of the user.
     pub(crate) fn timeouts(&self) -> Timeouts {
         Timeouts { connect: self.connect_timeout, reply: None }
-    }
-
-    /// An empty name or password means that there is none. URLs often have the form `redis://:password@host`.
-    fn drop_empty_logins(&mut self) {
-        let cluster = &mut self.cluster;
-        for text in [&mut self.user, &mut self.password, &mut cluster.from_user, &mut cluster.from_password] {
-            text.take_if(|text| text.is_empty());
-        }
     }
 
     fn apply_environment(&mut self) {
@@ -380,10 +277,12 @@ impl Options {
                 ["REDISCLI", "VALKEYCLI"].map(|program| std::env::var_os(format!("{program}_{name}")));
             values.into_iter().flatten().find(|value| !value.is_empty())
         };
-        if self.password.is_none() {
-            self.password = variable("AUTH").map(OsStringExt::into_vec);
+        if self.server.password.is_none() {
+            self.server.password = variable("AUTH").map(OsStringExt::into_vec);
         }
-        self.drop_empty_logins();
+        for text in [&mut self.cluster.from_user, &mut self.cluster.from_password] {
+            text.take_if(|text| text.is_empty());
+        }
         self.cluster.yes |= variable("CLUSTER_YES").is_some_and(|value| value == "1");
     }
 }
@@ -397,7 +296,7 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
     let mut index = 0;
     let mut given = Given::default();
     while let Some(argument) = arguments.get(index) {
-        if let Some(count) = options.tls.take(&arguments[index..], &mut given) {
+        if let Some(count) = options.server.tls.take(&arguments[index..], &mut given) {
             index += count;
             continue;
         }
@@ -424,7 +323,7 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
     }
     options.check()?;
     options.apply_environment();
-    shoal_client::prefer(options.preferences);
+    options.server.apply()?;
     let command = arguments[index.min(arguments.len())..].to_vec();
     if let (Some(_), Some(word)) = (options.mode(), command.first()) {
         err!("WARNING: '{}' and all words after it have no effect in this mode.", lossy(word));
@@ -434,7 +333,10 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
 
 /// Refuses a second value for an option that says what to work on. Warns of a second value for other options.
 fn check_repetition<'a>(row: &Row, rest: &'a [Vec<u8>], given: &mut Given<'a>) -> Step {
-    let has_value = matches!(row.action, Action::Value(_) | Action::Integer(_) | Action::Number(_));
+    let has_value = matches!(
+        row.action,
+        Action::Text(_) | Action::Connection(_) | Action::Value(_) | Action::Integer(_) | Action::Number(_)
+    );
     let name = match row.name() {
         "--pass" => "-a",
         "--quoted-pattern" => "--pattern",
@@ -468,7 +370,9 @@ fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Step<usize> {
             Ok(0)
         }
         // `-h` without a host prints the help.
-        Action::Value(_) if rest.is_empty() && row.name() == "-h" => Err(show_help(options)),
+        Action::Connection(Setting::Host) if rest.is_empty() => Err(show_help(options)),
+        Action::Connection(setting) => options.server.set(setting, row.name(), value()?).map(|()| 1),
+        Action::Text(apply) => value().map(|value| apply(options, value)).map(|()| 1),
         Action::Value(apply) => apply(options, value()?).map(|()| 1),
         Action::Integer(apply) => {
             apply(options, option_integer(row.name(), value()?)?);
@@ -600,9 +504,8 @@ fn set_rdb(options: &mut Options, value: &[u8], functions_only: bool) -> Step {
     Ok(())
 }
 
-fn set_tag(options: &mut Options, value: &[u8]) -> Step {
+fn set_tag(options: &mut Options, value: &[u8]) {
     options.standard_input = StandardInput::Tag(value.to_vec());
-    Ok(())
 }
 
 fn set_last_argument(options: &mut Options) {
@@ -629,7 +532,10 @@ mod tests {
     #[test]
     fn options_end_where_the_command_begins() {
         let (options, command) = parsed("-h ::1 -p 7000 -n 3 --no-raw -r 5 -i 0.5 get -x");
-        assert_eq!((options.host.as_str(), options.port, options.database), ("::1", 7000, 3));
+        assert_eq!(
+            (options.server.host.as_str(), options.server.port, options.server.database),
+            ("::1", 7000, 3)
+        );
         assert_eq!((options.format, options.repeat), (OutputFormat::Tty, 5));
         assert_eq!(options.interval, Duration::from_millis(500));
         assert_eq!(command, [b"get".to_vec(), b"-x".to_vec()]);
@@ -677,7 +583,10 @@ mod tests {
     #[test]
     fn a_later_address_replaces_an_earlier_one() {
         let (options, _) = parsed("-p 1 -p 7000@17000 -u valkey://h/2 --memkeys --memkeys-samples 3");
-        assert_eq!((options.host.as_str(), options.port, options.database), ("h", 7000, 2));
+        assert_eq!(
+            (options.server.host.as_str(), options.server.port, options.server.database),
+            ("h", 7000, 2)
+        );
         assert_eq!(options.mode(), Some(Mode::MemoryKeys));
     }
 

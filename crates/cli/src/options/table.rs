@@ -2,6 +2,7 @@
 
 use super::{Mode, Options, OutputFormat, ProtocolChoice};
 use super::{seconds, set_json, set_last_argument, set_quoted_pattern, set_rdb, set_show_pushes, set_tag};
+use crate::connection::Setting;
 use crate::exit::Step;
 use crate::text::lossy;
 use crate::tls::TlsOptions;
@@ -14,6 +15,9 @@ pub(crate) enum Action {
     /// The option has no value.
     Flag(fn(&mut Options)),
     /// The next argument is the value.
+    Text(fn(&mut Options, &[u8])),
+    Connection(Setting),
+    /// The next argument is a value that can be wrong.
     Value(fn(&mut Options, &[u8]) -> Step),
     /// The next argument is a whole number.
     Integer(fn(&mut Options, i64)),
@@ -86,27 +90,13 @@ pub(crate) fn path(value: &[u8]) -> PathBuf {
     PathBuf::from(std::ffi::OsString::from_vec(value.to_vec()))
 }
 
-use Action::{Flag, Integer, Number, Value};
+use Action::{Connection, Flag, Integer, Number, Text, Value};
 
 /// All options, in the order of `--help`.
 pub(crate) const ROWS: &[Row] = &[
-    row(
-        "-h <hostname>",
-        "Host of the server (default: 127.0.0.1).",
-        Value(|options, value| {
-            options.host = String::from_utf8_lossy(value).into_owned();
-            Ok(())
-        }),
-    ),
-    row("-p <port>", "Port of the server (default: 6379).", Integer(|options, number| options.port = number)),
-    row(
-        "-s <socket>",
-        "Unix socket of the server, instead of host and port.",
-        Value(|options, value| {
-            options.socket = Some(path(value));
-            Ok(())
-        }),
-    ),
+    row("-h <hostname>", "Host of the server (default: 127.0.0.1).", Connection(Setting::Host)),
+    row("-p <port>", "Port of the server (default: 6379).", Connection(Setting::Port)),
+    row("-s <socket>", "Unix socket of the server, instead of host and port.", Connection(Setting::Socket)),
     row(
         "-t <timeout>",
         "Seconds for connecting, e.g. 0.5 (default: no limit).",
@@ -117,48 +107,37 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "-4",
         "Prefer IPv4 addresses of a host name (default).",
-        Flag(|options| options.preferences.ipv6 = false),
+        Flag(|options| options.server.preferences.ipv6 = false),
     ),
-    row("-6", "Prefer IPv6 addresses of a host name.", Flag(|options| options.preferences.ipv6 = true)),
-    row("--mptcp", "Use Multipath TCP.", Flag(|options| options.preferences.multipath = true)),
+    row(
+        "-6",
+        "Prefer IPv6 addresses of a host name.",
+        Flag(|options| options.server.preferences.ipv6 = true),
+    ),
+    row("--mptcp", "Use Multipath TCP.", Flag(|options| options.server.preferences.multipath = true)),
     row(
         "--sentinel <host:port,...>",
         "Ask these Sentinels for the primary, and follow a failover.",
-        Value(|options, value| {
-            options.group.set_sentinels(&lossy(value));
-            Ok(())
-        }),
+        Connection(Setting::Sentinels),
     ),
     row(
         "--master-name <name>",
         "Name of the group for --sentinel (default: mymaster).",
-        Value(|options, value| {
-            options.group.name = lossy(value).into_owned();
-            Ok(())
-        }),
+        Connection(Setting::GroupName),
     ),
     row(
         "-a <password>",
         "Password. The environment variable REDISCLI_AUTH keeps it\nout of the process list; -a wins over it.",
-        Value(set_password),
+        Connection(Setting::Password),
     ),
-    row(
-        "--user <username>",
-        "User for AUTH; needs -a.",
-        Value(|options, value| {
-            options.user = Some(value.to_vec());
-            Ok(())
-        }),
-    ),
-    row("--pass <password>", "The same as -a.", Value(set_password)),
+    row("--user <username>", "User for AUTH; needs -a.", Connection(Setting::User)),
+    row("--pass <password>", "The same as -a.", Connection(Setting::Password)),
     row(
         "--askpass",
         "Ask for the password and show none of it.\nWins over -a and REDISCLI_AUTH.",
-        Flag(|options| {
-            options.ask_password = true;
-        }),
+        Flag(|options| options.ask_password = true),
     ),
-    row("-u <uri>", "redis://[[user:]password@][host[:port]][/database]", Value(Options::apply_uri)),
+    row("-u <uri>", "redis://[[user:]password@][host[:port]][/database]", Connection(Setting::Uri)),
     row(
         "-r <repeat>",
         "Run the command this many times; below 0: for ever.",
@@ -169,26 +148,20 @@ pub(crate) const ROWS: &[Row] = &[
         "Seconds to wait between runs of -r, e.g. 0.1; also per cycle\nof --scan and --stat, and per 100 cycles of --bigkeys,\n--memkeys and --hotkeys.",
         Number(|options, number| options.interval = seconds(number)),
     ),
-    row("-n <db>", "Number of the database.", Integer(|options, number| options.database = number)),
+    row("-n <db>", "Number of the database.", Connection(Setting::Database)),
     row("-2", "Speak RESP2.", Flag(|options| options.resp2 = true)),
     row("-3", "Speak RESP3.", Flag(|options| options.protocol = ProtocolChoice::Resp3)),
     row("-x", "Take the last argument from standard input.", Flag(set_last_argument)),
-    row("-X <tag>", "Take the argument <tag> from standard input.", Value(set_tag)),
+    row("-X <tag>", "Take the argument <tag> from standard input.", Text(set_tag)),
     row(
         "-d <delimiter>",
         "Between the elements of a raw reply (default: \\n).",
-        Value(|options, value| {
-            options.delimiters.element = value.to_vec();
-            Ok(())
-        }),
+        Text(|options, value| options.delimiters.element = value.to_vec()),
     ),
     row(
         "-D <delimiter>",
         "After each raw reply (default: \\n).",
-        Value(|options, value| {
-            options.delimiters.reply = value.to_vec();
-            Ok(())
-        }),
+        Text(|options, value| options.delimiters.reply = value.to_vec()),
     ),
     row(
         "-c",
@@ -196,7 +169,7 @@ pub(crate) const ROWS: &[Row] = &[
         Flag(|options| options.cluster_mode = true),
     ),
     row("-e", "End with code 1 when a command fails.", Flag(|options| options.error_code = true)),
-    row("--tls", TlsOptions::HELP, Flag(|options| options.tls.is_on = true)),
+    row("--tls", TlsOptions::HELP, Flag(|options| options.server.tls.is_on = true)),
     row(
         "--raw",
         "Replies as they are (default unless on a terminal).",
@@ -221,14 +194,7 @@ pub(crate) const ROWS: &[Row] = &[
             set_json(options, OutputFormat::QuotedJson);
         }),
     ),
-    row(
-        "--show-pushes <yn>",
-        "Print RESP3 pushes (default: yes on a terminal).",
-        Value(|options, value| {
-            set_show_pushes(options, value);
-            Ok(())
-        }),
-    ),
+    row("--show-pushes <yn>", "Print RESP3 pushes (default: yes on a terminal).", Text(set_show_pushes)),
     row(
         "--stat",
         "Figures of the server, line after line.",
@@ -250,9 +216,7 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--latency-dist",
         "The same as a spectrum of 256 colors, every second (or -i);\n--mono draws it in shades of grey.",
-        Flag(|options| {
-            options.modes.push(Mode::LatencyDistribution);
-        }),
+        Flag(|options| options.modes.push(Mode::LatencyDistribution)),
     ),
     hidden("--mono", Flag(|options| options.monochrome = true)),
     row(
@@ -306,9 +270,7 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--hotkeys",
         "Look for keys in frequent use (needs maxmemory-policy *lfu).",
-        Flag(|options| {
-            options.modes.push(Mode::HotKeys);
-        }),
+        Flag(|options| options.modes.push(Mode::HotKeys)),
     ),
     row(
         "--hotkeys-count <n>",
@@ -322,10 +284,7 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--pattern <pat>",
         "Only keys like this, for --scan, --bigkeys, --hotkeys.",
-        Value(|options, value| {
-            options.pattern = Some(value.to_vec());
-            Ok(())
-        }),
+        Text(|options, value| options.pattern = Some(value.to_vec())),
     ),
     row("--quoted-pattern <pat>", "The same as a quoted string.", Value(set_quoted_pattern)),
     row(
@@ -336,10 +295,7 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--cursor <n>",
         "Continue a scan at this cursor.",
-        Value(|options, value| {
-            options.scan_cursor = value.to_vec();
-            Ok(())
-        }),
+        Text(|options, value| options.scan_cursor = value.to_vec()),
     ),
     row(
         "--intrinsic-latency <sec>",
@@ -352,10 +308,7 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--eval <file>",
         "Run the Lua script in this file by EVAL.",
-        Value(|options, value| {
-            options.eval = Some(path(value));
-            Ok(())
-        }),
+        Text(|options, value| options.eval = Some(path(value))),
     ),
     row(
         "--cluster <command> [args...] [opts...]",
@@ -372,46 +325,30 @@ pub(crate) const ROWS: &[Row] = &[
     hidden("--cluster-search-multiple-owners", Flag(|options| options.cluster.search_multiple_owners = true)),
     hidden(
         "--cluster-master-id <id>",
-        Value(|options, value| {
-            options.cluster.primary_id = Some(lossy(value).into_owned());
-            Ok(())
-        }),
+        Text(|options, value| options.cluster.primary_id = Some(lossy(value).into_owned())),
     ),
     hidden(
         "--cluster-primaries-id <id>",
-        Value(|options, value| {
-            options.cluster.primary_id = Some(lossy(value).into_owned());
-            Ok(())
-        }),
+        Text(|options, value| options.cluster.primary_id = Some(lossy(value).into_owned())),
     ),
     hidden(
         "--cluster-from <nodes>",
-        Value(|options, value| {
+        Text(|options, value| {
             let nodes = options.cluster.from.take().map_or_else(String::new, |nodes| nodes + ",");
             options.cluster.from = Some(nodes + &lossy(value));
-            Ok(())
         }),
     ),
     hidden(
         "--cluster-to <node>",
-        Value(|options, value| {
-            options.cluster.to = Some(lossy(value).into_owned());
-            Ok(())
-        }),
+        Text(|options, value| options.cluster.to = Some(lossy(value).into_owned())),
     ),
     hidden(
         "--cluster-from-user <user>",
-        Value(|options, value| {
-            options.cluster.from_user = Some(value.to_vec());
-            Ok(())
-        }),
+        Text(|options, value| options.cluster.from_user = Some(value.to_vec())),
     ),
     hidden(
         "--cluster-from-pass <password>",
-        Value(|options, value| {
-            options.cluster.from_password = Some(value.to_vec());
-            Ok(())
-        }),
+        Text(|options, value| options.cluster.from_password = Some(value.to_vec())),
     ),
     hidden("--cluster-from-askpass", Flag(|options| options.cluster.from_ask_password = true)),
     hidden("--cluster-weight <node=weight>", Action::Weights),
@@ -431,10 +368,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     hidden(
         "--cluster-fix-owner <most-keys|highest-epoch|node id>",
-        Value(|options, value| {
-            options.cluster.fix_owner = Some(lossy(value).into_owned());
-            Ok(())
-        }),
+        Text(|options, value| options.cluster.fix_owner = Some(lossy(value).into_owned())),
     ),
     hidden("--cluster-pipeline <n>", Integer(|options, number| options.cluster.pipeline = number.max(1))),
     hidden(
@@ -445,17 +379,11 @@ pub(crate) const ROWS: &[Row] = &[
     hidden("--cluster-if-needed", Flag(|options| options.cluster.if_needed = true)),
     hidden(
         "--cluster-by <slots|keys|bytes|load>",
-        Value(|options, value| {
-            options.cluster.by = Some(lossy(value).into_owned());
-            Ok(())
-        }),
+        Text(|options, value| options.cluster.by = Some(lossy(value).into_owned())),
     ),
     hidden(
         "--cluster-save-dir <directory>",
-        Value(|options, value| {
-            options.cluster.save_directory = Some(path(value));
-            Ok(())
-        }),
+        Text(|options, value| options.cluster.save_directory = Some(path(value))),
     ),
     hidden("--cluster-delete", Flag(|options| options.cluster.delete = true)),
     hidden("--cluster-replace", Flag(|options| options.cluster.replace = true)),
@@ -476,16 +404,9 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--no-auth-warning",
         "No warning about a password on the command line.",
-        Flag(|options| {
-            options.no_auth_warning = true;
-        }),
+        Flag(|options| options.no_auth_warning = true),
     ),
     row("--help", "This text.", Action::Help),
     row("--version", "The version.", Action::Version),
     hidden("-v", Action::Version),
 ];
-
-fn set_password(options: &mut Options, value: &[u8]) -> Step {
-    options.password = Some(value.to_vec());
-    Ok(())
-}

@@ -233,9 +233,9 @@ fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Step<Next
         ([b':', ..], _) => lines.set_preference(&words, ""),
         (b"restart", _) => out!("Use 'restart' only in Lua debugging mode.\n"),
         (b"connect", 3) => {
-            session.options.host = lossy(&words[1]).into_owned();
-            session.options.port = leading_integer(&words[2]);
-            session.options.socket = None;
+            session.options.server.host = lossy(&words[1]).into_owned();
+            session.options.server.port = leading_integer(&words[2]);
+            session.options.server.socket = None;
             // A failure is harmless here, because the next command connects again.
             let _ = session.connect(Complaints::Print);
         }

@@ -60,7 +60,7 @@ impl Session {
     pub(super) fn require_wanted_database(&self, words: &[Vec<u8>]) -> Step {
         let is_at_prompt = self.interactive && !self.is_piped;
         if !is_at_prompt && self.is_database_refused && may_use_data(words) {
-            fail!("Not sent, because database {} is not selected.", self.options.database);
+            fail!("Not sent, because database {} is not selected.", self.options.server.database);
         }
         Ok(())
     }
@@ -117,19 +117,19 @@ impl Session {
                 self.record_database(0);
                 self.reads_from_replicas = false;
                 self.options.protocol = ProtocolChoice::Default;
-                (self.options.user, self.options.password) = (None, None);
+                (self.options.server.user, self.options.server.password) = (None, None);
             }
             _ => {}
         }
     }
 
     fn record_database(&mut self, database: i64) {
-        (self.options.database, self.database, self.is_database_refused) = (database, database, false);
+        (self.options.server.database, self.database, self.is_database_refused) = (database, database, false);
     }
 
     fn record_login(&mut self, user: Option<&Vec<u8>>, password: &[u8]) {
-        self.options.user = user.cloned();
-        self.options.password = Some(password.to_vec());
+        self.options.server.user = user.cloned();
+        self.options.server.password = Some(password.to_vec());
         // The server may have refused the database before the login. Another refusal has been printed.
         let _ = self.select_database();
     }

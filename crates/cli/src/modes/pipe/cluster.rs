@@ -199,7 +199,7 @@ impl Nodes {
                 });
                 match obstacle.filter(|_| !is_last) {
                     Some(error) => {
-                        unit.asked = asked_address(&error, &session.options.host);
+                        unit.asked = asked_address(&error, &session.options.server.host);
                         again.push(unit);
                     }
                     None => totals.count(&replies),
@@ -277,7 +277,7 @@ impl Totals {
 
 fn connect(session: &Session, host: &str, port: i64) -> Step<Client> {
     let mut options = session.options.clone();
-    (options.socket, options.host, options.port) = (None, host.to_owned(), port);
+    (options.server.socket, options.server.host, options.server.port) = (None, host.to_owned(), port);
     let mut own = Session::new(options);
     if own.connect(Complaints::Print).is_err() {
         return Err(Exit(1));
