@@ -135,7 +135,11 @@ fn connect_tcp(host: &str, port: i64, limit: Option<Duration>) -> io::Result<Tcp
 
 fn socket_for(address: SocketAddr) -> io::Result<Socket> {
     let is_multipath = PREFERENCES.get().is_some_and(|preferences| preferences.multipath);
-    let protocol = if is_multipath { Protocol::MPTCP } else { Protocol::TCP };
+    let protocol = match is_multipath {
+        #[cfg(target_os = "linux")]
+        true => Protocol::MPTCP,
+        _ => Protocol::TCP,
+    };
     Socket::new(Domain::for_address(address), Type::STREAM, Some(protocol))
 }
 

@@ -8,13 +8,12 @@
 #![allow(unsafe_code, reason = "a crash report looks at the program that crashed")]
 
 use crate::connection::Stream;
-use rustix::thread::gettid;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::secrets::secret_words;
 use shoal_protocol::{Command, Request};
 use std::fmt::Write as _;
 use std::ptr::null_mut;
-use std::sync::atomic::{AtomicI32, AtomicPtr, Ordering};
+use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
 /// The maximum number of words of the running command in the report. `WORD_MAX_BYTES` limits the length of each word.
 const WORDS_MAX: usize = 16;
@@ -22,7 +21,7 @@ const WORD_MAX_BYTES: usize = 128;
 
 static PROGRAM: AtomicPtr<Program> = AtomicPtr::new(null_mut());
 /// The system's number of the thread that serves clients.
-static THREAD: AtomicI32 = AtomicI32::new(0);
+static THREAD: AtomicUsize = AtomicUsize::new(0);
 static RUNNING: AtomicPtr<Running<'static>> = AtomicPtr::new(null_mut());
 
 /// A running command and its connection.
@@ -52,7 +51,7 @@ impl CrashView {
     /// Makes the program known to crash reports. The current thread must be the one that serves clients. The program must not
     /// move while the view exists.
     pub fn open<P: Describe + 'static>(program: &mut P) -> Self {
-        THREAD.store(gettid().as_raw_nonzero().get(), Ordering::Relaxed);
+        THREAD.store(shoal_system::thread_id(), Ordering::Relaxed);
         let mut program: Box<Program> = Box::new(std::ptr::from_mut(program));
         PROGRAM.store(&raw mut *program, Ordering::Release);
         Self { _program: program }
@@ -78,7 +77,7 @@ pub(crate) fn watched<R>(stream: &Stream, request: Request<'_>, run: impl FnOnce
 
 /// Describes the program in a crashing process. Passes one section after the other to `write`.
 pub fn describe_crash(write: &mut dyn FnMut(&str)) {
-    if THREAD.load(Ordering::Relaxed) != gettid().as_raw_nonzero().get() {
+    if THREAD.load(Ordering::Relaxed) != shoal_system::thread_id() {
         write("------ ANOTHER THREAD THAN THE ONE THAT SERVES CLIENTS CRASHED ------\n");
         return;
     }

@@ -12,7 +12,6 @@
 mod arrivals;
 mod clock;
 mod connection;
-mod cpu_times;
 mod crash_view;
 mod door;
 mod error_text;
@@ -36,7 +35,6 @@ mod turn_time;
 
 pub use clock::Clock;
 pub use connection::Stream;
-pub use cpu_times::cpu_times_us;
 pub use crash_view::{CrashView, Describe, describe_crash};
 pub use error_text::error_text;
 pub use links::check_addresses;

@@ -8,8 +8,6 @@
 
 use crate::clock::Clock;
 
-/// The file in which Linux names its clock source.
-const CLOCK_SOURCE_PATH: &str = "/sys/devices/system/clocksource/clocksource0/current_clocksource";
 /// The minimum time of observation before the speed of the counter is used, in microseconds.
 const FIRST_INTERVAL_US: u64 = 200_000;
 /// The maximum difference between the counter and the clock at a comparison. Above it, the counter is not used any more.
@@ -35,7 +33,7 @@ struct Reading {
 
 impl Stopwatch {
     pub fn new(clock: Clock) -> Self {
-        let is_steady = std::fs::read_to_string(CLOCK_SOURCE_PATH).is_ok_and(|name| name.trim() == "tsc");
+        let is_steady = shoal_system::facts::clock_is_counter();
         let first = if is_steady { Reading::take(clock) } else { None };
         Self { clock, first, set: None }
     }

@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use shoal_config::{LogLevel, SyslogFacility};
 
-use crate::process::system;
+use crate::process::syslog;
 
 /// The maximum length of a line. Longer lines are cut off.
 const LINE_LENGTH_MAX: usize = 1 << 20;
@@ -80,7 +80,7 @@ struct Log {
 pub fn configure(settings: LogSettings) -> io::Result<()> {
     let file = settings.file.as_deref().map(open).transpose()?;
     if let Some((ident, facility)) = &settings.syslog {
-        system::open_syslog(ident, *facility);
+        syslog::open_syslog(ident, *facility);
     }
     DESCRIPTOR.store(file.as_ref().map_or(1, AsRawFd::as_raw_fd), Ordering::Relaxed);
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
@@ -129,7 +129,7 @@ pub fn write(level: Level, message: fmt::Arguments<'_>) {
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
     log.put(line.as_bytes());
     if log.has_syslog {
-        system::write_syslog(level, &message);
+        syslog::write_syslog(level, &message);
     }
 }
 
@@ -155,7 +155,7 @@ pub fn write_emergency(text: &str) {
 
 /// Writes text without time and level from a signal handler. It uses a single system call, no locks and no allocation.
 pub fn write_from_signal(text: &'static str) {
-    system::write_descriptor(DESCRIPTOR.load(Ordering::Relaxed), text.as_bytes());
+    shoal_system::write_descriptor(DESCRIPTOR.load(Ordering::Relaxed), text.as_bytes());
 }
 
 /// Opens the log file again after it was moved.
@@ -169,7 +169,7 @@ fn open(path: &Path) -> io::Result<File> {
 
 fn format_line(level: Level, message: &str, now: SystemTime) -> String {
     let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let time = system::local_time(since_epoch.as_secs());
+    let time = shoal_system::local_time(since_epoch.as_secs());
     let sign = match level {
         Level::Debug => '.',
         Level::Verbose => '-',
@@ -181,7 +181,7 @@ fn format_line(level: Level, message: &str, now: SystemTime) -> String {
         std::process::id(),
         char::from(ROLE.load(Ordering::Relaxed)),
         time.day,
-        system::MONTHS.get(time.month).unwrap_or(&"???"),
+        shoal_system::MONTHS.get(time.month).unwrap_or(&"???"),
         time.year,
         time.hour,
         time.minute,

@@ -2,7 +2,6 @@
 
 use crate::log_line;
 use crate::logging;
-use crate::process::system;
 use crate::server::startup::Prepared;
 use shoal_config::{Config, LogLevel};
 use shoal_event_loop::{ListenError, Listeners, Log, error_text};
@@ -108,7 +107,7 @@ pub fn identity(config: &Config, prepared: &Prepared, listeners: &Listeners, see
         process_id: std::process::id(),
         executable: std::env::current_exe()
             .map_or_else(|_| prepared.program.clone(), |path| path.to_string_lossy().into_owned()),
-        system: system::description(),
+        system: shoal_system::description(),
         supervised: prepared.supervisor.name(),
         listeners: shown,
     }

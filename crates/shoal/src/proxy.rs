@@ -17,9 +17,8 @@ mod worker;
 use crate::log_line;
 use crate::logging::{self, LogSettings};
 use crate::process::daemon::{self, PidFile};
-use crate::process::signals::Signals;
 use crate::process::supervisor::Supervisor;
-use crate::process::{crash, limits, system};
+use crate::process::{crash, limits};
 use log_rotation::LogRotation;
 use options::{Invocation, Options};
 use pools::Pools;
@@ -27,6 +26,7 @@ use shoal_config::{LogLevel, Supervised};
 use shoal_event_loop::{Clock, error_text};
 use shoal_proxy::config::predixy::LogConfig;
 use shoal_proxy::config::{self, ProxyConfig};
+use shoal_system::signals::Signals;
 use std::cell::RefCell;
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -134,10 +134,10 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
         daemon::detach().map_err(|error| format!("Can't go to the background: {}", error_text(&error)))?;
     }
     crash::install(true);
-    system::keep_files_from_children();
+    shoal_system::keep_files_from_children();
     let files = limits::raise_file_limit_to_highest();
-    let (signals, wakes) =
-        Signals::install().map_err(|error| format!("Can't take over the signals: {error}"))?;
+    let (signals, wakes) = Signals::install(crate::logging::write_from_signal)
+        .map_err(|error| format!("Can't take over the signals: {error}"))?;
     let pid_file = options.pid_file.as_ref().map(PidFile::create);
     log_warnings(&config);
     let ports = ports_of(options, &config);

@@ -459,7 +459,7 @@ impl Bus {
             Output::Log { level, text } => self.log.write(log_level(level), &text),
             Output::Fatal { text } => {
                 self.log.write(LogLevel::Warning, &text);
-                crate::snapshot::exit_at_once(1);
+                shoal_system::exit_immediately(1);
             }
         }
     }

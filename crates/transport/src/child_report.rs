@@ -92,13 +92,12 @@ fn system_ms() -> u64 {
 pub struct Reporter<'a> {
     report: &'a ChildReport,
     next_look: Instant,
-    status: Vec<u8>,
 }
 
 impl<'a> Reporter<'a> {
     /// Creates a reporter that writes into this page.
     pub fn new(report: &'a ChildReport) -> Self {
-        Self { report, next_look: Instant::now(), status: Vec::new() }
+        Self { report, next_look: Instant::now() }
     }
 
     /// Reports the number of keys that were written so far.
@@ -114,23 +113,13 @@ impl<'a> Reporter<'a> {
     /// Measures the private memory of this process. It consists of the pages that the parent or the child has written to since
     /// the fork.
     pub fn look(&mut self) {
-        let Some(bytes) = self.private_dirty_bytes() else { return };
+        let Some(bytes) = shoal_system::facts::private_dirty_bytes() else { return };
         let shared = self.report.shared();
         shared.copied_bytes.store(bytes, Ordering::Relaxed);
         shared.peak_copied_bytes.fetch_max(bytes, Ordering::Relaxed);
         shared.copied_sum_bytes.fetch_add(bytes, Ordering::Relaxed);
         shared.measurements.fetch_add(1, Ordering::Relaxed);
         shared.measured_at_ms.store(system_ms(), Ordering::Relaxed);
-    }
-
-    fn private_dirty_bytes(&mut self) -> Option<u64> {
-        use std::io::Read;
-        self.status.clear();
-        let mut file = std::fs::File::open("/proc/self/smaps_rollup").ok()?;
-        file.read_to_end(&mut self.status).ok()?;
-        let text = std::str::from_utf8(&self.status).ok()?;
-        let line = text.lines().find_map(|line| line.strip_prefix("Private_Dirty:"))?;
-        Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
     }
 }
 

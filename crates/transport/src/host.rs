@@ -389,8 +389,8 @@ impl Process for ShellHost {
 
     fn crash(&mut self, crash: Crash) {
         match crash {
-            Crash::SegmentationFault => crate::snapshot::raise(libc::SIGSEGV),
-            Crash::Abort => crate::snapshot::exit_at_once(1),
+            Crash::SegmentationFault => shoal_system::raise(libc::SIGSEGV),
+            Crash::Abort => shoal_system::exit_immediately(1),
             Crash::Panic => panic!("DEBUG PANIC called at Unix time {}", self.clock.now().unix_s()),
             Crash::OutOfMemory => {
                 let Ok(layout) = std::alloc::Layout::array::<u8>(isize::MAX as usize / 2) else { return };

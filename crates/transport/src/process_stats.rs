@@ -1,14 +1,13 @@
 //! Statistics of the process, from the system and the allocator.
 
-use shoal_event_loop::cpu_times_us;
 use shoal_node::ProcessStats;
-use std::sync::OnceLock;
+use shoal_system::{cpu_times_us, facts};
 
 /// Reads all statistics. The allocator updates its values only when a new epoch begins, so this function begins one.
 pub fn read() -> ProcessStats {
     let (allocated, active, resident) = allocator();
     let [system_cpu_us, user_cpu_us] = cpu_times_us();
-    let resident_bytes = resident_set();
+    let resident_bytes = facts::resident_bytes();
     ProcessStats {
         used_memory_bytes: if allocated > 0 { allocated } else { resident_bytes },
         cluster_link_bytes: 0,
@@ -18,7 +17,7 @@ pub fn read() -> ProcessStats {
         allocator: allocator_name(),
         exchange_connections: 0,
         resident_bytes,
-        system_memory_bytes: system_memory(),
+        system_memory_bytes: facts::total_bytes(),
         system_cpu_us,
         user_cpu_us,
     }
@@ -58,20 +57,4 @@ fn control(name: &std::ffi::CStr) {
 pub fn allocator_name() -> String {
     let version = tikv_jemalloc_ctl::version::read().unwrap_or_default();
     format!("jemalloc-{}", version.split('-').next().unwrap_or_default())
-}
-
-fn resident_set() -> u64 {
-    let text = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages: u64 = text.split(' ').nth(1).and_then(|word| word.parse().ok()).unwrap_or(0);
-    pages * rustix::param::page_size() as u64
-}
-
-fn system_memory() -> u64 {
-    static TOTAL: OnceLock<u64> = OnceLock::new();
-    *TOTAL.get_or_init(|| {
-        let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let line = text.lines().find(|line| line.starts_with("MemTotal:")).unwrap_or("");
-        let kilobytes: u64 = line.split_whitespace().nth(1).and_then(|word| word.parse().ok()).unwrap_or(0);
-        kilobytes * 1024
-    })
 }

@@ -9,26 +9,22 @@
 //! The child has only one thread, and a copy of the whole memory. This includes locks that other threads held. So the child
 //! takes no locks, logs nothing and runs no destructors. The allocator makes itself usable after a fork.
 
-#![allow(unsafe_code, reason = "a snapshot is written by a forked child")]
-
 use crate::aof;
 use crate::child_report::{ChildReport, Reporter};
 use crate::disk::{self, Disk, DiskWriter, ReadFile, SharedDisk};
-use crate::priority::give_way;
 use crate::server::SNAPSHOT;
 use mio::unix::pipe;
 use mio::{Interest, Registry};
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, getppid, kill_process,
-    set_parent_process_death_signal, waitid, waitpid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, kill_process, waitid, waitpid,
 };
 use shoal_node::{
     Handle, Node, SnapshotContext, SnapshotProgress, SnapshotReport, SnapshotStart, SnapshotTarget,
 };
 use shoal_store::Keyspace;
 use shoal_store::snapshot::Snapshot;
+use shoal_system::{Fork, close_sockets, end_with, exit_immediately, fork, give_way};
 use std::io::{self, BufWriter, Read, Write};
-use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
@@ -118,13 +114,11 @@ impl SnapshotWriter {
         // Without this page, the snapshot is still written, but its progress is unknown.
         self.report = ChildReport::new().ok();
         let path = PathBuf::from(&self.file_name);
-        let parent = Pid::from_raw(std::process::id().cast_signed());
+        let parent = std::process::id();
         let (began, forked_at) = (Instant::now(), SystemTime::now());
-        // SAFETY: the child only does what is allowed after a fork of a process with several threads. See the comment of this
-        // module.
-        match unsafe { libc::fork() } {
-            -1 => Err(io::Error::last_os_error().to_string()),
-            0 => {
+        // The child only does what is allowed after a fork of a process with several threads. See the comment of this module.
+        match fork().map_err(|error| error.to_string())? {
+            Fork::Child => {
                 drop(receiver);
                 close_sockets();
                 end_with(parent);
@@ -138,9 +132,9 @@ impl SnapshotWriter {
                 if target == SnapshotTarget::AofBase {
                     aof::date_child_file(std::process::id(), forked_at);
                 }
-                exit_at_once(code)
+                exit_immediately(code)
             }
-            process_id => {
+            Fork::Parent { child: process_id } => {
                 let fork_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
                 drop(sender);
                 let temporary = temporary_of(process_id.unsigned_abs(), target, &path);
@@ -279,38 +273,6 @@ impl SnapshotWriter {
     /// Whether files are being sent to replicas.
     pub fn is_sending(&self) -> bool {
         !self.sends.is_empty()
-    }
-}
-
-/// Closes the child's copies of all sockets. Otherwise, ports and connections that the parent closes would stay open.
-fn close_sockets() {
-    /// The standard files can be sockets of a supervisor.
-    const FIRST: RawFd = 3;
-    /// The number of descriptors that are tried if the system does not list them.
-    const TRIED: RawFd = 65_536;
-    let open: Vec<RawFd> = match std::fs::read_dir("/proc/self/fd") {
-        Ok(entries) => entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect(),
-        Err(_) => (FIRST..TRIED).collect(),
-    };
-    for descriptor in open.into_iter().filter(|&descriptor| descriptor >= FIRST) {
-        // SAFETY: zeros are a valid `stat`, and a descriptor that is not open only causes an error. The child uses no socket, and
-        // runs no destructors.
-        unsafe {
-            let mut facts: libc::stat = std::mem::zeroed();
-            if libc::fstat(descriptor, &raw mut facts) == 0 && facts.st_mode & libc::S_IFMT == libc::S_IFSOCK
-            {
-                libc::close(descriptor);
-            }
-        }
-    }
-}
-
-/// Ends this process when its parent ends. Otherwise, it would replace the file of the next server later.
-fn end_with(parent: Option<Pid>) {
-    let _ = set_parent_process_death_signal(Some(Signal::KILL));
-    // The parent may have ended before.
-    if getppid() != parent {
-        exit_at_once(1);
     }
 }
 
@@ -470,16 +432,4 @@ fn finish(disk: &dyn Disk, child: Child, status: Option<WaitStatus>, file_name: 
     }
     let reason = String::from_utf8_lossy(&child.reason).into_owned();
     Err(if reason.is_empty() { "the child failed".to_owned() } else { reason })
-}
-
-/// Ends the process immediately, without running any other code.
-pub fn exit_at_once(code: i32) -> ! {
-    // SAFETY: the call does not return.
-    unsafe { libc::_exit(code) }
-}
-
-/// Sends a signal to this process itself.
-pub fn raise(signal: i32) {
-    // SAFETY: the call has no pointer arguments.
-    unsafe { libc::raise(signal) };
 }

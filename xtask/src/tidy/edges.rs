@@ -54,11 +54,13 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     shell("tls", &[]),
-    shell("event-loop", &["state-machine", "protocol", "acl", "config", "server-core", "tls"]),
+    shell("system", &[]),
+    shell("event-loop", &["state-machine", "protocol", "acl", "config", "server-core", "tls", "system"]),
     shell(
         "transport",
         &[
             "event-loop",
+            "system",
             "tls",
             "state-machine",
             "protocol",
@@ -118,6 +120,7 @@ const LAYERS: &[Layer] = &[
         "shoal",
         &[
             "event-loop",
+            "system",
             "tls",
             "state-machine",
             "protocol",
@@ -149,6 +152,7 @@ const LAYERS: &[Layer] = &[
         "crash",
         &[
             "event-loop",
+            "system",
             "tls",
             "state-machine",
             "protocol",

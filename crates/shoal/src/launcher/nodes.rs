@@ -64,7 +64,7 @@ pub(super) fn restore_pid_files(directory: &DataDirectory, plan: &Plan) {
 }
 
 fn confirmed(directory: &DataDirectory, port: u16, process: i32) -> Option<i32> {
-    let works_in = fs::read_link(format!("/proc/{process}/cwd")).ok()?;
+    let works_in = shoal_system::working_directory(process)?;
     (works_in == directory.node_path(port).canonicalize().ok()?).then_some(process)
 }
 

@@ -5,7 +5,9 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use super::Failure;
-use crate::process::signals::Signals;
+use shoal_system::signals::Signals;
+
+const STANDARD_OUTPUT: i32 = 1;
 
 /// The progress display on the standard error. On a terminal, one line changes. Elsewhere, each phase prints one line.
 #[derive(Debug)]
@@ -55,10 +57,12 @@ pub(super) struct Interrupt {
 
 impl Interrupt {
     pub(super) fn install() -> Result<Self, Failure> {
-        let installed = Signals::install().and_then(|(signals, wakes)| {
-            wakes.set_nonblocking(false)?;
-            Ok(Self { signals, wakes })
-        });
+        let installed =
+            Signals::install(|text| shoal_system::write_descriptor(STANDARD_OUTPUT, text.as_bytes()))
+                .and_then(|(signals, wakes)| {
+                    wakes.set_nonblocking(false)?;
+                    Ok(Self { signals, wakes })
+                });
         installed.map_err(|error| Failure::new(format!("cannot take over the signals: {error}")))
     }
 

@@ -7,12 +7,10 @@
 #![allow(unsafe_code, reason = "handlers of fatal signals")]
 
 use std::backtrace::Backtrace;
-use std::ffi::CString;
 use std::fmt::Write;
-use std::io;
 use std::panic::PanicHookInfo;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use shoal_config::REDIS_VERSION;
 
@@ -75,28 +73,6 @@ pub fn set_signals_reported(is_enabled: bool) {
     }
 }
 
-/// Installs a handler that ends the process immediately when SIGINT arrives while the server is stopping.
-///
-/// # Errors
-/// The operating system's.
-pub fn exit_on_second_interrupt(is_stopping: &Arc<AtomicBool>) -> io::Result<()> {
-    let is_stopping = Arc::clone(is_stopping);
-    // The temporary file of a running save, in the working directory.
-    let temporary = CString::new(format!("temp-{}.rdb", std::process::id())).unwrap_or_default();
-    let insist = move || {
-        if is_stopping.load(Ordering::SeqCst) {
-            logging::write_from_signal("You insist... exiting now.\n");
-            // SAFETY: the name ends with a NUL byte, and lives as long as the handler.
-            unsafe { libc::unlink(temporary.as_ptr()) };
-            super::system::exit_immediately(1);
-        }
-    };
-    // SAFETY: the handler reads a flag and then makes three system calls. The last call ends the process, so the handler does
-    // not return into the interrupted code.
-    unsafe { signal_hook::low_level::register(libc::SIGINT, insist) }?;
-    Ok(())
-}
-
 extern "C" fn on_signal(signal: libc::c_int, info: *mut libc::siginfo_t, _context: *mut libc::c_void) {
     // SAFETY: SA_SIGINFO guarantees a valid `info`, and `alarm` takes an integer. The signal and its code determine the valid
     // member of the union.
@@ -127,7 +103,7 @@ fn report_panic(info: &PanicHookInfo<'_>) {
          continue\nGuru Meditation: {message} #{location} (thread {thread})\n------------------------------------------------"
     ));
     if EXITS_ON_PANIC.load(Ordering::Relaxed) {
-        super::system::exit_immediately(1);
+        shoal_system::exit_immediately(1);
     }
     die_by(libc::SIGABRT);
 }
@@ -167,7 +143,7 @@ fn die_by(signal: libc::c_int) -> ! {
         // Another thread may receive the signal. The signal ends the whole process in any case.
         libc::pause();
     }
-    super::system::exit_immediately(1)
+    shoal_system::exit_immediately(1)
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use std::io::{self, BufRead, BufReader, PipeReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::system::{self, Fork};
 use crate::log_line;
+use shoal_system::Fork;
 
 /// The default path of the file with the process id, for servers in the background.
 pub const DEFAULT_PID_FILE: &str = "/var/run/redis.pid";
@@ -27,10 +27,10 @@ static IS_AWAITED: AtomicBool = AtomicBool::new(false);
 /// The system cannot create a process. The caller is still in the foreground then.
 pub fn detach() -> io::Result<()> {
     let (reader, writer) = io::pipe()?;
-    match system::fork()? {
+    match shoal_system::fork()? {
         Fork::Parent { .. } => {
             drop(writer);
-            system::exit_immediately(await_start(reader))
+            shoal_system::exit_immediately(await_start(reader))
         }
         Fork::Child => {
             // This fails only if the process already leads a process group, which is harmless.

@@ -4,7 +4,6 @@
 //! (sd_notify(3)). A name that begins with `@` is in the abstract namespace.
 
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use shoal_config::Supervised;
@@ -124,7 +123,7 @@ impl Supervisor {
 
 fn send_datagram(address: &str, message: &str) -> io::Result<()> {
     let address = match address.strip_prefix('@') {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => shoal_system::abstract_socket(name)?,
         None => SocketAddr::from_pathname(address)?,
     };
     let socket = UnixDatagram::unbound()?;
@@ -140,7 +139,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (name, path) = (format!("shoal-notify-{}", std::process::id()), directory.path().join("notify"));
         let by_path = UnixDatagram::bind(&path).unwrap();
-        let by_name = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+        let by_name = UnixDatagram::bind_addr(&shoal_system::abstract_socket(&name).unwrap()).unwrap();
         for (socket, address) in
             [(by_path, path.to_str().unwrap().to_string()), (by_name, format!("@{name}"))]
         {

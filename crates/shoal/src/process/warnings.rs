@@ -1,6 +1,6 @@
 //! Warnings about system settings at the start, and `--check-system`.
 
-use std::fs;
+use shoal_system::facts::{backlog_max, huge_pages_are_forced, overcommit_is_off};
 
 use crate::log_line;
 
@@ -19,7 +19,7 @@ pub fn warn_of_memory_settings(disable_thp: bool) {
     if overcommit_is_off() {
         log_line!(Warning, "WARNING {OVERCOMMIT}");
     }
-    let is_switched_off = disable_thp && rustix::thread::disable_transparent_huge_pages(true).is_ok();
+    let is_switched_off = disable_thp && shoal_system::disable_huge_pages();
     if huge_pages_are_forced() && !is_switched_off {
         log_line!(Warning, "WARNING {HUGE_PAGES}");
     }
@@ -27,8 +27,7 @@ pub fn warn_of_memory_settings(disable_thp: bool) {
 
 /// Logs a warning if the kernel queues fewer connections than `tcp_backlog`.
 pub fn warn_of_backlog(tcp_backlog: u32) {
-    let somaxconn = read("/proc/sys/net/core/somaxconn").and_then(|text| text.parse::<u32>().ok());
-    if let Some(somaxconn @ 1..) = somaxconn
+    if let Some(somaxconn @ 1..) = backlog_max()
         && somaxconn < tcp_backlog
     {
         log_line!(
@@ -63,16 +62,4 @@ pub fn check_system() -> (String, bool) {
         });
     }
     (report, checks.iter().all(|(_, is_bad, _)| !is_bad))
-}
-
-fn overcommit_is_off() -> bool {
-    read("/proc/sys/vm/overcommit_memory").is_some_and(|mode| mode != "1")
-}
-
-fn huge_pages_are_forced() -> bool {
-    read("/sys/kernel/mm/transparent_hugepage/enabled").is_some_and(|modes| modes.contains("[always]"))
-}
-
-fn read(path: &str) -> Option<String> {
-    fs::read_to_string(path).ok().map(|text| text.trim().to_string())
 }

@@ -2,8 +2,8 @@
 //!
 //! The configured name is a link to the present file: `x.log` to `x.20261219.log`. The log follows its name by itself.
 
-use crate::process::system::{LocalTime, local_time};
 use shoal_proxy::config::predixy::Rotation;
+use shoal_system::{LocalTime, local_time};
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::symlink;

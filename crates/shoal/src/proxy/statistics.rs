@@ -4,7 +4,6 @@ use super::options::VERSION;
 use super::pools::SharedOrders;
 use super::worker::{Order, Orders};
 use crate::metrics::port;
-use crate::process::system;
 use serde_json::{Map, Value, json};
 use shoal_event_loop::error_text;
 use shoal_proxy::server::{PoolReport, ServerReport};
@@ -45,7 +44,7 @@ fn line(reports: &[PoolReport], uptime: Duration) -> String {
     let mut fields = Map::new();
     let mut add = |name: &str, value: Value| fields.insert(name.to_owned(), value);
     add("service", json!("nutcracker"));
-    add("source", json!(system::host_name()));
+    add("source", json!(shoal_system::host_name()));
     add("version", json!(VERSION));
     add("uptime", json!(uptime.as_secs()));
     add("timestamp", json!(unix_time.as_secs()));

@@ -2,13 +2,14 @@
 
 use crate::allocator::used_bytes;
 use crate::log_line;
-use crate::process::system::{highest_resident_bytes, local_time};
 use crate::program::{ProcessLog, Seeds};
-use shoal_event_loop::{Clock, Listeners, Log, Sockets, WAKER, cpu_times_us, error_text};
+use shoal_event_loop::{Clock, Listeners, Log, Sockets, WAKER, error_text};
 use shoal_proxy::config::{Address, Layout, Listen, PoolConfig, ServersConfig};
 use shoal_proxy::server::{Action, LinkId, PoolReport, ProcessReport, ProxyServer};
 use shoal_server_core::{Committed, CoreHost, Io, LogLevel, ServerIdentity, Turn, run_turn};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_system::facts::highest_resident_bytes;
+use shoal_system::{cpu_times_us, local_time};
 use shoal_tls::SharedTls;
 use std::io;
 use std::sync::Arc;

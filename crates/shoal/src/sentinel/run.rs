@@ -6,19 +6,19 @@ use crate::certificates::Certificates;
 use crate::log_line;
 use crate::logging;
 use crate::metrics;
-use crate::process::signals::Signals as ProcessSignals;
 use crate::program::{ProcessLog, Seeds, fill_random, identity, listen};
 use crate::server::startup::Prepared;
 use shoal_event_loop::error_text;
 use shoal_event_loop::{
     Clock, CrashView, Describe, Log, Questions, Resolver, ServerState, SignalRequests, Signals, Sockets,
-    cpu_times_us, describe_crash, questions,
+    describe_crash, questions,
 };
 use shoal_sentinel::{Action, ConnectionId, ScriptEnd, SentinelHost, SentinelServer};
 use shoal_server_core::ClientService;
 use shoal_server_core::{AclHost, Committed, CoreHost, Io, LogLevel, ShutdownRequest, Turn, run_turn};
 use shoal_state_machine::{Monotonic, Now, Rng};
-use shoal_transport::SharedDisk;
+use shoal_system::disk::SharedDisk;
+use shoal_system::signals::Signals as ProcessSignals;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -67,9 +67,9 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Process, String> 
     let listeners = listen(&config, certificates.security())?;
     let clock = Clock::new();
     crate::process::crash::set_describe(describe_crash);
-    crate::process::system::keep_files_from_children();
-    let (signals, wakes) =
-        ProcessSignals::install().map_err(|error| format!("Can't take over the signals: {error}"))?;
+    shoal_system::keep_files_from_children();
+    let (signals, wakes) = ProcessSignals::install(crate::logging::write_from_signal)
+        .map_err(|error| format!("Can't take over the signals: {error}"))?;
     let identity = identity(&config, prepared, &listeners, seeds.number(4));
     prepared.announce();
     log_line!(Notice, "Sentinel ID is {}", state.settings.id);
@@ -193,11 +193,11 @@ impl SentinelHost for ProcessHost {
     }
 
     fn cpu_times_us(&mut self) -> [[u64; 3]; 2] {
-        cpu_times_us()
+        shoal_system::cpu_times_us()
     }
 
     fn local_time(&self, unix_s: u64) -> String {
-        crate::process::system::long_time(unix_s)
+        shoal_system::long_time(unix_s)
     }
 
     fn set_log_level(&mut self, level: LogLevel) {

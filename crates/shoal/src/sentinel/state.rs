@@ -4,7 +4,7 @@ use rustix::fs::Access;
 use shoal_config::{Config, LoadError};
 use shoal_event_loop::error_text;
 use shoal_sentinel::{Settings, State, file};
-use shoal_transport::{SharedDisk, disk};
+use shoal_system::disk::{self, SharedDisk};
 use std::fs::OpenOptions;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};

@@ -5,7 +5,6 @@
 //!
 //! The system releases a lock when the process ends, and a forked child does not inherit it.
 
-use crate::process::system;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use shoal_config::Config;
 use std::fs::{File, OpenOptions};
@@ -70,7 +69,7 @@ impl DataLocks {
         names
             .map(|entry| entry.path())
             .filter(|path| !own.contains(&path.as_path()))
-            .any(|path| File::open(path).is_ok_and(|file| system::is_locked(&file)))
+            .any(|path| File::open(path).is_ok_and(|file| shoal_system::is_locked(&file)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Removes the temporary files of servers that were killed while they wrote a file.
 //!
-//! The names contain the number of the process, see `temporary_beside` and `temporary_of` in `crates/transport/src`. Files of
+//! The names contain the number of the process, see `temporary_beside` in `system` and `temporary_of` in `transport`. Files of
 //! running processes stay. If another server uses the directory, all files stay, because it can run in another container, where
 //! processes have other numbers.
 
@@ -8,6 +8,7 @@ use crate::log_line;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use shoal_config::Config;
+use shoal_system::facts;
 use shoal_transport::SharedDisk;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -72,10 +73,9 @@ fn number(text: &str) -> Option<u32> {
 /// Whether the process is not running. In a container, an earlier process often had the number of this one, or of one of its
 /// threads.
 fn has_ended(process: u32) -> bool {
-    let is_own = process == std::process::id() || Path::new(&format!("/proc/self/task/{process}")).exists();
+    let is_own = process == std::process::id() || facts::is_own_thread(process);
     // A killed process keeps its number until its parent collects it. In many containers, no process does that for orphans.
-    let is_zombie =
-        fs::read_to_string(format!("/proc/{process}/status")).is_ok_and(|text| text.contains("\nState:\tZ"));
+    let is_zombie = facts::is_zombie(process);
     let process = i32::try_from(process).ok().and_then(Pid::from_raw);
     is_own || is_zombie || process.is_some_and(|process| test_kill_process(process) == Err(Errno::SRCH))
 }

@@ -5,7 +5,6 @@ use crate::check;
 use crate::log_line;
 use crate::logging;
 use crate::metrics;
-use crate::process::signals::{Signals, StopSignal};
 use crate::process::title;
 use crate::program::{ProcessLog, Seeds, identity, listen};
 use crate::server::data_lock::DataLocks;
@@ -17,6 +16,7 @@ use shoal_config::{Config, Mode, Reconfigure, Reconfigured, ShutdownOptions};
 use shoal_event_loop::error_text;
 use shoal_event_loop::{Clock, Listeners, SignalRequests, TakeSignals, describe_crash};
 use shoal_node::{Node, NodeSettings, ShutdownRequest};
+use shoal_system::signals::{Signals, StopSignal};
 use shoal_transport::nodes_file;
 use shoal_transport::{BusSettings, LoadFailure, Server, ServerSettings, SharedDisk, StopReason};
 use std::fs;
@@ -88,8 +88,8 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Server, String> {
     let seeds = Seeds::draw().map_err(|error| format!("Cannot read random numbers: {error}"))?;
     let clock = Clock::new();
     crate::process::crash::set_describe(describe_crash);
-    let (signals, wakes) =
-        Signals::install().map_err(|error| format!("Can't take over the signals: {error}"))?;
+    let (signals, wakes) = Signals::install(crate::logging::write_from_signal)
+        .map_err(|error| format!("Can't take over the signals: {error}"))?;
     let certificates = Certificates::load(&config).map_err(|reason| {
         log_line!(Warning, "{reason}");
         "Failed to configure TLS. Check logs for more info."

@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::{env, fs, io};
 
 use shoal_event_loop::error_text;
+use shoal_system::facts;
 use shoal_transport::{SharedDisk, SystemDisk};
 
 use shoal_config::{
@@ -378,24 +379,22 @@ fn configure_log(config: &Config) -> io::Result<()> {
 /// Sets the out-of-memory score of the process as `oom-score-adj` requires. Must be called again after a change of the role
 /// or the directive. `no` restores the original score if the server has changed it.
 pub fn set_oom_score(config: &Config) {
-    const PATH: &str = "/proc/self/oom_score_adj";
     static FOUND: Mutex<Option<i32>> = Mutex::new(None);
     let Ok(mut found) = FOUND.lock() else { return };
     let values = config.oom_score_adj_values;
     let value: i32 = if config.replica_of.0.is_some() { values.replica } else { values.primary }.into();
-    let read = || fs::read_to_string(PATH).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
     let score = match config.oom_score_adj {
         OomScoreAdjust::No => match found.take() {
             Some(score) => score,
             None => return,
         },
-        OomScoreAdjust::Relative => found.get_or_insert_with(read).saturating_add(value),
+        OomScoreAdjust::Relative => found.get_or_insert_with(facts::oom_score).saturating_add(value),
         OomScoreAdjust::Absolute => {
-            found.get_or_insert_with(read);
+            found.get_or_insert_with(facts::oom_score);
             value
         }
     };
-    if let Err(error) = fs::write(PATH, score.clamp(-1000, 1000).to_string()) {
+    if let Err(error) = facts::set_oom_score(score) {
         log_line!(Warning, "Unable to write oom_score_adj: {}", error_text(&error));
     }
 }

@@ -1,15 +1,10 @@
 //! Safe functions for calls to the C library that neither the standard library nor `rustix` offers.
 #![allow(unsafe_code, reason = "these system calls have no safe alternative")]
 
-use std::ffi::CString;
+use crate::own;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::sync::OnceLock;
-
-use shoal_config::SyslogFacility;
-
-use crate::logging::Level;
+use std::os::fd::{AsRawFd, RawFd};
 
 /// A point in time on the wall clock of this machine.
 #[derive(Debug, Clone, Copy, Default)]
@@ -51,14 +46,6 @@ pub fn local_time(seconds: u64) -> LocalTime {
     }
 }
 
-/// The most memory that the process has had in RAM.
-pub fn highest_resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kilobytes = line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
-    kilobytes.unwrap_or(0) * 1024
-}
-
 /// The names of the months in the log.
 pub const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
@@ -72,37 +59,6 @@ pub fn long_time(unix_s: u64) -> String {
         "{day} {month} {:2} {:02}:{:02}:{:02} {}",
         time.day, time.hour, time.minute, time.second, time.year
     )
-}
-
-/// Opens the connection to syslog. Only the first call sets the name, because syslog keeps the pointer to it.
-pub fn open_syslog(ident: &str, facility: SyslogFacility) {
-    static IDENT: OnceLock<CString> = OnceLock::new();
-    let facility = match facility {
-        SyslogFacility::User => libc::LOG_USER,
-        SyslogFacility::Local0 => libc::LOG_LOCAL0,
-        SyslogFacility::Local1 => libc::LOG_LOCAL1,
-        SyslogFacility::Local2 => libc::LOG_LOCAL2,
-        SyslogFacility::Local3 => libc::LOG_LOCAL3,
-        SyslogFacility::Local4 => libc::LOG_LOCAL4,
-        SyslogFacility::Local5 => libc::LOG_LOCAL5,
-        SyslogFacility::Local6 => libc::LOG_LOCAL6,
-        SyslogFacility::Local7 => libc::LOG_LOCAL7,
-    };
-    let ident = IDENT.get_or_init(|| CString::new(ident.replace('\0', "")).unwrap_or_default());
-    // SAFETY: the name is in a static variable, so it lives as long as syslog may use it.
-    unsafe { libc::openlog(ident.as_ptr(), libc::LOG_PID | libc::LOG_NDELAY | libc::LOG_NOWAIT, facility) }
-}
-
-pub fn write_syslog(level: Level, message: &str) {
-    let priority = match level {
-        Level::Debug => libc::LOG_DEBUG,
-        Level::Verbose => libc::LOG_INFO,
-        Level::Notice => libc::LOG_NOTICE,
-        Level::Warning => libc::LOG_WARNING,
-    };
-    let Ok(message) = CString::new(message.replace('\0', "")) else { return };
-    // SAFETY: both strings end with a NUL byte, and the format takes exactly one argument.
-    unsafe { libc::syslog(priority, c"%s".as_ptr(), message.as_ptr()) }
 }
 
 /// The two processes after a fork.
@@ -141,14 +97,6 @@ pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Closes all open files in the programs that this process will start, except the standard files. Files that it has opened
-/// itself are closed anyway, but not those that it got from the program that started it.
-pub fn keep_files_from_children() {
-    const FIRST: libc::c_uint = 3;
-    // SAFETY: the call only sets a flag of the descriptors. Systems that do not know it return an error.
-    unsafe { libc::syscall(libc::SYS_close_range, FIRST, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) };
-}
-
 /// Ends the process immediately, without destructors and exit handlers.
 pub fn exit_immediately(code: i32) -> ! {
     // SAFETY: the call ends the process and uses no memory.
@@ -171,4 +119,66 @@ pub fn is_locked(file: &File) -> bool {
         (libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut found), found)
     };
     result == 0 && found.l_type != libc::F_UNLCK as libc::c_short
+}
+
+/// Sends a signal to this process itself.
+pub fn raise(signal: i32) {
+    // SAFETY: the call has no pointer arguments.
+    unsafe { libc::raise(signal) };
+}
+
+/// Closes a forked child's copies of all sockets. Otherwise, ports and connections that the parent closes would stay open.
+pub fn close_sockets() {
+    for descriptor in descriptors() {
+        // SAFETY: zeros are a valid `stat`, and a descriptor that is not open only causes an error. The child uses no socket, and
+        // runs no destructors.
+        unsafe {
+            let mut facts: libc::stat = std::mem::zeroed();
+            if libc::fstat(descriptor, &raw mut facts) == 0 && facts.st_mode & libc::S_IFMT == libc::S_IFSOCK
+            {
+                libc::close(descriptor);
+            }
+        }
+    }
+}
+
+/// The descriptors that may be open, except the standard files.
+pub(crate) fn descriptors() -> impl Iterator<Item = RawFd> {
+    /// The standard files can be sockets of a supervisor.
+    const FIRST: RawFd = 3;
+    /// The number of descriptors that are tried if the system does not list them.
+    const TRIED: RawFd = 65_536;
+    let open: Vec<RawFd> = match std::fs::read_dir("/proc/self/fd") {
+        Ok(entries) => entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect(),
+        Err(_) => (FIRST..TRIED).collect(),
+    };
+    open.into_iter().filter(|&descriptor| descriptor >= FIRST)
+}
+
+/// Ends this process when its parent ends. Otherwise, the child of a snapshot would replace the file of the next server later. Other
+/// systems than Linux notice only a parent that has already ended.
+pub fn end_with(parent: u32) {
+    own::die_with_parent();
+    if std::os::unix::process::parent_id() != parent {
+        exit_immediately(1);
+    }
+}
+
+/// The CPU time in microseconds, in kernel mode and in user mode: of the process, its finished children, and this thread. Other
+/// systems than Linux give the time of the process for the thread.
+pub fn cpu_times_us() -> [[u64; 3]; 2] {
+    let times = [libc::RUSAGE_SELF, libc::RUSAGE_CHILDREN, own::RUSAGE_THREAD].map(processor_time);
+    [times.map(|(system_us, _)| system_us), times.map(|(_, user_us)| user_us)]
+}
+
+/// Time in the kernel and in user mode, in microseconds.
+fn processor_time(who: i32) -> (u64, u64) {
+    let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
+    // SAFETY: the structure is large enough. It is zeroed, so it is initialised even if the call fails.
+    let usage = unsafe {
+        libc::getrusage(who, usage.as_mut_ptr());
+        usage.assume_init()
+    };
+    let micros = |time: libc::timeval| time.tv_sec as u64 * 1_000_000 + time.tv_usec as u64;
+    (micros(usage.ru_stime), micros(usage.ru_utime))
 }

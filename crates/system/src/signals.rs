@@ -3,7 +3,9 @@
 //! SIGTERM, SIGINT and SIGQUIT request a clean stop. SIGHUP requests that the server opens the log file again, and loads
 //! its certificates again. SIGPIPE is ignored. A second SIGINT while the server is stopping ends it immediately. Every signal also
 //! makes a socket readable, which wakes up the event loop.
+#![allow(unsafe_code, reason = "a signal handler that ends the process")]
 
+use std::ffi::CString;
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -44,11 +46,12 @@ pub struct Signals {
 
 impl Signals {
     /// Installs the signal handlers. The returned socket becomes readable after every signal. The event loop then empties the
-    /// socket and calls [`Self::take_stop`] and [`Self::take_hangup`].
+    /// socket and calls [`Self::take_stop`] and [`Self::take_hangup`]. `say` writes the last words after a second SIGINT, and
+    /// must be safe in a signal handler.
     ///
     /// # Errors
     /// The operating system's.
-    pub fn install() -> io::Result<(Self, UnixStream)> {
+    pub fn install(say: fn(&'static str)) -> io::Result<(Self, UnixStream)> {
         let (wakes, waker) = UnixStream::pair()?;
         wakes.set_nonblocking(true)?;
         waker.set_nonblocking(true)?;
@@ -60,7 +63,7 @@ impl Signals {
         };
         // The order is important. The first SIGINT must find the flag unset, and the socket must wake the event loop after the
         // flags are set.
-        super::crash::exit_on_second_interrupt(&is_stopping)?;
+        exit_on_second_interrupt(&is_stopping, say)?;
         for signal in [SIGINT, SIGTERM, SIGQUIT] {
             flag::register(signal, Arc::clone(&is_stopping))?;
             flag::register_usize(signal, Arc::clone(&signals.stop), usize::try_from(signal).unwrap_or(0))?;
@@ -93,6 +96,25 @@ impl Signals {
     }
 }
 
+/// Installs a handler that ends the process immediately when SIGINT arrives while the server is stopping.
+fn exit_on_second_interrupt(is_stopping: &Arc<AtomicBool>, say: fn(&'static str)) -> io::Result<()> {
+    let is_stopping = Arc::clone(is_stopping);
+    // The temporary file of a running save, in the working directory.
+    let temporary = CString::new(format!("temp-{}.rdb", std::process::id())).unwrap_or_default();
+    let insist = move || {
+        if is_stopping.load(Ordering::SeqCst) {
+            say("You insist... exiting now.\n");
+            // SAFETY: the name ends with a NUL byte, and lives as long as the handler.
+            unsafe { libc::unlink(temporary.as_ptr()) };
+            crate::exit_immediately(1);
+        }
+    };
+    // SAFETY: the handler reads a flag and then makes three system calls. The last call ends the process, so the handler does
+    // not return into the interrupted code.
+    unsafe { signal_hook::low_level::register(libc::SIGINT, insist) }?;
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,7 +122,7 @@ mod tests {
 
     #[test]
     fn signals_raise_flags_and_wake_the_loop() {
-        let (signals, mut wakes) = Signals::install().unwrap();
+        let (signals, mut wakes) = Signals::install(|_| ()).unwrap();
         assert_eq!(signals.take_stop(), None);
         assert!(!signals.take_hangup());
         for (number, expected) in [(SIGQUIT, StopSignal::Quit), (SIGTERM, StopSignal::Terminate)] {

@@ -1,0 +1,22 @@
+//! The disk, signals, and the calls and files that only some systems have.
+//!
+//! Each function that needs Linux has a fallback, which its comment names.
+
+mod calls;
+pub mod disk;
+pub mod facts;
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(not(target_os = "linux"))]
+mod portable;
+pub mod signals;
+pub mod title;
+
+pub use calls::*;
+#[cfg(target_os = "linux")]
+use linux as own;
+pub use own::{
+    abstract_socket, disable_huge_pages, give_way, keep_files_from_children, thread_id, working_directory,
+};
+#[cfg(not(target_os = "linux"))]
+use portable as own;

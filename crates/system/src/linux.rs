@@ -1,0 +1,69 @@
+//! The calls that only Linux has. `portable.rs` has the same functions for other systems.
+
+#![allow(unsafe_code, reason = "no library sets time slices or marks all descriptors")]
+
+use std::io;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub(crate) use libc::RUSAGE_THREAD;
+
+/// The reduction of the priority (nice value). If there are too few processors, the server runs first.
+const NICENESS: i32 = 5;
+/// The maximum nice value of the system.
+const NICENESS_MAX: i32 = 19;
+/// The time slice. Linux supports time slices from version 6.12 on. A thread with a shorter slice then runs as soon as it wakes
+/// up, and not at the next clock tick. The server's main thread is such a thread when a request arrives.
+const TURN: Duration = Duration::from_millis(10);
+
+/// Lowers the priority of this thread. If this fails, the work still gets done.
+pub fn give_way() {
+    let size = size_of::<libc::sched_attr>();
+    // SAFETY: the structure is plain data for which zeros are valid. The system writes at most `size` bytes into it, and
+    // changes the priority of this thread only.
+    unsafe {
+        let mut attributes: libc::sched_attr = std::mem::zeroed();
+        if libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size, 0) == 0 {
+            attributes.sched_nice = attributes.sched_nice.saturating_add(NICENESS).min(NICENESS_MAX);
+            attributes.sched_runtime = u64::try_from(TURN.as_nanos()).unwrap_or(0);
+            libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0);
+        }
+    }
+}
+
+/// Closes all open files in the programs that this process will start, except the standard files. Files that it has opened
+/// itself are closed anyway, but not those that it got from the program that started it.
+pub fn keep_files_from_children() {
+    const FIRST: libc::c_uint = 3;
+    // SAFETY: the call only sets a flag of the descriptors. Systems that do not know it return an error.
+    unsafe { libc::syscall(libc::SYS_close_range, FIRST, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) };
+}
+
+/// A number that no other thread has. A signal handler may ask for it.
+pub fn thread_id() -> usize {
+    rustix::thread::gettid().as_raw_nonzero().get() as usize
+}
+
+/// Returns false if this process may still get transparent huge pages.
+pub fn disable_huge_pages() -> bool {
+    rustix::thread::disable_transparent_huge_pages(true).is_ok()
+}
+
+/// The address of a Unix socket that has a name, but no file.
+///
+/// # Errors
+/// The name is too long, or the system has no such sockets.
+pub fn abstract_socket(name: &str) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
+}
+
+/// `None` if the process has ended, or belongs to another user.
+pub fn working_directory(process: i32) -> Option<PathBuf> {
+    std::fs::read_link(format!("/proc/{process}/cwd")).ok()
+}
+
+pub(crate) fn die_with_parent() {
+    let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+}
