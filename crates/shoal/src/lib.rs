@@ -1,9 +1,8 @@
-//! The programs of the `shoal` binary, such as the server and the launcher, and the names that start them.
+//! The programs of the `shoal` binary, such as the server and the proxy, and the names that start them.
 
 pub mod allocator;
 pub mod certificates;
 pub mod check;
-pub mod launcher;
 pub mod links;
 pub mod logging;
 pub mod metrics;

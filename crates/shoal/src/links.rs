@@ -7,7 +7,6 @@ use std::path::Path;
 
 use crate::check::aof::check_aof_main;
 use crate::check::rdb::check_rdb_main;
-use crate::launcher;
 use crate::proxy::{predixy_main, proxy_main};
 use crate::sentinel::sentinel_main;
 use crate::server::startup::server_main;
@@ -147,10 +146,10 @@ fn start(program: Program, invoked: &str, arguments: Vec<OsString>) -> i32 {
     match program {
         Program::Server => server_main(invoked, arguments),
         Program::Sentinel => sentinel_main(invoked, arguments),
-        Program::Up => launcher::up_main(arguments),
-        Program::Down => launcher::down_main(arguments),
-        Program::Status => launcher::status_main(arguments),
-        Program::CreateCluster => launcher::create_cluster_main(arguments),
+        Program::Up => shoal_launcher::up_main(arguments),
+        Program::Down => shoal_launcher::down_main(arguments),
+        Program::Status => shoal_launcher::status_main(arguments),
+        Program::CreateCluster => shoal_launcher::create_cluster_main(arguments),
         Program::InstallLinks => install_links(&arguments),
         Program::Cli => shoal_cli::cli_main(arguments),
         Program::Trib => shoal_cli::trib_main(arguments),
@@ -232,7 +231,7 @@ fn write_script(directory: &Path, target: &Path) -> Result<String, String> {
     if is_link {
         let _ = std::fs::remove_file(&path);
     }
-    let text = launcher::create_cluster_script(target.parent().unwrap_or(Path::new(".")));
+    let text = shoal_launcher::create_cluster_script(target.parent().unwrap_or(Path::new(".")));
     let written = std::fs::write(&path, text)
         .and_then(|()| std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)));
     written.map(|()| format!("{shown}\n")).map_err(|error| format!("shoal: cannot write {shown}: {error}\n"))

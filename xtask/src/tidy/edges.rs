@@ -97,6 +97,8 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     shell("cli", &["protocol", "client", "formats", "tls"]),
+    // Of `cluster`, it uses only the reader of nodes.conf.
+    shell("launcher", &["state-machine", "protocol", "formats", "cluster", "system", "tls", "client", "cli"]),
     shell(
         "simulator",
         &[
@@ -139,6 +141,7 @@ const LAYERS: &[Layer] = &[
             "transport",
             "client",
             "cli",
+            "launcher",
         ],
     ),
     shell("client", &["protocol", "tls"]),
@@ -171,6 +174,7 @@ const LAYERS: &[Layer] = &[
             "node",
             "transport",
             "cli",
+            "launcher",
             "shoal",
             "harness",
         ],
