@@ -320,14 +320,20 @@ mod tests {
     #[test]
     fn several_change_together_or_not_at_all() {
         let mut config = Config::default();
-        let change = config.set(&["maxmemory", "1mb", "loglevel", "notice", "port", "1", "bind", "::1"], PLAIN).unwrap();
+        let change = config
+            .set(&["maxmemory", "1mb", "loglevel", "notice", "port", "1", "bind", "::1"], PLAIN)
+            .unwrap();
         let expected = [
             (Consequence::addresses, "bind"),
             (Consequence::tcp_port, "port"),
             (Consequence::shown_listeners, "port"),
             (Consequence::memory_limit, "maxmemory"),
         ];
-        assert_eq!(Vec::from_iter(change.consequences.clone()), expected, "each once, and none for an unchanged value");
+        assert_eq!(
+            Vec::from_iter(change.consequences.clone()),
+            expected,
+            "each once, and none for an unchanged value"
+        );
         config.restore(&change);
         assert_eq!(config, Config::default());
         assert!(config.set(&["timeout", "5", "maxmemory", "x"], PLAIN).is_err());

@@ -77,7 +77,16 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     /// Names of Valkey 8 for directives of Redis.
-    const NEWER_NAMES: &[&str] = &["aof-rewrite-cpulist", "bgsave-cpulist", "bio-cpulist", "commandlog-execution-slower-than", "commandlog-slow-execution-max-len", "primaryauth", "primaryuser", "server-cpulist"];
+    const NEWER_NAMES: &[&str] = &[
+        "aof-rewrite-cpulist",
+        "bgsave-cpulist",
+        "bio-cpulist",
+        "commandlog-execution-slower-than",
+        "commandlog-slow-execution-max-len",
+        "primaryauth",
+        "primaryuser",
+        "server-cpulist",
+    ];
 
     /// The output of `CONFIG GET *` from Redis 7.2.4, started without a configuration file.
     fn reference() -> BTreeMap<String, String> {

@@ -2,8 +2,8 @@
 //! time.
 
 use crate::base::Base;
-use shoal_protocol::command::Properties;
 use shoal_protocol::RequestReader;
+use shoal_protocol::command::Properties;
 use shoal_protocol::request::UpcomingWords;
 use shoal_server_core::{Handle, Session};
 use shoal_store::prefetch::{self, REQUESTS_MAX as PREFETCHED_REQUESTS, is_idle_after, is_worth_it};

@@ -5,7 +5,7 @@ use crate::change_log::FailedEffect;
 use crate::host::Host;
 use shoal_protocol::command::Properties;
 use shoal_protocol::command::{Flags, fold_short};
-use shoal_protocol::{Command, CommandId, ErrorReply, Request};
+use shoal_protocol::{Command, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Names, Session};
 
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use crate::limits::UNCHECKED_OUTPUT_BYTES;
 use crate::session::{Close, ReplyMode, Session};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::reply::Mark;
-use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request};
+use shoal_protocol::{Command, ErrorReply, Outcome, Request};
 use shoal_state_machine::Now;
 
 impl ClientCore {

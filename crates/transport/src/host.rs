@@ -10,7 +10,7 @@ use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::SnapshotWriter;
 use mio::Registry;
 use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
-use shoal_config::{AppendFsync, Consequence, Reconfigured, Reconfigure, Config};
+use shoal_config::{AppendFsync, Config, Consequence, Reconfigure, Reconfigured};
 use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
 use shoal_node::{
     AofHealth, AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash,

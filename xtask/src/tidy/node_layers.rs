@@ -36,7 +36,9 @@ const WITH_METHODS_OF_NODE: [&str; 4] = ["node", "dispatch", "command_sources", 
 pub fn check(files: &[File]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in files {
-        let Some(path) = file.path.strip_prefix(SOURCES).and_then(|path| path.strip_suffix(".rs")) else { continue };
+        let Some(path) = file.path.strip_prefix(SOURCES).and_then(|path| path.strip_suffix(".rs")) else {
+            continue;
+        };
         if path == "lib" || path.split('/').any(|name| name.ends_with("tests") || name == "testing") {
             continue;
         }
@@ -58,7 +60,9 @@ fn problem(path: &str, code: &str) -> Option<String> {
     let mut words = code.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
     let is_of_node = code.starts_with("impl") && code.ends_with("Node {") && words.any(|word| word == "Node");
     if is_of_node && !WITH_METHODS_OF_NODE.contains(&own) {
-        return Some("a method of `Node` does not belong here: give it to the part that owns the state".to_owned());
+        return Some(
+            "a method of `Node` does not belong here: give it to the part that owns the state".to_owned(),
+        );
     }
     let depth = path.trim_end_matches("/mod").split('/').count();
     if code.contains(&"super::".repeat(depth)) {

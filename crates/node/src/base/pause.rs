@@ -1,8 +1,8 @@
 //! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots and slow scripts.
 
-use shoal_protocol::command::Properties;
 use shoal_cluster::SlotSet;
 use shoal_protocol::command::Flags;
+use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, CommandId};
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::Monotonic;

@@ -94,7 +94,16 @@ impl Base {
         self.effects.skip_propagation = !self.changes.has_consumers();
         let (keyspace, options) = self.dataset.keys_and_options();
         let (effects, rng) = (&mut self.effects, &mut self.rng);
-        run(&mut KeyContext { now, keyspace: keyspace.into(), database_index, reply, effects, access, options, rng })
+        run(&mut KeyContext {
+            now,
+            keyspace: keyspace.into(),
+            database_index,
+            reply,
+            effects,
+            access,
+            options,
+            rng,
+        })
     }
 
     /// The conditions under which a client accesses the keys.

@@ -18,11 +18,11 @@
 //! counts as a write.
 
 use crate::base::Base;
-use shoal_protocol::command::Properties;
 use shoal_cluster::view::{NodeFacts, NodeKey};
 use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
 use shoal_config::Config;
 use shoal_protocol::command::Flags;
+use shoal_protocol::command::Properties;
 use shoal_protocol::keys;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};

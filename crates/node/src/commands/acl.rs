@@ -1,10 +1,9 @@
 //! The subcommands of ACL that use files or random numbers: GENPASS, LOAD and SAVE.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::host::Host;
-use shoal_protocol::{Arguments, CommandId, Outcome};
+use shoal_protocol::{Arguments, Outcome};
 use shoal_server_core::{AclHost, ConnectionContext, commands};
-
 
 pub(super) fn run(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let mut connection = ConnectionContext {

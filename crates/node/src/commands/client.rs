@@ -1,11 +1,10 @@
 //! The subcommands of CLIENT that concern commands of other clients: PAUSE, UNPAUSE and UNBLOCK.
 
 use crate::base::{PauseKind, PauseReason, UNBLOCKED_BY_CLIENT, end_blocking};
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::node::Parts;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
+use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_store::commands::timeout::timeout_given_in_ms;
-
 
 pub(super) fn pause(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let timeout_ms = timeout_given_in_ms(context.now, arguments.take()?);

@@ -2,7 +2,7 @@
 
 use super::migrate::delete_keys;
 use crate::cluster::{client_network, endpoint};
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use shoal_cluster::command::{NodeName, SetSlotAction};
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{
@@ -11,10 +11,9 @@ use shoal_cluster::{
 };
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 use shoal_store::table::Item;
 use std::sync::Arc;
-
 
 /// Requests a view with exact times and counts from the cluster state machine.
 fn fresh_view(context: &mut NodeContext<'_>) -> Result<Arc<ClusterView>, ErrorReply> {

@@ -1,12 +1,11 @@
 //! CLUSTER SLOT-STATS and CLUSTER EVENTS.
 
 use crate::cluster::SlotCost;
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use shoal_cluster::command;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::SLOT_COUNT;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
-
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 /// The number of keys in a slot that are measured. The estimate assumes that the other keys have the same average size.
 const SAMPLED_KEYS: usize = 4;

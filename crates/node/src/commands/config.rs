@@ -1,14 +1,13 @@
 //! CONFIG: reads, changes and saves the configuration.
 
 use crate::base::NodeStats;
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::node::Parts;
 use crate::replication::LoadKind;
 use shoal_cluster::ClusterCommand;
 use shoal_config::{Config, Consequence, LogLevel, Reconfigure, Reconfigured, SetContext, SetError};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
+use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_server_core::Stats;
-
 
 pub(super) fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let patterns: Vec<&[u8]> = arguments.rest().collect();

@@ -1,10 +1,9 @@
 //! SELECT, ASKING and other commands about the connection that concern keys or the cluster.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_server_core::commands as connection;
-
 
 pub(super) fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let word = arguments.take()?;

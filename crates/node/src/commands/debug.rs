@@ -12,14 +12,13 @@ use crate::persistence::load_again;
 use shoal_cluster::ClusterCommand;
 use shoal_config::LogLevel;
 use shoal_protocol::number::parse_f64;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 use shoal_replication::ReplicationId;
 use shoal_store::digest::{keyspace_digest, value_digest};
 use shoal_store::populate::Populate;
 use shoal_store::table::Item;
 use shoal_store::{Entry, StoreOptions, Text, access, populate, snapshot};
 use std::fmt::Write as _;
-
 
 const ANY: i8 = i8::MIN;
 

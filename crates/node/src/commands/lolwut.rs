@@ -1,10 +1,9 @@
 //! LOLWUT: shows a picture and the version.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use shoal_config::REDIS_VERSION;
-use shoal_protocol::{Arguments, CommandId, Outcome, errors};
+use shoal_protocol::{Arguments, Outcome, errors};
 use shoal_state_machine::Rng;
-
 
 const WIDTH_STANDARD: i64 = 66;
 const WIDTH_MAX: i64 = 1000;

@@ -1,10 +1,9 @@
 //! MEMORY: shows how the server uses its memory.
 
 use super::info::{MemoryUse, memory_use};
-use crate::context::{NodeContext, NodeHandler};
-use shoal_protocol::{Arguments, CommandId, Outcome, Reply};
+use crate::context::NodeContext;
+use shoal_protocol::{Arguments, Outcome, Reply};
 use std::fmt::Write as _;
-
 
 fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }

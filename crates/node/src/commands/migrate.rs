@@ -11,17 +11,16 @@
 //!
 //! If the target cannot read the format of a payload, the key is sent again in another format.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::host::{Host, RemoteFailure, RemoteReplies, RemoteRequest};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, VERSION_OF_REDIS_7_4};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::value::{Value, encode_request};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest, Request, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_server_core::{ClientKind, Session};
 use shoal_store::context::{Change, StoreOptions};
 use shoal_store::snapshot::dump;
 use shoal_store::{KeyContext, Value as StoredValue};
-
 
 /// The timeout if the client gives none.
 const DEFAULT_TIMEOUT_MS: u64 = 1000;

@@ -1,9 +1,8 @@
 //! MODULE: this server has no modules and cannot load any.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use shoal_config::LogLevel;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
-
+use shoal_protocol::{Arguments, ErrorReply, Outcome};
 
 pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply().array(0);

@@ -1,12 +1,11 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE and SHUTDOWN.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::node::Parts;
 use crate::persistence::RewriteAnswer;
 use crate::shutdown::{FAILED, ShutdownProgress};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_server_core::ShutdownRequest;
-
 
 const IN_PROGRESS: ErrorReply = ErrorReply::new("ERR Background save already in progress");
 const OTHER_CHILD: ErrorReply = ErrorReply::new(

@@ -1,11 +1,10 @@
 //! PUBLISH and SPUBLISH.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use shoal_cluster::NodeMessage;
 use shoal_cluster::messages::Publication;
-use shoal_protocol::{Arguments, CommandId, Outcome};
+use shoal_protocol::{Arguments, Outcome};
 use shoal_server_core::ClientKind;
-
 
 pub(super) fn publish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     deliver(context, arguments, false)

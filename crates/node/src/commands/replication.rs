@@ -1,6 +1,6 @@
 //! REPLICAOF, ROLE and WAIT, and the commands between primaries and replicas: REPLCONF, PSYNC and SYNC.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::node::Parts;
 use crate::replication::{
     AofWait, FailoverOptions, NEVER_CONFIRMED, NO_AOF, Reason, Replica, Wait, WithoutKeys,
@@ -9,11 +9,10 @@ use shoal_cluster::ClusterView;
 use shoal_cluster::view::RestartStage;
 use shoal_config::LogLevel;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_replication::INTRODUCTION_CAPABILITY;
 use shoal_server_core::{ClientKind, write_line};
 use shoal_store::commands::timeout::timeout_given_in_ms;
-
 
 /// The longest address that a replica may announce.
 const ADDRESS_MAX_BYTES: usize = 255;

@@ -1,14 +1,13 @@
 //! EVAL, EVALSHA and SCRIPT.
 
 use super::running::run_script;
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::dataset::{Digest, digest_of, digest_text, parse_digest};
 use crate::scripts::ScriptName;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 /// The error of SCRIPT SHOW. Unlike that of EVALSHA, it does not ask the client for the script.
 const UNKNOWN_SCRIPT: ErrorReply = ErrorReply::new("NOSCRIPT No matching script.");
-
 
 pub(super) fn eval(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     show_to_monitors(context, &arguments);

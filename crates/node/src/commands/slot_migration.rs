@@ -2,7 +2,7 @@
 //! target of a migration send to each other.
 
 use crate::cluster::{EpochBounds, JobFacts};
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::node::Parts;
 use shoal_cluster::command::INVALID_SLOT;
 use shoal_cluster::node_id::NODE_ID_LENGTH;
@@ -11,9 +11,8 @@ use shoal_cluster::view::{NodeKey, ViewRole};
 use shoal_cluster::{ClusterView, NodeFlags, NodeId, SlotRanges, SlotSet};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::SLOT_COUNT;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_server_core::ClientKind;
-
 
 /// The maximum length of an error message from the primary of a replica.
 const MESSAGE_MAX_BYTES: usize = 4096;

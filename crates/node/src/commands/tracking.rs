@@ -1,9 +1,8 @@
 //! The commands for client-side caching: CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::key_observers::{Redirect, TrackingOptions};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
-
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 /// The reply about the redirection of a client that tracks no keys.
 const NOT_TRACKING: i64 = -1;

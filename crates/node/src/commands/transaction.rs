@@ -1,11 +1,10 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH.
 
 use super::running::run_transaction;
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::scripts::Rest;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_server_core::Transaction;
-
 
 pub(super) fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     if context.session.transaction.is_some() {

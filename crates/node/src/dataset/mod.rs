@@ -10,10 +10,10 @@ pub(crate) use scripts::{
 
 use crate::host::Host;
 use own_keys::OwnKeys;
-use shoal_protocol::command::Properties;
 use shoal_config::{Config, LogLevel};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4, module_name};
 use shoal_protocol::command::Flags;
+use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_state_machine::Now;
 use shoal_store::snapshot::Loaded;

@@ -8,7 +8,7 @@ pub(crate) use cluster_config::{NO_PACKET_FILTER, cluster_config};
 pub use shoal_server_core::{CoreHost, LogLevel};
 
 use shoal_cluster::{ClusterCommand, CommandResult, LinkId, MachineMessage, NodeMessage};
-use shoal_config::{AppendFsync, Consequence, Reconfigured, Config};
+use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::SnapshotOptions;

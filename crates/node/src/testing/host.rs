@@ -7,7 +7,7 @@ use crate::host::{
     SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
 };
 use shoal_cluster::{ClusterCommand, CommandReply, CommandResult, MachineMessage, NodeMessage};
-use shoal_config::{AppendFsync, Consequence, Reconfigured, Config};
+use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::snapshot::Snapshot;

@@ -2,11 +2,10 @@
 //! program.
 
 use crate::access::{explain_command, is_default, keys_of};
-use crate::context::{ConnectionContext, ConnectionHandler, subcommand_syntax};
+use crate::context::{ConnectionContext, subcommand_syntax};
 use shoal_acl::{DenialReason, Selector, User, UserId, categories, category_named, is_name};
 use shoal_protocol::command::{COMMANDS, Categories};
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, Reply};
-
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, Reply};
 
 /// The number of entries that ACL LOG shows without an argument.
 const LOG_ENTRIES_SHOWN: usize = 10;

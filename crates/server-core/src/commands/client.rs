@@ -3,14 +3,13 @@
 use super::client_filters::Filters;
 use super::connection::check_name;
 use crate::client_line::write_line;
-use crate::context::{ConnectionContext, ConnectionHandler};
+use crate::context::ConnectionContext;
 use crate::{Close, Handle, ReplyMode, Session};
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, errors};
 
 const INVALID_ID: ErrorReply = ErrorReply::new("ERR Invalid client ID");
 
 const ID_NOT_POSITIVE: ErrorReply = ErrorReply::new("ERR client-id should be greater than 0");
-
 
 pub(super) fn id(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let id = context.session.id.cast_signed();

@@ -1,12 +1,11 @@
 //! COMMAND: describes commands. It shows only commands that a client can call.
 
 use crate::Names;
-use crate::context::{ConnectionContext, ConnectionHandler};
+use crate::context::ConnectionContext;
 use shoal_protocol::command::{Argument, ArgumentKind, BeginSearch, FindKeys, Flags, KeyFlags, KeySpec};
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::keys::{self, KeyPosition};
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, Reply, errors};
-
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, Reply, errors};
 
 pub(super) fn all(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let names = &context.core.names;

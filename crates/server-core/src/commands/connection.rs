@@ -1,12 +1,11 @@
 //! HELLO, AUTH, PING and other commands about the connection.
 
-use crate::context::{ConnectionContext, ConnectionHandler};
+use crate::context::ConnectionContext;
 use crate::{Channel, Close, ReplyMode};
 use shoal_acl::UserId;
 use shoal_config::REDIS_VERSION;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, errors};
-
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 pub(super) fn ping(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let text = arguments.take_optional();

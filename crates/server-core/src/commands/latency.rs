@@ -1,11 +1,10 @@
 //! LATENCY: delays of at least `latency-monitor-threshold`, and the duration of commands.
 
 use crate::LatencyEvent;
-use crate::context::{ConnectionContext, ConnectionHandler};
+use crate::context::ConnectionContext;
 use shoal_protocol::command::COMMANDS;
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, Reply};
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply};
 use std::fmt::Write as _;
-
 
 pub(super) fn latest(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let ConnectionContext { core, session, .. } = context;

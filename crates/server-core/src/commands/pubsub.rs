@@ -1,10 +1,9 @@
 //! Pub/Sub: subscribes clients, and lists the subscriptions.
 
-use crate::context::{ConnectionContext, ConnectionHandler};
+use crate::context::ConnectionContext;
 use crate::{Channel, ReplyMode};
 use shoal_protocol::glob::{self, Case};
-use shoal_protocol::{Arguments, CommandId, Outcome, Reply};
-
+use shoal_protocol::{Arguments, Outcome, Reply};
 
 pub(super) fn subscribe(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     begin(context, Channel::Plain, arguments)

@@ -1,10 +1,9 @@
 //! SLOWLOG and MONITOR.
 
-use crate::context::{ConnectionContext, ConnectionHandler};
+use crate::context::ConnectionContext;
 use crate::slow_log::SlowCommand;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
-
+use shoal_protocol::{Arguments, ErrorReply, Outcome};
 
 /// The default number of entries in the reply of SLOWLOG GET.
 const ENTRIES_SHOWN: usize = 10;

@@ -135,7 +135,13 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Server, String> {
             let certificates = Arc::clone(&certificates);
             move |now| certificates.lock().unwrap_or_else(PoisonError::into_inner).tick(now)
         }),
-        program: Box::new(Program { name: prepared.program.clone(), score: Arc::clone(&score), stop_options, locks, certificates: Arc::clone(&certificates) }),
+        program: Box::new(Program {
+            name: prepared.program.clone(),
+            score: Arc::clone(&score),
+            stop_options,
+            locks,
+            certificates: Arc::clone(&certificates),
+        }),
         reload: Box::new(move || {
             logging::reopen();
             certificates.lock().unwrap_or_else(PoisonError::into_inner).reload();
@@ -400,4 +406,3 @@ impl Reconfigure for Program {
         Ok(())
     }
 }
-

@@ -164,4 +164,3 @@ pub enum TimeoutReply {
     NullArray,
     Null,
 }
-

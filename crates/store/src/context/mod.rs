@@ -392,7 +392,12 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// # Errors
     /// The error of `edit`.
     #[inline]
-    pub fn edit<T: Collection>(&mut self, found: Found, key: &[u8], edit: impl FnOnce(&mut T, Editor<'_, 'r>) -> Edited) -> Outcome {
+    pub fn edit<T: Collection>(
+        &mut self,
+        found: Found,
+        key: &[u8],
+        edit: impl FnOnce(&mut T, Editor<'_, 'r>) -> Edited,
+    ) -> Outcome {
         let editor = Editor { settings: self.settings(), reply: self.reply, rng: self.rng };
         let mut entry = self.keyspace.0.collection_mut::<T>(self.database_index, found);
         let collection: &mut T = &mut entry;
@@ -421,7 +426,13 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     ///
     /// # Errors
     /// The error of `edit`.
-    pub fn edit_bytes(&mut self, found: Option<Found>, key: &[u8], length: usize, edit: impl FnOnce(&mut [u8]) -> Edited) -> Outcome {
+    pub fn edit_bytes(
+        &mut self,
+        found: Option<Found>,
+        key: &[u8],
+        length: usize,
+        edit: impl FnOnce(&mut [u8]) -> Edited,
+    ) -> Outcome {
         if let Some(found) = found {
             let mut entry = self.database_mut().entry_mut(found);
             if let Some(bytes) = entry.bytes_mut().filter(|bytes| bytes.len() >= length) {
@@ -441,7 +452,12 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     ///
     /// # Errors
     /// The error of `edit`.
-    pub fn edit_string(&mut self, found: Option<Found>, key: &[u8], edit: impl FnOnce(&mut Vec<u8>) -> Edited) -> Outcome {
+    pub fn edit_string(
+        &mut self,
+        found: Option<Found>,
+        key: &[u8],
+        edit: impl FnOnce(&mut Vec<u8>) -> Edited,
+    ) -> Outcome {
         let mut bytes = Vec::new();
         if let Some(found) = found {
             let mut entry = self.database_mut().entry_mut(found);
@@ -460,7 +476,14 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     }
 
     /// Like [`KeyContext::store`], for a string that was built from parts. Its encoding stays `raw`.
-    pub fn store_raw(&mut self, found: Option<Found>, key: &[u8], bytes: Vec<u8>, expiry: Option<Option<u64>>, change: Change) {
+    pub fn store_raw(
+        &mut self,
+        found: Option<Found>,
+        key: &[u8],
+        bytes: Vec<u8>,
+        expiry: Option<Option<u64>>,
+        change: Change,
+    ) {
         if bytes.len() <= INLINE_MAX_BYTES {
             self.store(found, key, NewValue::RawBytes(&bytes), expiry, change);
         } else {
@@ -471,7 +494,10 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// Sets or removes the expiry of a key, with the event `expire` or `persist`.
     pub fn set_expiry(&mut self, found: Found, key: &[u8], expiry_ms: Option<u64>) {
         self.database_mut().set_expiry(found, expiry_ms);
-        self.record(key, Change::new(EventClass::Generic, if expiry_ms.is_some() { "expire" } else { "persist" }));
+        self.record(
+            key,
+            Change::new(EventClass::Generic, if expiry_ms.is_some() { "expire" } else { "persist" }),
+        );
     }
 
     /// Blocks the client until one of the keys has the required data. If blocking is not allowed, replies as after a timeout.
@@ -507,14 +533,26 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     }
 
     /// Inserts the entry of `key` as a new key. `taken` is the entry that has this name in that database now.
-    pub fn put(&mut self, (database_index, key): (usize, &[u8]), taken: Option<Found>, entry: Entry, change: Change) {
+    pub fn put(
+        &mut self,
+        (database_index, key): (usize, &[u8]),
+        taken: Option<Found>,
+        entry: Entry,
+        change: Change,
+    ) {
         taken.into_iter().for_each(|taken| self.remove_from(database_index, taken));
         self.insert_entry(database_index, key, entry);
         self.record_in(database_index, key, change);
     }
 
     /// Gives a key another name or database, and overwrites `taken` there. `events` are those of the old and the new key.
-    pub fn relocate(&mut self, key: &[u8], (database_index, name): (usize, &[u8]), taken: Option<Found>, events: [&'static str; 2]) {
+    pub fn relocate(
+        &mut self,
+        key: &[u8],
+        (database_index, name): (usize, &[u8]),
+        taken: Option<Found>,
+        events: [&'static str; 2],
+    ) {
         taken.into_iter().for_each(|taken| self.remove_from(database_index, taken));
         let Some(found) = self.database().find(key) else { return };
         let entry = self.take(self.database_index, found);
@@ -535,7 +573,14 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// Sets the value of a key in the selected database. `found` is the existing entry, if there is one. With `expiry` `None`
     /// the key keeps its expiry. Otherwise `expiry` sets or removes it.
     #[inline]
-    pub fn store(&mut self, found: Option<Found>, key: &[u8], value: NewValue<'_>, expiry: Option<Option<u64>>, change: Change) -> Found {
+    pub fn store(
+        &mut self,
+        found: Option<Found>,
+        key: &[u8],
+        value: NewValue<'_>,
+        expiry: Option<Option<u64>>,
+        change: Change,
+    ) -> Found {
         let found = self.set_value(found, key, value, expiry);
         self.record(key, change);
         found
@@ -602,7 +647,10 @@ impl<'a, 'r> KeyContext<'a, 'r> {
             self.keyspace.0.discard(garbage);
         }
         for key in &keys {
-            self.database().find(key).into_iter().for_each(|found| self.remove_from(self.database_index, found));
+            self.database()
+                .find(key)
+                .into_iter()
+                .for_each(|found| self.remove_from(self.database_index, found));
             self.record(key, Change::QUIET);
         }
         keys

@@ -5,7 +5,6 @@
 use crate::base::{Base, Below, Cause};
 use shoal_cluster::{SlotRanges, SlotSet};
 use shoal_protocol::OwnedRequest;
-use shoal_store::table::Item;
 
 /// The maximum number of keys that are deleted in one turn of the event loop. This takes a fraction of a millisecond.
 const KEYS_PER_TURN: usize = 256;
@@ -102,7 +101,7 @@ fn delete_keys(below: &mut Below<'_>, slot: u16, limit: usize) -> usize {
     invalidate_slots(below, &[slot].into_iter().collect());
     below.base.change(below.now, Cause::LostSlot, None, |context| {
         let keys = context.remove_slot(slot, limit);
-for part in keys.chunks(KEYS_PER_COMMAND).filter(|_| !context.effects.skip_propagation) {
+        for part in keys.chunks(KEYS_PER_COMMAND).filter(|_| !context.effects.skip_propagation) {
             let words = std::iter::once(b"DEL".as_slice()).chain(part.iter().map(Vec::as_slice));
             context.effects.expired_deletions.push((0, OwnedRequest::new(words)));
         }

@@ -6,14 +6,13 @@ mod statistics;
 
 pub(super) use memory::{MemoryUse, memory_use};
 
-use crate::context::{NodeContext, NodeHandler};
+use crate::context::NodeContext;
 use crate::host::Host;
 use crate::node::Node;
-use shoal_protocol::{Arguments, CommandId, Outcome};
+use shoal_protocol::{Arguments, Outcome};
 use shoal_server_core::Session;
 use shoal_server_core::info::{Lines, is_wanted};
 use shoal_state_machine::Now;
-
 
 struct Section {
     name: &'static str,

@@ -9,7 +9,7 @@ pub(crate) use flags::{ScriptFlags, Shebang};
 pub(crate) use libraries::{Function, Joining, Libraries, Library, log_of_script};
 
 use shoal_config::{Config, REDIS_VERSION};
-use shoal_protocol::{CommandId, ErrorReply};
+use shoal_protocol::ErrorReply;
 use shoal_script::{Environment, Interpreter, MemoryLimit};
 
 /// The least memory that scripts can use by default.

@@ -15,8 +15,8 @@
 //! position in the shared stream. The stream is not trimmed beyond the oldest position.
 
 mod limits;
-mod refused_snapshots;
 mod refusal;
+mod refused_snapshots;
 mod replicas;
 mod sharing;
 
@@ -26,9 +26,9 @@ use crate::base::{Base, Below, Event, PauseReason};
 use crate::clients::{Own, session_of};
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::persistence::{Aof, Persistence};
+use refusal::log_refusal;
 use refused_snapshots::RefusedSnapshots;
 use replicas::{ReplicaTable, Stage};
-use refusal::log_refusal;
 use sharing::{is_enough_for_snapshot, joinable_origin, rdb_version_for};
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::Choice;
@@ -585,8 +585,6 @@ impl Primary {
         below.notice(text);
     }
 
-
-
     /// Starts a snapshot for waiting replicas if it is due.
     fn start_due_snapshot(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         if below.snapshots.running().is_some() {
@@ -619,7 +617,8 @@ impl Primary {
     ) {
         let replicas = &self.replicas;
         let mut waiting = replicas.in_stage(|replica| matches!(replica.stage, Stage::AwaitSnapshot { .. }));
-        let version_of = |handle| replicas.get(handle).map(|replica| rdb_version_for(&self.replicas, below, replica));
+        let version_of =
+            |handle| replicas.get(handle).map(|replica| rdb_version_for(&self.replicas, below, replica));
         let version = waiting
             .first()
             .and_then(|&first| version_of(first))
@@ -655,7 +654,6 @@ impl Primary {
             }
         }
     }
-
 
     /// Adds a replica to a snapshot, and tells it where its stream begins. The stream must select its database again after this
     /// offset.
@@ -763,7 +761,6 @@ fn delay_small_packets(below: &mut Below<'_>, handle: Handle) {
     }
 }
 
-
 /// Starts to record the stream.
 fn ensure_backlog(below: &mut Below<'_>) {
     if below.changes.stream.has_backlog() {
@@ -777,7 +774,6 @@ fn ensure_backlog(below: &mut Below<'_>) {
     );
     below.notice(&text);
 }
-
 
 #[cfg(test)]
 mod tests;

@@ -94,33 +94,33 @@ impl Link {
 
     /// The state, as ROLE shows it.
     pub fn name(&self) -> &'static [u8] {
-match self {
+        match self {
             Self::Waiting => b"connect",
             Self::Connecting { .. } => b"connecting",
             Self::Handshake { .. } => b"handshake",
             Self::Transfer(_) | Self::Dual(_) | Self::Loading(_) => b"sync",
             Self::Up(_) => b"connected",
         }
-}
+    }
 }
 
 /// What this node tells the primary in the handshake.
 pub(super) fn settings(base: &Base, may_use_dual_channel: bool) -> HandshakeSettings {
-        let config = &base.core.config;
-        HandshakeSettings {
-            user: config.primary_user.clone(),
-            password: config.primary_auth.clone(),
-            listening_port: match config.replica_announce_port {
-                0 => config.link_port(),
-                port => port,
-            },
-            announced_address: config.replica_announce_ip.clone(),
-            resume: base.changes.stream.resume(),
-            is_failover: false,
-            has_dual_channel: config.dual_channel_replication_enabled && may_use_dual_channel,
-            expectation: None,
-        }
+    let config = &base.core.config;
+    HandshakeSettings {
+        user: config.primary_user.clone(),
+        password: config.primary_auth.clone(),
+        listening_port: match config.replica_announce_port {
+            0 => config.link_port(),
+            port => port,
+        },
+        announced_address: config.replica_announce_ip.clone(),
+        resume: base.changes.stream.resume(),
+        is_failover: false,
+        has_dual_channel: config.dual_channel_replication_enabled && may_use_dual_channel,
+        expectation: None,
     }
+}
 
 /// Creates the session for a connection to the primary.
 pub(super) fn insert_primary(below: &mut Below<'_>, identity: Identity) -> Handle {

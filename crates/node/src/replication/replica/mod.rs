@@ -36,7 +36,7 @@ use shoal_cluster::PrimaryLink;
 use shoal_protocol::Reply;
 use shoal_protocol::request::{ProtocolError, RequestReader};
 use shoal_replication::{Failure, Framing, Handshake, HandshakeSettings, Objection, Output};
-use shoal_server_core::{ClientKind, Handle, Identity, ReplyMode, Session};
+use shoal_server_core::{Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
 use snapshot_receive::{Arrival, SnapshotReceiver};
 use std::collections::VecDeque;
@@ -218,8 +218,11 @@ impl Upstream {
             guard.expectation(own, core.config.replica_protect_data, core.started_at.monotonic, now);
         // A cluster node that never takes over would keep its keys for nothing.
         expectation.protects_keys &= !below.is_cluster() || cluster_config(&core.config).stands_by_itself();
-        let settings =
-            HandshakeSettings { expectation: Some(expectation), is_failover, ..link::settings(below, !self.refuses_dual_channel) };
+        let settings = HandshakeSettings {
+            expectation: Some(expectation),
+            is_failover,
+            ..link::settings(below, !self.refuses_dual_channel)
+        };
         let mut outputs = Vec::new();
         (self.link, self.last_io) =
             (Link::Handshake { handle, machine: Box::new(Handshake::new(settings, &mut outputs)) }, now);
@@ -320,7 +323,8 @@ impl Upstream {
     ) {
         let text = match outcome {
             Ok(is_held) => {
-                if self.link.incoming(handle).is_some_and(|incoming| incoming.return_reader(reader, is_held)) {
+                if self.link.incoming(handle).is_some_and(|incoming| incoming.return_reader(reader, is_held))
+                {
                     self.hold(below, handle, false);
                     self.send_ack(below, aof);
                 }
@@ -345,8 +349,8 @@ impl Upstream {
 
     pub(super) fn each_second(&mut self, below: &mut Below<'_>, aof: &Aof) {
         // The silence of a connection that the node does not read is not a timeout.
-let last_io = self.held_input.is_none().then_some(self.last_io);
-if let Some(text) = self.link.timeout(below, last_io) {
+        let last_io = self.held_input.is_none().then_some(self.last_io);
+        if let Some(text) = self.link.timeout(below, last_io) {
             below.warn(text);
             self.reconnect(below);
         }
@@ -486,17 +490,11 @@ if let Some(text) = self.link.timeout(below, last_io) {
         reply.integer(if self.is_up() { base.changes.stream.offset().cast_signed() } else { -1 });
     }
 
-
-
-
-
-
     /// Connects again immediately, while the primary still has the missing part of the stream in its backlog.
     fn reconnect(&mut self, below: &mut Below<'_>) {
         self.drop_link(below);
         self.connect(below, "Reconnecting");
     }
-
 
     /// Takes the bytes that belong to the current state of the link. Returns their number, and the progress of the snapshot.
     fn consume(
@@ -788,7 +786,6 @@ if let Some(text) = self.link.timeout(below, last_io) {
         self.down_since = since.or(Some(below.now.monotonic));
     }
 }
-
 
 /// Whether a failed append-only file keeps this replica from following its primary. `replica-ignore-disk-write-errors` allows
 /// it to continue.

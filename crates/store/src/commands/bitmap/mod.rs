@@ -7,10 +7,8 @@ pub(super) mod operation;
 mod range;
 pub(super) mod single;
 
-use super::Handler;
 use crate::context::KeyContext;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, number};
-
+use shoal_protocol::{Arguments, ErrorReply, number};
 
 const BAD_OFFSET: ErrorReply = ErrorReply::new("ERR bit offset is not an integer or out of range");
 

@@ -90,7 +90,6 @@ fn propagate_flush(context: &mut KeyContext<'_, '_>) {
     context.effects.dirty = context.effects.dirty.max(1);
 }
 
-
 pub(crate) fn swapdb(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     if is_clustered(context) {
         return Err(SWAPDB_IN_CLUSTER);
@@ -102,6 +101,6 @@ pub(crate) fn swapdb(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let second = number(arguments.take()?, INVALID_SECOND)?;
     let (first, second) = (check_database(context, first)?, check_database(context, second)?);
     context.swap(first, second);
-context.reply.ok();
+    context.reply.ok();
     Ok(())
 }

@@ -8,11 +8,9 @@ pub(super) mod relocate;
 pub(super) mod scan;
 pub(super) mod sort;
 
-use super::Handler;
 use crate::context::KeyContext;
 use crate::database::Layout;
-use shoal_protocol::{CommandId, ErrorReply, errors, number};
-
+use shoal_protocol::{ErrorReply, errors, number};
 
 /// Reads a database number, which must be a 32-bit integer and an existing database.
 fn database_number(context: &KeyContext<'_, '_>, word: &[u8]) -> Result<usize, ErrorReply> {

@@ -2,7 +2,6 @@
 
 use super::{database_number, is_clustered};
 use crate::context::{Change, EventClass, KeyContext};
-use crate::entry::Entry;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 const COPY_IN_CLUSTER: ErrorReply =
@@ -41,7 +40,6 @@ fn rename_key(
     context.relocate(from, (context.database_index, to), taken, ["rename_from", "rename_to"]);
     Ok(true)
 }
-
 
 pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (from, to) = (arguments.take()?, arguments.take()?);

@@ -410,7 +410,13 @@ fn store(
     let found = context.find_for_write(target);
     if count > 0 {
         let value = NewValue::from(List::from_quicklist(list, &limits));
-        context.store(found, target, value, Some(None), Change::new(EventClass::List, "sortstore").times(count));
+        context.store(
+            found,
+            target,
+            value,
+            Some(None),
+            Change::new(EventClass::List, "sortstore").times(count),
+        );
     } else if let Some(found) = found {
         context.remove(found, target, Change::DELETION);
     }

@@ -4,10 +4,8 @@ pub(super) mod add;
 pub(super) mod position;
 pub(super) mod search;
 
-use super::Handler;
 use crate::geohash::Point;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Reply};
-
+use shoal_protocol::{Arguments, ErrorReply, Reply};
 
 const UNKNOWN_UNIT: ErrorReply = ErrorReply::new("ERR unsupported unit provided. please use M, KM, FT, MI");
 

@@ -104,7 +104,12 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, form: For
             let set = found.map(|found| collect(context, found, &query)).unwrap_or_default();
             let added = crate::types::Collection::len(&set);
             let event = if form.is_search() { "geosearchstore" } else { "georadiusstore" };
-            sorted_set::store(context, destination, set, Change::new(EventClass::SortedSet, event).times(added));
+            sorted_set::store(
+                context,
+                destination,
+                set,
+                Change::new(EventClass::SortedSet, event).times(added),
+            );
         }
         None => match found {
             Some(found) => reply_with_places(context, found, &query),

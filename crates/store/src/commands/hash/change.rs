@@ -1,7 +1,7 @@
 //! Commands that set and delete fields.
 
 use crate::context::{Change, Editor, EventClass, KeyContext};
-use crate::types::{Collection, Hash};
+use crate::types::Hash;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 pub(crate) fn hset(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {

@@ -12,7 +12,6 @@ use crate::commands::expiry::{ExpiryUnit, is_already_past};
 use crate::commands::reply_with_element;
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
-use crate::entry::NewValue;
 use crate::types::Hash;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors, number};
 
@@ -95,7 +94,10 @@ pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     match options.expiry {
         Some(Expiry::At(at)) if is_already_past(context, at) => {
             edit_expiries(context, (found, key), 0, |hash, Editor { settings, .. }, touched| {
-                touched.deleted.extend(fields.inspect(|field| drop(hash.remove(field, settings))));
+                for field in fields {
+                    hash.remove(field, settings);
+                    touched.deleted.push(field);
+                }
             })
         }
         expiry => set_fields(context, (found, key), arguments, expiry),
@@ -111,18 +113,18 @@ fn set_fields(
     propagate_set(context, key, arguments, expiry);
     let change = Change::QUIET.times(arguments.remaining() / 2);
     context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
-hash.expect(arguments.rest(), settings);
-    while let (Some(field), Some(value)) = (arguments.take_optional(), arguments.take_optional()) {
-        if expiry.is_none() {
-            hash.set(field, value, settings);
-        } else {
-            hash.set_and_keep_expiry(field, value, settings);
+        hash.expect(arguments.rest(), settings);
+        while let (Some(field), Some(value)) = (arguments.take_optional(), arguments.take_optional()) {
+            if expiry.is_none() {
+                hash.set(field, value, settings);
+            } else {
+                hash.set_and_keep_expiry(field, value, settings);
+            }
+            if let Some(Expiry::At(at)) = expiry {
+                hash.set_expiry(field, Some(u64::try_from(at).unwrap_or(0)), settings);
+            }
         }
-        if let Some(Expiry::At(at)) = expiry {
-            hash.set_expiry(field, Some(u64::try_from(at).unwrap_or(0)), settings);
-        }
-    }
-    Ok(change)
+        Ok(change)
     })?;
     if let Some(Expiry::At(_)) = expiry {
         context.event(EventClass::Hash, "hexpire", key);

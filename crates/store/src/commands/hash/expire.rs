@@ -191,7 +191,9 @@ pub(super) fn edit_expiries<'q, 'r>(
     let count = (updated.len() + persisted.len()).to_string();
     if !updated.is_empty() {
         let digits = at_ms.to_string();
-        context.propagate_instead([b"HPEXPIREAT", key, digits.as_bytes(), b"FIELDS", count.as_bytes()].iter().chain(&updated));
+        context.propagate_instead(
+            [b"HPEXPIREAT", key, digits.as_bytes(), b"FIELDS", count.as_bytes()].iter().chain(&updated),
+        );
     } else if !persisted.is_empty() {
         context.propagate_instead([b"HPERSIST", key, b"FIELDS", count.as_bytes()].iter().chain(&persisted));
     } else if deleted.is_empty() {
@@ -200,7 +202,6 @@ pub(super) fn edit_expiries<'q, 'r>(
     context.reschedule_fields(key);
     Ok(())
 }
-
 
 pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;

@@ -7,10 +7,6 @@ pub(super) mod number;
 pub(super) mod random;
 pub(super) mod read;
 
-use super::Handler;
-use shoal_protocol::CommandId;
-
-
 #[cfg(test)]
 mod combined_tests;
 #[cfg(test)]

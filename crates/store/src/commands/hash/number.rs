@@ -16,15 +16,15 @@ pub(crate) fn hincrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let increment = arguments.take_i64()?;
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
-let before = match hash.value(field) {
-        Some(Element::Integer(integer)) => integer,
-        Some(Element::Bytes(bytes)) => number::parse_i64(bytes).ok_or(NOT_AN_INTEGER)?,
-        None => 0,
-    };
-    let sum = before.checked_add(increment).ok_or(errors::OVERFLOW)?;
-    hash.set_and_keep_expiry(field, itoa::Buffer::new().format(sum).as_bytes(), settings);
-    reply.integer(sum);
-    Ok(Change::new(EventClass::Hash, "hincrby"))
+        let before = match hash.value(field) {
+            Some(Element::Integer(integer)) => integer,
+            Some(Element::Bytes(bytes)) => number::parse_i64(bytes).ok_or(NOT_AN_INTEGER)?,
+            None => 0,
+        };
+        let sum = before.checked_add(increment).ok_or(errors::OVERFLOW)?;
+        hash.set_and_keep_expiry(field, itoa::Buffer::new().format(sum).as_bytes(), settings);
+        reply.integer(sum);
+        Ok(Change::new(EventClass::Hash, "hincrby"))
     })
 }
 
@@ -36,16 +36,16 @@ pub(crate) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Argu
     }
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
     let (mut sum, mut expiry_ms) = (String::new(), None);
-context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
-let before = match hash.value(field) {
-        Some(Element::Integer(integer)) => LongDouble::from_i64(integer),
-        Some(Element::Bytes(bytes)) => LongDouble::parse(bytes).ok_or(NOT_A_FLOAT)?,
-        None => LongDouble::from_i64(0),
-    };
-    sum = before.plus(&increment).and_then(|sum| sum.to_decimal()).ok_or(SUM_NOT_FINITE)?;
-    hash.set_and_keep_expiry(field, sum.as_bytes(), settings);
-    expiry_ms = hash.expiry_ms(field);
-    Ok(Change::new(EventClass::Hash, "hincrbyfloat"))
+    context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
+        let before = match hash.value(field) {
+            Some(Element::Integer(integer)) => LongDouble::from_i64(integer),
+            Some(Element::Bytes(bytes)) => LongDouble::parse(bytes).ok_or(NOT_A_FLOAT)?,
+            None => LongDouble::from_i64(0),
+        };
+        sum = before.plus(&increment).and_then(|sum| sum.to_decimal()).ok_or(SUM_NOT_FINITE)?;
+        hash.set_and_keep_expiry(field, sum.as_bytes(), settings);
+        expiry_ms = hash.expiry_ms(field);
+        Ok(Change::new(EventClass::Hash, "hincrbyfloat"))
     })?;
     // The result is propagated, because other nodes may compute with another precision.
     context.propagate_instead([b"HSET".as_slice(), key, field, sum.as_bytes()]);

@@ -7,12 +7,10 @@ mod estimate;
 mod sketch;
 mod sparse;
 
-use super::Handler;
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
+use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use sketch::{Corrupted, Encoding, Registers};
-
 
 const NO_SKETCH: ErrorReply = ErrorReply::new("WRONGTYPE Key is not a valid HyperLogLog string value.");
 const CORRUPTED: ErrorReply = ErrorReply::new("INVALIDOBJ Corrupted HLL object detected");
@@ -48,7 +46,9 @@ pub(super) fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
             updated(count + 1)
         })?,
         Some(at) if encoding_of(context, at)? == Encoding::Dense => {
-            context.edit_bytes(found, key, sketch::DENSE_BYTES, |bytes| updated(add_to_dense(bytes, arguments)))?;
+            context.edit_bytes(found, key, sketch::DENSE_BYTES, |bytes| {
+                updated(add_to_dense(bytes, arguments))
+            })?;
         }
         Some(at) => {
             // The bytes may come from a client, so they are all checked before anything changes.
@@ -142,8 +142,8 @@ pub(super) fn pfmerge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         sketch::set_registers(bytes, &registers, max_bytes)?;
         sketch::forget_count(bytes);
         Ok(Change::new(EventClass::String, "pfadd"))
-})?;
-context.reply.ok();
+    })?;
+    context.reply.ok();
     Ok(())
 }
 

@@ -28,7 +28,7 @@ fn pop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>, end: End) -> 
         let Some(found) = context.find_collection_for_write::<List>(key)? else { continue };
         context.reply.array(2);
         context.reply.bulk(key);
-        pop_one(context, found, key, end);
+        pop_one(context, found, key, end)?;
         context.propagate_instead([end.pop_command(), key]);
         return Ok(());
     }

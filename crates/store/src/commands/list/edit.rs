@@ -1,6 +1,6 @@
 //! Commands that change or remove elements anywhere in a list.
 
-use super::{index_of, range_of, take_element, shrink};
+use super::{index_of, range_of, shrink, take_element};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::list::End;
 use crate::types::{Collection, List};
@@ -13,16 +13,16 @@ pub(crate) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let index = arguments.take_i64()?;
     let element = take_element(&mut arguments)?;
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
-let limits = settings.limits;
-let index = index_of(index, list.len()).ok_or(INDEX_OUT_OF_RANGE)?;
-    // Redis converts the list as if the element were added to it. So even a shorter element makes a full list large.
-    let old_length = list.get(index, |old| old.len()).unwrap_or(0);
-    list.make_room(0, element.bytes.len().saturating_sub(old_length), limits);
-    list.replace(index, element, limits);
-    list.shrink(limits);
-    reply.ok();
-Ok(Change::new(EventClass::List, "lset"))
-})
+        let limits = settings.limits;
+        let index = index_of(index, list.len()).ok_or(INDEX_OUT_OF_RANGE)?;
+        // Redis converts the list as if the element were added to it. So even a shorter element makes a full list large.
+        let old_length = list.get(index, |old| old.len()).unwrap_or(0);
+        list.make_room(0, element.bytes.len().saturating_sub(old_length), limits);
+        list.replace(index, element, limits);
+        list.shrink(limits);
+        reply.ok();
+        Ok(Change::new(EventClass::List, "lset"))
+    })
 }
 
 pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -33,14 +33,14 @@ pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         return Ok(());
     };
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
-let length = list.len();
-    let (first, count) = range_of(start, stop, length).unwrap_or((length, 0));
-    list.remove_range(first + count, length);
-    list.remove_range(0, first);
-    shrink(list, settings.limits);
-reply.ok();
-Ok(Change::new(EventClass::List, "ltrim").counted_as(length - count))
-})
+        let length = list.len();
+        let (first, count) = range_of(start, stop, length).unwrap_or((length, 0));
+        list.remove_range(first + count, length);
+        list.remove_range(0, first);
+        shrink(list, settings.limits);
+        reply.ok();
+        Ok(Change::new(EventClass::List, "ltrim").counted_as(length - count))
+    })
 }
 
 pub(crate) fn lrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

@@ -7,13 +7,10 @@ pub(super) mod push;
 pub(super) mod read;
 pub(super) mod relocate;
 
-use super::Handler;
-use crate::context::{EncodingLimits, KeyContext};
-use crate::database::Found;
+use crate::context::EncodingLimits;
 use crate::types::list::{End, NewElement};
 use crate::types::{Collection, List};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Reply, errors};
-
+use shoal_protocol::{Arguments, ErrorReply, Reply, errors};
 
 impl End {
     const fn push_event(self) -> &'static str {
@@ -92,8 +89,6 @@ fn reply_from_end(list: &List, end: End, count: usize, length: usize, reply: &mu
     };
     list.visit_range(first, count, end.other(), |text| text.write_to(reply));
 }
-
-
 
 /// Returns a list to its compact encoding if it is small enough.
 fn shrink(list: &mut List, limits: &EncodingLimits) {

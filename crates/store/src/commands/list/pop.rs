@@ -34,9 +34,9 @@ fn pop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, end: End,
     match count {
         Some(0) => context.reply.array(0),
         Some(count) => {
-            pop_array(context, found, key, end, count);
+            pop_array(context, found, key, end, count)?;
         }
-        None => pop_one(context, found, key, end),
+        None => pop_one(context, found, key, end)?,
     }
     Ok(())
 }
@@ -66,8 +66,7 @@ pub(super) fn pop_array(
         reply_from_end(list, end, count, length, reply);
         list.remove_range(if end == End::Head { 0 } else { length - count }, count);
         shrink(list, settings.limits);
-        let change = Change::new(EventClass::List, end.pop_event()).counted_as(count);
-        Ok(if count == 0 { change.unobserved() } else { change })
+        Ok(Change::new(EventClass::List, end.pop_event()).times(count))
     })?;
     Ok(count)
 }
@@ -104,7 +103,7 @@ impl<'q> ManyPop<'q> {
             let Some(found) = context.find_collection_for_write::<List>(key)? else { continue };
             context.reply.array(2);
             context.reply.bulk(key);
-            let count = pop_array(context, found, key, self.end, self.count);
+            let count = pop_array(context, found, key, self.end, self.count)?;
             let mut digits = itoa::Buffer::new();
             let digits = digits.format(count).as_bytes();
             context.propagate_instead([self.end.pop_command(), key, digits]);

@@ -67,24 +67,24 @@ pub(crate) fn linsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         return Ok(());
     };
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
-let limits = settings.limits;
-// Redis converts the encoding before it searches for the pivot. So the encoding can change even if nothing is inserted.
-    list.make_room(1, element.bytes.len(), limits);
-    let needle = Needle::new(pivot);
-    let mut index = 0;
-    let search = list.walk(0, End::Tail, |text| {
-        if needle.is(text) {
-            return ControlFlow::Break(());
+        let limits = settings.limits;
+        // Redis converts the encoding before it searches for the pivot. So the encoding can change even if nothing is inserted.
+        list.make_room(1, element.bytes.len(), limits);
+        let needle = Needle::new(pivot);
+        let mut index = 0;
+        let search = list.walk(0, End::Tail, |text| {
+            if needle.is(text) {
+                return ControlFlow::Break(());
+            }
+            index += 1;
+            ControlFlow::Continue(())
+        });
+        if search.is_continue() {
+            reply.integer(-1);
+            return Ok(Change::NONE);
         }
-        index += 1;
-        ControlFlow::Continue(())
-    });
-    if search.is_continue() {
-        reply.integer(-1);
-        return Ok(Change::NONE);
-    }
-    list.insert(index + usize::from(behind), element, limits);
-    reply.integer(list.len() as i64);
-    Ok(Change::new(EventClass::List, "linsert"))
+        list.insert(index + usize::from(behind), element, limits);
+        reply.integer(list.len() as i64);
+        Ok(Change::new(EventClass::List, "linsert"))
     })
 }

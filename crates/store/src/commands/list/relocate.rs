@@ -3,9 +3,9 @@
 use super::{shrink, take_end};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
-use crate::entry::{NewValue, Text};
-use crate::types::List;
+use crate::entry::Text;
 use crate::types::list::{End, NewElement};
+use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, Outcome, SharedBytes};
 
 pub(crate) fn lmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

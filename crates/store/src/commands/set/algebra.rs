@@ -282,7 +282,13 @@ fn store(context: &mut KeyContext<'_, '_>, destination: &[u8], result: Set, even
     let found = context.find_for_write(destination);
     let length = result.len();
     if length > 0 {
-        context.store(found, destination, NewValue::from(result), Some(None), Change::new(EventClass::Set, event));
+        context.store(
+            found,
+            destination,
+            NewValue::from(result),
+            Some(None),
+            Change::new(EventClass::Set, event),
+        );
     } else if let Some(found) = found {
         context.remove(found, destination, Change::DELETION);
     }

@@ -1,8 +1,7 @@
 //! Commands that put members in and take them out.
 
 use crate::context::{Change, Editor, EventClass, KeyContext};
-use crate::entry::NewValue;
-use crate::types::{Collection, Set, Type};
+use crate::types::{Set, Type};
 use shoal_protocol::{Arguments, Outcome};
 
 pub(crate) fn sadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -54,7 +53,9 @@ pub(crate) fn smove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     if !moves {
         return Ok(());
     }
-    let target = context.find(target_key).unwrap_or_else(|| context.create(target_key, Set::for_members(member, 1, context.settings())));
+    let target = context
+        .find(target_key)
+        .unwrap_or_else(|| context.create(target_key, Set::for_members(member, 1, context.settings())));
     context.edit(target, target_key, |set: &mut Set, Editor { settings, .. }| {
         Ok(Change::new(EventClass::Set, "sadd").times(usize::from(set.insert(member, settings))))
     })

@@ -5,9 +5,5 @@ pub(super) mod change;
 pub(super) mod pop;
 pub(super) mod read;
 
-use super::Handler;
-use shoal_protocol::CommandId;
-
-
 #[cfg(test)]
 mod tests;

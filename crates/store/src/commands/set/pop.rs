@@ -57,7 +57,7 @@ fn pop_many(context: &mut KeyContext<'_, '_>, key: &[u8], arguments: &mut Argume
         let set = context.keyspace.collection::<Set>(context.database_index, found);
         set.iter().for_each(|member| reply_with_element(context.reply, member));
         drop(set);
-context.remove(found, key, Change::DELETION.times(length));
+        context.remove(found, key, Change::DELETION.times(length));
         let name = if context.options.lazy_server_del { b"UNLINK".as_slice() } else { b"DEL" };
         context.propagate_instead([name, key]);
     } else {
@@ -83,52 +83,52 @@ fn take_some(
 ) -> Outcome {
     let mut replacement = None;
     context.edit(found, key, |set: &mut Set, Editor { reply, rng, settings }| {
-let mut take = |member: Element<'_>| {
-        reply_with_element(reply, member);
-        removals.push(member);
-    };
-    let mut selection = Selection::new(set.len(), count);
-    let rest_length = set.len() - count;
-    match &mut *set {
-        Set::Integers(intset) => {
-            let mut rest = Intset::new();
-            for integer in intset.iter() {
-                if selection.takes(rng) {
-                    take(Element::Integer(integer));
-                } else {
-                    rest.insert(integer);
+        let mut take = |member: Element<'_>| {
+            reply_with_element(reply, member);
+            removals.push(member);
+        };
+        let mut selection = Selection::new(set.len(), count);
+        let rest_length = set.len() - count;
+        match &mut *set {
+            Set::Integers(intset) => {
+                let mut rest = Intset::new();
+                for integer in intset.iter() {
+                    if selection.takes(rng) {
+                        take(Element::Integer(integer));
+                    } else {
+                        rest.insert(integer);
+                    }
+                }
+                *intset = rest;
+            }
+            Set::Packed(listpack) => {
+                let mut rest = Listpack::new();
+                for member in listpack.iter() {
+                    if selection.takes(rng) {
+                        take(member);
+                    } else {
+                        rest.push_element(member);
+                    }
+                }
+                *listpack = rest;
+            }
+            Set::Table(_) if rest_length * MOVE_FACTOR > count => {
+                for _ in 0..count {
+                    let Some(member) = set.random(rng).map(Element::to_vec) else { break };
+                    set.remove(&member, settings);
+                    take(Element::Bytes(&member));
                 }
             }
-            *intset = rest;
-        }
-        Set::Packed(listpack) => {
-            let mut rest = Listpack::new();
-            for member in listpack.iter() {
-                if selection.takes(rng) {
-                    take(member);
-                } else {
-                    rest.push_element(member);
-                }
-            }
-            *listpack = rest;
-        }
-        Set::Table(_) if rest_length * MOVE_FACTOR > count => {
-            for _ in 0..count {
-                let Some(member) = set.random(rng).map(Element::to_vec) else { break };
-                set.remove(&member, settings);
-                take(Element::Bytes(&member));
+            Set::Table(_) => {
+                let mut rest = Set::Packed(Listpack::new());
+                set.sample(rest_length, rng, |member| {
+                    member.with_text(|text| rest.insert(text, settings));
+                });
+                set.iter().filter(|member| !rest.contains_element(*member)).for_each(take);
+                replacement = Some(rest);
             }
         }
-        Set::Table(_) => {
-            let mut rest = Set::Packed(Listpack::new());
-            set.sample(rest_length, rng, |member| {
-                member.with_text(|text| rest.insert(text, settings));
-            });
-            set.iter().filter(|member| !rest.contains_element(*member)).for_each(take);
-            replacement = Some(rest);
-        }
-    }
-    Ok(Change::QUIET.times(count))
+        Ok(Change::QUIET.times(count))
     })?;
     // The old table is freed in the background.
     if let Some(rest) = replacement {

@@ -1,7 +1,6 @@
 //! ZADD and ZINCRBY.
 
 use crate::context::{Change, EventClass, KeyContext};
-use crate::entry::NewValue;
 use crate::types::SortedSet;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
@@ -166,12 +165,12 @@ pub(in crate::commands) fn add_members<'q>(
     let mut tally = Tally::default();
     if let Some(found) = found {
         context.edit(found, key, |set: &mut SortedSet, _| {
-        set.expect(count, settings);
-        for (score, member) in members {
-            set.update(member, settings, |before| tally.decide(options, before, score));
-        }
-        let event = if options.increments { "zincr" } else { "zadd" };
-        Ok(Change::new(EventClass::SortedSet, event).times((tally.added + tally.updated) as usize))
+            set.expect(count, settings);
+            for (score, member) in members {
+                set.update(member, settings, |before| tally.decide(options, before, score));
+            }
+            let event = if options.increments { "zincr" } else { "zadd" };
+            Ok(Change::new(EventClass::SortedSet, event).times((tally.added + tally.updated) as usize))
         })?;
     }
     if tally.is_nan {

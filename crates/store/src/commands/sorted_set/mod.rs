@@ -11,16 +11,15 @@ pub(super) mod scan;
 
 pub(super) use add::{AddOptions, add_members};
 
-use super::{Handler, reply_with_element};
+use super::reply_with_element;
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
-use crate::entry::{Entry, NewValue};
+use crate::entry::NewValue;
 use crate::types::sorted_set::{Interval, LexBound, LexRange, ScoreBound, ScoreRange};
 use crate::types::{Collection, SortedSet};
 use shoal_formats::listpack::Element;
-use shoal_protocol::{CommandId, ErrorReply, Reply, number};
+use shoal_protocol::{ErrorReply, Outcome, Reply, number};
 use std::ops::Range;
-
 
 const NOT_A_SCORE_RANGE: ErrorReply = ErrorReply::new("ERR min or max is not a float");
 const NOT_A_LEX_RANGE: ErrorReply = ErrorReply::new("ERR min or max not valid string range item");
@@ -76,9 +75,14 @@ fn write_scored(reply: &mut Reply<'_>, member: Element<'_>, score: f64, with_sco
     }
 }
 
-
 /// Removes the members in this range of indexes. Deletes the key if the set is empty afterwards.
-fn remove_indexes(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], range: Range<usize>, event: &'static str) -> Outcome {
+fn remove_indexes(
+    context: &mut KeyContext<'_, '_>,
+    found: Found,
+    key: &[u8],
+    range: Range<usize>,
+    event: &'static str,
+) -> Outcome {
     let count = range.len();
     if count == context.keyspace.collection::<SortedSet>(context.database_index, found).len() {
         // The whole set is removed at once. A large set is freed in the background.
@@ -99,7 +103,9 @@ pub(super) fn store(context: &mut KeyContext<'_, '_>, key: &[u8], set: SortedSet
         Some(found) if length == 0 => context.remove(found, key, Change::DELETION),
         None if length == 0 => {}
         Some(found) => context.replace(found, key, NewValue::from(set), change),
-        None => { context.store(None, key, NewValue::from(set), None, change); }
+        None => {
+            context.store(None, key, NewValue::from(set), None, change);
+        }
     }
     context.reply.integer(length as i64);
 }

@@ -1,9 +1,9 @@
 //! Commands that remove the members with the lowest or highest scores. Some of them can block.
 
-use super::{remove_indexes};
+use super::remove_indexes;
 use crate::commands::reply_with_element;
 use crate::commands::timeout::timeout_ms;
-use crate::context::{Block, EventClass, KeyContext, TimeoutReply};
+use crate::context::{Block, KeyContext, TimeoutReply};
 use crate::database::Found;
 use crate::types::{Collection, SortedSet, Type};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
@@ -67,7 +67,7 @@ fn pop_from_one(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, 
     match found.filter(|_| count != Some(0)) {
         Some(found) => {
             let shape = if context.reply.is_resp3() && count.is_some() { Shape::Pairs } else { Shape::Flat };
-            pop(context, found, key, end, count.unwrap_or(1), shape);
+            pop(context, found, key, end, count.unwrap_or(1), shape)?;
         }
         None => context.reply.array(0),
     }
@@ -109,9 +109,9 @@ fn pop(
         reply_with_element(reply, member);
         reply.double(score);
     }
-drop(set);
-remove_indexes(context, found, key, range, end.event())?;
-Ok(count)
+    drop(set);
+    remove_indexes(context, found, key, range, end.event())?;
+    Ok(count)
 }
 
 pub(crate) fn bzpopmin(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
@@ -128,7 +128,7 @@ fn pop_or_wait_for_one(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
     let timeout_ms = timeout_ms(context.now, timeout)?;
     let keys = arguments.rest().take(key_count);
     if let Some((found, key)) = first_found(context, keys.clone())? {
-        pop(context, found, key, end, 1, Shape::KeyAndOne);
+        pop(context, found, key, end, 1, Shape::KeyAndOne)?;
         context.propagate_instead([end.command(), key]);
     } else {
         wait(context, keys, timeout_ms);
@@ -180,7 +180,7 @@ fn pop_from_first(
     let timeout_ms = timeout.map(|timeout| timeout_ms(context.now, timeout)).transpose()?;
     match (first_found(context, keys.clone())?, timeout_ms) {
         (Some((found, key)), _) => {
-            let popped = pop(context, found, key, end, count.unwrap_or(1), Shape::KeyAndPairs);
+            let popped = pop(context, found, key, end, count.unwrap_or(1), Shape::KeyAndPairs)?;
             let mut digits = itoa::Buffer::new();
             context.propagate_instead([end.command(), key, digits.format(popped).as_bytes()]);
         }

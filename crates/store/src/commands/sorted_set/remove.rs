@@ -50,7 +50,7 @@ fn remove_range(
     let range = choose(&context.keyspace.collection::<SortedSet>(context.database_index, found));
     let removed = range.len();
     if removed > 0 {
-remove_indexes(context, found, key, range, event)?;
+        remove_indexes(context, found, key, range, event)?;
     }
     context.reply.integer(removed as i64);
     Ok(())

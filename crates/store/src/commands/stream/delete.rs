@@ -89,25 +89,25 @@ fn delete_each(
     };
     let ids = ids.into_iter().map(ids::strict).collect::<Result<Vec<_>, _>>()?;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
-let (mut deleted, mut released) = (0, 0);
-reply.array(ids.len());
-for id in ids {
-        if let Some(name) = group {
-            if !stream.group_mut(name).is_some_and(|group| group.release(id)) {
-reply.integer(NO_ENTRY);
-continue;
+        let (mut deleted, mut released) = (0, 0);
+        reply.array(ids.len());
+        for id in ids {
+            if let Some(name) = group {
+                if !stream.group_mut(name).is_some_and(|group| group.release(id)) {
+                    reply.integer(NO_ENTRY);
+                    continue;
+                }
+                released += 1;
             }
-            released += 1;
+            let deletion = stream.delete(id, references);
+            deleted += usize::from(deletion == Deletion::Deleted);
+            released += usize::from(deletion == Deletion::Missing { was_pending: true });
+            reply.integer(match deletion {
+                Deletion::Referenced => REFERENCED,
+                Deletion::Missing { .. } if group.is_none() => NO_ENTRY,
+                Deletion::Missing { .. } | Deletion::Deleted => DELETED,
+            });
         }
-        let deletion = stream.delete(id, references);
-        deleted += usize::from(deletion == Deletion::Deleted);
-        released += usize::from(deletion == Deletion::Missing { was_pending: true });
-        reply.integer(match deletion {
-            Deletion::Referenced => REFERENCED,
-            Deletion::Missing { .. } if group.is_none() => NO_ENTRY,
-            Deletion::Missing { .. } | Deletion::Deleted => DELETED,
-        });
-    }
-    Ok(Change::new(EventClass::Stream, "xdel").times(deleted).counted_as(deleted + released))
-})
+        Ok(Change::new(EventClass::Stream, "xdel").times(deleted).counted_as(deleted + released))
+    })
 }

@@ -55,7 +55,8 @@ pub(crate) fn create(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         return Err(subcommand_syntax(&arguments));
     }
     let id = group_id(context, found, id, ids::strict)?;
-    let (group, change) = (Group::new(id, options.entries_read), Change::new(EventClass::Stream, "xgroup-create"));
+    let (group, change) =
+        (Group::new(id, options.entries_read), Change::new(EventClass::Stream, "xgroup-create"));
     let change = if found.is_some() { change.unobserved() } else { change };
     let found = found.unwrap_or_else(|| context.create(key, Stream::default()));
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
@@ -107,20 +108,20 @@ pub(crate) fn set_id(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let options = Options::parse(arguments, false)?;
     let found = find_stream(context, key)?;
     if context.keyspace.collection::<Stream>(context.database_index, found).group(name).is_none() {
-return Err(no_group(name, key));
+        return Err(no_group(name, key));
     }
     if !SET_ID_WORDS.contains(&arguments.request().len()) {
         return Err(subcommand_syntax(&arguments));
     }
     let id = group_id(context, Some(found), id, |word| ids::with_extremes(word, 0))?;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
-if let Some((log, group)) = stream.log_and_group_mut(name) {
-        (group.last_id, group.entries_read) = (id, options.entries_read);
-        group.limit_entries_read(log);
-    }
-    reply.ok();
-Ok(Change::new(EventClass::Stream, "xgroup-setid").unobserved())
-})
+        if let Some((log, group)) = stream.log_and_group_mut(name) {
+            (group.last_id, group.entries_read) = (id, options.entries_read);
+            group.limit_entries_read(log);
+        }
+        reply.ok();
+        Ok(Change::new(EventClass::Stream, "xgroup-setid").unobserved())
+    })
 }
 
 pub(crate) fn destroy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -137,12 +138,16 @@ pub(crate) fn destroy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
 pub(crate) fn create_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let now_ms = now_ms(context);
-    edit_group(context, (key, name), "xgroup-createconsumer", |group| group.add_consumer(consumer, now_ms).map(|_| 1))
+    edit_group(context, (key, name), "xgroup-createconsumer", |group| {
+        group.add_consumer(consumer, now_ms).map(|_| 1)
+    })
 }
 
 pub(crate) fn delete_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
-    edit_group(context, (key, name), "xgroup-delconsumer", |group| group.remove_consumer(consumer).map(|pending| pending as i64))
+    edit_group(context, (key, name), "xgroup-delconsumer", |group| {
+        group.remove_consumer(consumer).map(|pending| pending as i64)
+    })
 }
 
 pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {

@@ -10,12 +10,11 @@ pub(super) mod pending;
 pub(super) mod range;
 pub(super) mod read;
 
-use super::{Handler, reply_with_element};
+use super::reply_with_element;
 use crate::Found;
 use crate::context::{Change, Editor, EventClass, KeyContext, Propagation};
 use crate::types::stream::{ConsumerId, Group, Pending, Stream, StreamEntry, StreamId};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest, Reply};
-
+use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Reply};
 
 /// The error for a missing group or a missing key.
 fn no_key_or_group(key: &[u8], group: &[u8]) -> ErrorReply {
@@ -98,14 +97,15 @@ impl<'q> GroupTarget<'q> {
         let edited = context.edit(self.found, self.key, |stream: &mut Stream, Editor { reply, .. }| {
             let Some((log, group)) = stream.log_and_group_mut(self.name) else { return Ok(Change::NONE) };
             let (key, name) = (self.key, self.name);
-            let mut parts = Parts { log, group, reply, key, name, requests: Vec::new(), skip_propagation, dirty: 0 };
+            let mut parts =
+                Parts { log, group, reply, key, name, requests: Vec::new(), skip_propagation, dirty: 0 };
             done = Some((change(&mut parts), parts.requests));
             Ok(Change::QUIET.times(parts.dirty as usize).unobserved())
         });
         let (outcome, requests) = edited.ok().and(done)?;
         requests.into_iter().for_each(|request| context.propagate_request_instead(request));
         Some(outcome)
-}
+    }
 
     /// Returns the consumer with this name, and creates it if necessary.
     fn consumer(&self, context: &mut KeyContext<'_, '_>, name: &[u8]) -> Option<ConsumerId> {

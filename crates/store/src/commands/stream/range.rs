@@ -85,20 +85,20 @@ pub(crate) fn xsetid(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     }
     let found = context.find_collection_for_write::<Stream>(key)?.ok_or(errors::NO_SUCH_KEY)?;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
-let log = stream.log_mut();
-    if id < log.history().max_deleted_id {
-        return Err(BELOW_DELETED);
-    }
-    if log.last_entry_id().is_some_and(|last| id < last) {
-        return Err(BELOW_LAST);
-    }
-    if entries_added.is_some_and(|added| log.len() > added) {
-        return Err(FEWER_THAN_LENGTH);
-    }
-    // A maximum deleted id of 0-0 keeps the current value.
-    log.set_ids(id, entries_added, max_deleted_id.filter(|id| *id != StreamId::MIN));
-    stream.limit_entries_read();
-    reply.ok();
-Ok(Change::new(EventClass::Stream, "xsetid").unobserved())
-})
+        let log = stream.log_mut();
+        if id < log.history().max_deleted_id {
+            return Err(BELOW_DELETED);
+        }
+        if log.last_entry_id().is_some_and(|last| id < last) {
+            return Err(BELOW_LAST);
+        }
+        if entries_added.is_some_and(|added| log.len() > added) {
+            return Err(FEWER_THAN_LENGTH);
+        }
+        // A maximum deleted id of 0-0 keeps the current value.
+        log.set_ids(id, entries_added, max_deleted_id.filter(|id| *id != StreamId::MIN));
+        stream.limit_entries_read();
+        reply.ok();
+        Ok(Change::new(EventClass::Stream, "xsetid").unobserved())
+    })
 }

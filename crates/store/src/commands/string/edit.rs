@@ -4,7 +4,6 @@ use super::ValueArgument;
 use crate::Text;
 use crate::context::{Change, EventClass, KeyContext};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
-use std::sync::Arc;
 
 const TOO_LONG: ErrorReply = ErrorReply::new("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 const OFFSET_OUT_OF_RANGE: ErrorReply = ErrorReply::new("ERR offset is out of range");
@@ -20,7 +19,6 @@ fn grown_length(context: &KeyContext<'_, '_>, before: usize, more: usize) -> Res
     }
     Ok(total)
 }
-
 
 pub(crate) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
@@ -70,6 +68,3 @@ pub(crate) fn setrange(context: &mut KeyContext<'_, '_>, mut arguments: Argument
         Ok(Change::new(EventClass::String, "setrange"))
     })
 }
-
-
-

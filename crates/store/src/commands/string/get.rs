@@ -2,7 +2,7 @@
 
 use super::{delete_after_read, reply_with_string};
 use crate::commands::expiry::{ExpiryArgument, ExpiryUnit, is_already_past};
-use crate::context::{EventClass, KeyContext};
+use crate::context::KeyContext;
 use crate::prefetch::KeysAhead;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
@@ -91,7 +91,9 @@ fn getex_option<'q>(arguments: &mut Arguments<'q>) -> Result<ExpiryChange<'q>, E
     while let Some(word) = arguments.take_optional() {
         let unit = ExpiryUnit::from_option(word);
         change = match (change, unit) {
-            (ExpiryChange::Nothing | ExpiryChange::Persist, None) if word.eq_ignore_ascii_case(b"PERSIST") => {
+            (ExpiryChange::Nothing | ExpiryChange::Persist, None)
+                if word.eq_ignore_ascii_case(b"PERSIST") =>
+            {
                 ExpiryChange::Persist
             }
             (ExpiryChange::Nothing, Some(unit)) => {

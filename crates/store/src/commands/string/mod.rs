@@ -9,14 +9,10 @@ pub(super) mod lcs;
 pub(super) mod number;
 pub(super) mod set;
 
-
-use super::Handler;
 use crate::Found;
 use crate::context::{Change, KeyContext};
-use crate::entry::{INLINE_MAX_BYTES, NewValue};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, SharedBytes};
-use std::sync::Arc;
-
+use crate::entry::NewValue;
+use shoal_protocol::{Arguments, ErrorReply, Outcome, SharedBytes};
 
 /// A value as the client sent it.
 #[derive(Clone, Copy)]
@@ -53,7 +49,6 @@ fn reply_with_string(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Opt
     }
     Ok(found)
 }
-
 
 /// Deletes a key after its string was read. The deletion is propagated as DEL or UNLINK.
 fn delete_after_read(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8]) -> Outcome {

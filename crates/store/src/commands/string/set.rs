@@ -141,7 +141,13 @@ fn set_with(
         }
         return Ok(false);
     }
-    context.store(found, key, value.to_value(), if options.keep_expiry { None } else { Some(expiry_ms) }, Change::new(EventClass::String, "set"));
+    context.store(
+        found,
+        key,
+        value.to_value(),
+        if options.keep_expiry { None } else { Some(expiry_ms) },
+        Change::new(EventClass::String, "set"),
+    );
     if let Some(expiry_ms) = expiry_ms {
         context.event(EventClass::Generic, "expire", key);
         // The effect of an absolute expiry does not depend on the time when the command runs.
