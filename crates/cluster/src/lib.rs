@@ -32,10 +32,10 @@ pub mod machine;
 pub mod messages;
 mod name_index;
 pub mod node_id;
-pub mod node_table;
 pub mod nodes_conf;
 pub mod slot_migration;
 pub mod slots;
+mod tables;
 pub mod view;
 pub mod wire;
 

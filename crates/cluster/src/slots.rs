@@ -99,21 +99,24 @@ impl SlotSet {
     }
 
     pub fn minus(&self, other: &Self) -> Self {
-        let mut set = Self::empty();
-        for (word, (mine, theirs)) in set.words.iter_mut().zip(self.words.iter().zip(&other.words)) {
-            *word = mine & !theirs;
-        }
-        set.count = set.words.iter().map(|word| word.count_ones() as u16).sum();
-        set
+        self.combine(other, |mine, theirs| mine & !theirs)
     }
 
     pub fn union(&self, other: &Self) -> Self {
-        let mut set = Self::empty();
-        for (word, (mine, theirs)) in set.words.iter_mut().zip(self.words.iter().zip(&other.words)) {
-            *word = mine | theirs;
-        }
-        set.count = set.words.iter().map(|word| word.count_ones() as u16).sum();
-        set
+        self.combine(other, |mine, theirs| mine | theirs)
+    }
+
+    pub(crate) fn intersection(&self, other: &Self) -> Self {
+        self.combine(other, |mine, theirs| mine & theirs)
+    }
+
+    pub(crate) fn is_disjoint(&self, other: &Self) -> bool {
+        self.intersection(other).is_empty()
+    }
+
+    fn combine(&self, other: &Self, combine: impl Fn(u64, u64) -> u64) -> Self {
+        let words: [u64; WORDS] = std::array::from_fn(|index| combine(self.words[index], other.words[index]));
+        Self { count: words.iter().map(|word| word.count_ones() as u16).sum(), words }
     }
 
     /// Returns the set as ranges. This runs for each node whenever nodes.conf is saved, so it processes whole words instead of

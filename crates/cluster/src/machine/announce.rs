@@ -216,17 +216,11 @@ impl ClusterMachine {
             id: me.id,
             flags: me.flags,
             primary: primary.map(|primary| primary.id),
-            slots: self.claimed_slots(shown),
+            slots: primary
+                .filter(|node| node.id != me.id)
+                .map_or_else(|| self.slots.announced(&self.table), |node| node.slots().clone()),
             config_epoch: shown.config_epoch,
         }
-    }
-
-    /// Returns the slots of a node, without those that it has granted to another node.
-    fn claimed_slots(&self, shown: &crate::node_table::Node) -> Arc<SlotSet> {
-        if self.granted.is_empty() || shown.id != self.me().id {
-            return shown.slots.clone();
-        }
-        Arc::new(shown.slots.minus(&self.granted))
     }
 
     /// Starts a save if one is due, updates the announced facts, and runs the actions that are ready.
@@ -293,7 +287,7 @@ impl ClusterMachine {
             last_vote_epoch: self.last_vote_epoch,
             config_epoch: me.config_epoch,
             primary: self.my_primary(),
-            slots: me.slots.clone(),
+            slots: me.slots().clone(),
         }
     }
 
@@ -415,17 +409,17 @@ impl ClusterMachine {
             pong_received_ms: self.unix_ms(node.pong_received),
             config_epoch: node.config_epoch,
             connected: node.flags.has(NodeFlags::MYSELF) || node.is_link_open,
-            slots: node.slots.clone(),
+            slots: node.slots().clone(),
         }));
         NodesConf {
             current_epoch: self.current_epoch,
             last_vote_epoch: self.last_vote_epoch,
             nodes,
-            migrating: open(&self.migrating),
-            importing: open(&self.importing),
-            stale_keys: self.stale_keys.minus(&self.me().slots),
+            migrating: open(self.slots.migrating()),
+            importing: open(self.slots.importing()),
+            stale_keys: self.slots.stale_keys(&self.table),
             // A grant ends with the process. So after a restart this node claims the slots that it has granted now.
-            unclaimed: self.table.unclaimed_slots().minus(&self.me().slots),
+            unclaimed: self.slots.unclaimed().minus(self.me().slots()),
             voted_against: self.saved_votes(),
             never_synced: self.never_synced,
             auxiliary: !self.config.nodes_conf_without_auxiliary,

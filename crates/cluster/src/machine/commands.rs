@@ -6,7 +6,7 @@ use super::gossip::{FORGET_MS, MAX_NODES};
 use crate::command::{NodeName, SetSlotAction, unknown_node};
 use crate::config::BUS_PORT_OFFSET;
 use crate::interface::{LogLevel, Output};
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{
     ClusterCommand, CommandReply, CommandResult, FailoverKind, HostAddress, NodeFlags, NodeId, NodeOrder,
@@ -15,7 +15,6 @@ use crate::{
 use shoal_protocol::slot::SLOT_COUNT;
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::sync::Arc;
 
 type Failure = Cow<'static, str>;
 
@@ -55,7 +54,7 @@ impl ClusterMachine {
                 if !database_is_empty {
                     return Err("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.".into());
                 }
-                self.table.release_slots(self.myself);
+                self.slots.flush(&mut self.table);
                 self.slots_changed();
             }
             ClusterCommand::SetSlot { slot, action, keys_in_slot } => {
@@ -136,13 +135,13 @@ impl ClusterMachine {
         })
     }
 
-    fn check_slots(&self, slots: &[u16], should_be_free: bool) -> Result<(), Failure> {
+    fn check_slots(&self, slots: &[u16], should_be_free: bool) -> Result<crate::SlotSet, Failure> {
         let mut seen = crate::SlotSet::empty();
         for &slot in slots {
             if slot >= SLOT_COUNT {
                 return Err(crate::command::INVALID_SLOT.into());
             }
-            match (should_be_free, self.table.owner(slot)) {
+            match (should_be_free, self.slots.owner(slot)) {
                 (false, None) => return Err(format!("ERR Slot {slot} is already unassigned").into()),
                 (true, Some(_)) => return Err(format!("ERR Slot {slot} is already busy").into()),
                 _ => {}
@@ -151,37 +150,21 @@ impl ClusterMachine {
                 return Err(format!("ERR Slot {slot} specified multiple times").into());
             }
         }
-        Ok(())
+        Ok(seen)
     }
 
     fn add_slots(&mut self, slots: &[u16]) -> Result<(), Failure> {
-        self.check_slots(slots, true)?;
-        self.reassign(slots, Some(self.myself));
+        let slots = self.check_slots(slots, true)?;
+        self.slots.add(&mut self.table, &slots);
+        self.slots_changed();
         Ok(())
     }
 
     fn delete_slots(&mut self, slots: &[u16]) -> Result<(), Failure> {
-        self.check_slots(slots, false)?;
-        self.reassign(slots, None);
-        // The keys of these slots stay, whichever node takes the slots next. The operator may have moved them, or may still
-        // move them.
-        for &slot in slots {
-            self.stale_keys.remove(slot);
-            self.deleted_slots.insert(slot);
-        }
-        Ok(())
-    }
-
-    fn reassign(&mut self, slots: &[u16], owner: Option<NodeKey>) {
-        for &slot in slots {
-            if self.importing.contains_key(&slot) {
-                Arc::make_mut(&mut self.importing).remove(&slot);
-            }
-            self.table.assign(slot, owner);
-            self.table.set_claimed(slot);
-            self.deleted_slots.remove(slot);
-        }
+        let slots = self.check_slots(slots, false)?;
+        self.slots.delete(&mut self.table, &slots);
         self.slots_changed();
+        Ok(())
     }
 
     fn set_slot(&mut self, slot: u16, action: SetSlotAction, keys_in_slot: u64) -> Result<(), Failure> {
@@ -191,24 +174,26 @@ impl ClusterMachine {
         if slot >= SLOT_COUNT {
             return Err(crate::command::INVALID_SLOT.into());
         }
-        let is_mine = self.table.owner(slot) == Some(self.myself);
+        let is_mine = self.slots.owner(slot) == Some(self.myself);
         match action {
             SetSlotAction::Migrating(name) => {
                 if !is_mine {
                     return Err(format!("ERR I'm not the owner of hash slot {slot}").into());
                 }
                 let node = self.lookup_primary(&name)?;
-                Arc::make_mut(&mut self.migrating).insert(slot, node);
+                self.slots.set_migrating(slot, Some(node));
             }
             SetSlotAction::Importing(name) => {
                 if is_mine {
                     return Err(format!("ERR I'm already the owner of hash slot {slot}").into());
                 }
                 let node = self.lookup_primary(&name)?;
-                Arc::make_mut(&mut self.importing).insert(slot, node);
-                self.stale_keys.remove(slot);
+                self.slots.set_importing(slot, Some(node));
             }
-            SetSlotAction::Stable => self.close_slot(slot),
+            SetSlotAction::Stable => {
+                self.slots.set_migrating(slot, None);
+                self.slots.set_importing(slot, None);
+            }
             SetSlotAction::Node(name) => {
                 let node = self.lookup(&name).ok_or_else(|| unknown_node(&name))?;
                 self.set_slot_owner(slot, node, keys_in_slot)?;
@@ -232,38 +217,29 @@ impl ClusterMachine {
         Ok(())
     }
 
-    fn close_slot(&mut self, slot: u16) {
-        for open in [&mut self.migrating, &mut self.importing] {
-            if open.contains_key(&slot) {
-                Arc::make_mut(open).remove(&slot);
-            }
-        }
-    }
-
     fn set_slot_owner(&mut self, slot: u16, owner: NodeKey, keys_in_slot: u64) -> Result<(), Failure> {
         self.check_is_primary(owner)?;
-        let was_mine = self.table.owner(slot) == Some(self.myself);
+        let was_mine = self.slots.owner(slot) == Some(self.myself);
         if was_mine && owner != self.myself && keys_in_slot != 0 {
             let text = format!(
                 "ERR Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
             );
             return Err(text.into());
         }
-        if keys_in_slot == 0 && self.migrating.contains_key(&slot) {
-            Arc::make_mut(&mut self.migrating).remove(&slot);
+        if keys_in_slot == 0 {
+            self.slots.set_migrating(slot, None);
         }
-        self.table.assign(slot, Some(owner));
-        self.table.set_claimed(slot);
-        let is_empty = self.me().slots.is_empty();
+        self.slots.give(&mut self.table, slot, owner);
+        let is_empty = self.me().slots().is_empty();
         if was_mine && owner != self.myself && is_empty && self.config.allow_replica_migration {
             self.log_follow("Configuration change detected. Reconfiguring myself as a replica of", owner);
             self.follow(owner);
         }
-        if owner == self.myself && self.importing.contains_key(&slot) {
+        if owner == self.myself && self.slots.importing().contains_key(&slot) {
             if self.bump_config_epoch() {
                 self.log(LogLevel::Warning, format!("configEpoch updated after importing slot {slot}"));
             }
-            Arc::make_mut(&mut self.importing).remove(&slot);
+            self.slots.set_importing(slot, None);
             self.announce();
         }
         Ok(())
@@ -284,13 +260,13 @@ impl ClusterMachine {
         if self.announcements.cannot_save() {
             return Err("The cluster node config cannot be saved".into());
         }
-        if epoch != self.me().config_epoch && !self.granted.is_empty() {
+        if epoch != self.me().config_epoch && self.slots.has_grants() {
             // A grant ends with the process. After a restart this node would claim the granted slots with the greater epoch,
             // too.
             return Err("Slots that this node has granted are not another's yet. Try again later.".into());
         }
         let source = self.table.find(&from).filter(|&key| key != self.myself);
-        if source.is_none() || slots.iter().any(|slot| self.table.owner(slot) != source) {
+        if source.is_none() || slots.iter().any(|slot| self.slots.owner(slot) != source) {
             return Err("Slots are no longer owned by source node".into());
         }
         // The source may have reached a greater epoch since the grant. But it claims the slots with that epoch only if it has
@@ -301,7 +277,7 @@ impl ClusterMachine {
         if epoch < self.me().config_epoch {
             return Err(crate::slot_migration::EPOCH_IS_OLD.into());
         }
-        let is_claimed = slots.iter().any(|slot| !self.table.is_unclaimed(slot));
+        let is_claimed = slots.iter().any(|slot| !self.slots.unclaimed().contains(slot));
         if epoch > epoch_max || is_claimed && epoch <= source_epoch {
             return Err("The epochs of source and target do not fit".into());
         }
@@ -310,13 +286,7 @@ impl ClusterMachine {
             self.log(LogLevel::Warning, format!("New configEpoch set to {epoch}"));
         }
         self.current_epoch = self.current_epoch.max(epoch);
-        for slot in slots.iter() {
-            if self.importing.contains_key(&slot) {
-                Arc::make_mut(&mut self.importing).remove(&slot);
-            }
-            self.table.assign(slot, Some(self.myself));
-            self.table.set_claimed(slot);
-        }
+        self.slots.take(&mut self.table, &slots.to_set());
         self.slots_changed();
         self.announce();
         Ok(())
@@ -324,18 +294,13 @@ impl ClusterMachine {
 
     /// Grants slots to another node. From now on this node does not claim them.
     fn grant_slots(&mut self, slots: &crate::SlotRanges) -> Result<(), Failure> {
-        if self.me().is_replica() || slots.iter().any(|slot| self.table.owner(slot) != Some(self.myself)) {
+        if self.me().is_replica() || slots.iter().any(|slot| self.slots.owner(slot) != Some(self.myself)) {
             return Err("Slots are no longer owned by myself".into());
         }
         if self.is_being_replaced() {
             return Err("A replica is taking my place. Ask the new primary, or try again later.".into());
         }
-        let claimed_with = self.me().config_epoch;
-        self.grants.push((slots.to_set(), claimed_with));
-        for slot in slots.iter() {
-            self.granted.insert(slot);
-            self.table.set_unclaimed(slot, claimed_with);
-        }
+        self.slots.grant(&self.table, slots.to_set());
         self.changed();
         Ok(())
     }
@@ -352,16 +317,7 @@ impl ClusterMachine {
     /// Claims those of the granted slots again that this node still owns. Uses `epoch` as the new config epoch, if there is
     /// one.
     pub(super) fn finish_reclaim(&mut self, slots: &crate::SlotRanges, epoch: Option<u64>) {
-        for slot in slots.iter() {
-            self.granted.remove(slot);
-            for (granted, _) in &mut self.grants {
-                granted.remove(slot);
-            }
-            if self.table.owner(slot) == Some(self.myself) {
-                self.table.set_claimed(slot);
-            }
-        }
-        self.grants.retain(|(granted, _)| !granted.is_empty());
+        self.slots.end_grant(&self.table, &slots.to_set());
         if let Some(epoch) = epoch {
             self.current_epoch = self.current_epoch.max(epoch);
             self.me_mut().config_epoch = epoch;
@@ -381,7 +337,7 @@ impl ClusterMachine {
         if self.table.get(node).is_some_and(Node::is_replica) {
             return Err("ERR I can only replicate a master, not a replica.".into());
         }
-        if self.me().is_primary() && (!self.me().slots.is_empty() || !database_is_empty) {
+        if self.me().is_primary() && (!self.me().slots().is_empty() || !database_is_empty) {
             return Err("ERR To set a master the node must be empty and without assigned slots.".into());
         }
         self.follow(node);
@@ -421,13 +377,9 @@ impl ClusterMachine {
             let shard_id = NodeId::random(&mut self.rng);
             self.me_mut().shard_id = shard_id;
         }
-        self.close_all_slots();
         self.reset_manual_failover();
         self.election = super::Election::Idle;
-        for slot in 0..SLOT_COUNT {
-            self.table.assign(slot, None);
-            self.table.set_claimed(slot);
-        }
+        self.slots.reset(&mut self.table);
         for key in self.table.keys() {
             self.remove_node(key);
         }

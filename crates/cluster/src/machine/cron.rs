@@ -40,7 +40,9 @@ impl ClusterMachine {
         }
         self.search_by_names();
         self.run_restart_check();
-        self.retained_keys_cron();
+        let (orders, unaware) = self.slots.review_keys(&self.table);
+        self.orders.extend(orders);
+        unaware.into_iter().for_each(|replica| self.send_ping(replica));
         self.manual_failover_cron();
         if self.me().is_replica() {
             self.pending_checks.election = true;

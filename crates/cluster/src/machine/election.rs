@@ -13,9 +13,8 @@ use super::announce::Action;
 use super::{ClusterMachine, Timer};
 use crate::interface::{LogLevel, PrimaryLink};
 use crate::messages::Header;
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::NodeKey;
-use shoal_protocol::slot::SLOT_COUNT;
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -147,7 +146,7 @@ impl ClusterMachine {
             return false;
         }
         let Some(primary) = self.my_primary().and_then(|key| self.table.get(key)) else { return false };
-        !primary.slots.is_empty() && (is_manual || primary.is_failed())
+        !primary.slots().is_empty() && (is_manual || primary.is_failed())
     }
 
     /// Checks whether this replica may start an election by itself. The error is the reason for the log.
@@ -338,21 +337,8 @@ impl ClusterMachine {
     /// it once it is saved and the executor serves the slots.
     pub(super) fn replace_primary(&mut self) {
         let Some(old) = self.my_primary() else { return };
-        let slots = self.table.get(old).map(|node| node.slots.clone()).unwrap_or_default();
         self.set_as_primary(self.myself);
-        for slot in slots.iter() {
-            self.table.assign(slot, Some(self.myself));
-            self.table.set_claimed(slot);
-        }
-        // The data of this node may be older than its knowledge about the slots. The executor deletes the keys of slots that
-        // belong to other nodes. If the process ends before that, the node deletes them after the restart. If the owner of a
-        // slot is unknown, the node deletes the keys when it learns the owner. It keeps those of slots that an operator has given
-        // up, because no other node may have them.
-        for slot in (0..SLOT_COUNT).filter(|&slot| self.table.owner(slot) != Some(self.myself)) {
-            if !self.deleted_slots.contains(slot) {
-                self.stale_keys.insert(slot);
-            }
-        }
+        self.slots.inherit(&mut self.table, old);
         self.election = Election::Idle;
         self.timers.clear(Timer::Election);
         self.restart_check.record_promotion();

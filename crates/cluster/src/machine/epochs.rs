@@ -33,7 +33,7 @@ impl ClusterMachine {
             || !node.is_primary()
             || !me.is_primary()
             || node.id <= me.id
-            || !self.granted.is_empty()
+            || self.slots.has_grants()
         {
             return;
         }

@@ -10,7 +10,7 @@ use super::{ClusterMachine, Timer};
 use crate::NodeFlags;
 use crate::NodeId;
 use crate::interface::LogLevel;
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use std::collections::BTreeSet;
 
@@ -203,7 +203,7 @@ impl ClusterMachine {
         let undo_ms = if node.has_failed_early { undo_ms.min(WRITABLE_DELAY_MS) } else { undo_ms };
         let reason = if node.is_replica() {
             "replica is reachable again."
-        } else if node.slots.is_empty() {
+        } else if node.slots().is_empty() {
             "master without slots is reachable again."
         } else if now.ms_since(node.failed_at) > undo_ms {
             "is reachable again and nobody is serving its slots after some time."

@@ -9,7 +9,7 @@ use crate::NodeId;
 use crate::config::DEFAULT_PRIORITY;
 use crate::interface::LogLevel;
 use crate::messages::{Body, Extensions, Gossip, GossipEntry, Header, ReplicaCopy};
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use shoal_state_machine::Monotonic;
 
@@ -53,7 +53,7 @@ fn can_be_told(node: &Node) -> bool {
 /// Whether a message describes a node when it is selected. Suspected nodes are not selected, because every message describes
 /// them. Nodes without an open link and without slots are not worth an entry.
 fn has_turn(node: &Node) -> bool {
-    can_be_told(node) && !node.is_suspected() && (node.is_link_open || node.has_slots)
+    can_be_told(node) && !node.is_suspected() && (node.is_link_open || node.has_slots())
 }
 
 const FAILING: NodeFlags = NodeFlags(NodeFlags::SUSPECTED.0 | NodeFlags::FAILED.0);
@@ -69,7 +69,7 @@ impl ClusterMachine {
     /// The described nodes are neighbours in the table, beginning at a random position. So each node has the same chance as in
     /// a random selection. The sender and the receiver both read memory in order ([`NodeTable::find_after`]).
     ///
-    /// [`NodeTable::find_after`]: crate::node_table::NodeTable::find_after
+    /// [`NodeTable::find_after`]: crate::tables::NodeTable::find_after
     pub(super) fn gossip_for(&mut self, target: Option<NodeKey>, extent: Extent) -> Gossip {
         let wanted = match extent {
             Extent::Some => self.usual_count(target),
@@ -275,7 +275,7 @@ impl ClusterMachine {
             has_changed = true;
             // A failed primary cannot tell that it belongs to the shard of the replica that has replaced it.
             let is_replaced = |node: &Node| {
-                node.shard_id == earlier && node.flags.has(NodeFlags::FAILED) && node.slots.is_empty()
+                node.shard_id == earlier && node.flags.has(NodeFlags::FAILED) && node.slots().is_empty()
             };
             let members = self.table.iter_mut();
             for (_, member) in members.filter(|(_, node)| node.primary == Some(sender) || is_replaced(node)) {

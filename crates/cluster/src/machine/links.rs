@@ -159,15 +159,10 @@ impl ClusterMachine {
         if key == self.myself {
             return;
         }
-        let Some(node) = self.table.remove(key) else { return };
+        let Some(node) = self.slots.remove_node(&mut self.table, key) else { return };
         for link in [node.link, node.accepted_link].into_iter().flatten() {
             if self.links.remove(&link).is_some() {
                 self.outputs.push(Output::Close { link });
-            }
-        }
-        for open in [&mut self.migrating, &mut self.importing] {
-            if open.values().any(|&other| other == key) {
-                Arc::make_mut(open).retain(|_, &mut other| other != key);
             }
         }
         self.manual_failover_lost_node(key);

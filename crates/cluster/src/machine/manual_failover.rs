@@ -114,7 +114,7 @@ impl ClusterMachine {
     /// it would claim these slots.
     pub(super) fn is_paused_for_failover(&self) -> bool {
         matches!(self.manual_failover, ManualFailover::Primary { is_paused: true, .. })
-            && self.granted.is_empty()
+            && !self.slots.has_grants()
     }
 
     /// Whether a replica is about to replace this node, or may have done so.

@@ -2,7 +2,7 @@
 
 use super::ClusterMachine;
 use crate::NodeFlags;
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use std::collections::BTreeMap;
 
@@ -102,7 +102,7 @@ impl ClusterMachine {
                 continue;
             }
             let since = *node.orphaned_since.get_or_insert(now);
-            if target.is_none() && !node.slots.is_empty() && now.ms_since(since) > MIGRATION_DELAY_MS {
+            if target.is_none() && !node.slots().is_empty() && now.ms_since(since) > MIGRATION_DELAY_MS {
                 target = Some(key);
             }
         }

@@ -31,7 +31,6 @@ mod process_death;
 mod ranking;
 mod receive;
 mod restart;
-mod retained_keys;
 mod send;
 mod slot_claims;
 mod slots;
@@ -44,8 +43,8 @@ mod vote;
 use crate::interface::{Input, LogLevel, NodeStatus, Output};
 use crate::link_id::LinkId;
 use crate::messages::MESSAGE_TYPES;
-use crate::node_table::{Node, NodeTable};
 use crate::nodes_conf::{NodesConf, SavedNode};
+use crate::tables::{Node, NodeTable, SlotTable};
 use crate::view::NodeKey;
 use crate::{ClusterConfig, NodeFlags, NodeId, NodeOrder};
 use announce::Announcements;
@@ -55,7 +54,6 @@ use links::Link;
 use manual_failover::ManualFailover;
 use name_search::NameSearch;
 use restart::RestartCheck;
-use retained_keys::RetainedKeys;
 use shoal_state_machine::{Machine, Monotonic, Now, Rng, Timers};
 use slot_claims::{ClaimVotes, SlotClaim};
 use state::Health;
@@ -105,20 +103,9 @@ pub struct ClusterMachine {
     last_vote_epoch: u64,
     /// The epoch of the last vote in an election since the start, and the replica that got it.
     election_vote: Option<(u64, NodeKey)>,
-    migrating: Arc<BTreeMap<u16, NodeKey>>,
-    importing: Arc<BTreeMap<u16, NodeKey>>,
-    /// Slots whose keys on this node are outdated. They belonged to this node or its primary, and moved to other nodes. Or they
-    /// did not belong to the primary when this node replaced it.
-    stale_keys: crate::SlotSet,
-    /// Slots that CLUSTER DELSLOTS has left without an owner.
-    deleted_slots: crate::SlotSet,
-    retained_keys: RetainedKeys,
+    slots: SlotTable,
     /// Whether this replica does not have the data of its primary. It has received none since it began to follow this primary.
     never_synced: bool,
-    /// Slots of this node that another node may claim at any moment.
-    granted: crate::SlotSet,
-    /// The granted slots of each grant, with the greatest epoch with which this node has claimed them.
-    grants: Vec<(crate::SlotSet, u64)>,
     slot_claims: Vec<SlotClaim>,
     claim_votes: ClaimVotes,
     /// Primaries for whose replacement this node has voted, while the result of the election is not known.
@@ -174,9 +161,10 @@ impl ClusterMachine {
     /// nodes.conf are outputs of the first call of [`Machine::handle`] or [`Machine::handle_timers`]. That call is due at once.
     pub fn new(now: Now, mut rng: Rng, config: Arc<ClusterConfig>, saved: Option<&NodesConf>) -> Self {
         let mut table = NodeTable::new(rng.clone().fork().next_u64());
-        let (myself, migrating, importing) = match saved {
-            Some(saved) => load(&mut table, &mut rng, now, saved),
-            None => (add_myself(&mut table, &mut rng, now), BTreeMap::new(), BTreeMap::new()),
+        let mut slots = SlotTable::default();
+        let myself = match saved {
+            Some(saved) => load(&mut table, &mut slots, &mut rng, now, saved),
+            None => add_myself(&mut table, &mut rng, now),
         };
         let mut machine = Self {
             restart_check: RestartCheck::new(now.monotonic, table.get(myself).is_some_and(Node::votes)),
@@ -188,16 +176,10 @@ impl ClusterMachine {
             current_epoch: saved.map_or(0, |saved| saved.current_epoch),
             last_vote_epoch: saved.map_or(0, |saved| saved.last_vote_epoch),
             election_vote: None,
-            migrating: Arc::new(migrating),
-            importing: Arc::new(importing),
-            granted: crate::SlotSet::empty(),
-            grants: Vec::new(),
+            slots,
             slot_claims: Vec::new(),
             claim_votes: ClaimVotes::new(now.monotonic, saved),
-            deleted_slots: crate::SlotSet::default(),
-            stale_keys: saved.map(|saved| saved.stale_keys.clone()).unwrap_or_default(),
             never_synced: saved.is_some_and(|saved| saved.never_synced),
-            retained_keys: RetainedKeys::default(),
             voted_against: BTreeSet::new(),
             links: BTreeMap::new(),
             next_link: 0,
@@ -361,21 +343,14 @@ impl Machine for ClusterMachine {
     }
 }
 
-type OpenSlots = BTreeMap<u16, NodeKey>;
-
 /// Adds this node to the table of a new cluster.
 fn add_myself(table: &mut NodeTable, rng: &mut Rng, now: Now) -> NodeKey {
     let (id, shard_id) = (NodeId::random(rng), NodeId::random(rng));
     table.add(Node::new(id, shard_id, NodeFlags::MYSELF | NodeFlags::PRIMARY, now.monotonic))
 }
 
-/// Fills an empty table from nodes.conf. Returns this node, and the migrating and importing slots.
-fn load(
-    table: &mut NodeTable,
-    rng: &mut Rng,
-    now: Now,
-    saved: &NodesConf,
-) -> (NodeKey, OpenSlots, OpenSlots) {
+/// Fills an empty table from nodes.conf. Returns this node.
+fn load(table: &mut NodeTable, slots: &mut SlotTable, rng: &mut Rng, now: Now, saved: &NodesConf) -> NodeKey {
     let mut myself = None;
     for line in &saved.nodes {
         let key = table.add(loaded_node(rng, now, line));
@@ -389,26 +364,21 @@ fn load(
             let primary = find_or_add(table, rng, now, primary);
             table.set_primary(key, Some(primary));
         }
-        for slot in line.slots.iter().collect::<Vec<_>>() {
-            // If two nodes have the same slot, the first one keeps it.
-            if table.owner(slot).is_none() {
-                table.assign(slot, Some(key));
-            }
-        }
+        // If two nodes have the same slot, the first one keeps it.
+        slots.adopt(table, key, &line.slots);
     }
-    for slot in saved.unclaimed.iter() {
-        table.set_unclaimed(slot, 0);
+    for &(slot, node) in &saved.migrating {
+        slots.set_migrating(slot, Some(find_or_add(table, rng, now, node)));
     }
-    let mut open = |slots: &[(u16, NodeId)]| -> OpenSlots {
-        slots.iter().map(|&(slot, node)| (slot, find_or_add(table, rng, now, node))).collect()
-    };
-    let (migrating, importing) = (open(&saved.migrating), open(&saved.importing));
+    for &(slot, node) in &saved.importing {
+        slots.set_importing(slot, Some(find_or_add(table, rng, now, node)));
+    }
+    slots.load_marks(saved);
     // The parser refuses a file in which no node is marked as this one. A value from another source leads to a new node.
-    let myself = myself.unwrap_or_else(|| {
+    myself.unwrap_or_else(|| {
         let id = NodeId::random(rng);
         table.add(Node::new(id, id, NodeFlags::MYSELF | NodeFlags::PRIMARY, now.monotonic))
-    });
-    (myself, migrating, importing)
+    })
 }
 
 fn loaded_node(rng: &mut Rng, now: Now, line: &SavedNode) -> Node {

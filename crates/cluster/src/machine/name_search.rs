@@ -5,7 +5,7 @@
 
 use crate::NodeFlags;
 use crate::link_id::LinkId;
-use crate::node_table::{Node, NodeTable};
+use crate::tables::{Node, NodeTable};
 use crate::view::NodeKey;
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;

@@ -50,27 +50,33 @@ impl ClusterMachine {
         if !self.me().is_primary() {
             return;
         }
-        let given: SlotSet = slots_with_keys.iter().filter(|&slot| self.is_given(slot)).collect();
+        let is_given =
+            |slot: &u16| self.slots.owner(*slot).is_some() && !self.slots.importing().contains_key(slot);
+        let given: SlotSet = slots_with_keys
+            .intersection(&self.slots.stale_keys(&self.table))
+            .iter()
+            .filter(is_given)
+            .collect();
         if !given.is_empty() {
             let slots = given.ranges();
             let text =
                 format!("I have keys for slots that I have given to other nodes. Deleting them: {slots}");
             self.log(LogLevel::Warning, text);
-            self.release_keys(&given);
+            self.orders.extend(self.slots.release_keys(&self.table, &given));
             self.changed();
         }
         for slot in slots_with_keys.minus(&given).iter() {
-            let owner = self.table.owner(slot);
-            if owner == Some(self.myself) || self.importing.contains_key(&slot) {
+            let owner = self.slots.owner(slot);
+            if owner == Some(self.myself) || self.slots.importing().contains_key(&slot) {
                 continue;
             }
             let text = match owner {
                 None => {
-                    self.table.assign(slot, Some(self.myself));
+                    self.slots.adopt(&mut self.table, self.myself, &SlotSet::from_iter([slot]));
                     format!("I have keys for unassigned slot {slot}. Taking responsibility for it.")
                 }
                 Some(owner) => {
-                    Arc::make_mut(&mut self.importing).insert(slot, owner);
+                    self.slots.set_importing(slot, Some(owner));
                     format!(
                         "I have keys for slot {slot}, but the slot is assigned to another node. \
                          Setting it to importing state."
@@ -81,12 +87,6 @@ impl ClusterMachine {
             self.pending_checks.state = true;
             self.changed();
         }
-    }
-
-    fn is_given(&self, slot: u16) -> bool {
-        let owner = self.table.owner(slot);
-        let is_anothers = owner.is_some_and(|owner| owner != self.myself);
-        is_anothers && self.stale_keys.contains(slot) && !self.importing.contains_key(&slot)
     }
 
     fn set_config(&mut self, config: Arc<crate::ClusterConfig>) {

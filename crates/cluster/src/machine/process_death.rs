@@ -7,7 +7,7 @@
 
 use super::ClusterMachine;
 use crate::interface::LogLevel;
-use crate::node_table::{DeathSigns, Node};
+use crate::tables::{DeathSigns, Node};
 use crate::view::NodeKey;
 
 /// The number of consecutive connections that must be refused after the link broke.
@@ -67,7 +67,7 @@ impl ClusterMachine {
         let is_known = node.is_suspected() || node.is_failed() || node.is_in_handshake();
         let can_replace = |replica: &Node| replica.may_take_over() && !replica.is_suspected();
         !is_known
-            && !node.slots.is_empty()
+            && !node.slots().is_empty()
             && self.table.replicas_of(key).any(|(_, replica)| can_replace(replica))
     }
 }

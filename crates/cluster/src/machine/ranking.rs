@@ -7,7 +7,7 @@
 
 use super::ClusterMachine;
 use crate::NodeFlags;
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -57,7 +57,7 @@ impl ClusterMachine {
             self.table.get(*key).is_some_and(|node| {
                 node.is_failed()
                     && node.is_primary()
-                    && !node.slots.is_empty()
+                    && !node.slots().is_empty()
                     && is_meant(node)
                     && self.ms_since(Some(node.failed_at)) <= recent_ms
             })

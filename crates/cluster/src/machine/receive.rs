@@ -8,7 +8,7 @@ use super::gossip::{Extent, MAX_NODES};
 use crate::interface::{LogLevel, MachineMessage, Output};
 use crate::link_id::LinkId;
 use crate::messages::{Body, Gossip, Header, Message};
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{HostAddress, NodeFlags, NodeId};
 
@@ -151,7 +151,7 @@ impl ClusterMachine {
         self.learn_role(sender, header);
         self.learn_slots(sender, header, known_epoch);
         self.settle_votes(sender);
-        self.record_shown(sender, header);
+        self.orders.extend(self.slots.record_shown(&self.table, sender, header));
         self.resolve_epoch_collision(sender, header);
         self.learn_gossip(sender, gossip);
         self.learn_extensions(sender, header, &gossip.extensions);

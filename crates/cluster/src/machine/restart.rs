@@ -6,7 +6,7 @@
 
 use super::state::WRITABLE_DELAY_MS;
 use crate::messages::ReplicaCopy;
-use crate::node_table::{Node, NodeTable};
+use crate::tables::{Node, NodeTable};
 use crate::view::{NodeKey, RestartStage};
 use crate::{NodeFlags, NodeStatus, PrimaryLink};
 use shoal_state_machine::Monotonic;

@@ -225,7 +225,7 @@ impl ClusterMachine {
             return;
         }
         let Some(link) = self.open_link(receiver) else { return };
-        let mut slots = self.table.claimed_slots(about);
+        let mut slots = Arc::new(self.table.slots(about).minus(self.slots.unclaimed()));
         if about == self.myself && !granted.is_empty() {
             slots = Arc::new(slots.iter().chain(granted.iter()).collect());
         }

@@ -36,9 +36,9 @@ use super::{ClusterMachine, Timer};
 use crate::SlotSet;
 use crate::interface::{LogLevel, MachineMessage, Output};
 use crate::messages::{ClaimRequest, Header};
-use crate::node_table::Node;
 use crate::nodes_conf::NodesConf;
 use crate::slot_migration::AGREEMENT_MAX_MS;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{NodeId, SlotRanges};
 use shoal_state_machine::Monotonic;
@@ -145,7 +145,7 @@ impl ClusterMachine {
     /// Starts to take back granted slots that this node still owns. This continues until a majority agrees, or until other
     /// nodes own the slots.
     pub(super) fn agree_on_reclaim(&mut self, slots: SlotRanges, above: u64) {
-        let own = slots.iter().filter(|&slot| self.table.owner(slot) == Some(self.myself)).collect();
+        let own = slots.iter().filter(|&slot| self.slots.owner(slot) == Some(self.myself)).collect();
         self.begin_agreement(Purpose::Reclaim { slots }, above, self.me().id, own, None);
     }
 
@@ -196,7 +196,7 @@ impl ClusterMachine {
     fn end_agreements(&mut self) {
         let (now, is_replica, myself) = (self.monotonic(), self.me().is_replica(), self.myself);
         let mut lost = Vec::new();
-        let table = &self.table;
+        let table = &self.slots;
         self.slot_claims.retain_mut(|agreement| {
             let Purpose::Reclaim { slots } = &agreement.purpose else {
                 return !is_replica && agreement.until.is_none_or(|until| now < until);
@@ -229,7 +229,9 @@ impl ClusterMachine {
         let request = self.claim_request(agreement, epoch);
         let own_vote = self.votes(self.myself)
             && (known.is_some()
-                || self.check_claim(self.myself, &self.me().slots, self.me().config_epoch, &request).is_ok());
+                || self
+                    .check_claim(self.myself, self.me().slots(), self.me().config_epoch, &request)
+                    .is_ok());
         let jitter_ms = self.rng.below(agreement.attempt_ms);
         let now = self.monotonic();
         let Some(agreement) = self.slot_claims.get_mut(index) else { return };
@@ -348,11 +350,12 @@ impl ClusterMachine {
         own_epoch: u64,
         request: &ClaimRequest,
     ) -> Result<(), (Option<NodeKey>, String)> {
-        self.check_claimed_slots(own, own_epoch, claimant)
+        self.slots
+            .check_claimed(&self.table, own, own_epoch, claimant)
             .map_err(|(owner, reason)| (Some(owner), reason))?;
         let source = self.table.find(&request.source);
         for slot in request.slots.iter() {
-            let Some((owner, owner_epoch)) = self.table.claim(slot) else { continue };
+            let Some((owner, owner_epoch)) = self.slots.claim(&self.table, slot) else { continue };
             // The source may have taken back a grant.
             let greatest = if Some(owner) == source { request.epoch } else { request.source_epoch };
             if owner_epoch > greatest {
@@ -410,7 +413,7 @@ impl ClusterMachine {
     /// this node would otherwise claim the remaining granted slots with the greater epoch.
     fn is_all_reclaimed(&self, is_agreed: impl Fn(&SlotClaim) -> bool) -> bool {
         let mut granted: SlotSet =
-            self.granted.iter().filter(|&slot| self.table.owner(slot) == Some(self.myself)).collect();
+            self.slots.granted().iter().filter(|&slot| self.slots.owner(slot) == Some(self.myself)).collect();
         for agreement in self.slot_claims.iter().filter(|agreement| is_agreed(agreement)) {
             if let Purpose::Reclaim { slots } = &agreement.purpose {
                 granted = granted.minus(&slots.to_set());

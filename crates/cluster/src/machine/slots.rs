@@ -17,7 +17,6 @@ use crate::interface::LogLevel;
 use crate::messages::Header;
 use crate::view::NodeKey;
 use crate::{NodeFlags, NodeId, SlotSet};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ClusterMachine {
@@ -31,8 +30,8 @@ impl ClusterMachine {
         if !node.is_replica() {
             node.flags.clear(NodeFlags::MIGRATE_TO);
             self.table.set_role(sender, NodeFlags::REPLICA);
-            self.table.release_slots(sender);
-            self.table.end_outdated_claims(sender, &SlotSet::empty());
+            self.slots.demote(&mut self.table, sender);
+            self.slots.end_outdated_claims(sender, &SlotSet::empty());
             self.pending_checks.state = true;
             self.changed();
         }
@@ -75,13 +74,13 @@ impl ClusterMachine {
         let is_primary = node.is_primary();
         let shown = if is_primary { Some(sender) } else { node.primary };
         if is_primary {
-            self.table.end_outdated_claims(sender, &header.slots);
+            self.slots.end_outdated_claims(sender, &header.slots);
         }
         let Some(shown) = shown.and_then(|key| self.table.get(key)) else { return };
-        if Arc::ptr_eq(&shown.slots, &header.slots) {
+        if Arc::ptr_eq(shown.slots(), &header.slots) {
             return;
         }
-        if shown.slots == header.slots {
+        if *shown.slots() == header.slots {
             if is_primary {
                 self.table.share_slots(sender, &header.slots);
             }
@@ -95,18 +94,7 @@ impl ClusterMachine {
 
     /// Informs a sender that claims slots of an owner with a greater epoch.
     fn answer_old_claims(&mut self, sender: NodeKey, epoch: u64, slots: &SlotSet) {
-        let newer = slots.iter().find_map(|slot| {
-            let owner = self.table.owner(slot)?;
-            let is_newer = match self.granted_with(slot).filter(|_| owner == self.myself) {
-                Some(claimed_with) => claimed_with > epoch,
-                None => {
-                    !self.table.is_unclaimed(slot)
-                        && self.table.get(owner).is_some_and(|owner| owner.config_epoch > epoch)
-                }
-            };
-            (is_newer && owner != sender).then_some(owner)
-        });
-        let Some(owner) = newer else { return };
+        let Some(owner) = self.slots.newer_owner(&self.table, sender, epoch, slots) else { return };
         if let (Some(sender), Some(owner)) = (self.table.get(sender), self.table.get(owner)) {
             let text = format!(
                 "Node {} has old slots configuration, sending an UPDATE message about {}",
@@ -115,7 +103,8 @@ impl ClusterMachine {
             );
             self.log(LogLevel::Verbose, text);
         }
-        let is_stale = |slot: &u16| self.granted_with(*slot).is_some_and(|claimed_with| claimed_with > epoch);
+        let is_stale =
+            |slot: &u16| self.slots.granted_with(*slot).is_some_and(|claimed_with| claimed_with > epoch);
         let granted: SlotSet = slots.iter().filter(is_stale).collect();
         self.send_update(sender, owner, &granted);
     }
@@ -145,80 +134,19 @@ impl ClusterMachine {
         if claimant == self.myself {
             return;
         }
-        let my_shard = self.my_primary().unwrap_or(self.myself);
-        let mut lost = Vec::new();
-        let mut taken_from_shard = 0;
-        // A node has two links to each peer, so a later message may have arrived before this one.
-        let is_overtaken = self.table.get(claimant).is_some_and(|node| node.config_epoch > epoch);
-        if !is_overtaken {
-            self.record_unclaimed(claimant, slots, known_epoch);
-        }
-        for slot in slots.iter() {
-            let owner = self.table.owner(slot);
-            if owner == Some(claimant) {
-                if !is_overtaken {
-                    self.table.set_claimed(slot);
-                }
-                continue;
-            }
-            // Only a command can change the owner of an importing slot.
-            if self.importing.contains_key(&slot) {
-                continue;
-            }
-            if !self.may_claim(claimant, slot, epoch) {
-                continue;
-            }
-            let is_stray = owner.is_none() && self.stale_keys.contains(slot) && self.me().is_primary();
-            if owner == Some(self.myself) || is_stray {
-                lost.push(slot);
-            }
-            taken_from_shard += usize::from(owner == Some(my_shard));
-            self.table.assign(slot, Some(claimant));
-            self.table.set_claimed(slot);
-            self.deleted_slots.remove(slot);
-            if is_overtaken {
-                // The claimant has not claimed the slot with its current epoch.
-                self.table.set_unclaimed(slot, epoch);
-            }
-            self.pending_checks.state = true;
+        let learned = self.slots.learn_claim(&mut self.table, claimant, epoch, slots, known_epoch);
+        self.pending_checks.state |= learned.won > 0;
+        if learned.won > 0 || learned.has_given_up {
             self.changed();
         }
         self.table.share_slots(claimant, slots);
-        self.react_to_lost_slots(claimant, taken_from_shard, usize::from(slots.len()), &lost);
-    }
-
-    /// Whether a node gets a slot that it claims with `epoch`.
-    ///
-    /// A greater epoch than that of the owner always wins. A smaller one is enough if the owner has given up the slot, because
-    /// an operator can give it to another node with DELSLOTS and ADDSLOTS. But the owner may also have granted it to a node
-    /// that has not claimed it yet. So a node that lost the slot earlier, and does not know it, must not get it back.
-    fn may_claim(&self, claimant: NodeKey, slot: u16, epoch: u64) -> bool {
-        let Some((owner, claimed_with)) = self.table.claim(slot) else { return true };
-        let is_given_up = owner != self.myself && self.table.is_unclaimed(slot);
-        claimed_with < epoch || is_given_up && !self.table.is_claim_outdated(claimant, slot)
-    }
-
-    /// Returns the epoch with which this node claimed a slot that it has granted. A node with an older epoch is not the target
-    /// of the grant. It has missed a failover.
-    fn granted_with(&self, slot: u16) -> Option<u64> {
-        self.grants.iter().find(|(slots, _)| slots.contains(slot)).map(|&(_, epoch)| epoch)
-    }
-
-    /// Records the slots that a node does not claim any more. They stay assigned to it, so that requests are redirected and not
-    /// refused. Another node can claim them with an epoch above the last known one.
-    fn record_unclaimed(&mut self, claimant: NodeKey, slots: &SlotSet, known_epoch: u64) {
-        let Some(node) = self.table.get(claimant) else { return };
-        let dropped = node.slots.minus(slots).minus(self.table.unclaimed_slots());
-        for slot in dropped.iter() {
-            self.table.set_unclaimed(slot, known_epoch);
-            self.changed();
-        }
+        self.react_to_lost_slots(claimant, learned.taken_from_shard, usize::from(slots.len()), &learned.lost);
     }
 
     fn react_to_lost_slots(&mut self, claimant: NodeKey, taken: usize, claimed: usize, lost: &[u16]) {
         let my_primary = self.my_primary();
         let my_shard = my_primary.unwrap_or(self.myself);
-        let shard_is_empty = self.table.get(my_shard).is_none_or(|node| node.slots.is_empty());
+        let shard_is_empty = self.table.get(my_shard).is_none_or(|node| node.slots().is_empty());
         let grand_primary = my_primary.and_then(|key| self.table.get(key)).and_then(|node| node.primary);
         if taken > 0 && shard_is_empty && (self.config.allow_replica_migration || claimed == taken) {
             self.log_follow("Configuration change detected. Reconfiguring myself as a replica of", claimant);
@@ -227,10 +155,7 @@ impl ClusterMachine {
             self.log_follow(super::migration::SUB_REPLICA, grand_primary);
             self.follow(grand_primary);
         } else if !lost.is_empty() {
-            for &slot in lost {
-                self.stale_keys.insert(slot);
-            }
-            self.release_keys(&lost.iter().copied().collect());
+            self.orders.extend(self.slots.release_keys(&self.table, &lost.iter().copied().collect()));
         }
     }
 
@@ -247,10 +172,10 @@ impl ClusterMachine {
             return;
         }
         if self.me().is_primary() {
-            self.table.release_slots(self.myself);
             self.me_mut().flags.clear(NodeFlags::MIGRATE_TO);
             self.table.set_role(self.myself, NodeFlags::REPLICA);
-            self.close_all_slots();
+            self.slots.demote(&mut self.table, self.myself);
+            self.slots.close_all();
             // A manual failover back may follow at once. The other nodes must know the roles by then.
             self.when_safe(Action::BroadcastPong { only_shard: false });
         }
@@ -260,11 +185,5 @@ impl ClusterMachine {
         self.election = super::Election::Idle;
         self.pending_checks.state = true;
         self.changed();
-    }
-
-    /// Forgets all migrating and importing states.
-    pub(super) fn close_all_slots(&mut self) {
-        self.migrating = Arc::new(BTreeMap::new());
-        self.importing = Arc::new(BTreeMap::new());
     }
 }

@@ -3,7 +3,7 @@
 use super::ClusterMachine;
 use super::restart::Step;
 use crate::interface::LogLevel;
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::RestartStage;
 use shoal_state_machine::Monotonic;
 
@@ -107,8 +107,8 @@ impl ClusterMachine {
         let served: usize = self
             .table
             .iter()
-            .filter(|(_, node)| node.has_slots && !node.is_failed())
-            .map(|(_, node)| usize::from(node.slots.len()))
+            .filter(|(_, node)| node.has_slots() && !node.is_failed())
+            .map(|(_, node)| usize::from(node.slots().len()))
             .sum();
         served == usize::from(shoal_protocol::slot::SLOT_COUNT)
     }

@@ -327,8 +327,7 @@ fn votes_are_refused() {
             bench.machine.table.get_mut(key).unwrap().voted_at = Some((now, key));
         }),
         ("we serve no slots", |bench, _| {
-            let me = bench.machine.myself;
-            bench.machine.table.release_slots(me);
+            bench.machine.slots.flush(&mut bench.machine.table);
         }),
     ];
     for (reason, change) in cases {

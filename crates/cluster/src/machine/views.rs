@@ -3,7 +3,7 @@
 use super::manual_failover::ManualFailover;
 use super::{ClusterMachine, Timer};
 use crate::interface::{MachineMessage, Output};
-use crate::node_table::Node;
+use crate::tables::Node;
 use crate::view::{ClusterView, LinkFacts, NodeFacts, NodeKey, ViewRole};
 use crate::{HostAddress, NodeFlags, NodeId, NodeOrder, SlotSet};
 use shoal_state_machine::Monotonic;
@@ -54,7 +54,7 @@ impl ClusterMachine {
         if !self.views.is_dirty && self.orders.is_empty() && !is_old {
             return;
         }
-        let standing = Standing { role: self.view_role(), slots: self.me().slots.clone() };
+        let standing = Standing { role: self.view_role(), slots: self.me().slots().clone() };
         if !is_old && self.may_view_wait(&standing) {
             return;
         }
@@ -126,9 +126,9 @@ impl ClusterMachine {
             role: self.view_role(),
             is_ok: self.health.is_ok,
             nodes,
-            owners: self.table.owners().clone(),
-            migrating: self.migrating.clone(),
-            importing: self.importing.clone(),
+            owners: self.slots.owners().clone(),
+            migrating: self.slots.migrating().clone(),
+            importing: self.slots.importing().clone(),
             current_epoch: self.current_epoch,
             last_vote_epoch: self.last_vote_epoch,
             size: self.health.size,
@@ -182,7 +182,7 @@ impl ClusterMachine {
             ping_sent_ms: self.unix_ms(node.ping_sent),
             pong_received_ms: self.unix_ms(node.pong_received),
             config_epoch: node.config_epoch,
-            slots: node.slots.clone(),
+            slots: node.slots().clone(),
             replication_offset: if is_me { self.status.replication_offset } else { node.replication_offset },
             failure_reports: node.failure_reports.len(),
             takes_slots: node.takes_slots || is_me,

@@ -8,8 +8,8 @@ use super::ClusterMachine;
 use super::announce::Action;
 use crate::interface::LogLevel;
 use crate::messages::Header;
-use crate::node_table::Node;
 use crate::nodes_conf::NodesConf;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{NodeId, SlotSet};
 use shoal_state_machine::Monotonic;
@@ -20,7 +20,7 @@ const VOTE_REST: u64 = 2;
 impl ClusterMachine {
     /// Handles the request of a replica for a vote. The vote is saved before it is sent, see [`Action::Vote`].
     pub(super) fn on_vote_request(&mut self, replica: NodeKey, header: &Header) {
-        if !self.me().is_primary() || self.me().slots.is_empty() {
+        if !self.me().is_primary() || self.me().slots().is_empty() {
             return;
         }
         let epoch = self.current_epoch;
@@ -33,7 +33,7 @@ impl ClusterMachine {
         let mut result = self.check_vote_request(replica, header);
         if let (Ok(()), Some(primary)) = (&result, primary)
             && let Err((owner, reason)) =
-                self.check_claimed_slots(&header.slots, header.config_epoch, primary)
+                self.slots.check_claimed(&self.table, &header.slots, header.config_epoch, primary)
         {
             // The owner cannot inform the replica if it is down, too.
             self.send_update(replica, owner, &SlotSet::empty());
@@ -148,27 +148,5 @@ impl ClusterMachine {
         if self.voted_against.len() < count {
             self.changed();
         }
-    }
-
-    /// Checks whether a node that asks for votes knows the newest owner of all its slots. No node may own one of them with a
-    /// greater epoch. And `holder`, the owner according to the request, must not have given one away before it reached this
-    /// epoch. The error contains the owner.
-    pub(super) fn check_claimed_slots(
-        &self,
-        slots: &SlotSet,
-        epoch: u64,
-        holder: NodeKey,
-    ) -> Result<(), (NodeKey, String)> {
-        let holder_epoch = self.table.get(holder).map_or(0, |node| node.config_epoch);
-        for slot in slots.iter() {
-            let Some((owner, owner_epoch)) = self.table.claim(slot) else { continue };
-            if owner_epoch > epoch {
-                return Err((owner, format!("slot {slot} epoch ({owner_epoch}) > reqEpoch ({epoch})")));
-            }
-            if owner != holder && holder_epoch >= epoch {
-                return Err((owner, format!("slot {slot} was given to another node before epoch {epoch}")));
-            }
-        }
-        Ok(())
     }
 }

@@ -49,6 +49,12 @@ impl SlotOwners {
     }
 }
 
+impl Default for SlotOwners {
+    fn default() -> Self {
+        Self::none()
+    }
+}
+
 impl std::fmt::Debug for SlotOwners {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_list().entries(self.runs()).finish()

@@ -83,7 +83,7 @@ fn an_address_that_another_cluster_uses_now_merges_nothing() {
     assert!(outputs.iter().any(|output| matches!(output, Output::Close { .. })));
     assert!(bench.flags(1).has(NodeFlags::NO_ADDRESS));
     assert_eq!(bench.machine.table.len(), known);
-    assert_eq!(bench.machine.table.owner(1), Some(bench.key(1)), "its slots stay its own");
+    assert_eq!(bench.machine.slots.owner(1), Some(bench.key(1)), "its slots stay its own");
     assert_eq!(bench.machine.current_epoch, 6);
     assert_eq!(bench.machine.table.get(bench.key(1)).unwrap().config_epoch, 2);
     // The other node pings this one, because it expects the previous node at this address.

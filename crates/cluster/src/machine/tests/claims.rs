@@ -276,7 +276,7 @@ fn a_claim_with_an_old_epoch_is_refused() {
         let result = bench.command(ClusterCommand::TakeSlots { slots, from, epoch, epoch_max: 50 });
         let is_old = result == Some(Err(crate::slot_migration::EPOCH_IS_OLD.to_owned()));
         assert_eq!(
-            (bench.machine.table.owner(SLOT) == Some(bench.machine.myself), is_old),
+            (bench.machine.slots.owner(SLOT) == Some(bench.machine.myself), is_old),
             (expected, !expected)
         );
     }
@@ -303,7 +303,7 @@ fn a_former_owner_claims_a_granted_slot_above_the_epoch_it_was_claimed_with() {
         pong_with(&mut bench, 2, granted);
         let again = claim(&bench, epoch);
         pong_with(&mut bench, 1, again);
-        let owner = bench.machine.table.owner(SLOT);
+        let owner = bench.machine.slots.owner(SLOT);
         assert_eq!(owner, Some(bench.key(expected)), "claimed with {epoch}");
     }
 }
@@ -351,7 +351,7 @@ fn keys_of_other_nodes_are_deleted_after_an_election() {
         let slots: SlotRanges = [SLOT].into_iter().collect();
         let expected = if elected { vec![NodeOrder::DropSlots { slots }] } else { Vec::new() };
         assert_eq!(orders(&outputs), expected);
-        assert!(bench.machine.importing.is_empty());
+        assert!(bench.machine.slots.importing().is_empty());
     }
 }
 
@@ -359,17 +359,17 @@ fn keys_of_other_nodes_are_deleted_after_an_election() {
 #[test]
 fn an_overtaken_claim_has_its_own_epoch() {
     let mut bench = Bench::new(0);
-    bench.machine.table.assign(SLOT, None);
+    bench.machine.slots.delete(&mut bench.machine.table, &SlotSet::from_iter([SLOT]));
     let others: SlotSet = slots_of(2).iter().filter(|&slot| slot != SLOT).collect();
     let later = Header { config_epoch: 9, slots: Arc::new(others), ..header(&bench, 2) };
     pong_with(&mut bench, 2, later);
     let overtaken = header(&bench, 2);
     pong_with(&mut bench, 2, overtaken);
-    assert_eq!(bench.machine.table.claim(SLOT), Some((bench.key(2), 3)));
+    assert_eq!(bench.machine.slots.claim(&bench.machine.table, SLOT), Some((bench.key(2), 3)));
     let all: SlotSet = slots_of(1).iter().chain([SLOT]).collect();
     let claim = Header { config_epoch: 8, slots: Arc::new(all), ..header(&bench, 1) };
     pong_with(&mut bench, 1, claim);
-    assert_eq!(bench.machine.table.owner(SLOT), Some(bench.key(1)));
+    assert_eq!(bench.machine.slots.owner(SLOT), Some(bench.key(1)));
 }
 
 /// The state machine is node 0. It has granted one of its slots, and takes it back because the target has failed.
@@ -462,14 +462,14 @@ fn a_grant_is_not_taken_back_from_a_new_owner() {
         let header = header(&bench, 2);
         let mut outputs = bench.receive(2, header, update);
         outputs.extend(bench.after(200));
-        let owner = bench.machine.table.owner(GRANTED);
+        let owner = bench.machine.slots.owner(GRANTED);
         assert_eq!(owner, Some(bench.key(usize::from(!votes))), "voted: {votes}, all: {takes_all}");
         assert_eq!(is_released(&outputs), !votes, "the executor redirects its clients");
         assert_eq!(bench.machine.me().is_replica(), takes_all);
         let outputs = bench.after(500);
         assert_eq!(requests(&bench, &outputs), []);
         vote(&mut bench, 2, epoch);
-        assert_eq!(bench.machine.table.owner(GRANTED), owner, "a vote that comes late");
+        assert_eq!(bench.machine.slots.owner(GRANTED), owner, "a vote that comes late");
     }
 }
 

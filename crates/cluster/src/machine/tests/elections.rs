@@ -175,7 +175,7 @@ fn keys_of_unowned_slots_are_deleted_when_the_owner_is_known() {
     let header = Header { primary: Some(bench.ids[2]), flags: NodeFlags::REPLICA, ..bench.header(1) };
     bench.receive(1, header, Body::Pong(Gossip::default()));
     let slot = slots_of(1).iter().next().unwrap();
-    assert_eq!(bench.machine.table.owner(slot), None);
+    assert_eq!(bench.machine.slots.owner(slot), None);
     let command = ClusterCommand::Failover { kind: FailoverKind::Takeover };
     bench.give(Input::Command { ticket: 7, command });
     let header = Header { primary: None, flags: NodeFlags::PRIMARY, config_epoch: 50, ..bench.header(4) };
@@ -195,7 +195,7 @@ fn keys_of_deleted_slots_stay_after_an_election() {
     slots.insert(slot);
     let header = Header { slots: Arc::new(slots), config_epoch: 50, ..bench.header(1) };
     let outputs = bench.receive(1, header, Body::Pong(Gossip::default()));
-    assert_eq!(bench.machine.table.owner(slot), Some(bench.key(1)));
+    assert_eq!(bench.machine.slots.owner(slot), Some(bench.key(1)));
     assert_eq!(orders(&outputs), [], "the keys stay");
 }
 

@@ -16,7 +16,7 @@ fn with(slots: SlotSet, slot: u16) -> SlotSet {
 }
 
 fn owner(bench: &Bench, slot: u16) -> Option<NodeId> {
-    bench.machine.table.owner(slot).and_then(|key| bench.machine.table.get(key)).map(|node| node.id)
+    bench.machine.slots.owner(slot).and_then(|key| bench.machine.table.get(key)).map(|node| node.id)
 }
 
 fn pong_with(bench: &mut Bench, node: usize, header: Header) -> Vec<Output> {
@@ -79,7 +79,7 @@ fn an_overtaken_message_restores_no_claim() {
     // Such a message does not remove a claim either.
     let header = bench.header(2);
     pong_with(&mut bench, 2, header);
-    assert!(!bench.machine.table.is_unclaimed(1));
+    assert!(!bench.machine.slots.unclaimed().contains(1));
 }
 
 /// Only the target may take a granted slot. A former owner that returns with an old claim does not get it, and is informed.

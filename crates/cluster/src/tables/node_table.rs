@@ -1,12 +1,10 @@
-//! The table of the known nodes and of the slot owners.
+//! The table of the known nodes.
 
 use crate::link_id::LinkId;
 use crate::name_index::NameIndex;
-use crate::view::{NodeKey, SlotOwners};
+use crate::view::NodeKey;
 use crate::{ClientAddress, FailureReports, HostAddress, NodeFlags, NodeId, SlotSet};
-use shoal_protocol::slot::SLOT_COUNT;
 use shoal_state_machine::Monotonic;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Signs that the process of a node has died.
@@ -41,10 +39,10 @@ pub struct Node {
     pub failure_reports: FailureReports,
     /// The address of the node. Empty if unknown. With [`NodeFlags::NO_ADDRESS`], it is the last one that worked.
     pub host: HostAddress,
-    /// The slots that this table assigns to the node. Only [`NodeTable::assign`] changes the set.
-    pub slots: Arc<SlotSet>,
+    /// The slots that [`super::SlotTable`] assigns to the node.
+    slots: Arc<SlotSet>,
     /// Whether the node has slots. This copy saves a read of the set, which is in another place in memory.
-    pub has_slots: bool,
+    has_slots: bool,
     /// Whether [`Self::link`] is open. This is a copy of the state in the links of the state machine, which are in another
     /// place in memory.
     pub is_link_open: bool,
@@ -93,9 +91,6 @@ pub struct Node {
     pub replica_priority: u32,
     /// Signs that the process of the node has died.
     pub death_signs: Option<DeathSigns>,
-    /// Slots that this table took from the node while the node claimed them. The node may not know its loss yet. Only
-    /// [`NodeTable`] changes the set.
-    outdated_claims: Arc<SlotSet>,
 }
 
 impl Node {
@@ -138,8 +133,15 @@ impl Node {
             takes_slots: false,
             votes_on_claims: None,
             death_signs: None,
-            outdated_claims: SlotSet::shared_empty(),
         }
+    }
+
+    pub const fn slots(&self) -> &Arc<SlotSet> {
+        &self.slots
+    }
+
+    pub const fn has_slots(&self) -> bool {
+        self.has_slots
     }
 
     pub const fn is_primary(&self) -> bool {
@@ -177,8 +179,8 @@ impl Node {
     }
 }
 
-/// The nodes and the slot owners.
-#[derive(Clone, Debug)]
+/// The known nodes.
+#[derive(Debug)]
 pub struct NodeTable {
     /// The nodes in the order of their keys, which is the order in which they were added.
     nodes: Vec<Node>,
@@ -190,11 +192,7 @@ pub struct NodeTable {
     /// The nodes that this node suspects. They are stored because every message describes them.
     suspected: Vec<NodeKey>,
     names: NameIndex,
-    owners: Arc<SlotOwners>,
-    /// Slots that their owner does not claim any more. They stay assigned to it until another node claims them.
-    unclaimed: SlotSet,
-    /// The epoch with which the owner last claimed each of these slots, if known.
-    claimed_with: BTreeMap<u16, u64>,
+    myself: NodeKey,
     next_key: u32,
 }
 
@@ -208,9 +206,7 @@ impl NodeTable {
             voter_count: 0,
             suspected: Vec::new(),
             names: NameIndex::new(secret),
-            owners: Arc::new(SlotOwners::none()),
-            unclaimed: SlotSet::empty(),
-            claimed_with: BTreeMap::new(),
+            myself: NodeKey(u32::MAX),
             next_key: 0,
         }
     }
@@ -224,9 +220,40 @@ impl NodeTable {
         if node.is_suspected() {
             self.suspected.push(key);
         }
+        if node.flags.has(NodeFlags::MYSELF) {
+            self.myself = key;
+        }
         self.nodes.push(node);
         self.keys.push(key);
         key
+    }
+
+    /// The key of the node that was added with the flag `MYSELF`.
+    pub fn myself(&self) -> NodeKey {
+        self.myself
+    }
+
+    pub fn me(&self) -> &Node {
+        self.get(self.myself).expect("this node is never removed from its own table")
+    }
+
+    /// This node's primary, if this node is a replica that knows it.
+    pub fn my_primary(&self) -> Option<NodeKey> {
+        self.me().primary.filter(|_| self.me().is_replica())
+    }
+
+    /// This node's primary, or else this node.
+    pub fn my_shard(&self) -> NodeKey {
+        self.my_primary().unwrap_or(self.myself)
+    }
+
+    /// Returns 0 for an unknown node.
+    pub fn config_epoch(&self, key: NodeKey) -> u64 {
+        self.get(key).map_or(0, |node| node.config_epoch)
+    }
+
+    pub fn slots(&self, key: NodeKey) -> Arc<SlotSet> {
+        self.get(key).map_or_else(SlotSet::shared_empty, |node| node.slots.clone())
     }
 
     pub fn get(&self, key: NodeKey) -> Option<&Node> {
@@ -239,7 +266,7 @@ impl NodeTable {
     }
 
     /// Returns the position of a node in the order in which the nodes were added. Returns `None` if no node has this key.
-    pub(crate) fn position(&self, key: NodeKey) -> Option<usize> {
+    pub fn position(&self, key: NodeKey) -> Option<usize> {
         position(&self.keys, self.removed, key)
     }
 
@@ -249,7 +276,7 @@ impl NodeTable {
 
     /// Like [`Self::find`], but faster if the node is one of the next two after `previous`. This is usual, because nodes that
     /// learned about the others from the same peer, or started from the same nodes.conf, have the same order.
-    pub(crate) fn find_after(&self, previous: Option<NodeKey>, id: &NodeId) -> Option<NodeKey> {
+    pub fn find_after(&self, previous: Option<NodeKey>, id: &NodeId) -> Option<NodeKey> {
         let next = previous.and_then(|key| self.position(key)).map_or(0, |position| position + 1);
         let near = (next..self.nodes.len().min(next + 2)).find(|&position| self.nodes[position].id == *id);
         near.map(|position| self.keys[position]).or_else(|| self.find(id))
@@ -282,17 +309,13 @@ impl NodeTable {
         self.nodes.len()
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty()
-    }
-
     /// The nodes in the order in which they were added.
     pub fn iter(&self) -> impl Iterator<Item = (NodeKey, &Node)> {
         self.keys.iter().copied().zip(&self.nodes)
     }
 
     /// Like `iter`, but starts at the position `first` and continues at the beginning.
-    pub(crate) fn iter_from(&self, first: usize) -> impl Iterator<Item = (NodeKey, &Node)> {
+    pub fn iter_from(&self, first: usize) -> impl Iterator<Item = (NodeKey, &Node)> {
         let first = first.min(self.nodes.len());
         let ((keys_before, keys), (before, nodes)) = (self.keys.split_at(first), self.nodes.split_at(first));
         keys.iter().copied().zip(nodes).chain(keys_before.iter().copied().zip(before))
@@ -312,8 +335,8 @@ impl NodeTable {
         self.iter().filter(move |(_, node)| node.primary == Some(primary))
     }
 
-    /// Removes a node and all references to it. Its slots have no owner after that.
-    pub fn remove(&mut self, key: NodeKey) -> Option<Node> {
+    /// Removes a node without slots, and all references to it.
+    pub(super) fn remove(&mut self, key: NodeKey) -> Option<Node> {
         let position = self.position(key)?;
         let id = self.nodes.get(position)?.id;
         if self.find(&id) == Some(key) {
@@ -323,13 +346,6 @@ impl NodeTable {
         self.keys.remove(position);
         self.removed += 1;
         self.suspected.retain(|&other| other != key);
-        self.voter_count -= usize::from(node.votes());
-        if !node.slots.is_empty() {
-            let owners = Arc::make_mut(&mut self.owners);
-            for slot in node.slots.iter() {
-                owners.set(slot, None);
-            }
-        }
         for other in &mut self.nodes {
             other.failure_reports.remove(key);
             other.voted_at.take_if(|(_, replica)| *replica == key);
@@ -343,53 +359,26 @@ impl NodeTable {
         Some(node)
     }
 
-    pub fn owner(&self, slot: u16) -> Option<NodeKey> {
-        self.owners.get(slot)
+    pub(super) fn add_slot(&mut self, key: NodeKey, slot: u16) {
+        let is_first = self.get(key).is_some_and(|node| !node.has_slots);
+        let others_have_replicas = is_first && self.nodes.iter().any(|node| node.primary.is_some());
+        let Some(node) = self.get_mut(key) else { return };
+        Arc::make_mut(&mut node.slots).insert(slot);
+        node.has_slots = true;
+        if others_have_replicas {
+            // Replicas may migrate to a primary that just got its first slot, if any primary has replicas.
+            node.flags.set(NodeFlags::MIGRATE_TO);
+        }
+        self.voter_count += usize::from(is_first && node.votes());
     }
 
-    /// The owners of all slots, shared with views.
-    pub fn owners(&self) -> &Arc<SlotOwners> {
-        &self.owners
-    }
-
-    pub fn assign(&mut self, slot: u16, owner: Option<NodeKey>) {
-        if slot >= SLOT_COUNT || self.owners.get(slot) == owner {
-            return;
-        }
-        let is_taken = owner.is_some() && !self.is_unclaimed(slot);
-        if let Some(previous) = self.owners.get(slot).and_then(|key| self.get_mut(key)) {
-            if is_taken {
-                Arc::make_mut(&mut previous.outdated_claims).insert(slot);
-            }
-            Arc::make_mut(&mut previous.slots).remove(slot);
-            if previous.slots.is_empty() {
-                let has_voted = previous.votes();
-                previous.slots = SlotSet::shared_empty();
-                previous.has_slots = false;
-                self.voter_count -= usize::from(has_voted);
-            }
-        }
-        let gains_first = owner.and_then(|key| self.get(key)).is_some_and(|node| !node.has_slots);
-        let others_have_replicas = gains_first && self.nodes.iter().any(|node| node.primary.is_some());
-        if let Some(node) = owner.and_then(|key| self.get_mut(key)) {
-            Arc::make_mut(&mut node.slots).insert(slot);
-            node.has_slots = true;
-            if node.outdated_claims.contains(slot) {
-                Arc::make_mut(&mut node.outdated_claims).remove(slot);
-            }
-            if others_have_replicas {
-                // Replicas may migrate to a primary that just got its first slot, if any primary has replicas.
-                node.flags.set(NodeFlags::MIGRATE_TO);
-            }
-            self.voter_count += usize::from(gains_first && node.votes());
-        }
-        Arc::make_mut(&mut self.owners).set(slot, owner);
-    }
-
-    pub fn release_slots(&mut self, key: NodeKey) {
-        let slots = self.get(key).map(|node| node.slots.clone()).unwrap_or_default();
-        for slot in slots.iter() {
-            self.assign(slot, None);
+    pub(super) fn remove_slot(&mut self, key: NodeKey, slot: u16) {
+        let Some(node) = self.get_mut(key) else { return };
+        Arc::make_mut(&mut node.slots).remove(slot);
+        if node.slots.is_empty() {
+            let has_voted = node.votes();
+            (node.slots, node.has_slots) = (SlotSet::shared_empty(), false);
+            self.voter_count -= usize::from(has_voted);
         }
     }
 
@@ -400,65 +389,6 @@ impl NodeTable {
             && node.slots == *slots
         {
             node.slots = slots.clone();
-        }
-    }
-
-    /// Whether `slot` has no owner, or its owner does not claim it any more.
-    pub fn is_unclaimed(&self, slot: u16) -> bool {
-        self.owners.get(slot).is_none() || self.unclaimed.contains(slot)
-    }
-
-    /// The slots that their owners do not claim.
-    pub fn unclaimed_slots(&self) -> &SlotSet {
-        &self.unclaimed
-    }
-
-    /// Records that the owner of `slot` claims it.
-    pub fn set_claimed(&mut self, slot: u16) {
-        if self.unclaimed.remove(slot) {
-            self.claimed_with.remove(&slot);
-        }
-    }
-
-    /// Records that the owner of `slot` does not claim it any more. `claimed_with` is the epoch of its last claim, 0 if
-    /// unknown.
-    pub fn set_unclaimed(&mut self, slot: u16, claimed_with: u64) {
-        if self.unclaimed.insert(slot) {
-            self.claimed_with.insert(slot, claimed_with);
-        }
-    }
-
-    /// Returns the owner of `slot`, and the epoch of its current or last claim.
-    pub fn claim(&self, slot: u16) -> Option<(NodeKey, u64)> {
-        let owner = self.owner(slot)?;
-        let epoch = match self.unclaimed.contains(slot) {
-            true => self.claimed_with.get(&slot).copied().unwrap_or(0),
-            false => self.get(owner).map_or(0, |node| node.config_epoch),
-        };
-        Some((owner, epoch))
-    }
-
-    /// Whether a node has claimed `slot` since before another node took it.
-    pub fn is_claim_outdated(&self, key: NodeKey, slot: u16) -> bool {
-        self.get(key).is_some_and(|node| node.outdated_claims.contains(slot))
-    }
-
-    /// Records which slots a node claims now. If it claims one of the others later, that is a new claim.
-    pub fn end_outdated_claims(&mut self, key: NodeKey, claimed: &SlotSet) {
-        if let Some(node) = self.get_mut(key).filter(|node| !node.outdated_claims.is_empty()) {
-            let ended = node.outdated_claims.minus(claimed);
-            let left = node.outdated_claims.minus(&ended);
-            node.outdated_claims = if left.is_empty() { SlotSet::shared_empty() } else { Arc::new(left) };
-        }
-    }
-
-    /// Returns the slots that a node owns and still claims.
-    pub fn claimed_slots(&self, key: NodeKey) -> Arc<SlotSet> {
-        let Some(node) = self.get(key) else { return SlotSet::shared_empty() };
-        if self.unclaimed.is_empty() {
-            node.slots.clone()
-        } else {
-            Arc::new(node.slots.minus(&self.unclaimed))
         }
     }
 
@@ -484,7 +414,7 @@ impl NodeTable {
         }
     }
 
-    pub(crate) fn suspected(&self) -> &[NodeKey] {
+    pub fn suspected(&self) -> &[NodeKey] {
         &self.suspected
     }
 
@@ -520,6 +450,10 @@ impl NodeTable {
         self.iter().filter(|(_, node)| node.votes())
     }
 
+    pub fn voter_count(&self) -> usize {
+        self.voter_count
+    }
+
     /// How many votes make a majority.
     pub fn quorum(&self) -> usize {
         debug_assert_eq!(self.voter_count, self.voters().count());
@@ -545,7 +479,9 @@ fn position(keys: &[NodeKey], removed: usize, key: NodeKey) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tables::SlotTable;
     use shoal_state_machine::Rng;
+    use std::collections::BTreeMap;
 
     fn node(rng: &mut Rng, flags: NodeFlags) -> Node {
         Node::new(NodeId::random(rng), NodeId::random(rng), flags, Monotonic(0))
@@ -558,13 +494,14 @@ mod tests {
         let primary = table.add(node(&mut rng, NodeFlags::PRIMARY));
         let replica = table.add(node(&mut rng, NodeFlags::REPLICA));
         table.set_primary(replica, Some(primary));
-        table.assign(7, Some(primary));
+        let mut slots = SlotTable::default();
+        slots.give(&mut table, 7, primary);
         table.get_mut(replica).unwrap().failure_reports.insert(primary, Monotonic(1), 1000);
-        assert_eq!(table.owner(7), Some(primary));
+        assert_eq!(slots.owner(7), Some(primary));
         assert_eq!(table.get(replica).unwrap().shard_id, table.get(primary).unwrap().shard_id);
         let id = table.get(primary).unwrap().id;
-        table.remove(primary).unwrap();
-        assert_eq!((table.owner(7), table.find(&id)), (None, None));
+        slots.remove_node(&mut table, primary).unwrap();
+        assert_eq!((slots.owner(7), table.find(&id)), (None, None));
         assert_eq!(table.get(replica).unwrap().primary, None);
         assert!(table.get(replica).unwrap().failure_reports.is_empty());
     }
@@ -634,23 +571,6 @@ mod tests {
     }
 
     #[test]
-    fn slots_have_one_owner() {
-        let mut rng = Rng::new(2);
-        let mut table = NodeTable::new(7);
-        let first = table.add(node(&mut rng, NodeFlags::PRIMARY));
-        let second = table.add(node(&mut rng, NodeFlags::PRIMARY));
-        table.assign(7, Some(first));
-        table.assign(7, Some(second));
-        assert!(table.get(first).unwrap().slots.is_empty());
-        assert!(table.get(second).unwrap().slots.contains(7));
-        assert_eq!(table.quorum(), 1);
-        table.set_unclaimed(7, 0);
-        assert!(table.is_unclaimed(7) && table.claimed_slots(second).is_empty());
-        table.release_slots(second);
-        assert_eq!(table.owner(7), None);
-    }
-
-    #[test]
     fn migration_target_flag_follows_replicas() {
         let mut rng = Rng::new(3);
         let mut table = NodeTable::new(7);
@@ -658,10 +578,10 @@ mod tests {
         let other = table.add(node(&mut rng, NodeFlags::PRIMARY));
         let replica = table.add(node(&mut rng, NodeFlags::REPLICA));
         let is_target = |table: &NodeTable, key| table.get(key).unwrap().flags.has(NodeFlags::MIGRATE_TO);
-        table.assign(1, Some(primary));
+        table.add_slot(primary, 1);
         assert!(!is_target(&table, primary), "no primary has replicas yet");
         table.set_primary(replica, Some(primary));
-        table.assign(2, Some(other));
+        table.add_slot(other, 2);
         assert!(is_target(&table, primary) && is_target(&table, other));
         table.set_primary(replica, None);
         assert!(!is_target(&table, primary));
