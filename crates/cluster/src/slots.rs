@@ -115,8 +115,10 @@ impl SlotSet {
     }
 
     fn combine(&self, other: &Self, combine: impl Fn(u64, u64) -> u64) -> Self {
-        let words: [u64; WORDS] = std::array::from_fn(|index| combine(self.words[index], other.words[index]));
-        Self { count: words.iter().map(|word| word.count_ones() as u16).sum(), words }
+        let mut set = self.clone();
+        set.words.iter_mut().zip(&other.words).for_each(|(word, &theirs)| *word = combine(*word, theirs));
+        set.count = set.words.iter().map(|word| word.count_ones() as u16).sum();
+        set
     }
 
     /// Returns the set as ranges. This runs for each node whenever nodes.conf is saved, so it processes whole words instead of

@@ -9,13 +9,15 @@
 //!
 //! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
 
-use super::announce::Action;
-use super::{ClusterMachine, Timer};
-use crate::interface::{LogLevel, PrimaryLink};
-use crate::messages::Header;
-use crate::tables::Node;
+use super::effects::{Action, Check, Effect, Timer};
+use super::state::State;
+use super::vote::Voter;
+use super::{hand_over, links, ranking};
+use crate::messages::{Body, Header};
+use crate::nodes_conf::NodesConf;
 use crate::view::NodeKey;
-use shoal_state_machine::Monotonic;
+use crate::{LogLevel, MachineMessage, NodeStatus, PrimaryLink};
+use shoal_state_machine::{Monotonic, Rng};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The minimum delay before a replica asks for votes. In this time all nodes learn about the failure.
@@ -45,8 +47,34 @@ const CURRENT_WITHIN_MS: u64 = 1500;
 /// The interval at which the log repeats the reason for a missing failover.
 const RELOG_AFTER_MS: u64 = 300_000;
 
+/// The attempts of this node to replace its primary, and its votes for other replicas.
+#[derive(Debug)]
+pub(super) struct Election {
+    phase: Phase,
+    manual: Option<Manual>,
+    quick_retries: u32,
+    /// The reasons why this replica does not replace its failed primary, and the time of the last log line about each.
+    cannot_failover: BTreeMap<&'static str, Monotonic>,
+    /// Whether this replica does not have the data of its primary. It has received none since it began to follow this primary.
+    never_synced: bool,
+    /// The time of the last status of the executor.
+    status_at: Monotonic,
+    voter: Voter,
+}
+
+/// A manual failover to this replica. [`hand_over`] has the side of the primary.
+#[derive(Clone, Copy, Debug)]
+struct Manual {
+    /// The time at which the failover is given up.
+    until: Monotonic,
+    /// The last offset of the primary, once it is known.
+    primary_offset: Option<u64>,
+    /// The election may begin, although the primary is up.
+    can_start: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Election {
+pub(super) enum Phase {
     /// No election is planned or running.
     Idle,
     /// The start of the election is planned.
@@ -79,10 +107,7 @@ pub(super) enum Election {
     },
 }
 
-/// The reasons why a replica does not replace its failed primary, and the time of the last log line about each.
-pub(super) type CannotFailover = BTreeMap<&'static str, Monotonic>;
-
-impl Election {
+impl Phase {
     fn begins(&self) -> Option<Monotonic> {
         match self {
             Self::Idle => None,
@@ -91,71 +116,208 @@ impl Election {
     }
 }
 
-impl ClusterMachine {
+impl Election {
+    pub fn new(state: &mut State, saved: Option<&NodesConf>) -> Self {
+        Self {
+            phase: Phase::Idle,
+            manual: None,
+            quick_retries: 0,
+            cannot_failover: BTreeMap::new(),
+            never_synced: saved.is_some_and(|saved| saved.never_synced),
+            status_at: state.now(),
+            voter: Voter::new(state, saved),
+        }
+    }
+
     /// Does the next step of an election, if there is a reason for one.
-    pub(super) fn run_election(&mut self) {
-        let is_manual = self.may_start_manual_failover();
-        if !self.has_reason_for_election(is_manual) {
-            self.election = Election::Idle;
+    pub fn run(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) -> Vec<Effect> {
+        let is_manual = self.manual.is_some_and(|manual| manual.can_start);
+        if !has_reason_for_election(state, is_manual) {
+            self.phase = Phase::Idle;
             self.quick_retries = 0;
-            self.timers.clear(Timer::Election);
+            state.timers().clear(Timer::Election);
             self.cannot_failover.clear();
-            return;
+            return Vec::new();
         }
-        if !is_manual && let Err(reason) = self.check_fitness() {
-            self.log_cannot_failover(reason);
-            return;
+        if !is_manual && let Err(reason) = self.check_fitness(state, status) {
+            return Vec::from_iter(self.log_cannot_failover(state, reason));
         }
-        let now = self.monotonic();
-        let timeout_ms = (self.config.node_timeout_ms * 2).max(MIN_ELECTION_TIMEOUT_MS);
-        let age_ms = self.election.begins().map(|at| now.ms_since(at));
+        let now = state.now();
+        let timeout_ms = (state.config().node_timeout_ms * 2).max(MIN_ELECTION_TIMEOUT_MS);
+        let age_ms = self.phase.begins().map(|at| now.ms_since(at));
         if age_ms.is_none_or(|age_ms| age_ms > timeout_ms * 2) {
             self.quick_retries = 0;
-            self.schedule_election(is_manual);
-            if !is_manual {
-                return;
-            }
+            self.schedule(state, rng, status, is_manual);
+            // The other replicas learn the offset of this one, and use it for their rank.
+            return links::to_siblings(state).into_iter().map(Effect::Pong).collect();
         }
-        let is_expired = self.election.begins().is_some_and(|at| now.ms_since(at) > timeout_ms);
-        match &self.election {
-            Election::Idle => {}
-            _ if is_expired => self.log_slow_failover("Failover attempt expired."),
-            Election::Scheduled { .. } => self.wait_or_start(is_manual),
-            Election::Saving { .. } => {}
-            &Election::Voting { asked_at, epoch, ref votes, ask_again_at, .. } => {
-                if votes.len() >= self.table.quorum() {
-                    self.win_election(epoch);
+        let mut effects = Vec::new();
+        let is_expired = self.phase.begins().is_some_and(|at| now.ms_since(at) > timeout_ms);
+        match &self.phase {
+            Phase::Idle => {}
+            _ if is_expired => effects.extend(self.log_slow_failover(state, "Failover attempt expired.")),
+            Phase::Scheduled { .. } => effects.extend(self.wait_or_start(state, rng, status, is_manual)),
+            Phase::Saving { .. } => {}
+            &Phase::Voting { asked_at, epoch, ref votes, ask_again_at, .. } => {
+                if votes.len() >= state.nodes().quorum() {
+                    effects.push(win(state, epoch));
                 } else if !is_manual
                     && now.ms_since(asked_at) > QUICK_ELECTION_MS
                     && self.quick_retries < QUICK_RETRIES
-                    && self.is_among_shoal()
+                    && ranking::is_among_shoal(state)
                 {
-                    self.retry_election();
+                    self.retry(state, rng, status);
                 } else {
                     if now >= ask_again_at {
-                        self.ask_missing_voters();
+                        effects = self.ask_missing_voters(state);
                     }
-                    self.log_slow_failover("Waiting for votes, but majority still not reached.");
+                    effects.extend(
+                        self.log_slow_failover(state, "Waiting for votes, but majority still not reached."),
+                    );
                 }
             }
         }
+        effects
     }
 
-    fn has_reason_for_election(&self, is_manual: bool) -> bool {
-        if self.me().is_primary() || self.is_silent() {
-            return false;
+    /// Asks for votes when the epoch is saved, unless the election is over already.
+    pub fn request_votes(&mut self, state: &mut State, epoch: u64) -> Option<Effect> {
+        let Phase::Saving { at, epoch: current } = self.phase else { return None };
+        if current != epoch {
+            return None;
         }
-        let Some(primary) = self.my_primary().and_then(|key| self.table.get(key)) else { return false };
-        !primary.slots().is_empty() && (is_manual || primary.is_failed())
+        let asked_at = state.now();
+        let ask_again_at = asked_at.plus_ms(ASK_AGAIN_MS);
+        self.phase = Phase::Voting { at, asked_at, epoch, votes: BTreeSet::new(), ask_again_at };
+        state.timers().set(Timer::Election, ask_again_at);
+        Some(Effect::RequestVotes { epoch, voters: None })
+    }
+
+    /// Counts a vote. Each voter counts once, even if the message arrives several times.
+    pub fn on_vote(&mut self, state: &mut State, voter: NodeKey, voted_in: u64) {
+        if let Phase::Voting { epoch, votes, .. } = &mut self.phase
+            && state.votes(voter)
+            && voted_in >= *epoch
+        {
+            votes.insert(voter);
+            state.request(Check::Election);
+        }
+    }
+
+    pub fn on_vote_request(&mut self, state: &mut State, replica: NodeKey, header: &Header) -> Vec<Effect> {
+        self.voter.on_request(state, replica, header)
+    }
+
+    pub fn settle_votes(&mut self, state: &mut State, sender: NodeKey) {
+        self.voter.settle(state, sender);
+    }
+
+    /// Adds the facts that a restart must not lose.
+    pub fn add_to(&self, state: &State, contents: NodesConf) -> NodesConf {
+        NodesConf {
+            voted_against: self.voter.saved_votes(state),
+            never_synced: self.never_synced,
+            ..contents
+        }
+    }
+
+    /// Allows this replica to replace its primary once it has the data of the primary. A status can be older than a change of
+    /// the primary. It counts only if the executor has confirmed the view with this change (`is_in_force`).
+    pub fn record_status(&mut self, state: &mut State, status: &NodeStatus, is_in_force: bool) {
+        if self.never_synced && status.has_been_in_step && is_in_force {
+            self.never_synced = false;
+            state.changed();
+        }
+        self.status_at = state.now();
+        state.request(Check::ManualFailover);
+    }
+
+    /// Records that this node is about to follow `primary`.
+    pub fn record_follow(&mut self, state: &State, primary: NodeKey) {
+        self.never_synced |= state.my_primary() != Some(primary);
+        (self.phase, self.manual) = (Phase::Idle, None);
+    }
+
+    /// Records that this node is a primary now.
+    pub fn record_promotion(&mut self) {
+        (self.phase, self.manual, self.never_synced) = (Phase::Idle, None, false);
+    }
+
+    pub fn is_manual(&self) -> bool {
+        self.manual.is_some()
+    }
+
+    /// Starts a manual failover. With `force`, the replica does not wait for the primary.
+    pub fn begin_manual(&mut self, state: &mut State, force: bool) {
+        let until = state.now().plus_ms(hand_over::TIMEOUT_MS);
+        (self.phase, self.manual) =
+            (Phase::Idle, Some(Manual { until, primary_offset: None, can_start: force }));
+        state.request(Check::Election);
+    }
+
+    /// Handles the request of the primary to take over. The primary is about to shut down, or has lost its disk or its data.
+    pub fn on_hand_over(&mut self, state: &mut State, sender: NodeKey) -> Option<Effect> {
+        if state.my_primary() != Some(sender) || self.is_manual() || !state.config().stands_by_itself() {
+            return None;
+        }
+        state.log(LogLevel::Notice, "My master asks this replica to take over.");
+        self.begin_manual(state, false);
+        Some(Effect::Send(sender, Body::ManualFailoverStart))
+    }
+
+    /// Records the offset that this replica must reach, from a message of its paused primary.
+    pub fn record_paused_primary(&mut self, state: &mut State, sender: NodeKey, header: &Header) {
+        let Some(Manual { primary_offset: primary_offset @ None, .. }) = &mut self.manual else { return };
+        if header.paused && state.my_primary() == Some(sender) {
+            let reach = *primary_offset.insert(header.replication_offset);
+            let text = format!("Received replication offset for paused master manual failover: {reach}");
+            state.log(LogLevel::Warning, text);
+            state.tell_executor(MachineMessage::ReportOffset { reach });
+            state.request(Check::ManualFailover);
+        }
+    }
+
+    /// Allows a manual election once this replica has received the whole replication stream of the primary.
+    pub fn run_manual(&mut self, state: &mut State, status: &NodeStatus) {
+        state.request(Check::Election);
+        // The offset of such a replica says nothing. A primary that has just started can be at offset 0, too.
+        if status.is_without_data || self.never_synced && !status.has_keys_of_shard {
+            return;
+        }
+        if let Some(Manual { primary_offset: Some(offset), can_start: can_start @ false, .. }) =
+            &mut self.manual
+            && status.replication_offset >= *offset
+        {
+            (*can_start, self.phase) = (true, Phase::Idle);
+            state.log(
+                LogLevel::Warning,
+                "All master replication stream processed, manual failover can start.",
+            );
+        }
+    }
+
+    /// Gives up a manual failover after its timeout, and asks for the next step.
+    pub fn cron(&mut self, state: &mut State) {
+        if self.manual.take_if(|manual| manual.until < state.now()).is_some() {
+            state.log(LogLevel::Warning, hand_over::TIMED_OUT);
+        }
+        if state.me().is_replica() {
+            state.request(if self.is_manual() { Check::ManualFailover } else { Check::Election });
+        }
+    }
+
+    #[cfg(test)]
+    pub fn phase(&self) -> &Phase {
+        &self.phase
     }
 
     /// Checks whether this replica may start an election by itself. The error is the reason for the log.
-    fn check_fitness(&self) -> Result<(), &'static str> {
-        let config = &self.config;
+    fn check_fitness(&self, state: &State, status: &NodeStatus) -> Result<(), &'static str> {
+        let config = state.config();
         if !config.stands_by_itself() {
             return Err("'cluster-replica-no-failover' is set, or 'replica-priority' is 0.");
         }
-        if self.should_wait_for_primary() {
+        if should_wait_for_primary(state, status) {
             return Err(
                 "This replica lacks recent data, so the master gets 'cluster-node-timeout' to return.",
             );
@@ -164,14 +326,14 @@ impl ClusterMachine {
             return Ok(());
         }
         // This replica has no data, or those of another primary. Redis refuses an election in this case, too.
-        if self.never_synced || self.status.is_without_data {
+        if self.never_synced || status.is_without_data {
             return Err("This replica has not finished its first synchronization with the master.");
         }
-        let reported_ms = match self.status.primary_link {
+        let reported_ms = match status.primary_link {
             PrimaryLink::Up { last_interaction_ms } => last_interaction_ms,
             PrimaryLink::Down { since_ms } => since_ms,
         };
-        let age_ms = reported_ms.saturating_add(self.monotonic().ms_since(self.status_at));
+        let age_ms = reported_ms.saturating_add(state.ms_since(self.status_at));
         // Every replica loses contact for the time that it takes to detect the failure. This time does not count.
         let age_ms = if age_ms > config.node_timeout_ms { age_ms - config.node_timeout_ms } else { age_ms };
         let allowed_ms = config.replication_ping_period_s * 1000
@@ -183,187 +345,219 @@ impl ClusterMachine {
         Ok(())
     }
 
-    /// Whether the primary may only be restarting, and has more data than this replica.
-    fn should_wait_for_primary(&self) -> bool {
-        let Some(primary) = self.my_primary().and_then(|key| self.table.get(key)) else { return false };
-        let failed_ms = self.monotonic().ms_since(primary.failed_at);
-        let was_linked = match self.status.primary_link {
-            PrimaryLink::Up { .. } => true,
-            PrimaryLink::Down { since_ms } => since_ms <= failed_ms + CURRENT_WITHIN_MS,
-        };
-        let is_current = was_linked && self.status.has_been_in_step && !self.status.is_without_data;
-        primary.has_failed_early && !is_current && failed_ms < self.config.node_timeout_ms
-    }
-
-    fn schedule_election(&mut self, is_manual: bool) {
-        let now = self.monotonic();
-        let is_first = !is_manual && self.is_first_in_line();
-        let shards_before = self.failed_shards_before();
+    fn schedule(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus, is_manual: bool) {
+        let now = state.now();
+        let is_first = !is_manual && ranking::is_first_in_line(state, status);
+        let shards_before = ranking::failed_shards_before(state);
         let (rank, delay_ms) = if is_manual {
             (0, 0)
         } else if is_first {
             (0, FIRST_ELECTION_DELAY_MS + shards_before * SHARD_DELAY_MS)
         } else {
-            let rank = self.rank();
-            let jitter_ms = self.rng.below(ELECTION_JITTER_MS);
+            let rank = ranking::rank(state, status);
+            let jitter_ms = rng.below(ELECTION_JITTER_MS);
             (rank, ELECTION_DELAY_MS + jitter_ms + rank * ELECTION_RANK_DELAY_MS)
         };
         let at = now.plus_ms(delay_ms);
-        self.election = Election::Scheduled { at, rank, is_first, shards_before };
-        self.timers.set(Timer::Election, at);
-        let offset = self.status.replication_offset;
+        self.phase = Phase::Scheduled { at, rank, is_first, shards_before };
+        state.timers().set(Timer::Election, at);
+        let offset = status.replication_offset;
         let text =
             format!("Start of election delayed for {delay_ms} milliseconds (rank #{rank}, offset {offset}).");
-        self.log(LogLevel::Warning, text);
-        // The other replicas learn the offset of this one, and use it for their rank.
-        self.broadcast_pong(true);
+        state.log(LogLevel::Warning, text);
+        if is_manual {
+            state.request(Check::Election);
+        }
     }
 
     /// Plans another attempt soon. Votes of this epoch went to replicas of other primaries that failed at the same time.
-    fn retry_election(&mut self) {
+    fn retry(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) {
         self.quick_retries += 1;
-        let (rank, shards_before) = (self.rank(), u64::MAX);
+        let (rank, shards_before) = (ranking::rank(state, status), u64::MAX);
         // Start after all replicas that still wait for their first attempt. An attempt between two of them would take the epoch
         // of one. Replicas that try again keep their order.
-        let turns = self.failed_shards(|_| true) + self.failed_shards_before();
-        let jitter_ms = if self.is_first_in_line() { 0 } else { self.rng.below(QUICK_RETRY_JITTER_MS) };
+        let turns = ranking::failed_shards(state, |_| true) + ranking::failed_shards_before(state);
+        let jitter_ms =
+            if ranking::is_first_in_line(state, status) { 0 } else { rng.below(QUICK_RETRY_JITTER_MS) };
         let delay_ms = turns * SHARD_DELAY_MS + jitter_ms + rank * ELECTION_RANK_DELAY_MS;
-        let at = self.monotonic().plus_ms(delay_ms);
-        self.election = Election::Scheduled { at, rank, is_first: false, shards_before };
-        self.timers.set(Timer::Election, at);
-        self.log(LogLevel::Verbose, "No majority has voted for me; asking again.".to_owned());
+        let at = state.now().plus_ms(delay_ms);
+        self.phase = Phase::Scheduled { at, rank, is_first: false, shards_before };
+        state.timers().set(Timer::Election, at);
+        state.log(LogLevel::Verbose, "No majority has voted for me; asking again.");
     }
 
     /// Waits for the planned start, or starts the election. New information can delay the start.
-    fn wait_or_start(&mut self, is_manual: bool) {
-        let Election::Scheduled { mut at, mut rank, mut is_first, mut shards_before } = self.election else {
-            return;
+    fn wait_or_start(
+        &mut self,
+        state: &mut State,
+        rng: &mut Rng,
+        status: &NodeStatus,
+        is_manual: bool,
+    ) -> Option<Effect> {
+        let Phase::Scheduled { mut at, mut rank, mut is_first, mut shards_before } = self.phase else {
+            return None;
         };
-        let now = self.monotonic();
+        let now = state.now();
         if !is_manual {
-            if is_first && !self.is_first_in_line() {
+            if is_first && !ranking::is_first_in_line(state, status) {
                 // Another replica has reported at least as much data. This one now waits for the delay that it has skipped.
                 is_first = false;
-                let jitter_ms = self.rng.below(ELECTION_JITTER_MS);
+                let jitter_ms = rng.below(ELECTION_JITTER_MS);
                 at = at.plus_ms(ELECTION_DELAY_MS - FIRST_ELECTION_DELAY_MS + jitter_ms);
             }
-            let before_now = self.failed_shards_before();
+            let before_now = ranking::failed_shards_before(state);
             if is_first && before_now > shards_before {
                 at = at.plus_ms((before_now - shards_before) * SHARD_DELAY_MS);
                 shards_before = before_now;
             }
-            let new_rank = self.rank();
+            let new_rank = ranking::rank(state, status);
             if new_rank > rank {
                 let added_ms = (new_rank - rank) * ELECTION_RANK_DELAY_MS;
                 at = at.plus_ms(added_ms);
                 rank = new_rank;
                 let text =
                     format!("Replica rank updated to #{new_rank}, added {added_ms} milliseconds of delay.");
-                self.log(LogLevel::Warning, text);
+                state.log(LogLevel::Warning, text);
             }
-            self.election = Election::Scheduled { at, rank, is_first, shards_before };
+            self.phase = Phase::Scheduled { at, rank, is_first, shards_before };
         }
         if now < at {
-            self.timers.set(Timer::Election, at);
-            self.log_slow_failover("Waiting the delay before I can start a new failover.");
-            return;
+            state.timers().set(Timer::Election, at);
+            return self.log_slow_failover(state, "Waiting the delay before I can start a new failover.");
         }
-        self.current_epoch += 1;
-        let epoch = self.current_epoch;
-        self.election = Election::Saving { at, epoch };
-        self.log(LogLevel::Warning, format!("Starting a failover election for epoch {epoch}."));
-        self.changed();
-        self.when_safe(Action::RequestVotes { epoch });
-    }
-
-    /// Asks for votes when the epoch is saved, unless the election is over already.
-    pub(super) fn request_votes(&mut self, epoch: u64) {
-        let Election::Saving { at, epoch: current } = self.election else { return };
-        if current != epoch {
-            return;
-        }
-        let asked_at = self.monotonic();
-        let ask_again_at = asked_at.plus_ms(ASK_AGAIN_MS);
-        self.election = Election::Voting { at, asked_at, epoch, votes: BTreeSet::new(), ask_again_at };
-        self.timers.set(Timer::Election, ask_again_at);
-        let force_ack = self.is_manual_failover_of_replica();
-        self.broadcast_vote_request(epoch, force_ack);
+        let epoch = state.next_epoch();
+        self.phase = Phase::Saving { at, epoch };
+        state.log(LogLevel::Warning, format!("Starting a failover election for epoch {epoch}."));
+        state.when_safe(Action::RequestVotes { epoch });
+        None
     }
 
     /// Asks the voters again that have not voted for this node. The epoch stays the same, so each of them still has one vote.
-    fn ask_missing_voters(&mut self) {
-        let now = self.monotonic();
-        let Election::Voting { asked_at, epoch, votes, ask_again_at, .. } = &mut self.election else {
-            return;
+    fn ask_missing_voters(&mut self, state: &mut State) -> Vec<Effect> {
+        let now = state.now();
+        let Phase::Voting { asked_at, epoch, votes, ask_again_at, .. } = &mut self.phase else {
+            return Vec::new();
         };
         *ask_again_at = now.plus_ms(now.ms_since(*asked_at).max(ASK_AGAIN_MS));
         let (at, epoch) = (*ask_again_at, *epoch);
-        let voters = self.table.voters().map(|(key, _)| key);
+        let voters = state.nodes().voters().map(|(key, _)| key);
         let missing: Vec<NodeKey> = voters.filter(|key| !votes.contains(key)).collect();
-        self.timers.set(Timer::Election, at);
-        for &voter in &missing {
-            // The voter may not know yet that this node is a replica. A request does not contain its role.
-            self.send_ping(voter);
-        }
-        let force_ack = self.is_manual_failover_of_replica();
-        self.send_vote_request(epoch, force_ack, &missing);
-    }
-
-    /// Counts a vote. Each voter counts once, even if the message arrives several times.
-    pub(super) fn on_vote(&mut self, voter: NodeKey, header: &Header) {
-        self.record_claim_vote(voter, header.current_epoch);
-        let may_vote = self.table.get(voter).is_some_and(Node::votes);
-        if let Election::Voting { epoch, votes, .. } = &mut self.election
-            && may_vote
-            && header.current_epoch >= *epoch
-        {
-            votes.insert(voter);
-            self.pending_checks.election = true;
-        }
-    }
-
-    fn win_election(&mut self, epoch: u64) {
-        self.log(LogLevel::Warning, "Failover election won: I'm the new master.".to_owned());
-        if self.me().config_epoch < epoch {
-            self.me_mut().config_epoch = epoch;
-            let text = format!("configEpoch set to {epoch} after successful failover");
-            self.log(LogLevel::Warning, text);
-        }
-        self.record_election_won();
-        self.replace_primary();
-    }
-
-    /// Replaces the primary of this node. The caller has obtained the votes and set the config epoch. Other nodes learn about
-    /// it once it is saved and the executor serves the slots.
-    pub(super) fn replace_primary(&mut self) {
-        let Some(old) = self.my_primary() else { return };
-        self.set_as_primary(self.myself);
-        self.slots.inherit(&mut self.table, old);
-        self.election = Election::Idle;
-        self.timers.clear(Timer::Election);
-        self.restart_check.record_promotion();
-        self.update_state();
-        self.changed();
-        self.announce();
-        self.reset_manual_failover();
+        state.timers().set(Timer::Election, at);
+        // A voter may not know yet that this node is a replica. A request does not contain its role.
+        let pings = missing.clone().into_iter().map(Effect::Ping);
+        pings.chain([Effect::RequestVotes { epoch, voters: Some(missing) }]).collect()
     }
 
     /// Logs why this replica does not replace its primary. Repeats the same reason only after `RELOG_AFTER_MS`.
-    fn log_cannot_failover(&mut self, reason: &'static str) {
-        let now = self.monotonic();
+    fn log_cannot_failover(&mut self, state: &State, reason: &'static str) -> Option<Effect> {
+        let now = state.now();
         if self.cannot_failover.get(reason).is_some_and(|&at| now.ms_since(at) < RELOG_AFTER_MS) {
-            return;
+            return None;
         }
         self.cannot_failover.insert(reason, now);
-        self.log(LogLevel::Warning, format!("Currently unable to failover: {reason}"));
+        Some(Effect::Log(LogLevel::Warning, format!("Currently unable to failover: {reason}")))
     }
 
     /// Logs what an election waits for, if that takes unusually long.
-    fn log_slow_failover(&mut self, reason: &'static str) {
-        let usual_ms = self.config.node_timeout_ms + 5000;
-        let failed_at = self.my_primary().and_then(|key| self.table.get(key)).map(|node| node.failed_at);
-        if failed_at.is_none_or(|at| self.monotonic().ms_since(at) >= usual_ms) {
-            self.log_cannot_failover(reason);
+    fn log_slow_failover(&mut self, state: &State, reason: &'static str) -> Option<Effect> {
+        let usual_ms = state.config().node_timeout_ms + 5000;
+        let is_slow = state.my_primary_node().is_none_or(|node| state.ms_since(node.failed_at) >= usual_ms);
+        if is_slow { self.log_cannot_failover(state, reason) } else { None }
+    }
+}
+
+fn has_reason_for_election(state: &State, is_manual: bool) -> bool {
+    if state.me().is_primary() || state.is_silent() {
+        return false;
+    }
+    let Some(primary) = state.my_primary_node() else { return false };
+    primary.has_slots() && (is_manual || primary.is_failed())
+}
+
+/// Whether the primary may only be restarting, and has more data than this replica.
+fn should_wait_for_primary(state: &State, status: &NodeStatus) -> bool {
+    let Some(primary) = state.my_primary_node() else { return false };
+    let failed_ms = state.ms_since(primary.failed_at);
+    let was_linked = match status.primary_link {
+        PrimaryLink::Up { .. } => true,
+        PrimaryLink::Down { since_ms } => since_ms <= failed_ms + CURRENT_WITHIN_MS,
+    };
+    let is_current = was_linked && status.has_been_in_step && !status.is_without_data;
+    primary.has_failed_early && !is_current && failed_ms < state.config().node_timeout_ms
+}
+
+fn win(state: &mut State, epoch: u64) -> Effect {
+    state.log(LogLevel::Warning, "Failover election won: I'm the new master.");
+    if state.me().config_epoch < epoch {
+        state.me_mut().config_epoch = epoch;
+        let text = format!("configEpoch set to {epoch} after successful failover");
+        state.log(LogLevel::Warning, text);
+    }
+    Effect::Promote
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::fixture::*;
+
+    fn run(election: &mut Election, state: &mut State) -> Vec<Effect> {
+        election.run(state, &mut Rng::new(1), &just_cut_off(100))
+    }
+
+    /// Lets node 1 fail. Returns the election of its replica, and the delay.
+    fn schedule(state: &mut State) -> (Election, u64) {
+        let mut election = Election::new(state, None);
+        fail(state, 1);
+        run(&mut election, state);
+        let Phase::Scheduled { at, is_first: true, .. } = election.phase else { panic!() };
+        (election, at.ms_since(state.now()))
+    }
+
+    /// Returns an election that has asked for votes in epoch 7.
+    fn voting(state: &mut State) -> Election {
+        let (mut election, delay_ms) = schedule(state);
+        pass(state, delay_ms);
+        assert_eq!(run(&mut election, state), [], "the epoch is not saved");
+        assert_eq!(state.take_actions(), [Action::RequestVotes { epoch: 7 }]);
+        assert_eq!(election.request_votes(state, 7), Some(Effect::RequestVotes { epoch: 7, voters: None }));
+        election
+    }
+
+    #[test]
+    fn a_majority_promotes_the_replica() {
+        let mut state = state(4);
+        let mut election = voting(&mut state);
+        for (voter, effects) in [(0, vec![]), (2, vec![Effect::Promote])] {
+            election.on_vote(&mut state, NodeKey(voter), 7);
+            assert_eq!(run(&mut election, &mut state), effects);
+        }
+        assert_eq!(state.me().config_epoch, 7);
+    }
+
+    /// A failed primary does not delay other elections if no replica can replace it, or if it failed long ago.
+    #[test]
+    fn elections_of_failed_shards_start_one_after_the_other() {
+        for (failed, ago_ms, delay_ms) in
+            [(&[][..], 0, 100), (&[0], 0, 120), (&[3, 0], 0, 100), (&[0], 4 * TIMEOUT_MS + 100, 100)]
+        {
+            let mut state = state(4);
+            failed.iter().for_each(|&node| fail(&mut state, node));
+            pass(&mut state, ago_ms);
+            assert_eq!(schedule(&mut state).1, delay_ms, "{failed:?}");
+        }
+    }
+
+    /// An attempt between two others would take the epoch of one of the three.
+    #[test]
+    fn a_repeated_election_starts_after_all_waiting_ones() {
+        for (failed, delay_ms) in [(1, 20), (0, 60)] {
+            let mut state = state(4);
+            fail(&mut state, failed);
+            let mut election = voting(&mut state);
+            pass(&mut state, QUICK_ELECTION_MS + 1);
+            run(&mut election, &mut state);
+            assert_eq!(election.phase.begins(), Some(state.now().plus_ms(delay_ms)));
         }
     }
 }

@@ -5,69 +5,61 @@
 //! node-timeout. This module only makes the suspicion earlier. A majority of the primaries must still agree on the failure,
 //! each by its own connections.
 
-use super::ClusterMachine;
+use super::effects::Effect;
+use super::state::State;
 use crate::interface::LogLevel;
-use crate::tables::{DeathSigns, Node};
+use crate::tables::Node;
 use crate::view::NodeKey;
+use shoal_state_machine::Monotonic;
+use std::collections::BTreeMap;
 
 /// The number of consecutive connections that must be refused after the link broke.
 const REFUSALS: u32 = 2;
 /// The time limit for the refused connections, in milliseconds after the link broke. After it, node-timeout applies.
 const WINDOW_MS: u64 = 1000;
 
-impl ClusterMachine {
+/// For each node, the time when the working link to it broke, and the number of refused connections since then.
+#[derive(Debug, Default)]
+pub(super) struct DeathSigns(BTreeMap<NodeKey, (Monotonic, u32)>);
+
+impl DeathSigns {
     /// Records that the peer closed a working link that this node had opened.
-    pub(super) fn record_broken_link(&mut self, key: NodeKey) {
-        let now = self.monotonic();
-        if let Some(node) = self.table.get_mut(key) {
-            node.death_signs = Some(DeathSigns { lost_at: now, refusals: 0 });
-        }
+    pub fn record_broken_link(&mut self, key: NodeKey, now: Monotonic) {
+        self.0.insert(key, (now, 0));
     }
 
     /// Records that the operating system of a node refused a connection, because no process listens there.
-    pub(super) fn record_refusal(&mut self, key: NodeKey) {
-        let now = self.monotonic();
-        let Some(node) = self.table.get_mut(key) else { return };
-        let Some(signs) = &mut node.death_signs else { return };
-        if now.ms_since(signs.lost_at) > WINDOW_MS {
-            node.death_signs = None;
-            return;
+    pub fn record_refusal(&mut self, state: &mut State, key: NodeKey) -> Option<Effect> {
+        let (lost_at, refusals) = self.0.remove(&key).filter(|&(at, _)| state.ms_since(at) <= WINDOW_MS)?;
+        if refusals + 1 < REFUSALS {
+            self.0.insert(key, (lost_at, refusals + 1));
+            return None;
         }
-        signs.refusals += 1;
-        if signs.refusals < REFUSALS {
-            return;
-        }
-        node.death_signs = None;
-        self.suspect_at_once(key, "its link broke, and its system refuses connections");
+        suspect_at_once(state, key, "its link broke, and its system refuses connections")
     }
 
-    /// Records that another node answers at the address of a node.
-    pub(super) fn record_stranger(&mut self, key: NodeKey) {
-        if self
-            .table
-            .get(key)
-            .is_some_and(|node| node.data_received.is_some() && node.accepted_link.is_none())
-        {
-            self.suspect_at_once(key, "its links broke, and another node has its address");
-        }
+    pub fn forget(&mut self, key: NodeKey) {
+        self.0.remove(&key);
     }
+}
 
-    fn suspect_at_once(&mut self, key: NodeKey, sign: &str) {
-        let Some(id) = self.table.get(key).map(|node| node.id) else { return };
-        if self.config.fast_failure_detection && !self.is_silent() && self.would_be_replaced(key) {
-            self.log(LogLevel::Notice, format!("The process of node {id} has died: {sign}."));
-            self.suspect(key);
-        }
-    }
+/// Records that another node answers at the address of a node.
+pub(super) fn record_stranger(state: &mut State, key: NodeKey) -> Option<Effect> {
+    state.node(key).filter(|node| node.data_received.is_some() && node.accepted_link.is_none())?;
+    suspect_at_once(state, key, "its links broke, and another node has its address")
+}
 
-    /// Whether a fast detection helps. A primary without a replica that can replace it should return by itself, without being
-    /// marked as failed.
-    fn would_be_replaced(&self, key: NodeKey) -> bool {
-        let Some(node) = self.table.get(key) else { return false };
-        let is_known = node.is_suspected() || node.is_failed() || node.is_in_handshake();
-        let can_replace = |replica: &Node| replica.may_take_over() && !replica.is_suspected();
-        !is_known
-            && !node.slots().is_empty()
-            && self.table.replicas_of(key).any(|(_, replica)| can_replace(replica))
+/// Suspects a node if a fast detection helps. A primary without a replica that can replace it should return by itself, without
+/// being marked as failed.
+fn suspect_at_once(state: &mut State, key: NodeKey, sign: &str) -> Option<Effect> {
+    let node = state.node(key).filter(|node| node.is_up() && !node.is_in_handshake() && node.has_slots())?;
+    let can_replace = |(_, replica): (_, &Node)| replica.may_take_over() && !replica.is_suspected();
+    if !state.config().fast_failure_detection
+        || state.is_silent()
+        || !state.nodes().replicas_of(key).any(can_replace)
+    {
+        return None;
     }
+    state.log(LogLevel::Notice, format!("The process of node {} has died: {sign}.", node.id));
+    Some(Effect::Suspect(key))
 }

@@ -5,10 +5,10 @@
 //! on one order. Replicas without data come last. Then the lower priority comes first, then more data, and then the smaller
 //! name.
 
-use super::ClusterMachine;
-use crate::NodeFlags;
+use super::state::State;
 use crate::tables::Node;
 use crate::view::NodeKey;
+use crate::{NodeFlags, NodeStatus};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -18,80 +18,74 @@ const RECENT_TIMEOUTS: u64 = 4;
 /// The sort key of a replica. The smallest key comes first.
 type Standing = (bool, u32, Reverse<u64>);
 
-impl ClusterMachine {
-    /// Returns the number of replicas of the same primary that come before this one. Only those that may start an election
-    /// count.
-    pub(super) fn rank(&self) -> u64 {
-        let Some(primary) = self.my_primary() else { return 0 };
-        let by_priority = self.are_siblings_shoal();
-        let (mine, my_offset) = (self.own_standing(), self.status.replication_offset);
-        let is_before = |node: &Node| {
-            if by_priority { standing(node) < mine } else { node.replication_offset > my_offset }
-        };
-        let before =
-            self.siblings(primary).filter(|node| !node.flags.has(NodeFlags::NO_FAILOVER) && is_before(node));
-        before.count() as u64
-    }
+/// Returns the number of replicas of the same primary that come before this one. Only those that may start an election
+/// count.
+pub(super) fn rank(state: &State, status: &NodeStatus) -> u64 {
+    let Some(primary) = state.my_primary() else { return 0 };
+    let by_priority = are_siblings_shoal(state);
+    let (mine, my_offset) = (own_standing(state, status), status.replication_offset);
+    let is_before = |node: &Node| {
+        if by_priority { standing(node) < mine } else { node.replication_offset > my_offset }
+    };
+    let before =
+        siblings(state, primary).filter(|node| !node.flags.has(NodeFlags::NO_FAILOVER) && is_before(node));
+    before.count() as u64
+}
 
-    /// Whether all replicas of the primary agree that this one starts the first election. Redis does not know this rule, so all
-    /// of them must run Shoal.
-    pub(super) fn is_first_in_line(&self) -> bool {
-        let Some(primary) = self.my_primary() else { return false };
-        let mine = (self.own_standing(), self.me().id);
-        let is_behind = |node: &Node| !node.may_take_over() || mine < (standing(node), node.id);
-        self.are_siblings_shoal() && self.siblings(primary).all(is_behind)
-    }
+/// Whether all replicas of the primary agree that this one starts the first election. Redis does not know this rule, so all
+/// of them must run Shoal.
+pub(super) fn is_first_in_line(state: &State, status: &NodeStatus) -> bool {
+    let Some(primary) = state.my_primary() else { return false };
+    let mine = (own_standing(state, status), state.me().id);
+    let is_behind = |node: &Node| !node.may_take_over() || mine < (standing(node), node.id);
+    are_siblings_shoal(state) && siblings(state, primary).all(is_behind)
+}
 
-    /// Returns the number of failed primaries that come before the primary of this node, because their names are smaller. See
-    /// `failed_shards`.
-    pub(super) fn failed_shards_before(&self) -> u64 {
-        let Some(own) = self.my_primary().and_then(|key| self.table.get(key)) else { return 0 };
-        self.failed_shards(|node| node.id < own.id)
-    }
+/// Returns the number of failed primaries that come before the primary of this node, because their names are smaller. See
+/// `failed_shards`.
+pub(super) fn failed_shards_before(state: &State) -> u64 {
+    let Some(own) = state.my_primary_node() else { return 0 };
+    failed_shards(state, |node| node.id < own.id)
+}
 
-    /// Returns the number of primaries with slots that failed recently and that a replica can replace. `is_meant` selects the
-    /// primaries to count.
-    pub(super) fn failed_shards(&self, is_meant: impl Fn(&Node) -> bool) -> u64 {
-        let recent_ms = self.config.node_timeout_ms * RECENT_TIMEOUTS;
-        let is_counted = |key: &NodeKey| {
-            self.table.get(*key).is_some_and(|node| {
-                node.is_failed()
-                    && node.is_primary()
-                    && !node.slots().is_empty()
-                    && is_meant(node)
-                    && self.ms_since(Some(node.failed_at)) <= recent_ms
-            })
-        };
-        let candidates = self.table.iter().filter(|(_, node)| node.may_take_over() && !node.is_suspected());
-        let shards: BTreeSet<NodeKey> =
-            candidates.filter_map(|(_, node)| node.primary).filter(is_counted).collect();
-        shards.len() as u64
-    }
+/// Returns the number of primaries with slots that failed recently and that a replica can replace. `is_meant` selects the
+/// primaries to count.
+pub(super) fn failed_shards(state: &State, is_meant: impl Fn(&Node) -> bool) -> u64 {
+    let recent_ms = state.config().node_timeout_ms * RECENT_TIMEOUTS;
+    let is_counted = |key: &NodeKey| {
+        state.node(*key).is_some_and(|node| {
+            node.is_failed() && node.votes() && is_meant(node) && state.ms_since(node.failed_at) <= recent_ms
+        })
+    };
+    let candidates = state.nodes().iter().filter(|(_, node)| node.may_take_over() && !node.is_suspected());
+    let shards: BTreeSet<NodeKey> =
+        candidates.filter_map(|(_, node)| node.primary).filter(is_counted).collect();
+    shards.len() as u64
+}
 
-    /// Whether all nodes that take part in an election run Shoal, both replicas and voters. Redis does not vote again for a
-    /// replica, so a quick retry would fail.
-    pub(super) fn is_among_shoal(&self) -> bool {
-        let is_shoal = |node: &Node| node.is_shoal || node.is_failed() || node.flags.has(NodeFlags::MYSELF);
-        self.are_siblings_shoal() && self.table.voters().all(|(_, node)| is_shoal(node))
-    }
+/// Whether all nodes that take part in an election run Shoal, both replicas and voters. Redis does not vote again for a
+/// replica, so a quick retry would fail.
+pub(super) fn is_among_shoal(state: &State) -> bool {
+    let is_shoal = |node: &Node| node.is_shoal || node.is_failed() || node.flags.has(NodeFlags::MYSELF);
+    are_siblings_shoal(state) && state.nodes().voters().all(|(_, node)| is_shoal(node))
+}
 
-    /// Whether all other replicas of the primary that may start an election run Shoal, and this node announces that it runs
-    /// Shoal, too.
-    fn are_siblings_shoal(&self) -> bool {
-        let Some(primary) = self.my_primary() else { return false };
-        let may_differ = |node: &Node| node.is_shoal || !node.may_take_over();
-        self.config.announces_shoal && self.siblings(primary).all(may_differ)
-    }
+/// Whether all other replicas of the primary that may start an election run Shoal, and this node announces that it runs
+/// Shoal, too.
+fn are_siblings_shoal(state: &State) -> bool {
+    let Some(primary) = state.my_primary() else { return false };
+    let may_differ = |node: &Node| node.is_shoal || !node.may_take_over();
+    state.config().announces_shoal && siblings(state, primary).all(may_differ)
+}
 
-    fn siblings(&self, primary: NodeKey) -> impl Iterator<Item = &Node> {
-        let others = self.table.replicas_of(primary).filter(|&(key, _)| key != self.myself);
-        others.map(|(_, node)| node)
-    }
+fn siblings(state: &State, primary: NodeKey) -> impl Iterator<Item = &Node> {
+    let others = state.nodes().replicas_of(primary).filter(move |&(key, _)| key != state.myself());
+    others.map(|(_, node)| node)
+}
 
-    fn own_standing(&self) -> Standing {
-        let offset = self.status.replication_offset;
-        (offset == 0, self.config.replica_priority, Reverse(offset))
-    }
+fn own_standing(state: &State, status: &NodeStatus) -> Standing {
+    let offset = status.replication_offset;
+    (offset == 0, state.config().replica_priority, Reverse(offset))
 }
 
 /// Returns the sort key of a replica. A replica without data comes last, whatever its priority.

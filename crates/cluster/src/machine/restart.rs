@@ -4,9 +4,10 @@
 //! and delete the better data. So it serves neither clients nor replicas until they have reported what they hold. If one of
 //! them holds more, the primary asks it to take over.
 
-use super::state::WRITABLE_DELAY_MS;
+use super::health::WRITABLE_DELAY_MS;
+use super::state::State;
 use crate::messages::ReplicaCopy;
-use crate::tables::{Node, NodeTable};
+use crate::tables::Node;
 use crate::view::{NodeKey, RestartStage};
 use crate::{NodeFlags, NodeStatus, PrimaryLink};
 use shoal_state_machine::Monotonic;
@@ -76,36 +77,32 @@ impl RestartCheck {
     }
 
     /// Updates the stage.
-    pub fn advance(
-        &mut self,
-        now: Monotonic,
-        table: &NodeTable,
-        myself: NodeKey,
-        status: &NodeStatus,
-        node_timeout_ms: u64,
-    ) -> Option<Step> {
+    pub fn advance(&mut self, state: &State, status: &NodeStatus) -> Option<Step> {
         self.has_served |= self.stage != RestartStage::Comparing;
         self.has_had_keys |= status.has_keys_of_shard;
         let has_served_writes = self.stage == RestartStage::Empty && status.has_keys_of_shard;
-        if has_served_writes || !table.get(myself).is_some_and(Node::votes) {
+        if has_served_writes || !state.me().votes() {
             self.stage = RestartStage::Settled;
         }
         if self.stage == RestartStage::Settled || !self.is_loaded {
             return None;
         }
-        let (age_ms, is_empty) = (now.ms_since(self.started_at), !status.has_keys_of_shard);
-        let is_up = |node: &Node| !node.is_failed() && !node.is_suspected();
-        let replicas =
-            || table.replicas_of(myself).filter(|(_, node)| !node.flags.has(NodeFlags::NO_FAILOVER));
+        let (age_ms, is_empty) = (state.ms_since(self.started_at), !status.has_keys_of_shard);
+        let replicas = || {
+            state
+                .nodes()
+                .replicas_of(state.myself())
+                .filter(|(_, node)| !node.flags.has(NodeFlags::NO_FAILOVER))
+        };
         // An empty primary waits for a replica that is known to hold the keys, even if it is down now.
         let best = replicas()
             .filter(|(key, node)| self.copies.get(key).is_some_and(|&copy| holds_more(node, copy, status)))
-            .filter(|(_, node)| is_empty || is_up(node))
-            .max_by_key(|(_, node)| (is_up(node), node.replication_offset, Reverse(node.id)));
+            .filter(|(_, node)| is_empty || node.is_up())
+            .max_by_key(|(_, node)| (node.is_up(), node.replication_offset, Reverse(node.id)));
         // Without any keys in sight, a silent replica may hold the last copy. It gets the whole node-timeout.
         let is_awaited = |node: &Node| match is_empty && best.is_none() {
-            true => is_up(node) || age_ms < node_timeout_ms,
-            false => is_up(node) && age_ms < WRITABLE_DELAY_MS,
+            true => node.is_up() || age_ms < state.config().node_timeout_ms,
+            false => node.is_up() && age_ms < WRITABLE_DELAY_MS,
         };
         let silent = replicas().filter(|(key, node)| !self.copies.contains_key(key) && is_awaited(node));
         let silent: Vec<NodeKey> = silent.map(|(key, _)| key).collect();

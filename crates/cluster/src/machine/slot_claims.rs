@@ -31,17 +31,15 @@
 //! So a voter that knows the claim of the target, or an election against the source, does not let the source take a grant back.
 //! It sends the new owner with UPDATE.
 
-use super::announce::Action;
-use super::{ClusterMachine, Timer};
-use crate::SlotSet;
-use crate::interface::{LogLevel, MachineMessage, Output};
+use super::effects::{Action, Effect, Timer};
+use super::state::State;
+use super::vote::vote_rest_ms;
 use crate::messages::{ClaimRequest, Header};
-use crate::nodes_conf::NodesConf;
 use crate::slot_migration::AGREEMENT_MAX_MS;
 use crate::tables::Node;
 use crate::view::NodeKey;
-use crate::{NodeId, SlotRanges};
-use shoal_state_machine::Monotonic;
+use crate::{LogLevel, MachineMessage, NodeId, SlotRanges, SlotSet};
+use shoal_state_machine::{Monotonic, Rng};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -95,7 +93,7 @@ enum Purpose {
 
 /// A claim that waits for votes.
 #[derive(Clone, Debug)]
-pub(super) struct SlotClaim {
+struct SlotClaim {
     purpose: Purpose,
     above: u64,
     source: NodeId,
@@ -111,9 +109,10 @@ pub(super) struct SlotClaim {
     until: Option<Monotonic>,
 }
 
-/// The votes for claims that this node has given.
+/// The claims of this node that wait for votes, and the votes that it has given for claims of other nodes.
 #[derive(Debug)]
-pub(super) struct ClaimVotes {
+pub(super) struct SlotClaims {
+    claims: Vec<SlotClaim>,
     /// The last votes for claims, with their epochs and claimants.
     given: VecDeque<(u64, NodeKey)>,
     started_at: Monotonic,
@@ -121,90 +120,192 @@ pub(super) struct ClaimVotes {
     before: u64,
 }
 
-impl ClaimVotes {
-    pub(super) fn new(started_at: Monotonic, saved: Option<&NodesConf>) -> Self {
-        let before = saved.map_or(0, |saved| saved.last_vote_epoch);
-        Self { given: VecDeque::new(), started_at, before }
-    }
-}
-
 impl SlotClaim {
-    fn attempt(&self) -> Option<&Attempt> {
-        self.attempts.last()
-    }
-}
-
-impl ClusterMachine {
-    /// Starts a vote on an epoch. The executor receives a message when a majority agrees that this node may claim slots of
-    /// `source`.
-    pub(super) fn agree_on_epoch(&mut self, ticket: u64, above: u64, source: NodeId, slots: &SlotRanges) {
-        let until = self.monotonic().plus_ms(AGREEMENT_MAX_MS);
-        self.begin_agreement(Purpose::Take { ticket }, above, source, slots.to_set(), Some(until));
-    }
-
-    /// Starts to take back granted slots that this node still owns. This continues until a majority agrees, or until other
-    /// nodes own the slots.
-    pub(super) fn agree_on_reclaim(&mut self, slots: SlotRanges, above: u64) {
-        let own = slots.iter().filter(|&slot| self.slots.owner(slot) == Some(self.myself)).collect();
-        self.begin_agreement(Purpose::Reclaim { slots }, above, self.me().id, own, None);
-    }
-
-    fn begin_agreement(
-        &mut self,
-        purpose: Purpose,
-        above: u64,
-        source: NodeId,
-        slots: SlotSet,
-        until: Option<Monotonic>,
-    ) {
-        if self.me().is_replica() {
-            return;
-        }
-        if self.slot_claims.len() >= SLOT_CLAIMS_MAX
-            && let Some(index) = self.slot_claims.iter().position(|agreement| agreement.until.is_some())
-        {
-            self.slot_claims.remove(index);
-        }
-        let agreement = SlotClaim {
+    fn new(state: &State, purpose: Purpose, above: u64, source: NodeId, slots: SlotSet) -> Self {
+        Self {
+            until: matches!(purpose, Purpose::Take { .. }).then(|| state.now().plus_ms(AGREEMENT_MAX_MS)),
             purpose,
             above,
             source,
             slots: Arc::new(slots),
             attempts: Vec::new(),
-            next_at: self.monotonic(),
+            next_at: state.now(),
             attempt_ms: ATTEMPT_MS,
             interval_ms: ASK_AGAIN_MS,
-            until,
-        };
-        self.slot_claims.push(agreement);
-        self.run_agreements();
+        }
     }
 
-    /// Starts the attempts that are due, and asks the primaries again.
-    pub(super) fn run_agreements(&mut self) {
-        let now = self.monotonic();
-        self.end_agreements();
-        for index in 0..self.slot_claims.len() {
-            if self.slot_claims.get(index).is_some_and(|agreement| agreement.next_at <= now) {
-                self.begin_attempt(index);
+    /// Returns the last attempt, if its epoch is saved and the vote of `voter` is missing.
+    fn attempt_for(&self, state: &State, voter: NodeKey) -> Option<&Attempt> {
+        self.attempts
+            .last()
+            .filter(|attempt| attempt.epoch <= state.saved_epoch() && !attempt.votes.contains(&voter))
+    }
+
+    fn request(&self, state: &State, epoch: u64) -> ClaimRequest {
+        let source_epoch = state.nodes().find(&self.source).map_or(0, |key| state.nodes().config_epoch(key));
+        ClaimRequest { epoch, source: self.source, source_epoch, slots: self.slots.clone() }
+    }
+}
+
+impl SlotClaims {
+    pub fn new(state: &State) -> Self {
+        Self {
+            claims: Vec::new(),
+            given: VecDeque::new(),
+            started_at: state.now(),
+            before: state.last_vote_epoch(),
+        }
+    }
+
+    /// Starts a vote on an epoch. The executor receives a message when a majority agrees that this node may claim slots of
+    /// `source`.
+    pub fn agree_on_epoch(
+        &mut self,
+        state: &State,
+        ticket: u64,
+        above: u64,
+        source: NodeId,
+        slots: &SlotRanges,
+    ) -> bool {
+        self.add(state, SlotClaim::new(state, Purpose::Take { ticket }, above, source, slots.to_set()))
+    }
+
+    /// Ends a grant. A node that has failed may have claimed the slots, with an epoch up to `above`. In that case a majority of
+    /// the primaries votes first. This continues until a majority agrees, or until other nodes own the slots.
+    pub fn reclaim(&mut self, state: &mut State, slots: SlotRanges, above: Option<u64>) -> bool {
+        let Some(above) = above.filter(|_| state.me().is_primary()) else {
+            finish_reclaim(state, slots, None);
+            return false;
+        };
+        let own = slots.to_set().intersection(state.me().slots());
+        self.add(state, SlotClaim::new(state, Purpose::Reclaim { slots }, above, state.me().id, own))
+    }
+
+    /// Starts the attempts that are due.
+    pub fn run(&mut self, state: &mut State, rng: &mut Rng) {
+        let now = state.now();
+        self.end_agreements(state);
+        for index in 0..self.claims.len() {
+            if self.claims.get(index).is_some_and(|agreement| agreement.next_at <= now) {
+                self.begin_attempt(state, rng, index);
             }
         }
-        self.ask_primaries();
+    }
+
+    /// Returns the pings that ask the voters for the missing votes.
+    pub fn requests(&self, state: &State) -> Vec<Effect> {
+        let is_wanted = |&key: &NodeKey| {
+            key != state.myself()
+                && self.claims.iter().any(|agreement| agreement.attempt_for(state, key).is_some())
+        };
+        state.nodes().voters().map(|(key, _)| key).filter(is_wanted).map(Effect::Ping).collect()
+    }
+
+    /// Counts the votes so far, and plans the next requests.
+    pub fn record_asked(&mut self, state: &mut State) {
+        self.count_agreements(state);
+        for agreement in &mut self.claims {
+            agreement.interval_ms = (agreement.interval_ms * 2).min(ASK_AGAIN_MAX_MS);
+        }
+        let now = state.now();
+        let due = |agreement: &SlotClaim| {
+            now.plus_ms(agreement.interval_ms).min(agreement.next_at.max(now.plus_ms(1)))
+        };
+        if let Some(at) = self.claims.iter().map(due).min() {
+            state.timers().set(Timer::SlotClaims, at);
+        }
+    }
+
+    /// Returns the claims for which a peer has not voted yet. Smaller epochs come first, because a peer votes only in
+    /// increasing epochs.
+    pub fn to_vote_on(&self, state: &State, key: NodeKey) -> Vec<ClaimRequest> {
+        if self.claims.is_empty()
+            || !state.node(key).is_some_and(|node| node.votes() && node.votes_on_claims == Some(true))
+        {
+            return Vec::new();
+        }
+        let request = |agreement: &SlotClaim| {
+            let attempt = agreement.attempt_for(state, key).filter(|attempt| attempt.known.is_none())?;
+            Some(agreement.request(state, attempt.epoch))
+        };
+        let mut claims: Vec<ClaimRequest> = self.claims.iter().filter_map(request).collect();
+        claims.sort_unstable_by_key(|claim| claim.epoch);
+        claims.truncate(CLAIMS_PER_MESSAGE);
+        claims
+    }
+
+    /// Handles the request of a primary for a vote, so that it may claim slots of another node. The vote is saved before it is
+    /// sent.
+    pub fn on_request(
+        &mut self,
+        state: &mut State,
+        claimant: NodeKey,
+        header: &Header,
+        request: &ClaimRequest,
+    ) -> Vec<Effect> {
+        if !state.me().votes() || header.primary.is_some() || state.is_silent() {
+            return Vec::new();
+        }
+        let epoch = request.epoch;
+        if !self.given.contains(&(epoch, claimant)) {
+            let result = if state.last_vote_epoch() >= epoch {
+                Err((None, "already voted in that epoch or a later one".to_owned()))
+            } else {
+                self.check_claim(state, claimant, &header.slots, header.config_epoch, request)
+            };
+            if let Err((owner, reason)) = result {
+                // Perhaps no other node can inform the claimant. The node that replaced it, or that claimed the slots, may be
+                // down.
+                let owner = owner.filter(|&owner| owner != claimant);
+                let update =
+                    owner.map(|about| Effect::Update { receiver: claimant, about, granted: Vec::new() });
+                let text = format!("Vote on slots denied to {}: {reason}", header.sender);
+                return update.into_iter().chain([Effect::Log(LogLevel::Verbose, text)]).collect();
+            }
+            if self.given.len() >= VOTES_REMEMBERED {
+                self.given.pop_front();
+            }
+            self.given.push_back((epoch, claimant));
+            state.record_vote(epoch);
+        }
+        state.when_safe(Action::Vote { replica: claimant, epoch });
+        Vec::new()
+    }
+
+    /// Counts a vote, also for an earlier attempt.
+    pub fn on_vote(&mut self, state: &mut State, voter: NodeKey, epoch: u64) {
+        self.add_vote(state, voter, |attempt| attempt.epoch == epoch && attempt.known.is_none());
+    }
+
+    /// Counts the current epoch of a primary for the attempts that need no votes.
+    pub fn record_epoch_of(&mut self, state: &mut State, sender: NodeKey, epoch: u64) {
+        self.add_vote(state, sender, |attempt| attempt.known.is_some_and(|known| known <= epoch));
+    }
+
+    /// Returns whether the claim was added. Then [`Self::run`] begins its first attempt.
+    fn add(&mut self, state: &State, agreement: SlotClaim) -> bool {
+        if state.me().is_replica() {
+            return false;
+        }
+        if self.claims.len() >= SLOT_CLAIMS_MAX
+            && let Some(index) = self.claims.iter().position(|agreement| agreement.until.is_some())
+        {
+            self.claims.remove(index);
+        }
+        self.claims.push(agreement);
+        true
     }
 
     /// Ends agreements that cannot succeed any more. Either their time is over, or other nodes own the slots to take back.
-    fn end_agreements(&mut self) {
-        let (now, is_replica, myself) = (self.monotonic(), self.me().is_replica(), self.myself);
+    fn end_agreements(&mut self, state: &mut State) {
+        let (now, is_replica, own) = (state.now(), state.me().is_replica(), state.me().slots());
         let mut lost = Vec::new();
-        let table = &self.slots;
-        self.slot_claims.retain_mut(|agreement| {
+        self.claims.retain_mut(|agreement| {
             let Purpose::Reclaim { slots } = &agreement.purpose else {
                 return !is_replica && agreement.until.is_none_or(|until| now < until);
             };
-            let is_mine = |slot: u16| table.owner(slot) == Some(myself);
-            if !agreement.slots.iter().all(is_mine) {
-                agreement.slots = Arc::new(agreement.slots.iter().filter(|&slot| is_mine(slot)).collect());
-            }
+            agreement.slots = Arc::new(agreement.slots.intersection(own));
             let stays = !is_replica && !agreement.slots.is_empty();
             if !stays {
                 lost.push(slots.clone());
@@ -212,29 +313,25 @@ impl ClusterMachine {
             stays
         });
         for slots in lost {
-            self.finish_reclaim(&slots, None);
+            finish_reclaim(state, slots, None);
         }
     }
 
-    fn begin_attempt(&mut self, index: usize) {
-        let Some(agreement) = self.slot_claims.get(index) else { return };
-        let epoch = self.current_epoch.max(agreement.above).saturating_add(1);
+    fn begin_attempt(&mut self, state: &mut State, rng: &mut Rng, index: usize) {
+        let Some(agreement) = self.claims.get(index) else { return };
+        let epoch = state.current_epoch().max(agreement.above).saturating_add(1);
         // A primary that has sent nothing since this node started may be able to vote, so this node waits for its vote. Without
         // any votes, another node could have the same epoch.
-        let can_vote = |key: NodeKey| {
-            key == self.myself || self.table.get(key).is_some_and(|node| node.votes_on_claims != Some(false))
-        };
-        let voters = self.table.voters().filter(|&(key, _)| can_vote(key)).count();
-        let known = (voters < self.table.quorum()).then(|| epoch.saturating_add(1));
-        let request = self.claim_request(agreement, epoch);
-        let own_vote = self.votes(self.myself)
-            && (known.is_some()
-                || self
-                    .check_claim(self.myself, self.me().slots(), self.me().config_epoch, &request)
-                    .is_ok());
-        let jitter_ms = self.rng.below(agreement.attempt_ms);
-        let now = self.monotonic();
-        let Some(agreement) = self.slot_claims.get_mut(index) else { return };
+        let (myself, me) = (state.myself(), state.me());
+        let can_vote = |&(key, node): &(NodeKey, &Node)| key == myself || node.votes_on_claims != Some(false);
+        let voters = state.nodes().voters().filter(can_vote).count();
+        let known = (voters < state.nodes().quorum()).then(|| epoch.saturating_add(1));
+        let request = agreement.request(state, epoch);
+        let check = || self.check_claim(state, myself, me.slots(), me.config_epoch, &request);
+        let own_vote = me.votes() && (known.is_some() || check().is_ok());
+        let jitter_ms = rng.below(agreement.attempt_ms);
+        let now = state.now();
+        let Some(agreement) = self.claims.get_mut(index) else { return };
         if agreement.attempts.len() >= ATTEMPTS_MAX {
             agreement.attempts.remove(0);
         }
@@ -245,117 +342,39 @@ impl ClusterMachine {
         };
         agreement.attempt_ms = (agreement.attempt_ms * 2).min(ATTEMPT_MAX_MS);
         agreement.interval_ms = ASK_AGAIN_MS;
-        self.current_epoch = known.unwrap_or(epoch);
+        state.raise_epoch(known.unwrap_or(epoch));
         if own_vote && known.is_none() {
-            self.last_vote_epoch = epoch;
+            state.record_vote(epoch);
         }
-        self.changed();
-        self.views.is_dirty = true;
-        self.when_safe(Action::AskPrimaries);
+        state.when_safe(Action::AskPrimaries);
     }
 
-    fn claim_request(&self, agreement: &SlotClaim, epoch: u64) -> ClaimRequest {
-        let source = self.table.find(&agreement.source).and_then(|key| self.table.get(key));
-        let source_epoch = source.map_or(0, |node| node.config_epoch);
-        ClaimRequest { epoch, source: agreement.source, source_epoch, slots: agreement.slots.clone() }
-    }
-
-    /// Asks all voters for their votes. The new epochs are saved.
-    pub(super) fn ask_primaries(&mut self) {
-        let saved_epoch = self.announcements.epoch();
-        let is_asked = |agreement: &SlotClaim, key: &NodeKey| {
-            agreement
-                .attempt()
-                .is_some_and(|attempt| attempt.epoch <= saved_epoch && !attempt.votes.contains(key))
-        };
-        for key in self.table.keys() {
-            let is_wanted = self.slot_claims.iter().any(|agreement| is_asked(agreement, &key));
-            if key != self.myself && is_wanted && self.votes(key) {
-                self.send_ping(key);
-            }
-        }
-        self.count_agreements();
-        for agreement in &mut self.slot_claims {
-            agreement.interval_ms = (agreement.interval_ms * 2).min(ASK_AGAIN_MAX_MS);
-        }
-        let now = self.monotonic();
-        let due = |agreement: &SlotClaim| {
-            now.plus_ms(agreement.interval_ms).min(agreement.next_at.max(now.plus_ms(1)))
-        };
-        if let Some(at) = self.slot_claims.iter().map(due).min() {
-            self.timers.set(Timer::SlotClaims, at);
-        }
-    }
-
-    /// Returns the claims for which a peer has not voted yet. Smaller epochs come first, because a peer votes only in
-    /// increasing epochs.
-    pub(super) fn claims_to_vote_on(&self, target: Option<NodeKey>) -> Vec<ClaimRequest> {
-        let saved_epoch = self.announcements.epoch();
-        let Some(key) = target.filter(|_| !self.slot_claims.is_empty()) else { return Vec::new() };
-        if !self.votes(key) || self.table.get(key).is_none_or(|node| node.votes_on_claims != Some(true)) {
-            return Vec::new();
-        }
-        let request = |agreement: &SlotClaim| {
-            let attempt = agreement.attempt()?;
-            let is_asked =
-                attempt.known.is_none() && attempt.epoch <= saved_epoch && !attempt.votes.contains(&key);
-            is_asked.then(|| self.claim_request(agreement, attempt.epoch))
-        };
-        let mut claims: Vec<ClaimRequest> = self.slot_claims.iter().filter_map(request).collect();
-        claims.sort_unstable_by_key(|claim| claim.epoch);
-        claims.truncate(CLAIMS_PER_MESSAGE);
-        claims
-    }
-
-    /// Handles the request of a primary for a vote, so that it may claim slots of another node. The vote is saved before it is
-    /// sent.
-    pub(super) fn on_claim_request(&mut self, claimant: NodeKey, header: &Header, request: &ClaimRequest) {
-        if !self.votes(self.myself) || header.primary.is_some() || self.is_silent() {
+    fn add_vote(&mut self, state: &mut State, voter: NodeKey, counts: impl Fn(&Attempt) -> bool) {
+        if self.claims.is_empty() || !state.votes(voter) {
             return;
         }
-        let epoch = request.epoch;
-        if !self.claim_votes.given.contains(&(epoch, claimant)) {
-            let result = if self.last_vote_epoch >= epoch {
-                Err((None, "already voted in that epoch or a later one".to_owned()))
-            } else {
-                self.check_claim(claimant, &header.slots, header.config_epoch, request)
-            };
-            if let Err((owner, reason)) = result {
-                // Perhaps no other node can inform the claimant. The node that replaced it, or that claimed the slots, may be
-                // down.
-                if let Some(owner) = owner.filter(|&owner| owner != claimant) {
-                    self.send_update(claimant, owner, &SlotSet::empty());
-                }
-                let text = format!("Vote on slots denied to {}: {reason}", header.sender.as_str());
-                self.log(LogLevel::Verbose, text);
-                return;
-            }
-            if self.claim_votes.given.len() >= VOTES_REMEMBERED {
-                self.claim_votes.given.pop_front();
-            }
-            self.claim_votes.given.push_back((epoch, claimant));
-            self.last_vote_epoch = epoch;
-            self.current_epoch = self.current_epoch.max(epoch);
-            self.changed();
+        let attempts = self.claims.iter_mut().flat_map(|agreement| &mut agreement.attempts);
+        for attempt in attempts.filter(|attempt| counts(attempt)) {
+            attempt.votes.insert(voter);
         }
-        self.when_safe(Action::Vote { replica: claimant, epoch });
+        self.count_agreements(state);
     }
 
     /// Checks whether anything that this node knows contradicts a claim. The claimant and the source must own their slots, and
     /// no elected replica may have replaced them. If a slot belongs to another node, the error contains this node.
     fn check_claim(
         &self,
+        state: &State,
         claimant: NodeKey,
         own: &SlotSet,
         own_epoch: u64,
         request: &ClaimRequest,
     ) -> Result<(), (Option<NodeKey>, String)> {
-        self.slots
-            .check_claimed(&self.table, own, own_epoch, claimant)
-            .map_err(|(owner, reason)| (Some(owner), reason))?;
-        let source = self.table.find(&request.source);
+        let own = state.slots().check_claimed(state.nodes(), own, own_epoch, claimant);
+        own.map_err(|(owner, reason)| (Some(owner), reason))?;
+        let source = state.nodes().find(&request.source);
         for slot in request.slots.iter() {
-            let Some((owner, owner_epoch)) = self.slots.claim(&self.table, slot) else { continue };
+            let Some((owner, owner_epoch)) = state.slots().claim(state.nodes(), slot) else { continue };
             // The source may have taken back a grant.
             let greatest = if Some(owner) == source { request.epoch } else { request.source_epoch };
             if owner_epoch > greatest {
@@ -363,58 +382,28 @@ impl ClusterMachine {
                 return Err((Some(owner), reason));
             }
         }
-        self.check_claim_votes(claimant, source).map_err(|reason| (None, reason.to_owned()))
-    }
-
-    /// Checks that this node has not voted for a replica of the claimant or of the source.
-    fn check_claim_votes(&self, claimant: NodeKey, source: Option<NodeKey>) -> Result<(), &'static str> {
-        let voted_against =
-            |key: NodeKey| self.table.get(key).is_some_and(|node| self.has_voted_against(node));
+        // This node must not have voted for a replica of the claimant or of the source.
+        let voted_against = |key: NodeKey| state.node(key).is_some_and(Node::is_voted_against);
         if voted_against(claimant) || source.is_some_and(voted_against) {
-            return Err("I have voted for a replica in its place");
+            return Err((None, "I have voted for a replica in its place".to_owned()));
         }
-        if source.and_then(|key| self.table.get(key)).is_some_and(|node| !node.is_primary()) {
-            return Err("the slots are those of a replica");
+        if source.and_then(|key| state.node(key)).is_some_and(|node| !node.is_primary()) {
+            return Err((None, "the slots are those of a replica".to_owned()));
         }
         // Before the restart this node may have voted for a replica of the claimant or of the source.
-        let ClaimVotes { started_at, before, .. } = self.claim_votes;
-        if before > self.table.greatest_config_epoch()
-            && self.ms_since(Some(started_at)) < self.vote_rest_ms()
+        if self.before > state.nodes().greatest_config_epoch()
+            && state.ms_since(self.started_at) < vote_rest_ms(state)
         {
-            return Err("I have just started, and do not know what I have voted for");
+            return Err((None, "I have just started, and do not know what I have voted for".to_owned()));
         }
         Ok(())
     }
 
-    /// Counts a vote, also for an earlier attempt.
-    pub(super) fn record_claim_vote(&mut self, voter: NodeKey, epoch: u64) {
-        if self.slot_claims.is_empty() || !self.votes(voter) {
-            return;
-        }
-        let attempts = self.slot_claims.iter_mut().flat_map(|agreement| &mut agreement.attempts);
-        for attempt in attempts.filter(|attempt| attempt.epoch == epoch && attempt.known.is_none()) {
-            attempt.votes.insert(voter);
-        }
-        self.count_agreements();
-    }
-
-    pub(super) fn record_epoch_of(&mut self, sender: NodeKey, epoch: u64) {
-        if self.slot_claims.is_empty() || !self.votes(sender) {
-            return;
-        }
-        let attempts = self.slot_claims.iter_mut().flat_map(|agreement| &mut agreement.attempts);
-        for attempt in attempts.filter(|attempt| attempt.known.is_some_and(|known| known <= epoch)) {
-            attempt.votes.insert(sender);
-        }
-        self.count_agreements();
-    }
-
     /// Whether no slots stay granted after all agreed reclaims are done. Before that, none of them may be done. After a restart
     /// this node would otherwise claim the remaining granted slots with the greater epoch.
-    fn is_all_reclaimed(&self, is_agreed: impl Fn(&SlotClaim) -> bool) -> bool {
-        let mut granted: SlotSet =
-            self.slots.granted().iter().filter(|&slot| self.slots.owner(slot) == Some(self.myself)).collect();
-        for agreement in self.slot_claims.iter().filter(|agreement| is_agreed(agreement)) {
+    fn is_all_reclaimed(&self, state: &State, is_agreed: impl Fn(&SlotClaim) -> bool) -> bool {
+        let mut granted = state.slots().granted().intersection(state.me().slots());
+        for agreement in self.claims.iter().filter(|agreement| is_agreed(agreement)) {
             if let Purpose::Reclaim { slots } = &agreement.purpose {
                 granted = granted.minus(&slots.to_set());
             }
@@ -422,17 +411,13 @@ impl ClusterMachine {
         granted.is_empty()
     }
 
-    fn votes(&self, key: NodeKey) -> bool {
-        self.table.get(key).is_some_and(Node::votes)
-    }
-
-    fn count_agreements(&mut self) {
-        let (quorum, saved_epoch) = (self.table.quorum(), self.announcements.epoch());
+    fn count_agreements(&mut self, state: &mut State) {
+        let (quorum, saved_epoch) = (state.nodes().quorum(), state.saved_epoch());
         let is_agreed = |attempt: &&Attempt| {
             let votes = attempt.votes.len() + usize::from(attempt.own_vote);
             attempt.known.unwrap_or(attempt.epoch) <= saved_epoch && votes >= quorum
         };
-        let config_epoch = self.me().config_epoch;
+        let config_epoch = state.me().config_epoch;
         let agreed_epoch = |agreement: &SlotClaim| match agreement.purpose {
             Purpose::Take { .. } => {
                 agreement.attempts.iter().rev().find(is_agreed).map(|attempt| attempt.epoch)
@@ -440,13 +425,13 @@ impl ClusterMachine {
             // Only the last attempt counts, because earlier voters may know another owner now. Its epoch must be greater than
             // the config epoch. Otherwise no primary has voted for a claim with the epoch that this node has now.
             Purpose::Reclaim { .. } => {
-                let attempt = agreement.attempt().filter(|attempt| attempt.epoch > config_epoch);
+                let attempt = agreement.attempts.last().filter(|attempt| attempt.epoch > config_epoch);
                 attempt.filter(is_agreed).map(|attempt| attempt.epoch)
             }
         };
-        let may_reclaim = self.is_all_reclaimed(|agreement| agreed_epoch(agreement).is_some());
+        let may_reclaim = self.is_all_reclaimed(state, |agreement| agreed_epoch(agreement).is_some());
         let mut agreed = Vec::new();
-        self.slot_claims.retain(|agreement| {
+        self.claims.retain(|agreement| {
             let is_let = may_reclaim || matches!(agreement.purpose, Purpose::Take { .. });
             let epoch = agreed_epoch(agreement).filter(|_| is_let);
             agreed.extend(epoch.map(|epoch| (agreement.purpose.clone(), epoch)));
@@ -457,10 +442,45 @@ impl ClusterMachine {
         for (purpose, epoch) in agreed {
             match purpose {
                 Purpose::Take { ticket } => {
-                    self.outputs.push(Output::ToNode(MachineMessage::EpochAgreed { ticket, epoch }));
+                    state.tell_executor(MachineMessage::EpochAgreed { ticket, epoch });
                 }
-                Purpose::Reclaim { slots } => self.finish_reclaim(&slots, Some(epoch)),
+                Purpose::Reclaim { slots } => finish_reclaim(state, slots, Some(epoch)),
             }
         }
+    }
+}
+
+/// Claims those of the granted slots again that this node still owns. Uses `epoch` as the new config epoch, if there is one.
+fn finish_reclaim(state: &mut State, slots: SlotRanges, epoch: Option<u64>) {
+    state.change_slots(|table, nodes| table.end_grant(nodes, &slots.to_set()));
+    if let Some(epoch) = epoch {
+        super::epochs::set_config_epoch(state, epoch);
+        state.when_safe(Action::BroadcastPong);
+    }
+    state.changed();
+    state.when_safe(Action::TellReclaimed { slots });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Output;
+    use crate::machine::fixture::*;
+
+    #[test]
+    fn an_epoch_is_asked_for_and_agreed_only_after_it_is_saved() {
+        let mut state = state(0);
+        let mut claims = SlotClaims::new(&state);
+        assert!(claims.agree_on_epoch(&state, 5, 8, id(2), &SlotRanges::from_iter([2])));
+        claims.run(&mut state, &mut Rng::new(1));
+        claims.on_vote(&mut state, NodeKey(1), 9);
+        assert_eq!((claims.requests(&state), outputs(&mut state).len()), (vec![], 0));
+        state.record_saved(9);
+        assert_eq!(claims.requests(&state), [Effect::Ping(NodeKey(2))]);
+        claims.record_asked(&mut state);
+        assert!(matches!(
+            outputs(&mut state)[..],
+            [Output::ToNode(MachineMessage::EpochAgreed { ticket: 5, epoch: 9 })]
+        ));
     }
 }

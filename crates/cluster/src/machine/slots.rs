@@ -11,179 +11,216 @@
 //! - A replica may have missed that its primary gave a slot away. If it asks for votes, a primary denies its vote and sends the
 //!   owner of that slot.
 
-use super::ClusterMachine;
-use super::announce::Action;
-use crate::interface::LogLevel;
+use super::effects::{Action, Effect};
+use super::state::State;
 use crate::messages::Header;
+use crate::tables::Claim;
 use crate::view::NodeKey;
-use crate::{NodeFlags, NodeId, SlotSet};
+use crate::{LogLevel, NodeFlags, NodeId, SlotSet};
 use std::sync::Arc;
 
-impl ClusterMachine {
-    /// Records whether a node is a primary, or which primary it follows.
-    pub(super) fn learn_role(&mut self, sender: NodeKey, header: &Header) {
-        let Some(primary_id) = header.primary else {
-            self.set_as_primary(sender);
-            return;
+/// The log text for a node whose shard has lost its last slot.
+pub(super) const SHARD_IS_EMPTY: &str = "Configuration change detected. Reconfiguring myself as a replica of";
+/// The log text for a node that is a replica of a replica.
+pub(super) const SUB_REPLICA: &str = "I'm a sub-replica! Reconfiguring myself as a replica of grandmaster";
+
+/// Handles the config epoch, the role and the slots in the header of PING, PONG or MEET.
+///
+/// The config epoch must change together with the slots that are claimed with it. So messages whose slots are not read must
+/// not change it. With old slots and a new epoch, this node would tell the new owners that they have lost the slots.
+pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<Effect> {
+    let Some(node) = state.node_mut(sender) else { return Vec::new() };
+    node.flags.clear(NodeFlags::NO_FAILOVER);
+    node.flags.set(header.flags & NodeFlags::NO_FAILOVER);
+    let known_epoch = node.config_epoch;
+    if header.config_epoch > known_epoch {
+        node.config_epoch = header.config_epoch;
+        state.changed();
+    }
+    learn_role(state, sender, header);
+    learn_slots(state, sender, header, known_epoch)
+}
+
+/// Handles the UPDATE message, in which one node describes the slots of another.
+pub(super) fn on_update(state: &mut State, node: NodeId, epoch: u64, slots: &Arc<SlotSet>) -> Option<Effect> {
+    let key = state.nodes().find(&node)?;
+    let known_epoch = Some(state.nodes().config_epoch(key)).filter(|&known| known < epoch)?;
+    if key == state.myself() {
+        state.log(LogLevel::Warning, "Discarding UPDATE message about myself.");
+        return None;
+    }
+    set_as_primary(state, key);
+    state.node_mut(key)?.config_epoch = epoch;
+    state.changed();
+    let effect = learn_claims(state, Claim { claimant: key, epoch, slots, known_epoch });
+    state.nodes_mut().share_slots(key, slots);
+    effect
+}
+
+/// Compares the keys on disk with nodes.conf after a restart, because the two may disagree. The node takes over slots with
+/// keys that have no owner. Slots of other nodes become importing, so that the operator can decide. Slots that this node
+/// has given away are an exception. Their keys exist on two nodes, so this node deletes them.
+pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
+    if !state.me().is_primary() {
+        return;
+    }
+    let is_given =
+        |slot: &u16| state.slots().owner(*slot).is_some() && !state.slots().importing().contains_key(slot);
+    let stale = state.slots().stale_keys(state.nodes()).intersection(slots_with_keys);
+    let given: SlotSet = stale.iter().filter(is_given).collect();
+    if !given.is_empty() {
+        let slots = given.ranges();
+        let text = format!("I have keys for slots that I have given to other nodes. Deleting them: {slots}");
+        state.log(LogLevel::Warning, text);
+        release_keys(state, &given);
+        state.changed();
+    }
+    for slot in slots_with_keys.minus(&given).iter() {
+        let (owner, myself) = (state.slots().owner(slot), state.myself());
+        if owner == Some(myself) || state.slots().importing().contains_key(&slot) {
+            continue;
+        }
+        let text = match owner {
+            None => {
+                state.change_slots(|slots, nodes| slots.adopt(nodes, myself, &SlotSet::from_iter([slot])));
+                format!("I have keys for unassigned slot {slot}. Taking responsibility for it.")
+            }
+            Some(owner) => {
+                state.slots_mut().set_importing(slot, Some(owner));
+                format!(
+                    "I have keys for slot {slot}, but the slot is assigned to another node. \
+                     Setting it to importing state."
+                )
+            }
         };
-        let Some(node) = self.table.get_mut(sender) else { return };
-        if !node.is_replica() {
-            node.flags.clear(NodeFlags::MIGRATE_TO);
-            self.table.set_role(sender, NodeFlags::REPLICA);
-            self.slots.demote(&mut self.table, sender);
-            self.slots.end_outdated_claims(sender, &SlotSet::empty());
-            self.pending_checks.state = true;
-            self.changed();
-        }
-        if let Some(primary) = self.table.find(&primary_id)
-            && primary != sender
-            && self.table.get(sender).is_some_and(|node| node.primary != Some(primary))
-        {
-            self.table.set_primary(sender, Some(primary));
-            self.changed();
-        }
+        state.log(LogLevel::Warning, text);
+        state.health_changed();
     }
+}
 
-    /// Makes a node a primary in the table. Does nothing if it is one already.
-    pub(super) fn set_as_primary(&mut self, key: NodeKey) {
-        let Some(node) = self.table.get(key) else { return };
-        if node.is_primary() {
-            return;
-        }
-        let had_primary = node.primary.is_some();
-        self.table.set_primary(key, None);
-        let is_me = key == self.myself;
-        self.never_synced &= !is_me;
-        self.table.set_role(key, NodeFlags::PRIMARY);
-        if let Some(node) = self.table.get_mut(key) {
-            // An earlier vote was about the replacement of this node. Since then it has become a primary again.
-            node.voted_at = None;
-            if had_primary && !is_me {
-                // The node replaces a primary that had replicas, so other replicas may migrate to it.
-                node.flags.set(NodeFlags::MIGRATE_TO);
-            }
-        }
-        self.pending_checks.state = true;
-        self.changed();
+/// Makes a node a primary in the table. Does nothing if it is one already.
+pub(super) fn set_as_primary(state: &mut State, key: NodeKey) {
+    let Some(node) = state.node(key) else { return };
+    if node.is_primary() {
+        return;
     }
+    let had_primary = node.primary.is_some();
+    state.nodes_mut().set_primary(key, None);
+    let is_me = key == state.myself();
+    state.nodes_mut().set_role(key, NodeFlags::PRIMARY);
+    if let Some(node) = state.node_mut(key) {
+        // An earlier vote was about the replacement of this node. Since then it has become a primary again.
+        node.voted_at = None;
+        if had_primary && !is_me {
+            // The node replaces a primary that had replicas, so other replicas may migrate to it.
+            node.flags.set(NodeFlags::MIGRATE_TO);
+        }
+    }
+    state.health_changed();
+}
 
-    /// Compares the slots that a message claims with the table. Newer claims change the table, and older ones get an answer.
-    /// `known_epoch` is the config epoch of the sender before this message.
-    pub(super) fn learn_slots(&mut self, sender: NodeKey, header: &Header, known_epoch: u64) {
-        let Some(node) = self.table.get(sender) else { return };
-        let is_primary = node.is_primary();
-        let shown = if is_primary { Some(sender) } else { node.primary };
-        if is_primary {
-            self.slots.end_outdated_claims(sender, &header.slots);
-        }
-        let Some(shown) = shown.and_then(|key| self.table.get(key)) else { return };
-        if Arc::ptr_eq(shown.slots(), &header.slots) {
-            return;
-        }
-        if *shown.slots() == header.slots {
-            if is_primary {
-                self.table.share_slots(sender, &header.slots);
-            }
-            return;
-        }
-        if is_primary {
-            self.learn_claims(sender, header.config_epoch, &header.slots, known_epoch);
-        }
-        self.answer_old_claims(sender, header.config_epoch, &header.slots);
-    }
+/// Logs why this node follows `primary` from now on.
+pub(super) fn decide_to_follow(state: &mut State, reason: &str, primary: NodeKey) -> Option<Effect> {
+    state.log(LogLevel::Warning, format!("{reason} {}", state.node(primary)?.id));
+    Some(Effect::Follow(primary))
+}
 
-    /// Informs a sender that claims slots of an owner with a greater epoch.
-    fn answer_old_claims(&mut self, sender: NodeKey, epoch: u64, slots: &SlotSet) {
-        let Some(owner) = self.slots.newer_owner(&self.table, sender, epoch, slots) else { return };
-        if let (Some(sender), Some(owner)) = (self.table.get(sender), self.table.get(owner)) {
-            let text = format!(
-                "Node {} has old slots configuration, sending an UPDATE message about {}",
-                sender.id.as_str(),
-                owner.id.as_str()
-            );
-            self.log(LogLevel::Verbose, text);
-        }
-        let is_stale =
-            |slot: &u16| self.slots.granted_with(*slot).is_some_and(|claimed_with| claimed_with > epoch);
-        let granted: SlotSet = slots.iter().filter(is_stale).collect();
-        self.send_update(sender, owner, &granted);
+/// Makes this node a replica of another node in the tables.
+pub(super) fn follow(state: &mut State, primary: NodeKey) {
+    let myself = state.myself();
+    if state.me().is_primary() {
+        state.me_mut().flags.clear(NodeFlags::MIGRATE_TO);
+        state.nodes_mut().set_role(myself, NodeFlags::REPLICA);
+        state.change_slots(|slots, nodes| slots.demote(nodes, myself));
+        state.slots_mut().close_all();
+        // A manual failover back may follow at once. The other nodes must know the roles by then.
+        state.when_safe(Action::BroadcastPong);
     }
+    state.nodes_mut().set_primary(myself, Some(primary));
+    state.health_changed();
+}
 
-    /// Handles the UPDATE message, in which one node describes the slots of another.
-    pub(super) fn on_update(&mut self, node: NodeId, config_epoch: u64, slots: &Arc<SlotSet>) {
-        let Some(key) = self.table.find(&node) else { return };
-        let Some(known_epoch) = self.table.get(key).map(|node| node.config_epoch) else { return };
-        if known_epoch >= config_epoch {
-            return;
-        }
-        if key == self.myself {
-            self.log(LogLevel::Warning, "Discarding UPDATE message about myself.".to_owned());
-            return;
-        }
-        self.set_as_primary(key);
-        if let Some(node) = self.table.get_mut(key) {
-            node.config_epoch = config_epoch;
-        }
-        self.changed();
-        self.learn_claims(key, config_epoch, slots, known_epoch);
+/// Records whether a node is a primary, or which primary it follows.
+fn learn_role(state: &mut State, sender: NodeKey, header: &Header) {
+    let Some(primary_id) = header.primary else {
+        set_as_primary(state, sender);
+        return;
+    };
+    let Some(node) = state.node_mut(sender) else { return };
+    if !node.is_replica() {
+        node.flags.clear(NodeFlags::MIGRATE_TO);
+        state.nodes_mut().set_role(sender, NodeFlags::REPLICA);
+        state.change_slots(|slots, nodes| slots.demote(nodes, sender));
+        state.slots_mut().end_outdated_claims(sender, &SlotSet::empty());
+        state.health_changed();
     }
+    if let Some(primary) = state.nodes().find(&primary_id)
+        && primary != sender
+        && state.node(sender).is_some_and(|node| node.primary != Some(primary))
+    {
+        state.nodes_mut().set_primary(sender, Some(primary));
+        state.changed();
+    }
+}
 
-    /// Assigns the slots that `claimant` claims with `epoch`, and adapts this node. If its shard has lost its last slot, it
-    /// follows the new owner. Otherwise it deletes the keys of the lost slots.
-    fn learn_claims(&mut self, claimant: NodeKey, epoch: u64, slots: &Arc<SlotSet>, known_epoch: u64) {
-        if claimant == self.myself {
-            return;
+/// Compares the slots that a message claims with the table. Newer claims change the table, and older ones get an answer.
+/// `known_epoch` is the config epoch of the sender before this message.
+fn learn_slots(state: &mut State, sender: NodeKey, header: &Header, known_epoch: u64) -> Vec<Effect> {
+    let Some(node) = state.node(sender) else { return Vec::new() };
+    let is_primary = node.is_primary();
+    let shown = if is_primary { Some(sender) } else { node.primary };
+    let is_known = shown.and_then(|key| state.node(key)).is_none_or(|shown| *shown.slots() == header.slots);
+    let (epoch, slots, mut effects) = (header.config_epoch, &header.slots, Vec::new());
+    if is_primary {
+        state.slots_mut().end_outdated_claims(sender, slots);
+        if !is_known {
+            effects.extend(learn_claims(state, Claim { claimant: sender, epoch, slots, known_epoch }));
         }
-        let learned = self.slots.learn_claim(&mut self.table, claimant, epoch, slots, known_epoch);
-        self.pending_checks.state |= learned.won > 0;
-        if learned.won > 0 || learned.has_given_up {
-            self.changed();
-        }
-        self.table.share_slots(claimant, slots);
-        self.react_to_lost_slots(claimant, learned.taken_from_shard, usize::from(slots.len()), &learned.lost);
+        state.nodes_mut().share_slots(sender, slots);
     }
+    if !is_known {
+        effects.extend(answer_old_claims(state, sender, epoch, slots));
+    }
+    effects
+}
 
-    fn react_to_lost_slots(&mut self, claimant: NodeKey, taken: usize, claimed: usize, lost: &[u16]) {
-        let my_primary = self.my_primary();
-        let my_shard = my_primary.unwrap_or(self.myself);
-        let shard_is_empty = self.table.get(my_shard).is_none_or(|node| node.slots().is_empty());
-        let grand_primary = my_primary.and_then(|key| self.table.get(key)).and_then(|node| node.primary);
-        if taken > 0 && shard_is_empty && (self.config.allow_replica_migration || claimed == taken) {
-            self.log_follow("Configuration change detected. Reconfiguring myself as a replica of", claimant);
-            self.follow(claimant);
-        } else if let Some(grand_primary) = grand_primary.filter(|&key| key != self.myself) {
-            self.log_follow(super::migration::SUB_REPLICA, grand_primary);
-            self.follow(grand_primary);
-        } else if !lost.is_empty() {
-            self.orders.extend(self.slots.release_keys(&self.table, &lost.iter().copied().collect()));
-        }
-    }
+/// Informs a sender that claims slots of an owner with a greater epoch.
+fn answer_old_claims(state: &mut State, sender: NodeKey, epoch: u64, slots: &SlotSet) -> Option<Effect> {
+    let owner = state.slots().newer_owner(state.nodes(), sender, epoch, slots)?;
+    let (sender_id, owner_id) = (state.node(sender)?.id, state.node(owner)?.id);
+    let text =
+        format!("Node {sender_id} has old slots configuration, sending an UPDATE message about {owner_id}");
+    state.log(LogLevel::Verbose, text);
+    let is_stale =
+        |slot: &u16| state.slots().granted_with(*slot).is_some_and(|claimed_with| claimed_with > epoch);
+    Some(Effect::Update { receiver: sender, about: owner, granted: slots.iter().filter(is_stale).collect() })
+}
 
-    pub(super) fn log_follow(&mut self, text: &str, primary: NodeKey) {
-        if let Some(node) = self.table.get(primary) {
-            let line = format!("{text} {}", node.id.as_str());
-            self.log(LogLevel::Warning, line);
-        }
+/// Assigns the slots of a claim, and adapts this node. If its shard has lost its last slot, it
+/// follows the new owner. Otherwise it deletes the keys of the lost slots.
+fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
+    let learned = state.change_slots(|table, nodes| table.learn_claim(nodes, claim));
+    if learned.won > 0 {
+        state.health_changed();
+    } else if learned.has_given_up {
+        state.changed();
     }
+    let taken = learned.taken_from_shard;
+    let is_emptied = taken > 0 && state.nodes().slots(state.nodes().my_shard()).is_empty();
+    if is_emptied && (state.config().allow_replica_migration || claim.slots.len() == taken) {
+        return decide_to_follow(state, SHARD_IS_EMPTY, claim.claimant);
+    }
+    let grand_primary = state.my_primary_node().and_then(|node| node.primary);
+    if let Some(grand_primary) = grand_primary.filter(|&key| key != state.myself()) {
+        return decide_to_follow(state, SUB_REPLICA, grand_primary);
+    }
+    if !learned.lost.is_empty() {
+        release_keys(state, &learned.lost.into_iter().collect());
+    }
+    None
+}
 
-    /// Makes this node a replica of `primary`.
-    pub(super) fn follow(&mut self, primary: NodeKey) {
-        if primary == self.myself {
-            return;
-        }
-        if self.me().is_primary() {
-            self.me_mut().flags.clear(NodeFlags::MIGRATE_TO);
-            self.table.set_role(self.myself, NodeFlags::REPLICA);
-            self.slots.demote(&mut self.table, self.myself);
-            self.slots.close_all();
-            // A manual failover back may follow at once. The other nodes must know the roles by then.
-            self.when_safe(Action::BroadcastPong { only_shard: false });
-        }
-        self.never_synced |= self.my_primary() != Some(primary);
-        self.table.set_primary(self.myself, Some(primary));
-        self.reset_manual_failover();
-        self.election = super::Election::Idle;
-        self.pending_checks.state = true;
-        self.changed();
-    }
+fn release_keys(state: &mut State, lost: &SlotSet) {
+    let orders = state.change_slots(|slots, nodes| slots.release_keys(nodes, lost));
+    state.order(orders);
 }

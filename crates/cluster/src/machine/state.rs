@@ -1,119 +1,288 @@
-//! Whether the cluster can serve.
+//! The facts that all parts share: time, configuration, epochs, nodes, slots and outputs. This module makes no decisions.
 
-use super::ClusterMachine;
-use super::restart::Step;
-use crate::interface::LogLevel;
-use crate::tables::Node;
-use crate::view::RestartStage;
-use shoal_state_machine::Monotonic;
+use super::effects::{Action, Check, Timer};
+use crate::nodes_conf::NodesConf;
+use crate::tables::{Node, NodeTable, SlotTable};
+use crate::view::NodeKey;
+use crate::{ClusterConfig, LinkId, LogLevel, MachineMessage, NodeOrder, Output};
+use shoal_state_machine::{Monotonic, Now, Rng, Timers};
+use std::sync::Arc;
 
-/// The limits of the delay after which a primary that returns from a minority serves again. Within them the delay is
-/// node-timeout.
-const REJOIN_DELAY_MS: std::ops::RangeInclusive<u64> = 500..=5000;
-/// The minimum time from the start of a primary until it serves. In this time it receives news from other nodes.
-pub(super) const WRITABLE_DELAY_MS: u64 = 2000;
-
-/// The state of the cluster, as far as this node knows it.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Health {
-    /// Whether the cluster serves requests.
-    pub is_ok: bool,
-    /// Primaries with slots.
-    pub size: usize,
-    first_check: Option<Monotonic>,
-    /// When this node last was in a minority.
-    minority_at: Option<Monotonic>,
-    /// When this node last was elected.
-    elected_at: Option<Monotonic>,
+/// See the module's comment.
+#[derive(Debug)]
+pub(super) struct State {
+    now: Now,
+    config: Arc<ClusterConfig>,
+    epochs: Epochs,
+    nodes: NodeTable,
+    slots: SlotTable,
+    outputs: Outputs,
 }
 
-impl ClusterMachine {
-    pub(super) fn update_state(&mut self) {
-        self.update_restart_stage();
-        let now = self.monotonic();
-        let first_check = *self.health.first_check.get_or_insert(now);
-        self.health.size = self.table.voters().count();
-        let is_primary = self.me().is_primary();
-        let elected_at = self.health.elected_at;
-        if is_primary
-            && !self.health.is_ok
-            && elected_at.is_none()
-            && now.ms_since(first_check) < WRITABLE_DELAY_MS
-        {
-            return;
-        }
-        let mut is_ok = !self.config.require_full_coverage || self.is_covered();
-        is_ok &= self.restart_check.stage() != RestartStage::Comparing;
-        let reachable = self.table.voters().filter(|(_, node)| is_reachable(node)).count();
-        if reachable < self.table.quorum() {
-            is_ok = false;
-            self.health.minority_at = Some(now);
-        }
-        if is_ok == self.health.is_ok {
-            return;
-        }
-        let rejoin_ms = self.config.node_timeout_ms.clamp(*REJOIN_DELAY_MS.start(), *REJOIN_DELAY_MS.end());
-        let is_rejoining = |at: Monotonic| Some(at) > elected_at && now.ms_since(at) < rejoin_ms;
-        if is_ok && is_primary && self.health.minority_at.is_some_and(is_rejoining) {
-            return;
-        }
-        self.health.is_ok = is_ok;
-        self.views.is_dirty = true;
-        let word = if is_ok { "ok" } else { "fail" };
-        self.log(LogLevel::Warning, format!("Cluster state changed: {word}"));
-    }
-
-    /// Continues the comparison with the replicas after a start.
-    pub(super) fn run_restart_check(&mut self) {
-        match self.update_restart_stage() {
-            Some(Step::Ask(replicas)) => replicas.into_iter().for_each(|key| self.send_ping(key)),
-            Some(Step::HandOver(replica))
-                if !self.asks_to_take_over(Some(replica)) && self.open_link(replica).is_some() =>
-            {
-                self.log_follow(
-                    "This node has lost data in its restart. It hands its slots over to replica",
-                    replica,
-                );
-                self.begin_hand_over(replica);
-            }
-            Some(Step::HandOver(_)) | None => {}
-        }
-    }
-
-    fn update_restart_stage(&mut self) -> Option<Step> {
-        let (before, timeout_ms) = (self.restart_check.stage(), self.config.node_timeout_ms);
-        let step = self.restart_check.advance(
-            self.now.monotonic,
-            &self.table,
-            self.myself,
-            &self.status,
-            timeout_ms,
-        );
-        if self.restart_check.stage() != before {
-            self.pending_checks.state = true;
-            self.views.is_dirty = true;
-        }
-        step
-    }
-
-    /// Records that a majority of the primaries has just voted for this node. So it is connected and has missed no news, and
-    /// can serve without a delay.
-    pub(super) fn record_election_won(&mut self) {
-        self.health.elected_at = Some(self.monotonic());
-    }
-
-    /// Whether every slot has an owner that has not failed.
-    fn is_covered(&self) -> bool {
-        let served: usize = self
-            .table
-            .iter()
-            .filter(|(_, node)| node.has_slots() && !node.is_failed())
-            .map(|(_, node)| usize::from(node.slots().len()))
-            .sum();
-        served == usize::from(shoal_protocol::slot::SLOT_COUNT)
-    }
+#[derive(Debug, Default)]
+struct Epochs {
+    current: u64,
+    last_vote: u64,
+    /// The current epoch in nodes.conf. `None` until the file is written for the first time.
+    saved: Option<u64>,
 }
 
-fn is_reachable(node: &Node) -> bool {
-    !node.is_failed() && !node.is_suspected()
+/// The work that the parts have asked for.
+#[derive(Debug, Default)]
+struct Outputs {
+    ready: Vec<Output>,
+    /// The orders that accompany the next view.
+    orders: Vec<NodeOrder>,
+    /// The actions of the current input.
+    actions: Vec<Action>,
+    /// One bit per pending [`Check`].
+    checks: u8,
+    timers: Timers<Timer>,
+    /// The number of changes of the contents of nodes.conf so far.
+    changes: u64,
+    /// The time of the last message of the executor. No message leaves long after it.
+    progress_at: Monotonic,
+}
+
+impl State {
+    /// Continues from nodes.conf, or starts as a new node without it.
+    pub fn new(now: Now, rng: &mut Rng, config: Arc<ClusterConfig>, saved: Option<&NodesConf>) -> Self {
+        let (nodes, slots) = super::saved::load(now.monotonic, rng, saved);
+        let epochs = saved.map_or_else(Epochs::default, |saved| Epochs {
+            current: saved.current_epoch,
+            last_vote: saved.last_vote_epoch,
+            saved: Some(saved.current_epoch),
+        });
+        let outputs =
+            Outputs { progress_at: now.monotonic, changes: u64::from(saved.is_none()), ..Outputs::default() };
+        Self { now, config, epochs, nodes, slots, outputs }
+    }
+
+    pub fn set_time(&mut self, now: Now) {
+        self.now = now;
+    }
+
+    pub fn now(&self) -> Monotonic {
+        self.now.monotonic
+    }
+
+    /// Returns the milliseconds since `earlier`. For an event that never happened, since the start of the clock.
+    pub fn ms_since(&self, earlier: impl Into<Option<Monotonic>>) -> u64 {
+        self.now().ms_since(earlier.into().unwrap_or_default())
+    }
+
+    /// Converts a monotonic time to milliseconds since 1970. Returns 0 for `None`.
+    pub fn unix_ms(&self, at: Option<Monotonic>) -> u64 {
+        at.map_or(0, |at| self.now.unix_ms().saturating_sub(self.ms_since(at)))
+    }
+
+    pub fn config(&self) -> &Arc<ClusterConfig> {
+        &self.config
+    }
+
+    pub fn replace_config(&mut self, config: Arc<ClusterConfig>) -> Arc<ClusterConfig> {
+        std::mem::replace(&mut self.config, config)
+    }
+
+    /// The greatest epoch seen so far.
+    pub fn current_epoch(&self) -> u64 {
+        self.epochs.current
+    }
+
+    pub fn last_vote_epoch(&self) -> u64 {
+        self.epochs.last_vote
+    }
+
+    /// The current epoch for messages, which is the one on disk.
+    pub fn saved_epoch(&self) -> u64 {
+        self.epochs.saved.unwrap_or(0)
+    }
+
+    /// Ignores an epoch that is not greater than the current one.
+    pub fn raise_epoch(&mut self, epoch: u64) {
+        if epoch > self.epochs.current {
+            self.epochs.current = epoch;
+            self.changed();
+        }
+    }
+
+    /// Begins a new epoch, and returns it.
+    pub fn next_epoch(&mut self) -> u64 {
+        self.raise_epoch(self.epochs.current.saturating_add(1));
+        self.epochs.current
+    }
+
+    pub fn record_vote(&mut self, epoch: u64) {
+        self.epochs.last_vote = epoch;
+        self.raise_epoch(epoch);
+        self.changed();
+    }
+
+    /// Records that nodes.conf is on disk with this current epoch.
+    pub fn record_saved(&mut self, epoch: u64) {
+        self.epochs.saved = Some(epoch);
+    }
+
+    /// CLUSTER RESET HARD, which is the only way back for epochs.
+    pub fn reset_epochs(&mut self) {
+        (self.epochs.current, self.epochs.last_vote) = (0, 0);
+        self.me_mut().config_epoch = 0;
+    }
+
+    pub fn nodes(&self) -> &NodeTable {
+        &self.nodes
+    }
+
+    pub fn nodes_mut(&mut self) -> &mut NodeTable {
+        &mut self.nodes
+    }
+
+    pub fn node(&self, key: NodeKey) -> Option<&Node> {
+        self.nodes.get(key)
+    }
+
+    pub fn node_mut(&mut self, key: NodeKey) -> Option<&mut Node> {
+        self.nodes.get_mut(key)
+    }
+
+    pub fn myself(&self) -> NodeKey {
+        self.nodes.myself()
+    }
+
+    pub fn me(&self) -> &Node {
+        self.nodes.me()
+    }
+
+    pub fn me_mut(&mut self) -> &mut Node {
+        self.node_mut(self.myself()).expect("this node is never removed from its own table")
+    }
+
+    pub fn my_primary(&self) -> Option<NodeKey> {
+        self.nodes.my_primary()
+    }
+
+    pub fn my_primary_node(&self) -> Option<&Node> {
+        self.node(self.my_primary()?)
+    }
+
+    pub fn votes(&self, key: NodeKey) -> bool {
+        self.node(key).is_some_and(Node::votes)
+    }
+
+    /// Returns the link that this node has opened to a node, if it is open.
+    pub fn open_link(&self, key: NodeKey) -> Option<LinkId> {
+        self.node(key).filter(|node| node.is_link_open)?.link
+    }
+
+    pub fn slots(&self) -> &SlotTable {
+        &self.slots
+    }
+
+    pub fn slots_mut(&mut self) -> &mut SlotTable {
+        &mut self.slots
+    }
+
+    pub fn owns(&self, slot: u16) -> bool {
+        self.slots.owner(slot) == Some(self.myself())
+    }
+
+    /// Lends the nodes to the table of slots, which keeps the two in agreement.
+    pub fn change_slots<T>(&mut self, change: impl FnOnce(&mut SlotTable, &mut NodeTable) -> T) -> T {
+        change(&mut self.slots, &mut self.nodes)
+    }
+
+    /// Whether nodes.conf has been written at least once.
+    pub fn is_on_disk(&self) -> bool {
+        self.epochs.saved.is_some()
+    }
+
+    pub fn record_progress(&mut self) {
+        self.outputs.progress_at = self.now();
+    }
+
+    pub fn is_executor_stuck(&self) -> bool {
+        self.ms_since(self.outputs.progress_at) > self.config.silent_after_ms()
+    }
+
+    /// Whether this node must not send on the bus.
+    pub fn is_silent(&self) -> bool {
+        !self.is_on_disk() || self.is_executor_stuck()
+    }
+
+    pub fn output(&mut self, output: Output) {
+        self.outputs.ready.push(output);
+    }
+
+    pub fn log(&mut self, level: LogLevel, text: impl Into<String>) {
+        self.output(Output::Log { level, text: text.into() });
+    }
+
+    pub fn tell_executor(&mut self, message: MachineMessage) {
+        self.output(Output::ToNode(message));
+    }
+
+    pub fn take_outputs(&mut self, outputs: &mut Vec<Output>) {
+        outputs.append(&mut self.outputs.ready);
+    }
+
+    pub fn order(&mut self, orders: impl IntoIterator<Item = NodeOrder>) {
+        self.outputs.orders.extend(orders);
+    }
+
+    pub fn take_orders(&mut self) -> Vec<NodeOrder> {
+        std::mem::take(&mut self.outputs.orders)
+    }
+
+    /// Records a change of the contents of nodes.conf and of views.
+    pub fn changed(&mut self) {
+        self.outputs.changes += 1;
+        self.request(Check::View);
+    }
+
+    /// Like [`Self::changed`], for a change on which the state of the cluster depends.
+    pub fn health_changed(&mut self) {
+        self.changed();
+        self.request(Check::Health);
+    }
+
+    /// Asks for a save, although the last view is up to date.
+    pub fn request_save(&mut self) {
+        self.outputs.changes += 1;
+    }
+
+    pub fn changes(&self) -> u64 {
+        self.outputs.changes
+    }
+
+    pub fn request(&mut self, check: Check) {
+        self.outputs.checks |= 1 << check as u8;
+    }
+
+    /// Returns whether a check was pending.
+    pub fn take(&mut self, check: Check) -> bool {
+        let is_pending = self.outputs.checks & (1 << check as u8) != 0;
+        self.outputs.checks &= !(1 << check as u8);
+        is_pending
+    }
+
+    /// Runs `action` once everything decided so far is saved and in force.
+    pub fn when_safe(&mut self, action: Action) {
+        self.outputs.actions.push(action);
+    }
+
+    pub fn actions(&self) -> &[Action] {
+        &self.outputs.actions
+    }
+
+    pub fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.outputs.actions)
+    }
+
+    pub fn timers(&mut self) -> &mut Timers<Timer> {
+        &mut self.outputs.timers
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.outputs.timers.next()
+    }
 }

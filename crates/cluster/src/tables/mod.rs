@@ -7,5 +7,5 @@ mod node_table;
 mod retained_keys;
 mod slot_table;
 
-pub use node_table::{DeathSigns, Node, NodeTable};
-pub use slot_table::SlotTable;
+pub use node_table::{Node, NodeTable, Ports};
+pub use slot_table::{Claim, OpenSlots, SlotTable};

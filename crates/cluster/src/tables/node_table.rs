@@ -7,14 +7,8 @@ use crate::{ClientAddress, FailureReports, HostAddress, NodeFlags, NodeId, SlotS
 use shoal_state_machine::Monotonic;
 use std::sync::Arc;
 
-/// Signs that the process of a node has died.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DeathSigns {
-    /// The time when the working link to the node broke.
-    pub lost_at: Monotonic,
-    /// The number of refused connections since then.
-    pub refusals: u32,
-}
+/// The client port, the other client port and the bus port.
+pub type Ports = (u16, u16, u16);
 
 /// The facts about one node.
 ///
@@ -46,8 +40,6 @@ pub struct Node {
     /// Whether [`Self::link`] is open. This is a copy of the state in the links of the state machine, which are in another
     /// place in memory.
     pub is_link_open: bool,
-    /// Whether the node has completed the handshake, but has not received a list of all nodes yet.
-    pub is_newcomer: bool,
     /// Whether the node understands the extensions of Redis 7.2, or runs Shoal.
     pub takes_extensions: bool,
     pub is_shoal: bool,
@@ -83,14 +75,10 @@ pub struct Node {
     /// The time of this node's last vote for a replica of the node, and that replica. `None` once the result of the election is
     /// known.
     pub voted_at: Option<(Monotonic, NodeKey)>,
-    /// The time since when the node, a primary, has had no working replica.
-    pub orphaned_since: Option<Monotonic>,
     /// The last known replication offset of the node.
     pub replication_offset: u64,
     /// The `replica-priority` of the node, if it runs Shoal.
     pub replica_priority: u32,
-    /// Signs that the process of the node has died.
-    pub death_signs: Option<DeathSigns>,
 }
 
 impl Node {
@@ -123,16 +111,13 @@ impl Node {
             failed_at: Monotonic(0),
             has_failed_early: false,
             voted_at: None,
-            orphaned_since: None,
             replication_offset: 0,
             failure_reports: FailureReports::default(),
-            is_newcomer: false,
             takes_extensions: false,
             is_shoal: false,
             replica_priority: crate::config::DEFAULT_PRIORITY,
             takes_slots: false,
             votes_on_claims: None,
-            death_signs: None,
         }
     }
 
@@ -165,6 +150,27 @@ impl Node {
     /// Whether this node considers the node to be down.
     pub const fn is_suspected(&self) -> bool {
         self.flags.has(NodeFlags::SUSPECTED)
+    }
+
+    /// Whether the node is neither suspected nor failed.
+    pub const fn is_up(&self) -> bool {
+        !self.is_failed() && !self.is_suspected()
+    }
+
+    /// Whether this is another node, and its real name is known.
+    pub fn is_peer(&self) -> bool {
+        !self.flags.has(NodeFlags::MYSELF | NodeFlags::HANDSHAKE)
+    }
+
+    /// Whether this node has voted for a replica of the node, and does not know that the replica lost the election. The replica
+    /// may have won. As long as it is disconnected, neither this node nor the primary may know that.
+    pub const fn is_voted_against(&self) -> bool {
+        self.voted_at.is_some()
+    }
+
+    pub fn set_address(&mut self, host: HostAddress, ports: Ports) {
+        (self.host, (self.port, self.other_port, self.bus_port)) = (host, ports);
+        self.flags.clear(NodeFlags::NO_ADDRESS);
     }
 
     /// Whether the node may replace its primary, as far as this node knows. It must not be down, and must not have disabled

@@ -3,13 +3,13 @@
 //! Debug builds check these rules with each change:
 //!
 //! 1. The owner of a slot, the slot set of that node and the number of voters agree.
-//! 2. A claim takes a slot only with a greater epoch than the last claim, or after another owner has given the slot up. This
-//!    node loses a slot only to a claim or to a command. [`Cause`] lists the other changes.
+//! 2. Each change of an owner has a [`Cause`]. A claim needs a greater epoch than the last one, unless another node owns the
+//!    slot and has given it up.
 //! 3. A granted slot is not announced, and stays own until a claim or a command takes it.
 //! 4. The keys of an own slot are never marked as stale, hidden or deleted.
 
-use super::NodeTable;
 use super::retained_keys::RetainedKeys;
+use super::{Node, NodeTable};
 use crate::messages::Header;
 use crate::nodes_conf::NodesConf;
 use crate::view::{NodeKey, SlotOwners};
@@ -37,13 +37,23 @@ enum Cause {
     Start,
 }
 
+/// The slots that another node claims.
+#[derive(Clone, Copy, Debug)]
+pub struct Claim<'a> {
+    pub claimant: NodeKey,
+    pub epoch: u64,
+    pub slots: &'a SlotSet,
+    /// The config epoch of the claimant before this claim.
+    pub known_epoch: u64,
+}
+
 /// The changes that a claim has made.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Learned {
     /// The number of slots that the claimant has won.
     pub won: u16,
     /// The number of those that this node or its primary owned.
-    pub taken_from_shard: usize,
+    pub taken_from_shard: u16,
     /// Those of them whose keys on this node are outdated now.
     pub lost: Vec<u16>,
     /// Whether the claimant has given up slots.
@@ -277,7 +287,7 @@ impl SlotTable {
     }
 
     /// Removes a node and all references to it. Its slots have no owner after that.
-    pub fn remove_node(&mut self, nodes: &mut NodeTable, key: NodeKey) -> Option<super::Node> {
+    pub fn remove_node(&mut self, nodes: &mut NodeTable, key: NodeKey) -> Option<Node> {
         self.release(nodes, key, Cause::Removal);
         self.outdated_claims.remove(&key);
         for open in [&mut self.migrating, &mut self.importing] {
@@ -297,15 +307,8 @@ impl SlotTable {
         }
     }
 
-    /// Assigns the slots that another node claims with `epoch`. `known_epoch` is its config epoch before this claim.
-    pub fn learn_claim(
-        &mut self,
-        nodes: &mut NodeTable,
-        claimant: NodeKey,
-        epoch: u64,
-        slots: &SlotSet,
-        known_epoch: u64,
-    ) -> Learned {
+    pub fn learn_claim(&mut self, nodes: &mut NodeTable, claim: Claim<'_>) -> Learned {
+        let Claim { claimant, epoch, slots, known_epoch } = claim;
         let (owned, mut learned) = (nodes.slots(claimant), Learned::default());
         // A node has two links to each peer, so a later message may have arrived before this one.
         let is_overtaken = nodes.config_epoch(claimant) > epoch;
@@ -326,7 +329,7 @@ impl SlotTable {
             None => is_primary && self.stale_keys.contains(slot),
         };
         (learned.won, learned.lost) = (won.len(), won.iter().filter(is_lost).collect());
-        learned.taken_from_shard = usize::from(won.intersection(&nodes.slots(shard)).len());
+        learned.taken_from_shard = won.intersection(&nodes.slots(shard)).len();
         self.assign(nodes, &won, Some(claimant), Cause::Claim(epoch));
         self.deleted_slots = self.deleted_slots.minus(&won);
         if is_overtaken {
@@ -449,11 +452,12 @@ impl SlotTable {
     fn is_allowed(&self, nodes: &NodeTable, slot: u16, owner: Option<NodeKey>, cause: Cause) -> bool {
         let Some((previous, claimed_with)) = self.claim(nodes, slot) else { return true };
         let is_anothers = previous != nodes.myself();
+        let is_replica = || nodes.get(previous).is_some_and(Node::is_replica);
         match cause {
             Cause::Command => true,
             Cause::Claim(epoch) => claimed_with < epoch || is_anothers && self.unclaimed.contains(slot),
             Cause::Promotion => owner == Some(nodes.myself()),
-            Cause::Demotion => is_anothers && nodes.get(previous).is_some_and(super::Node::is_replica),
+            Cause::Demotion => is_replica() && (is_anothers || self.granted_with(slot).is_none()),
             Cause::Removal => is_anothers,
             Cause::Start => false,
         }
@@ -486,7 +490,6 @@ fn set_open(open: &mut OpenSlots, slot: u16, other: Option<NodeKey>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tables::Node;
     use crate::{NodeFlags, NodeId};
     use shoal_state_machine::{Monotonic, Rng};
 
@@ -514,7 +517,14 @@ mod tests {
         assert_eq!((&*nodes.slots(first), &*nodes.slots(second)), (&set(&[]), &set(&[1, 2])));
         slots.flush(&mut nodes);
         assert_eq!((slots.owner(0), nodes.slots(me).len(), nodes.quorum()), (None, 0, 1));
-        assert!(slots.learn_claim(&mut nodes, second, 5, &set(&[2]), 5).has_given_up);
+        assert!(
+            slots
+                .learn_claim(
+                    &mut nodes,
+                    Claim { claimant: second, epoch: 5, slots: &set(&[2]), known_epoch: 5 }
+                )
+                .has_given_up
+        );
         assert_eq!((slots.unclaimed(), slots.owner(1)), (&set(&[1]), Some(second)));
     }
 
@@ -522,9 +532,18 @@ mod tests {
     fn a_granted_slot_stays_own_until_a_greater_epoch_claims_it() {
         let (mut slots, mut nodes, [me, target, _]) = tables();
         slots.grant(&nodes, set(&[0]));
-        assert_eq!(slots.learn_claim(&mut nodes, target, 5, &set(&[0, 1]), 5), Learned::default());
+        assert_eq!(
+            slots.learn_claim(
+                &mut nodes,
+                Claim { claimant: target, epoch: 5, slots: &set(&[0, 1]), known_epoch: 5 }
+            ),
+            Learned::default()
+        );
         assert_eq!((slots.owner(0), slots.announced(&nodes).len()), (Some(me), 0));
-        let learned = slots.learn_claim(&mut nodes, target, 6, &set(&[0, 1]), 5);
+        let learned = slots.learn_claim(
+            &mut nodes,
+            Claim { claimant: target, epoch: 6, slots: &set(&[0, 1]), known_epoch: 5 },
+        );
         assert_eq!(learned, Learned { won: 1, taken_from_shard: 1, lost: vec![0], has_given_up: false });
         assert_eq!(
             slots.release_keys(&nodes, &set(&[0])),

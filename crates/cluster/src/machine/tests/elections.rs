@@ -1,24 +1,121 @@
-//! The order of replicas in elections, and the retries of elections.
+//! Votes and elections, the order of replicas in elections, and the retries of elections.
 
 use super::*;
+use crate::machine::election::Phase;
+
+#[test]
+fn a_vote_is_saved_before_it_is_sent() {
+    let mut bench = Bench::new(0);
+    bench.fail(2);
+    bench.persists = false;
+    let outputs = bench.receive(in_epoch(5, 7), Body::AuthRequest);
+    assert_eq!(
+        (outputs.saves().len(), outputs.saved().current_epoch, outputs.saved().last_vote_epoch),
+        (1, 7, 7)
+    );
+    assert_eq!(outputs.sent(), [], "nothing is sent yet");
+    let outputs = bench.give(outputs.persisted());
+    assert_eq!((outputs.sent(), outputs.first().header.current_epoch), (vec![("auth-ack", 5)], 7));
+}
+
+#[test]
+fn a_forced_vote_needs_no_failed_primary_and_each_epoch_has_one() {
+    let mut bench = Bench::new(0);
+    let mut ask = |node, epoch| {
+        bench.receive(Header { force_ack: true, ..in_epoch(node, epoch) }, Body::AuthRequest).sent()
+    };
+    assert_eq!([ask(5, 7), ask(4, 7), ask(4, 8)], [&[("auth-ack", 5)][..], &[], &[("auth-ack", 4)]]);
+}
+
+#[test]
+fn a_repeated_request_gets_the_same_vote() {
+    let mut bench = Bench::new(0);
+    let ask = |bench: &mut Bench, (node, epoch)| {
+        bench.receive(in_epoch(node, epoch), Body::AuthRequest).receivers("auth-ack").len()
+    };
+    bench.fail(2);
+    assert_eq!([(5, 7), (5, 7)].map(|request| ask(&mut bench, request)), [1, 1]);
+    // Another replica gets no vote in this epoch, not even after a request of the first one.
+    bench.fail(1);
+    assert_eq!([(4, 7), (4, 8), (5, 7)].map(|request| ask(&mut bench, request)), [0, 1, 0]);
+}
+
+#[test]
+fn an_ignored_vote_request_is_logged() {
+    let mut bench = Bench::new(0);
+    let link = bench.accept(100, "10.0.0.9", "10.0.0.0");
+    let outputs = bench.receive_on(link, in_epoch(STRANGER, 7), Body::AuthRequest);
+    let text = format!("Ignoring vote request from unknown node {}", id(STRANGER));
+    assert_eq!(pick!(outputs.all, Output::Log { text, .. } => text), [&text]);
+}
+
+#[test]
+fn an_election_is_won_by_a_majority_of_distinct_voters() {
+    let mut bench = Bench::new(3);
+    bench.tell(NodeMessage::Status(just_cut_off(100)));
+    bench.fail(0);
+    bench.persists = false;
+    assert!(bench.after(1100).vote_requests().is_empty(), "the epoch is not saved");
+    // The first save may have been running when the election began. The next one contains its epoch.
+    bench.persists = true;
+    let (outputs, all) = (bench.give(bench.outputs.persisted()), [0, 1, 2, 4, 5]);
+    assert_eq!((outputs.receivers("auth-req"), outputs.first().header.current_epoch), (all.to_vec(), 7));
+    for (node, epoch, reason) in [
+        (1, 6, "a vote of an older epoch"),
+        (4, 7, "a replica has no vote"),
+        (1, 7, "one of three"),
+        (1, 7, "the same voter again"),
+    ] {
+        assert_eq!(bench.receive(in_epoch(node, epoch), Body::AuthAck).orders(), [], "{reason}");
+    }
+    (bench.persists, bench.applies) = (false, false);
+    let won = bench.receive(in_epoch(2, 7), Body::AuthAck);
+    assert_eq!(won.orders(), [NodeOrder::BecomePrimary]);
+    let view = won.view();
+    assert!(slots_of(0).iter().all(|slot| view.owns(slot)));
+    assert_eq!(won.sent(), [], "not before it is saved and applied");
+    assert_eq!(bench.give(won.persisted()).sent(), [], "not before it is applied");
+    let outputs = bench.tell(NodeMessage::Applied { version: view.version });
+    assert_eq!(outputs.sent(), all.map(|node| ("pong", node)));
+    let header = &outputs.first().header;
+    assert_eq!((header.config_epoch, header.primary, &*header.slots), (7, None, &slots_of(0)));
+}
+
+#[test]
+fn old_data_and_configuration_prevent_an_election() {
+    for (since_ms, replica_no_failover, stands) in
+        [(0, false, true), (60_000, false, false), (0, true, false)]
+    {
+        let mut bench = Bench::new(3);
+        bench.configure(ClusterConfig { replica_no_failover, ..config() });
+        bench.tell(NodeMessage::Status(NodeStatus {
+            primary_link: PrimaryLink::Down { since_ms },
+            ..just_cut_off(1)
+        }));
+        bench.fail(0);
+        assert_eq!(elections(&bench.after(1100)) > 0, stands, "{since_ms} {replica_no_failover}");
+    }
+}
 
 /// Nodes 3 and 4 are replicas of node 0, and the state machine is node 3. `priorities` and `offsets` are those of nodes 3
 /// and 4.
 fn siblings(priorities: [u32; 2], offsets: [u64; 2], is_shoal: bool) -> Bench {
     let mut bench = Bench::new(3);
-    let mut config = (*bench.machine.config).clone();
-    config.replica_priority = priorities[0];
-    bench.give(Input::FromNode(NodeMessage::ConfigChanged(Arc::new(config))));
-    let status = just_cut_off(offsets[0]);
-    bench.give(Input::FromNode(NodeMessage::Status(status)));
-    let primary = Some(bench.ids[0]);
-    let shoal_version = u8::from(is_shoal);
-    let header = Header { primary, replication_offset: offsets[1], shoal_version, ..bench.header(4) };
-    let extensions =
-        Extensions { replica_priority: Some(priorities[1]).filter(|_| is_shoal), ..Extensions::default() };
-    bench.receive(4, header, Body::Pong(Gossip { entries: Vec::new(), extensions }));
+    bench.configure(ClusterConfig { replica_priority: priorities[0], ..config() });
+    bench.tell(NodeMessage::Status(just_cut_off(offsets[0])));
+    let (primary, shoal_version) = (Some(id(0)), u8::from(is_shoal));
+    let header = Header { primary, replication_offset: offsets[1], shoal_version, ..header(4) };
+    let replica_priority = Some(priorities[1]).filter(|_| is_shoal);
+    bench.receive(header, Body::Pong(extended(Extensions { replica_priority, ..Extensions::default() })));
     bench.fail(0);
     bench
+}
+
+#[test]
+fn a_replica_with_less_data_waits_longer() {
+    let bench = siblings([100, 100], [0, 500], true);
+    let &Phase::Scheduled { at, rank: 1, .. } = bench.machine.election.phase() else { panic!() };
+    assert!((1500..2000).contains(&at.ms_since(bench.now.monotonic)), "{at:?}");
 }
 
 #[test]
@@ -38,9 +135,9 @@ fn a_replica_with_a_lower_priority_comes_first() {
     ];
     for (priorities, offsets, is_shoal, expected) in cases {
         let bench = siblings(priorities, offsets, is_shoal);
-        let Election::Scheduled { at, rank, is_first, .. } = bench.machine.election else { panic!() };
+        let &Phase::Scheduled { at, rank, is_first, .. } = bench.machine.election.phase() else { panic!() };
         assert_eq!((rank, is_first), expected, "{priorities:?} {offsets:?} {is_shoal}");
-        let delay_ms = at.ms_since(bench.now().monotonic);
+        let delay_ms = at.ms_since(bench.now.monotonic);
         let expected_ms = if is_first { 100..101 } else { 500 + rank * 1000..1000 + rank * 1000 };
         assert!(expected_ms.contains(&delay_ms), "{delay_ms} {priorities:?} {offsets:?}");
     }
@@ -49,18 +146,17 @@ fn a_replica_with_a_lower_priority_comes_first() {
 #[test]
 fn a_replica_with_priority_zero_starts_no_election_by_itself() {
     let mut bench = siblings([0, 100], [100, 100], true);
-    assert!(bench.flags(3).has(NodeFlags::NO_FAILOVER), "the others leave it out");
+    assert!(bench.me().flags.has(NodeFlags::NO_FAILOVER), "the others leave it out");
     assert_eq!(elections(&bench.after(20_000)), 0);
     // If the other replica has priority 0, this one does not wait for it.
     let mut bench = Bench::new(3);
     let flags = NodeFlags::REPLICA | NodeFlags::NO_FAILOVER;
-    let header = Header { primary: Some(bench.ids[0]), flags, replication_offset: 900, ..bench.header(4) };
-    bench.receive(4, header, Body::Pong(Gossip::default()));
+    bench.pong(Header { primary: Some(id(0)), flags, replication_offset: 900, ..header(4) });
     bench.fail(0);
-    assert!(matches!(bench.machine.election, Election::Scheduled { rank: 0, is_first: true, .. }));
+    assert!(matches!(bench.machine.election.phase(), Phase::Scheduled { rank: 0, is_first: true, .. }));
     // The operator can still start a failover to this replica.
     let mut bench = siblings([0, 100], [100, 100], true);
-    bench.command(ClusterCommand::Failover { kind: FailoverKind::Force }).unwrap().unwrap();
+    assert_eq!(bench.failover(FailoverKind::Force).reply(), OK);
     bench.after(200);
     assert_eq!(elections(&bench.outputs), 1);
 }
@@ -68,103 +164,38 @@ fn a_replica_with_priority_zero_starts_no_election_by_itself() {
 #[test]
 fn only_shoal_nodes_receive_the_priority() {
     let mut bench = Bench::new(3);
-    let mut config = (*bench.machine.config).clone();
-    config.replica_priority = 7;
-    bench.give(Input::FromNode(NodeMessage::ConfigChanged(Arc::new(config))));
+    bench.configure(ClusterConfig { replica_priority: 7, ..config() });
     for (shoal_version, expected) in [(1, Some(7)), (0, None)] {
-        let header = Header { shoal_version, ..bench.header(1) };
-        bench.receive(1, header.clone(), Body::Pong(Gossip::default()));
-        let outputs = bench.receive(1, header, Body::Ping(Gossip::default()));
-        let message = messages(&outputs).pop().unwrap();
-        assert_eq!(message.body.gossip().unwrap().extensions.replica_priority, expected);
+        bench.pong(Header { shoal_version, ..header(1) });
+        let outputs = bench.ping(Header { shoal_version, ..header(1) });
+        assert_eq!(outputs.gossip().last().unwrap().1.extensions.replica_priority, expected);
     }
 }
 
 /// Returns the number of epochs in which the node asks for votes.
-fn elections(outputs: &[Output]) -> usize {
-    let requests = messages(outputs).into_iter().filter(|message| message.body == Body::AuthRequest);
-    requests.map(|message| message.header.current_epoch).collect::<std::collections::BTreeSet<u64>>().len()
-}
-
-/// Returns the number of epochs in which the node asks for votes if no node answers. The time is 1.8 seconds.
-fn requests(voter_is_shoal: bool) -> usize {
-    let mut bench = Bench::new(3);
-    for node in [1, 2] {
-        let header = Header { shoal_version: u8::from(voter_is_shoal), ..bench.header(node) };
-        bench.receive(node, header, Body::Pong(Gossip::default()));
-    }
-    let status = just_cut_off(100);
-    bench.give(Input::FromNode(NodeMessage::Status(status)));
-    bench.fail(0);
-    elections(&bench.after(1800))
+fn elections(outputs: &Outputs) -> usize {
+    outputs.vote_requests().chunk_by(|one, next| one.current_epoch == next.current_epoch).count()
 }
 
 #[test]
 fn quick_retries_need_voters_that_vote_again() {
-    assert_eq!(requests(false), 1);
-    assert!((2..=6).contains(&requests(true)), "{}", requests(true));
-}
-
-/// A failed primary does not delay other elections if no replica can replace it, or if it failed long ago.
-#[test]
-fn elections_of_failed_shards_start_one_after_the_other() {
-    let delay_ms = |other_fails: bool, replica_fails: bool, ago_ms: u64| {
-        let mut bench = Bench::new(4);
-        let status = just_cut_off(100);
-        bench.give(Input::FromNode(NodeMessage::Status(status)));
-        let (header, ids) = (bench.header(2), bench.ids.clone());
-        if replica_fails {
-            bench.receive(2, header.clone(), Body::Fail { node: ids[3] });
-        }
-        if other_fails {
-            bench.receive(2, header.clone(), Body::Fail { node: ids[0] });
-            bench.after(ago_ms);
-        }
-        bench.receive(2, header, Body::Fail { node: ids[1] });
-        let Election::Scheduled { at, is_first: true, .. } = bench.machine.election else { panic!() };
-        at.ms_since(bench.now().monotonic)
-    };
-    assert_eq!(delay_ms(false, false, 0), 100);
-    assert_eq!(delay_ms(true, false, 0), 120);
-    assert_eq!(delay_ms(true, true, 0), 100);
-    assert_eq!(delay_ms(true, false, 4 * TIMEOUT_MS + 100), 100);
-}
-
-/// An attempt between two others would take the epoch of one of the three.
-#[test]
-fn a_repeated_election_starts_after_all_waiting_ones() {
-    let again_ms = |fails: &[usize]| {
-        let mut bench = Bench::new(4);
-        for node in [0, 2] {
-            bench.pong(node);
-        }
-        let status = just_cut_off(100);
-        bench.give(Input::FromNode(NodeMessage::Status(status)));
-        for &node in fails {
-            let (header, node) = (bench.header(2), bench.ids[node]);
-            bench.receive(2, header, Body::Fail { node });
-        }
-        loop {
-            bench.after(1);
-            if let Election::Scheduled { at, shards_before: u64::MAX, .. } = bench.machine.election {
-                return at.ms_since(bench.now().monotonic);
-            }
-        }
-    };
-    assert_eq!((again_ms(&[1]), again_ms(&[0, 1])), (20, 60));
+    for (shoal_version, expected) in [(0, 1..=1), (1, 2..=6)] {
+        let mut bench = Bench::new(3);
+        (1..3).for_each(|node| drop(bench.pong(Header { shoal_version, ..header(node) })));
+        bench.tell(NodeMessage::Status(just_cut_off(100)));
+        bench.fail(0);
+        let count = elections(&bench.after(1800));
+        assert!(expected.contains(&count), "{count}");
+    }
 }
 
 /// An answer that is already on its way over the other link has the old state of this node.
 #[test]
 fn a_promotion_is_announced_over_both_links() {
     let mut bench = Bench::new(3);
-    let link = LinkId::accepted(100);
-    bench.give(Input::Accepted { link, peer: "10.0.0.2".into(), local: "10.0.0.3".into() });
-    let message = Message { header: bench.header(2), body: Body::Ping(Gossip::default()) };
-    bench.give(Input::Message { link, message: Arc::new(message) });
-    let command = ClusterCommand::Failover { kind: FailoverKind::Takeover };
-    let outputs = bench.give(Input::Command { ticket: 7, command });
-    assert_eq!(sent(&bench, &outputs), [0, 1, 2, 2, 4, 5].map(|node| ("pong", node)));
+    let link = bench.accept(100, "10.0.0.2", "10.0.0.3");
+    bench.receive_on(link, header(2), Body::Ping(Gossip::default()));
+    assert_eq!(bench.failover(FailoverKind::Takeover).sent(), [0, 1, 2, 2, 4, 5].map(|node| ("pong", node)));
 }
 
 /// A replica that was disconnected may have keys of slots that have left its shard. If it does not know their owner at its
@@ -172,125 +203,57 @@ fn a_promotion_is_announced_over_both_links() {
 #[test]
 fn keys_of_unowned_slots_are_deleted_when_the_owner_is_known() {
     let mut bench = Bench::new(3);
-    let header = Header { primary: Some(bench.ids[2]), flags: NodeFlags::REPLICA, ..bench.header(1) };
-    bench.receive(1, header, Body::Pong(Gossip::default()));
-    let slot = slots_of(1).iter().next().unwrap();
-    assert_eq!(bench.machine.slots.owner(slot), None);
-    let command = ClusterCommand::Failover { kind: FailoverKind::Takeover };
-    bench.give(Input::Command { ticket: 7, command });
-    let header = Header { primary: None, flags: NodeFlags::PRIMARY, config_epoch: 50, ..bench.header(4) };
-    let slots = Arc::new(slots_of(1));
-    let outputs = bench.receive(4, Header { slots, ..header }, Body::Pong(Gossip::default()));
-    assert_eq!(orders(&outputs), [NodeOrder::DropSlots { slots: slots_of(1).ranges() }]);
+    bench.pong(Header { primary: Some(id(2)), flags: NodeFlags::REPLICA, ..header(1) });
+    assert_eq!(bench.owner(1), None);
+    bench.failover(FailoverKind::Takeover);
+    let outputs = bench.pong(Header { sender: id(4), config_epoch: 50, ..header(1) });
+    assert_eq!(outputs.orders(), [NodeOrder::DropSlots { slots: slots_of(1).ranges() }]);
 }
 
 /// No other node may have the keys of slots that an operator has given up on all nodes.
 #[test]
 fn keys_of_deleted_slots_stay_after_an_election() {
     let mut bench = Bench::new(3);
-    let slot = slots_of(0).iter().next().unwrap();
-    assert!(bench.command(ClusterCommand::DeleteSlots { slots: vec![slot] }).unwrap().is_ok());
-    bench.command(ClusterCommand::Failover { kind: FailoverKind::Takeover });
-    let mut slots = slots_of(1);
-    slots.insert(slot);
-    let header = Header { slots: Arc::new(slots), config_epoch: 50, ..bench.header(1) };
-    let outputs = bench.receive(1, header, Body::Pong(Gossip::default()));
-    assert_eq!(bench.machine.slots.owner(slot), Some(bench.key(1)));
-    assert_eq!(orders(&outputs), [], "the keys stay");
+    assert_eq!(bench.command(ClusterCommand::DeleteSlots { slots: vec![0] }).reply(), OK);
+    bench.failover(FailoverKind::Takeover);
+    let outputs = bench.pong(Header { slots: with(1, 0).into(), config_epoch: 50, ..header(1) });
+    assert_eq!((bench.owner(0), outputs.orders()), (Some(1), vec![]), "the keys stay");
 }
 
 /// A voter may have missed the first request, or may not have known the replica yet.
 #[test]
 fn voters_without_an_answer_are_asked_again() {
     let mut bench = Bench::new(3);
-    for node in [1, 2] {
-        let header = Header { shoal_version: 0, ..bench.header(node) };
-        bench.receive(node, header, Body::Pong(Gossip::default()));
-    }
-    let command = ClusterCommand::Failover { kind: FailoverKind::Force };
-    let mut outputs = bench.give(Input::Command { ticket: 7, command });
-    let mut asked = |bench: &mut Bench, milliseconds: u64| -> Vec<usize> {
-        outputs.extend(bench.after(milliseconds));
-        let outputs = std::mem::take(&mut outputs);
-        assert!(messages(&outputs).iter().all(|message| {
-            message.body != Body::AuthRequest || message.header.current_epoch == 7 && message.header.force_ack
-        }));
-        sent(bench, &outputs)
-            .into_iter()
-            .filter(|(name, _)| *name == "auth-req")
-            .map(|(_, node)| node)
-            .collect()
-    };
-    assert_eq!(asked(&mut bench, 50), [0, 1, 2, 4, 5]);
-    assert_eq!(asked(&mut bench, 100), [0, 1, 2]);
-    let vote = Header { current_epoch: 7, ..bench.header(1) };
-    bench.receive(1, vote, Body::AuthAck);
+    (1..3).for_each(|node| drop(bench.pong(Header { shoal_version: 0, ..header(node) })));
+    bench.failover(FailoverKind::Force);
+    bench.after(50);
+    assert_eq!(bench.outputs.receivers("auth-req"), [0, 1, 2, 4, 5]);
+    assert_eq!(bench.after(100).receivers("auth-req"), [0, 1, 2]);
+    bench.receive(in_epoch(1, 7), Body::AuthAck);
     // The interval doubles, so the next requests follow 200 and 400 ms after the first one.
-    assert_eq!(asked(&mut bench, 300), [0, 2, 0, 2]);
-}
-
-#[test]
-fn a_repeated_request_gets_the_same_vote() {
-    let mut bench = Bench::new(0);
-    bench.fail(2);
-    let request = |bench: &mut Bench, replica: usize, epoch: u64| {
-        let header = vote_request(bench, replica, epoch);
-        let outputs = bench.receive(replica, header, Body::AuthRequest);
-        names(bench, &outputs).iter().filter(|name| **name == "auth-ack").count()
-    };
-    assert_eq!((request(&mut bench, 5, 7), request(&mut bench, 5, 7)), (1, 1));
-    // Another replica gets no vote in this epoch, not even after a request of the first one.
-    bench.fail(1);
-    assert_eq!((request(&mut bench, 4, 7), request(&mut bench, 4, 8), request(&mut bench, 5, 7)), (0, 1, 0));
-}
-
-/// Returns the log lines about a failover that does not happen.
-fn reasons(outputs: &[Output]) -> Vec<&str> {
-    let logged = outputs.iter().filter_map(|output| match output {
-        Output::Log { text, .. } => Some(text),
-        _ => None,
-    });
-    logged.filter_map(|text| text.strip_prefix("Currently unable to failover: ")).collect()
+    assert_eq!(bench.after(300).receivers("auth-req"), [0, 2, 0, 2]);
+    assert!(bench.outputs.vote_requests().iter().all(|header| header.current_epoch == 7 && header.force_ack));
 }
 
 /// A replica that cannot start an election logs the reason at once, and only once.
 #[test]
 fn the_reason_for_a_missing_failover_is_logged_once() {
-    type Change = fn(&mut Bench);
-    let cases: [(&str, Change); 3] = [
-        ("This replica has not finished its first synchronization", |bench| {
-            bench.machine.never_synced = true;
-        }),
-        ("Disconnected from master for longer than allowed", |bench| {
-            bench.machine.status.primary_link = PrimaryLink::Down { since_ms: 60_000 };
-        }),
-        ("'cluster-replica-no-failover' is set", |bench| {
-            let config = ClusterConfig { replica_no_failover: true, ..(*bench.machine.config).clone() };
-            bench.give(Input::FromNode(NodeMessage::ConfigChanged(Arc::new(config))));
-        }),
-    ];
-    for (expected, change) in cases {
-        let mut bench = Bench::new(3);
-        change(&mut bench);
-        let mut outputs = bench.fail(0);
-        assert_eq!(reasons(&outputs).len(), 1, "{expected}");
-        outputs.extend(bench.after(60_000));
-        let found = reasons(&outputs);
+    let reasons = |outputs: &Outputs| -> Vec<String> {
+        let logged = pick!(outputs.all, Output::Log { text, .. } => text).into_iter();
+        logged.filter_map(|text| Some(text.strip_prefix("Currently unable to failover: ")?.into())).collect()
+    };
+    for (expected, never_synced, since_ms, replica_no_failover) in [
+        ("This replica has not finished its first synchronization", true, 0, false),
+        ("Disconnected from master for longer than allowed", false, 60_000, false),
+        ("'cluster-replica-no-failover' is set", false, 0, true),
+    ] {
+        let config = ClusterConfig { replica_no_failover, ..config() };
+        let mut bench = Bench::start(config, Some(&NodesConf { never_synced, ..saved(3) }));
+        let primary_link = PrimaryLink::Down { since_ms };
+        bench.tell(NodeMessage::Status(NodeStatus { primary_link, ..NodeStatus::default() }));
+        assert_eq!(reasons(&bench.fail(0)).len(), 1, "{expected}");
+        bench.after(60_000);
+        let found = reasons(&bench.outputs);
         assert!(found.len() == 1 && found[0].starts_with(expected), "{found:?}");
     }
-}
-
-#[test]
-fn an_ignored_vote_request_is_logged() {
-    let mut bench = Bench::new(0);
-    let link = LinkId::accepted(100);
-    bench.give(Input::Accepted { link, peer: "10.0.0.9".into(), local: "10.0.0.0".into() });
-    let sender = NodeId::parse(&[b'9'; 40]).unwrap();
-    let message =
-        Message { header: Header { sender, ..vote_request(&bench, 5, 7) }, body: Body::AuthRequest };
-    let outputs = bench.give(Input::Message { link, message: Arc::new(message) });
-    let text = format!("Ignoring vote request from unknown node {sender}");
-    assert!(
-        outputs.iter().any(|output| matches!(output, Output::Log { text: logged, .. } if *logged == text))
-    );
 }

@@ -8,24 +8,22 @@ use crate::view::RestartStage;
 /// A primary that has loaded its files.
 fn restarted(has_keys_of_shard: bool, replication_offset: u64) -> Bench {
     let mut bench = Bench::new(0);
-    bench.machine.restart_check = RestartCheck::new(bench.now().monotonic, true);
+    bench.machine.health = Health::new(&bench.machine.state);
     let status = NodeStatus { replication_offset, has_keys_of_shard, ..NodeStatus::default() };
-    bench.give(Input::FromNode(NodeMessage::Status(status)));
-    bench.give(Input::FromNode(NodeMessage::Loaded { slots_with_keys: Box::default() }));
+    bench.tell(NodeMessage::Status(status));
+    bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
     bench
 }
 
 /// Lets the replica report its data at offset 100. Returns whether it is asked to take over.
 fn is_asked_after(bench: &mut Bench, copy: ReplicaCopy) -> bool {
-    let header = Header { shoal_version: crate::wire::SHOAL_VERSION, ..bench.header(3) };
-    let extensions = Extensions { copy: Some(copy), ..Extensions::default() };
-    bench.receive(3, header, Body::Pong(Gossip { entries: Vec::new(), extensions }));
-    bench.after(100).iter().any(|output| match output {
-        Output::Send { message, .. } => {
-            matches!(&message.body, Body::Ping(gossip) if gossip.extensions.take_over)
-        }
-        _ => false,
-    })
+    let header = Header { shoal_version: crate::wire::SHOAL_VERSION, ..header(3) };
+    bench.receive(header, Body::Pong(extended(Extensions { copy: Some(copy), ..Extensions::default() })));
+    let outputs = bench.after(100);
+    outputs
+        .messages
+        .iter()
+        .any(|(_, message)| matches!(&message.body, Body::Ping(ping) if ping.extensions.take_over))
 }
 
 #[test]
@@ -45,9 +43,9 @@ fn a_primary_that_has_lost_data_hands_over() {
     for case @ (has_keys, offset, copy, stage) in cases {
         let mut bench = restarted(has_keys, offset);
         assert!(!is_asked_after(&mut bench, ReplicaCopy::Linked));
-        assert_eq!(bench.machine.restart_check.stage(), RestartStage::Comparing);
+        assert_eq!(bench.machine.health.restart_stage(), RestartStage::Comparing);
         assert_eq!(is_asked_after(&mut bench, copy), stage == RestartStage::Comparing, "{case:?}");
-        assert_eq!(bench.machine.restart_check.stage(), stage, "{case:?}");
+        assert_eq!(bench.machine.health.restart_stage(), stage, "{case:?}");
     }
 }
 
@@ -55,7 +53,7 @@ fn a_primary_that_has_lost_data_hands_over() {
 fn a_late_replica_replaces_a_primary_that_is_still_empty() {
     let mut bench = restarted(false, 0);
     bench.after(TIMEOUT_MS * 2);
-    assert_eq!(bench.machine.restart_check.stage(), RestartStage::Empty);
+    assert_eq!(bench.machine.health.restart_stage(), RestartStage::Empty);
     bench.open_links();
     assert!(is_asked_after(&mut bench, ReplicaCopy::Stored));
 }
@@ -73,12 +71,12 @@ fn only_a_current_replica_replaces_a_crashed_primary_at_once() {
         (empty, [false, false]),
     ] {
         let mut bench = Bench::new(3);
-        bench.give(Input::FromNode(NodeMessage::Status(status)));
-        bench.give(Input::LinkClosed { link: bench.link(0), over_limit: false });
+        bench.tell(NodeMessage::Status(status));
+        bench.break_link(0);
         bench.fail(0);
         let has_stood = [TIMEOUT_MS / 2, TIMEOUT_MS * 2].map(|milliseconds| {
             bench.after(milliseconds);
-            bench.machine.current_epoch > 6
+            bench.machine.current_epoch() > 6
         });
         assert_eq!(has_stood, expected, "{status:?}");
     }
@@ -87,34 +85,28 @@ fn only_a_current_replica_replaces_a_crashed_primary_at_once() {
 #[test]
 fn a_node_whose_address_a_stranger_has_fails_and_can_return() {
     let mut bench = Bench::new(0);
-    bench.pong(1);
-    let header = Header { sender: NodeId::parse(&[b'8'; 40]).unwrap(), ..bench.header(1) };
-    bench.receive(1, header, Body::Pong(Gossip::default()));
+    bench.pong(header(1));
+    bench.receive_on(
+        bench.link(1),
+        Header { sender: id(STRANGER), ..header(1) },
+        Body::Pong(Gossip::default()),
+    );
     bench.report(2, 1);
-    assert!(bench.flags(1).has(NodeFlags::FAILED) && bench.flags(1).has(NodeFlags::NO_ADDRESS));
+    assert!(bench.node(1).flags.has(NodeFlags::FAILED) && bench.node(1).flags.has(NodeFlags::NO_ADDRESS));
     bench.after(1100);
     bench.give(Input::LinkOpened { link: bench.link(1) });
-    bench.pong(1);
-    assert!(!bench.flags(1).has(NodeFlags::NO_ADDRESS));
+    bench.pong(header(1));
+    assert!(!bench.node(1).flags.has(NodeFlags::NO_ADDRESS));
 }
 
 #[test]
 fn a_lost_node_gets_one_ping_at_its_host_name() {
     let mut bench = Bench::new(0);
     let extensions = Extensions { hostname: Some("node-1".into()), ..Extensions::default() };
-    bench.receive(1, bench.header(1), Body::Pong(Gossip { entries: Vec::new(), extensions }));
-    bench.give(Input::LinkClosed { link: bench.link(1), over_limit: false });
-    let searches: Vec<LinkId> = bench
-        .after(3000)
-        .iter()
-        .filter_map(|output| match output {
-            Output::Connect { link, host, port: 16379, .. } if &**host == "node-1" => Some(*link),
-            _ => None,
-        })
-        .collect();
-    let [link] = searches[..] else { panic!("{searches:?}") };
+    bench.receive(header(1), Body::Pong(extended(extensions)));
+    bench.break_link(1);
+    let [(link, 16379)] = bench.after(3000).connects("node-1")[..] else { panic!("not one search") };
     assert_eq!(names_on(&bench.give(Input::LinkOpened { link }), link), ["ping"]);
-    let message = Arc::new(Message { header: bench.header(1), body: Body::Pong(Gossip::default()) });
-    bench.give(Input::Message { link, message });
-    assert!(!bench.machine.links.contains_key(&link));
+    let outputs = bench.receive_on(link, header(1), Body::Pong(Gossip::default()));
+    assert_eq!(pick!(outputs.all, Output::Close { link } => *link), [link]);
 }

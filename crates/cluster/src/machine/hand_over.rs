@@ -1,0 +1,148 @@
+//! The side of the primary in a manual failover, in which a replica takes over from a primary that is up.
+//!
+//! ```text
+//!   replica                       primary                        its executor
+//!     MFSTART  ------------------>  PauseWrites  ------------------>
+//!                                                <------------------  Paused at offset
+//!     <------ PING, paused, offset
+//!   has reached that offset: election at once, with votes that need no failed primary
+//! ```
+//!
+//! The offset is announced only after the executor has confirmed the pause. So no write can follow after that offset.
+
+use super::effects::{Check, Effect};
+use super::state::State;
+use crate::tables::Node;
+use crate::view::NodeKey;
+use crate::{LogLevel, MachineMessage};
+use shoal_state_machine::Monotonic;
+
+/// The timeout of a manual failover.
+pub(super) const TIMEOUT_MS: u64 = 5000;
+/// The log text for that timeout, on both sides.
+pub(super) const TIMED_OUT: &str = "Manual failover timed out.";
+/// The maximum duration of the write pause, in multiples of `TIMEOUT_MS`. It applies if nothing ends the pause earlier.
+const PAUSE_TIMEOUTS: u64 = 2;
+
+/// See the module's comment.
+#[derive(Debug, Default)]
+pub(super) struct HandOver {
+    /// The replica that is asked to take over, and the time limit for it.
+    asked: Option<(NodeKey, Monotonic)>,
+    pause: Option<Pause>,
+    /// The ticket of the last pause.
+    ticket: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    /// The time at which the failover is given up.
+    until: Monotonic,
+    /// The replica that takes over.
+    replica: NodeKey,
+    /// The executor has confirmed the pause.
+    is_confirmed: bool,
+}
+
+impl HandOver {
+    /// Asks the replica with the most data to take over. The replica starts a manual failover, as with CLUSTER FAILOVER. Returns
+    /// `None` if no replica is suitable.
+    pub fn ask_best(&mut self, state: &mut State) -> Option<Effect> {
+        let can_follow = |node: &Node| node.is_shoal && node.may_take_over() && !node.is_suspected();
+        let replicas = state.nodes().replicas_of(state.myself());
+        let (replica, node) = replicas
+            .filter(|(_, node)| state.me().votes() && can_follow(node) && node.is_link_open)
+            .max_by_key(|(_, node)| (node.replication_offset, std::cmp::Reverse(node.id)))?;
+        state.log(LogLevel::Notice, format!("Asking replica {} to take over.", node.id));
+        Some(self.ask(state, replica))
+    }
+
+    /// Asks a replica to take over, because it has data that this node has lost.
+    pub fn ask_after_loss(&mut self, state: &mut State, replica: NodeKey) -> Option<Effect> {
+        let id = state.node(replica).filter(|node| node.is_link_open && !self.asks(state, replica))?.id;
+        let text = format!("This node has lost data in its restart. It hands its slots over to replica {id}");
+        state.log(LogLevel::Warning, text);
+        Some(self.ask(state, replica))
+    }
+
+    /// Whether messages to `target` ask it to take over.
+    pub fn asks(&self, state: &State, target: NodeKey) -> bool {
+        self.asked.is_some_and(|(replica, until)| replica == target && state.now() < until)
+            && state.me().is_primary()
+    }
+
+    /// Handles the request of a replica of this node to take over.
+    pub fn on_request(&mut self, state: &mut State, replica: NodeKey) {
+        let is_mine = |node: &&Node| node.primary == Some(state.myself()) && state.me().is_primary();
+        let Some(id) = state.node(replica).filter(is_mine).map(|node| node.id) else { return };
+        self.ticket += 1;
+        self.pause = Some(Pause { until: state.now().plus_ms(TIMEOUT_MS), replica, is_confirmed: false });
+        state.tell_executor(MachineMessage::PauseWrites {
+            ticket: self.ticket,
+            for_ms: TIMEOUT_MS * PAUSE_TIMEOUTS,
+        });
+        state.log(LogLevel::Warning, format!("Manual failover requested by replica {id}."));
+    }
+
+    /// Handles the confirmation of the executor that writes have stopped. Returns `None` if that pause is over.
+    pub fn on_paused(&mut self, ticket: u64) -> Option<Effect> {
+        let pause = self.pause.as_mut().filter(|_| ticket == self.ticket)?;
+        pause.is_confirmed = true;
+        Some(Effect::Ping(pause.replica))
+    }
+
+    pub fn is_pausing(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    /// Whether messages say that writes are paused. While slots are granted to other nodes, the replica must not start, because
+    /// it would claim these slots.
+    pub fn shows_pause(&self, state: &State) -> bool {
+        self.pause.is_some_and(|pause| pause.is_confirmed) && !state.slots().has_grants()
+    }
+
+    /// Gives up a manual failover after its timeout. Until then, the primary regularly sends the offset.
+    pub fn cron(&mut self, state: &mut State) -> Option<Effect> {
+        if self.pause?.until < state.now() {
+            state.log(LogLevel::Warning, TIMED_OUT);
+            self.end_pause(state);
+        }
+        self.pause.filter(|pause| pause.is_confirmed).map(|pause| Effect::Ping(pause.replica))
+    }
+
+    pub fn end_pause(&mut self, state: &mut State) {
+        if self.pause.take().is_some() {
+            state.request(Check::Unpause);
+        }
+    }
+
+    /// Ends the manual failover if a removed node has requested it.
+    pub fn forget(&mut self, state: &mut State, key: NodeKey) {
+        if self.pause.is_some_and(|pause| pause.replica == key) {
+            self.end_pause(state);
+        }
+    }
+
+    fn ask(&mut self, state: &State, replica: NodeKey) -> Effect {
+        self.asked = Some((replica, state.now().plus_ms(TIMEOUT_MS)));
+        Effect::Ping(replica)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::fixture::*;
+
+    #[test]
+    fn only_the_last_pause_for_an_own_replica_counts() {
+        let (mut state, mut hand_over) = (state(0), HandOver::default());
+        [3, 3, 4].into_iter().for_each(|replica| hand_over.on_request(&mut state, NodeKey(replica)));
+        assert_eq!(
+            [1, 3, 2].map(|ticket| hand_over.on_paused(ticket)),
+            [None, None, Some(Effect::Ping(NodeKey(3)))]
+        );
+        hand_over.forget(&mut state, NodeKey(3));
+        assert!(!hand_over.is_pausing() && state.take(Check::Unpause));
+    }
+}
