@@ -149,29 +149,22 @@ impl NodesConf {
         }
         let (pairs, _) = words.get(1..).unwrap_or_default().as_chunks::<2>();
         for [name, value] in pairs {
-            if name.eq_ignore_ascii_case(GIVEN_SLOTS) {
+            let is = |known: &str| name.eq_ignore_ascii_case(known);
+            if is(GIVEN_SLOTS) {
                 self.stale_keys = self.parse_slots(&value.split(',').collect::<Vec<_>>())?;
-                continue;
-            }
-            if name.eq_ignore_ascii_case(UNCLAIMED_SLOTS) {
+            } else if is(UNCLAIMED_SLOTS) {
                 self.unclaimed = self.parse_slots(&value.split(',').collect::<Vec<_>>())?;
-                continue;
-            }
-            if name.eq_ignore_ascii_case(VOTED_AGAINST) {
+            } else if is(VOTED_AGAINST) {
                 self.voted_against = parse_votes(value)?;
-                continue;
-            }
-            if name.eq_ignore_ascii_case(CLIENT_ADDRESSES) {
+            } else if is(CLIENT_ADDRESSES) {
                 self.parse_client_addresses(value)?;
-                continue;
-            }
-            let value = value.parse().map_err(|_| "a variable that is not a number")?;
-            if name.eq_ignore_ascii_case("currentEpoch") {
-                self.current_epoch = value;
-            } else if name.eq_ignore_ascii_case(NEVER_IN_STEP) {
-                self.never_synced = value != 0;
-            } else if name.eq_ignore_ascii_case("lastVoteEpoch") {
-                self.last_vote_epoch = value;
+            } else {
+                match value.parse().map_err(|_| "a variable that is not a number")? {
+                    value if is("currentEpoch") => self.current_epoch = value,
+                    value if is(NEVER_IN_STEP) => self.never_synced = value != 0,
+                    value if is("lastVoteEpoch") => self.last_vote_epoch = value,
+                    _ => {}
+                }
             }
         }
         Ok(())

@@ -208,12 +208,11 @@ impl Export {
             ExportInput::SnapshotBegan if self.state == ExportState::WaitingToSnapshot => {
                 self.state = Snapshotting;
             }
-            ExportInput::SnapshotBegan => {}
             ExportInput::SnapshotSent if self.state == Snapshotting => {
                 self.state = Streaming;
                 outputs.push(ExportOutput::Send(LinkMessage::SnapshotEof));
             }
-            ExportInput::SnapshotSent => {}
+            ExportInput::SnapshotBegan | ExportInput::SnapshotSent => {}
             ExportInput::SnapshotFailed(reason) => {
                 if matches!(self.state, ExportState::WaitingToSnapshot | Snapshotting) {
                     self.fail(format!("Failed to perform snapshot: {reason}"), outputs);
@@ -222,20 +221,13 @@ impl Export {
             ExportInput::Waiting(bytes) => self.pause_if_due(now, bytes, outputs),
             ExportInput::View { slots_of, epoch, is_target_gone, is_primary } => {
                 (self.epoch, self.is_target_gone) = (epoch, is_target_gone);
-                self.viewed(slots_of, is_target_gone, is_primary, outputs);
+                self.viewed(slots_of, is_primary, outputs);
             }
             ExportInput::GrantMade { config_epoch } => self.grant(config_epoch, outputs),
             ExportInput::NotGranted(reason) => self.fail(reason, outputs),
-            ExportInput::Cancel => {
-                if !matches!(self.state, Granted { .. }) {
-                    self.end(Outcome::Cancelled, String::new(), outputs);
-                }
-            }
-            ExportInput::Abort(reason) => {
-                if !matches!(self.state, Granted { .. }) {
-                    self.fail(reason.to_owned(), outputs);
-                }
-            }
+            ExportInput::Cancel | ExportInput::Abort(_) if matches!(self.state, Granted { .. }) => {}
+            ExportInput::Cancel => self.end(Outcome::Cancelled, String::new(), outputs),
+            ExportInput::Abort(reason) => self.fail(reason.to_owned(), outputs),
         }
     }
 
@@ -322,23 +314,14 @@ impl Export {
             (ExportState::Establishing, Err(text)) => {
                 self.fail(format!("Received error during handshake to target: {text}"), outputs);
             }
-            (ExportState::Granted { .. }, Ok(word)) => match word.as_str() {
-                // The target owns the slots. The cluster bus will inform this node.
-                "success" => {
-                    outputs.push(ExportOutput::Close);
-                    self.ask_later(now);
-                }
-                // The target cannot take the slots any more.
-                "failed" | "unknown" => self.fail(LINK_LOST.to_owned(), outputs),
-                // This is the reply to AUTH.
-                "OK" => {}
-                _ => {
-                    outputs.push(ExportOutput::Close);
-                    self.ask_later(now);
-                }
-            },
-            // The target is loading or needs a password. It will answer later.
-            (ExportState::Granted { .. }, Err(_)) => {
+            // The target cannot take the slots any more.
+            (ExportState::Granted { .. }, Ok(word)) if word == "failed" || word == "unknown" => {
+                self.fail(LINK_LOST.to_owned(), outputs);
+            }
+            // This is the reply to AUTH.
+            (ExportState::Granted { .. }, Ok(word)) if word == "OK" => {}
+            // After "success" the cluster bus will inform this node. A target that is loading or needs a password answers later.
+            (ExportState::Granted { .. }, _) => {
                 outputs.push(ExportOutput::Close);
                 self.ask_later(now);
             }
@@ -386,13 +369,7 @@ impl Export {
         }
     }
 
-    fn viewed(
-        &mut self,
-        slots_of: SlotsOf,
-        is_target_gone: bool,
-        is_primary: bool,
-        outputs: &mut Vec<ExportOutput>,
-    ) {
+    fn viewed(&mut self, slots_of: SlotsOf, is_primary: bool, outputs: &mut Vec<ExportOutput>) {
         let granted = match self.state {
             ExportState::Granted { epoch_max, .. } => Some(epoch_max),
             _ => None,
@@ -407,7 +384,7 @@ impl Export {
                 self.fail("Slots are no longer owned by myself".to_owned(), outputs);
             }
             SlotsOf::Mine | SlotsOf::Partly => {
-                if let Some(epoch_max) = granted.filter(|_| is_target_gone) {
+                if let Some(epoch_max) = granted.filter(|_| self.is_target_gone) {
                     outputs.push(ExportOutput::Revoke { epoch_max });
                     self.fail(
                         "The target node failed when it was about to take the slots".to_owned(),

@@ -202,20 +202,14 @@ impl Import {
             (FailoverGranted, ImportInput::Claimed(Ok(()))) => {
                 self.end(Outcome::Success, String::new(), outputs);
             }
-            (FailoverGranted, ImportInput::Claimed(Err(reason))) => {
-                outputs.push(ImportOutput::Send(LinkMessage::GaveUp));
-                self.fail(reason, outputs);
-            }
+            (FailoverGranted, ImportInput::Claimed(Err(reason))) => self.give_up(reason, outputs),
             (_, ImportInput::Claimed(_)) => {}
             (FailoverGranted, ImportInput::EpochIsOld { epoch_max }) => {
                 self.agree_again(now, 0, epoch_max, outputs);
             }
             (_, ImportInput::EpochIsOld { .. }) => {}
             (_, ImportInput::LinkLost) => self.fail(LINK_LOST.to_owned(), outputs),
-            (_, ImportInput::Abort(reason)) => {
-                outputs.push(ImportOutput::Send(LinkMessage::GaveUp));
-                self.fail(reason, outputs);
-            }
+            (_, ImportInput::Abort(reason)) => self.give_up(reason, outputs),
             (_, ImportInput::Demoted) => {
                 self.state = OccurringOnPrimary;
                 self.granted = None;
@@ -230,8 +224,7 @@ impl Import {
         if self.waits_for_replicas_until().is_some_and(|until| until <= now) {
             // The import must fail. If one of these replicas were elected later, it would lose writes that the source has
             // already confirmed to clients.
-            outputs.push(ImportOutput::Send(LinkMessage::GaveUp));
-            return self.fail(REPLICAS_LAG.to_owned(), outputs);
+            return self.give_up(REPLICAS_LAG.to_owned(), outputs);
         }
         match self.state {
             ImportState::Ended(_) | ImportState::CleaningUp(_) | ImportState::OccurringOnPrimary => return,
@@ -240,8 +233,7 @@ impl Import {
             _ => {}
         }
         if self.agree_by.is_some_and(|at| at <= now) {
-            outputs.push(ImportOutput::Send(LinkMessage::GaveUp));
-            return self.fail("A majority of the primaries cannot be reached".to_owned(), outputs);
+            return self.give_up("A majority of the primaries cannot be reached".to_owned(), outputs);
         }
         if self.state == ImportState::FailoverGranted {
             return;
@@ -302,17 +294,13 @@ impl Import {
                 match self.epoch.filter(|epoch| *epoch > above) {
                     Some(epoch) => outputs.push(ImportOutput::Claim { epoch, epoch_max }),
                     None if above >= epoch_max => {
-                        outputs.push(ImportOutput::Send(LinkMessage::GaveUp));
-                        self.fail("The epochs of source and target do not fit".to_owned(), outputs);
+                        self.give_up("The epochs of source and target do not fit".to_owned(), outputs);
                     }
                     // The source has reached a greater epoch since. A claim of the source that is still on its way would win.
                     None => self.agree_again(now, above, epoch_max, outputs),
                 }
             }
-            _ => {
-                outputs.push(ImportOutput::Send(LinkMessage::GaveUp));
-                self.fail("Unexpected state machine transition".to_owned(), outputs);
-            }
+            _ => self.give_up("Unexpected state machine transition".to_owned(), outputs),
         }
     }
 
@@ -340,6 +328,12 @@ impl Import {
             }
             _ => {}
         }
+    }
+
+    /// Fails, and tells the source.
+    fn give_up(&mut self, reason: String, outputs: &mut Vec<ImportOutput>) {
+        outputs.push(ImportOutput::Send(LinkMessage::GaveUp));
+        self.fail(reason, outputs);
     }
 
     fn fail(&mut self, reason: String, outputs: &mut Vec<ImportOutput>) {

@@ -27,9 +27,10 @@ fn export(inputs: &[ExportInput]) -> (Export, Vec<ExportOutput>) {
     (export, outputs)
 }
 
-fn way_to(state: &str) -> Vec<ExportInput> {
+/// Each state of an export, with the input that leads to it.
+fn way() -> [(&'static str, ExportInput); 10] {
     let ok = || ExportInput::Reply(Ok("OK".to_owned()));
-    let way = [
+    [
         ("connecting", view(SlotsOf::Mine)),
         ("reading-auth-response", ExportInput::Connected { sends_auth: true }),
         ("reading-establish-response", ok()),
@@ -40,22 +41,23 @@ fn way_to(state: &str) -> Vec<ExportInput> {
         ("failover-paused", ExportInput::Waiting(PAUSE_AT_MOST_BYTES)),
         ("failover-granted", ExportInput::Message(LinkMessage::RequestFailover)),
         ("success", view(SlotsOf::Target)),
-    ];
-    let end = way.iter().position(|(name, _)| *name == state).unwrap();
-    way[..=end].iter().map(|(_, input)| input.clone()).collect()
+    ]
 }
 
-const STATES: [&str; 9] = [
-    "connecting",
-    "reading-auth-response",
-    "reading-establish-response",
-    "waiting-to-snapshot",
-    "snapshotting",
-    "replicating",
-    "waiting-to-pause",
-    "failover-paused",
-    "failover-granted",
-];
+fn way_to(state: &str) -> Vec<ExportInput> {
+    let end = way().iter().position(|(name, _)| *name == state).unwrap();
+    way()[..=end].iter().map(|(_, input)| input.clone()).collect()
+}
+
+/// Like [`export`], with the inputs that lead to `state` and then `more`.
+fn after(state: &str, more: &[ExportInput]) -> (Export, Vec<ExportOutput>) {
+    export(&[&way_to(state), more].concat())
+}
+
+/// The states before the end.
+fn states() -> impl Iterator<Item = &'static str> {
+    way().into_iter().map(|(name, _)| name).filter(|&name| name != "success")
+}
 
 #[test]
 fn an_export_passes_through_all_states() {
@@ -80,16 +82,14 @@ fn an_export_passes_through_all_states() {
 
 #[test]
 fn too_many_unsent_bytes_delay_the_pause() {
-    let (mut export, _) = export(&way_to("waiting-to-pause"));
-    let mut outputs = Vec::new();
-    export.handle(at(1), ExportInput::Waiting(PAUSE_AT_MOST_BYTES + 1), &mut outputs);
+    let (export, outputs) = after("waiting-to-pause", &[ExportInput::Waiting(PAUSE_AT_MOST_BYTES + 1)]);
     assert_eq!((export.state_word(), outputs.len()), ("waiting-to-pause", 0));
 }
 
 /// Before the grant, a lost link, a cancellation or the loss of the slots ends a job at once. Clients can continue.
 #[test]
 fn an_export_ends_at_once_before_the_grant() {
-    for state in STATES.iter().filter(|state| **state != "failover-granted") {
+    for state in states().filter(|state| *state != "failover-granted") {
         for (input, outcome) in [
             (ExportInput::LinkLost, Outcome::Failed),
             (ExportInput::Cancel, Outcome::Cancelled),
@@ -97,14 +97,12 @@ fn an_export_ends_at_once_before_the_grant() {
             (view(SlotsOf::Others), Outcome::Failed),
             (ExportInput::Message(LinkMessage::GaveUp), Outcome::Failed),
         ] {
-            let mut way = way_to(state);
-            way.push(input.clone());
-            let (export, outputs) = export(&way);
+            let (export, outputs) = after(state, std::slice::from_ref(&input));
             assert_eq!(export.state(), ExportState::Ended(outcome), "{state} {input:?}");
             let has = |wanted: &ExportOutput| outputs.contains(wanted);
             assert!(has(&ExportOutput::Close));
-            assert_eq!(has(&ExportOutput::Release), *state == "failover-paused", "{state}");
-            let has_child = matches!(*state, "snapshotting" | "waiting-to-snapshot");
+            assert_eq!(has(&ExportOutput::Release), state == "failover-paused", "{state}");
+            let has_child = matches!(state, "snapshotting" | "waiting-to-snapshot");
             assert_eq!(has(&ExportOutput::CancelSnapshot), has_child, "{state}");
         }
     }
@@ -112,10 +110,10 @@ fn an_export_ends_at_once_before_the_grant() {
 
 #[test]
 fn a_silent_target_is_given_up_and_a_pause_ends() {
-    for state in STATES.iter().filter(|state| !matches!(**state, "snapshotting" | "failover-granted")) {
+    for state in states().filter(|state| !matches!(*state, "snapshotting" | "failover-granted")) {
         let (mut export, _) = export(&way_to(state));
         let mut outputs = Vec::new();
-        let timeout_ms = if *state == "failover-paused" { PAUSE_MAX_MS } else { TIMEOUT_MS };
+        let timeout_ms = if state == "failover-paused" { PAUSE_MAX_MS } else { TIMEOUT_MS };
         export.tick(at(timeout_ms), &mut outputs);
         assert!(!export.has_ended(), "{state}");
         export.tick(at(timeout_ms + 2), &mut outputs);
@@ -126,8 +124,7 @@ fn a_silent_target_is_given_up_and_a_pause_ends() {
 /// After the grant, the source serves none of the slots until it knows what the target has done.
 #[test]
 fn a_grant_lasts_until_its_result_is_known() {
-    let granted = way_to("failover-granted");
-    let run = |more: &[ExportInput]| export(&[granted.as_slice(), more].concat());
+    let run = |more: &[ExportInput]| after("failover-granted", more);
     for input in [
         ExportInput::LinkLost,
         ExportInput::Cancel,
@@ -173,13 +170,19 @@ fn a_grant_lasts_until_its_result_is_known() {
     }
 }
 
+/// Gives an import one input. Returns the outputs.
+fn give(import: &mut Import, ms: u64, input: ImportInput) -> Vec<ImportOutput> {
+    let mut outputs = Vec::new();
+    import.handle(at(ms), input, &mut outputs);
+    outputs
+}
+
 /// Creates an import and gives it these messages. Its replicas have the snapshot as soon as it does.
 fn import(messages: &[LinkMessage]) -> (Import, Vec<ImportOutput>) {
     let mut import = Import::new(at(0), TIMEOUT_MS);
     let mut outputs = Vec::new();
     for message in messages {
-        outputs.clear();
-        import.handle(at(1), ImportInput::Message(*message), &mut outputs);
+        outputs = give(&mut import, 1, ImportInput::Message(*message));
         if *message == LinkMessage::SnapshotEof {
             assert_eq!(std::mem::take(&mut outputs), [ImportOutput::WaitForReplicas]);
             import.handle(at(1), ImportInput::ReplicasInStep, &mut outputs);
@@ -193,11 +196,7 @@ fn an_import_passes_through_all_states() {
     use ImportOutput::{AgreeOnEpoch, Claim, Close, Ended, Send, WaitForReplicas};
     let (mut import, outputs) = import(&[LinkMessage::Ack, LinkMessage::SnapshotEof]);
     assert_eq!((import.state_word(), outputs), ("waiting-for-paused", vec![AgreeOnEpoch { above: 0 }]));
-    let mut take = |input| {
-        let mut outputs = Vec::new();
-        import.handle(at(2), input, &mut outputs);
-        outputs
-    };
+    let mut take = |input| give(&mut import, 2, input);
     assert_eq!(take(ImportInput::EpochAgreed(8)), [Send(LinkMessage::RequestPause)]);
     assert_eq!(take(ImportInput::Message(LinkMessage::Paused)), [WaitForReplicas]);
     assert_eq!(take(ImportInput::ReplicasInStep), [Send(LinkMessage::RequestFailover)]);
@@ -223,9 +222,7 @@ fn slots_that_moved_to_a_third_node_do_not_end_a_grant() {
         ("failover-granted", SlotsOf::Target, "success"),
         ("failover-paused", SlotsOf::Partly, "failed"),
     ] {
-        let (mut export, _) = export(&way_to(state));
-        let mut outputs = Vec::new();
-        export.handle(at(1), view(slots_of), &mut outputs);
+        let (export, _) = after(state, &[view(slots_of)]);
         assert_eq!(export.state_word(), expected, "{slots_of:?} in {state}");
     }
 }
@@ -255,31 +252,29 @@ fn an_epoch_that_is_too_small_is_not_used_for_a_claim() {
             ImportInput::ReplicasInStep,
             ImportInput::Message(granted),
         ] {
-            outputs.clear();
-            import.handle(at(2), input, &mut outputs);
+            outputs = give(&mut import, 2, input);
         }
         (import, outputs)
     };
     assert_eq!(granted_at(7).1, [ImportOutput::Claim { epoch: 8, epoch_max: 70 }]);
-    let (mut import, mut outputs) = granted_at(8);
+    let (mut import, outputs) = granted_at(8);
     assert_eq!(outputs, [ImportOutput::AgreeOnEpoch { above: 8 }]);
-    outputs.clear();
     // The source does not serve the slots meanwhile, and asks for the result.
-    import.handle(at(3), ImportInput::LinkLost, &mut outputs);
-    assert_eq!((outputs.as_slice(), import.status_word()), (&[][..], "in-progress"));
-    import.handle(at(3), ImportInput::EpochAgreed(11), &mut outputs);
+    assert_eq!((give(&mut import, 3, ImportInput::LinkLost), import.status_word()), (vec![], "in-progress"));
+    let outputs = give(&mut import, 3, ImportInput::EpochAgreed(11));
     assert_eq!(outputs, [ImportOutput::Claim { epoch: 11, epoch_max: 70 }]);
     // Without a majority the target gives up, and cannot take the slots any more.
     let (mut import, _) = granted_at(8);
-    outputs.clear();
+    let mut outputs = Vec::new();
     import.tick(at(2 + AGREEMENT_MAX_MS), &mut outputs);
     assert_eq!(
         outputs,
         [ImportOutput::Send(LinkMessage::GaveUp), ImportOutput::Close, ImportOutput::CleanUp]
     );
-    outputs.clear();
-    import.handle(at(20_000), ImportInput::EpochAgreed(11), &mut outputs);
-    assert_eq!((outputs.as_slice(), import.status_word()), (&[][..], "failed"));
+    assert_eq!(
+        (give(&mut import, 20_000, ImportInput::EpochAgreed(11)), import.status_word()),
+        (vec![], "failed")
+    );
     assert_eq!(granted_at(70).0.status_word(), "failed");
 }
 
@@ -310,11 +305,9 @@ fn a_claim_with_an_old_epoch_is_repeated() {
 #[test]
 fn nothing_is_granted_to_a_target_that_has_failed() {
     for (is_target_gone, expected) in [(false, "failover-granted"), (true, "failed")] {
-        let (mut export, _) = export(&way_to("failover-paused"));
-        let mut outputs = Vec::new();
         let view = ExportInput::View { slots_of: SlotsOf::Mine, epoch: 7, is_target_gone, is_primary: true };
-        export.handle(at(1), view, &mut outputs);
-        export.handle(at(1), ExportInput::Message(LinkMessage::RequestFailover), &mut outputs);
+        let (export, _) =
+            after("failover-paused", &[view, ExportInput::Message(LinkMessage::RequestFailover)]);
         assert_eq!(export.state_word(), expected);
     }
 }
@@ -346,9 +339,10 @@ fn waiting_for_slow_replicas_has_a_time_limit() {
         import.tick(at(1 + wait_ms), &mut outputs);
         let gave_up = ImportOutput::Send(LinkMessage::GaveUp);
         assert_eq!(outputs, [gave_up, ImportOutput::Close, ImportOutput::CleanUp]);
-        outputs.clear();
-        import.handle(at(2 + wait_ms), ImportInput::ReplicasInStep, &mut outputs);
-        assert_eq!((outputs.as_slice(), import.status_word()), (&[][..], "failed"));
+        assert_eq!(
+            (give(&mut import, 2 + wait_ms, ImportInput::ReplicasInStep), import.status_word()),
+            (vec![], "failed")
+        );
     }
 }
 
@@ -364,14 +358,11 @@ fn an_import_that_fails_cleans_up() {
             ImportInput::Message(LinkMessage::RequestPause),
         ] {
             let (mut import, _) = import(&way[..length]);
-            let mut outputs = Vec::new();
-            import.handle(at(2), input.clone(), &mut outputs);
+            let outputs = give(&mut import, 2, input.clone());
             assert!(outputs.contains(&ImportOutput::CleanUp), "{input:?} after {length}");
             assert_eq!(import.status_word(), "failed");
-            outputs.clear();
-            import.handle(at(3), ImportInput::Message(granted), &mut outputs);
-            assert_eq!(outputs, []);
-            import.handle(at(3), ImportInput::CleanedUp, &mut outputs);
+            assert_eq!(give(&mut import, 3, ImportInput::Message(granted)), []);
+            let outputs = give(&mut import, 3, ImportInput::CleanedUp);
             assert!(matches!(outputs.last(), Some(ImportOutput::Ended(Outcome::Failed, _))));
         }
     }

@@ -39,28 +39,17 @@ pub fn node_line(line: &NodeLine<'_>) -> String {
     }
     let primary = line.primary.as_ref().map_or("-", NodeId::as_str);
     let state = if line.connected { "connected" } else { "disconnected" };
-    let _ = write!(
-        text,
-        " {} {} {} {} {} {}",
-        line.flags.text(),
-        primary,
-        line.ping_sent_ms,
-        line.pong_received_ms,
-        line.config_epoch,
-        state
-    );
+    let NodeLine { flags, ping_sent_ms, pong_received_ms, config_epoch, .. } = line;
+    let _ =
+        write!(text, " {} {primary} {ping_sent_ms} {pong_received_ms} {config_epoch} {state}", flags.text());
     if !line.slots.is_empty() {
         let _ = write!(text, " {}", line.slots);
     }
     let mut open: Vec<(u16, &str, NodeId)> =
         line.migrating.iter().map(|&(slot, node)| (slot, "->-", node)).collect();
     let is_migrating = |slot: u16| line.migrating.iter().any(|&(other, _)| other == slot);
-    open.extend(
-        line.importing
-            .iter()
-            .filter(|&&(slot, _)| !is_migrating(slot))
-            .map(|&(slot, node)| (slot, "-<-", node)),
-    );
+    let importing = line.importing.iter().filter(|&&(slot, _)| !is_migrating(slot));
+    open.extend(importing.map(|&(slot, node)| (slot, "-<-", node)));
     open.sort_by_key(|&(slot, ..)| slot);
     for (slot, arrow, node) in open {
         let _ = write!(text, " [{slot}{arrow}{node}]");
@@ -107,12 +96,7 @@ impl NodeFacts {
 
 impl ClusterView {
     pub fn nodes_text(&self, network: ClientNetwork) -> String {
-        let mut text = String::new();
-        for node in &self.nodes {
-            text.push_str(&self.node_text(node, network));
-            text.push('\n');
-        }
-        text
+        self.nodes.iter().map(|node| self.node_text(node, network) + "\n").collect()
     }
 
     /// Returns one line of CLUSTER NODES without its line end. CLUSTER REPLICAS uses the same lines.
@@ -211,13 +195,11 @@ impl ClusterView {
         let is_replaced = |node: &&NodeFacts| replaced.iter().any(|(_, old)| old.key == node.key);
         let shard = |primary: &'_ NodeFacts| {
             let old = replaced.iter().filter(|(new, _)| *new == primary.key).map(|(_, old)| old.key);
-            let keys: Vec<NodeKey> = std::iter::once(primary.key)
-                .chain(self.replicas_of(primary.key).map(|replica| replica.key))
-                .chain(old)
-                .collect();
+            let replicas = self.replicas_of(primary.key).map(|replica| replica.key);
+            let keys = std::iter::once(primary.key).chain(replicas).chain(old);
             ShardInfo {
                 slots: primary.slots.ranges(),
-                nodes: keys.into_iter().filter_map(|key| self.node(key)).collect(),
+                nodes: keys.filter_map(|key| self.node(key)).collect(),
             }
         };
         primaries().filter(|node| !is_replaced(node)).map(shard).collect()

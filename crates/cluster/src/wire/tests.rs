@@ -34,6 +34,15 @@ fn message(body: Body) -> Message {
     }
 }
 
+fn ping(extensions: Extensions) -> Message {
+    message(Body::Ping(Gossip { entries: Vec::new(), extensions }))
+}
+
+fn client() -> Option<Arc<ClientAddress>> {
+    let (ipv4, ipv6) = (Some("192.0.2.7".into()), Some("2001:db8::7".into()));
+    ClientAddress { ipv4, ipv6, port: 6407, tls_port: 6507 }.if_any()
+}
+
 fn bodies() -> Vec<Body> {
     let entry = |byte| GossipEntry {
         node: name(byte),
@@ -55,18 +64,9 @@ fn bodies() -> Vec<Body> {
         hostname: Some("host.example".into()),
         human_name: Some("blue".into()),
         forgotten: vec![(name(b'f'), 60)],
-        client: ClientAddress {
-            ipv4: Some("192.0.2.7".into()),
-            ipv6: Some("2001:db8::7".into()),
-            port: 6407,
-            tls_port: 6507,
-        }
-        .if_any(),
-        replica_priority: None,
-        take_over: false,
-        copy: None,
-        claims: Vec::new(),
+        client: client(),
         shard_id: Some(name(b'e')),
+        ..Extensions::default()
     };
     let publication = Publication { channel: b"news"[..].into(), message: b"\0\xff"[..].into() };
     vec![
@@ -101,12 +101,14 @@ fn every_type_survives_a_round_trip() {
 }
 
 #[test]
-fn a_primary_asks_to_be_replaced() {
-    let extensions = Extensions { take_over: true, ..Extensions::default() };
-    let message = message(Body::Ping(Gossip { entries: Vec::new(), extensions }));
-    let bytes = encode(&message);
-    assert_eq!(bytes[HEADER_LENGTH..], [0, 0, 0, 8, 0x53, 0x01, 0, 0]);
-    assert_eq!(decode(&bytes), Ok(Some(message)));
+fn a_primary_asks_to_be_replaced_and_a_replica_reports_its_copy() {
+    let take_over = ping(Extensions { take_over: true, ..Extensions::default() });
+    let copy = ping(Extensions { copy: Some(crate::messages::ReplicaCopy::Live), ..Extensions::default() });
+    assert_eq!(encode(&take_over)[HEADER_LENGTH..], [0, 0, 0, 8, 0x53, 0x01, 0, 0]);
+    assert_eq!(encode(&copy)[HEADER_LENGTH..], [0, 0, 0, 16, 0x53, 0x05, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0]);
+    for message in [take_over, copy] {
+        assert_eq!(decode(&encode(&message)), Ok(Some(message)));
+    }
 }
 
 #[test]
@@ -179,17 +181,11 @@ fn extensions_of_redis_8_and_valkey_9() {
         ..Extensions::default()
     };
     assert_eq!(decoded_extensions(4, OF_REDIS_8), of_redis);
-    let client = ClientAddress {
-        ipv4: Some("192.0.2.7".into()),
-        ipv6: Some("2001:db8::7".into()),
-        port: 6407,
-        tls_port: 6507,
-    };
     let of_valkey = Extensions {
         hostname: Some("h9.example".into()),
         human_name: Some("blue".into()),
         shard_id: NodeId::parse(b"c4bbfc8c6a0e16cbce2b3d58db1e9307e99ed3c0"),
-        client: client.if_any(),
+        client: client(),
         ..Extensions::default()
     };
     assert_eq!(decoded_extensions(8, OF_VALKEY_9), of_valkey);
@@ -222,16 +218,7 @@ fn any_split_gives_the_same_messages() {
     let messages: Vec<Message> = bodies().into_iter().map(message).collect();
     let stream: Vec<u8> = messages.iter().flat_map(encode).collect();
     for step in [1, 7, 8, 9, 2255, 2256, 5000, stream.len()] {
-        let mut decoder = Decoder::new();
-        let mut received = Vec::new();
-        for chunk in stream.chunks(step) {
-            decoder.push(chunk);
-            while let Some(message) = decoder.next_message().unwrap() {
-                received.push(message);
-            }
-        }
-        assert_eq!(received, messages, "in steps of {step}");
-        assert_eq!(decoder.pending(), 0);
+        assert_eq!(decoded(&stream, step).as_ref(), Ok(&messages), "in steps of {step}");
     }
 }
 
@@ -251,11 +238,7 @@ fn shorter_and_longer_contents_are_refused() {
 
 #[test]
 fn refuses_invalid_messages() {
-    let first_error = |bytes: &[u8]| {
-        let mut decoder = Decoder::new();
-        decoder.push(bytes);
-        decoder.next_message().unwrap_err()
-    };
+    let first_error = |bytes: &[u8]| decoded(bytes, bytes.len()).unwrap_err();
     assert_eq!(first_error(b"GET / HTTP/1.1\r\n"), WireError::Signature);
     assert_eq!(first_error(b"RX"), WireError::Signature);
     assert_eq!(first_error(b"RCmb\0\0\0\x10"), WireError::Length);
@@ -277,11 +260,8 @@ fn other_versions_and_types_are_skipped() {
     newer[9] = 2;
     let mut unknown = encode(&message(Body::AuthAck));
     unknown[13] = 99;
-    let mut decoder = Decoder::new();
-    decoder.push(&newer);
-    decoder.push(&unknown);
-    decoder.push(&encode(&message(Body::AuthRequest)));
-    assert_eq!(decoder.next_message(), Ok(Some(message(Body::AuthRequest))));
+    let stream = [newer, unknown, encode(&message(Body::AuthRequest))].concat();
+    assert_eq!(decoded(&stream, stream.len()), Ok(vec![message(Body::AuthRequest)]));
 }
 
 #[test]
@@ -315,6 +295,7 @@ fn decoded(bytes: &[u8], piece: usize) -> Result<Vec<Message>, WireError> {
             messages.push(message);
         }
     }
+    assert_eq!(decoder.pending(), 0);
     Ok(messages)
 }
 
@@ -422,13 +403,4 @@ fn only_peers_of_a_later_version_take_light_messages() {
         decoder.next_message().unwrap();
         assert_eq!(decoder.peer_takes_light(), expected, "{version}");
     }
-}
-
-#[test]
-fn a_replica_reports_its_copy() {
-    let extensions = Extensions { copy: Some(crate::messages::ReplicaCopy::Live), ..Extensions::default() };
-    let message = message(Body::Ping(Gossip { entries: Vec::new(), extensions }));
-    let bytes = encode(&message);
-    assert_eq!(bytes[HEADER_LENGTH..], [0, 0, 0, 16, 0x53, 0x05, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0]);
-    assert_eq!(decode(&bytes), Ok(Some(message)));
 }
