@@ -18,7 +18,6 @@ pub mod client;
 pub mod cluster;
 pub mod disk;
 pub mod faults;
-pub mod linearizability;
 pub mod load;
 pub mod network;
 pub mod proxy;

@@ -2,8 +2,8 @@
 
 use crate::Outcome;
 use crate::client::{Answer, Client, ProxyClient, Written};
-use crate::linearizability::{self, Action, Before, Operation};
 use shoal_client::wait_for;
+use shoal_linearizability::{self as linearizability, Action, Before, Operation};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 use shoal_state_machine::Rng;

@@ -21,7 +21,7 @@ const fn shell(name: &'static str, may_use: &'static [&'static str]) -> Layer {
 }
 
 /// The crates for tools that run the server as a process. They link none of its own crates.
-const TOOLS: &[&str] = &["state-machine", "protocol", "client", "tls", "harness"];
+const TOOLS: &[&str] = &["state-machine", "protocol", "client", "tls", "harness", "linearizability"];
 
 /// All crates of this project. A new crate needs a line here.
 const LAYERS: &[Layer] = &[
@@ -93,6 +93,7 @@ const LAYERS: &[Layer] = &[
             "proxy",
             "node",
             "simulator",
+            "linearizability",
             "tls",
         ],
     ),
@@ -116,6 +117,7 @@ const LAYERS: &[Layer] = &[
             "upstream",
             "proxy",
             "node",
+            "linearizability",
         ],
     ),
     shell(
@@ -146,6 +148,7 @@ const LAYERS: &[Layer] = &[
     ),
     shell("client", &["protocol", "tls"]),
     shell("harness", TOOLS),
+    shell("linearizability", &[]),
     shell("bench", TOOLS),
     shell("chaos", TOOLS),
     shell("conformance", TOOLS),
