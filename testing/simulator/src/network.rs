@@ -1,5 +1,6 @@
 //! Connections between nodes, and the messages on them.
 
+use crate::link::{Partitions, Quality};
 use crate::scenario::FaultRates;
 use shoal_cluster::LinkId;
 use shoal_state_machine::Rng;
@@ -12,34 +13,13 @@ pub(crate) struct End {
     pub link: LinkId,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Quality {
-    pub loss_ppm: u64,
-    pub duplicates_ppm: u64,
-    pub refused_ppm: u64,
-    pub min_delay_us: u64,
-    pub max_delay_us: u64,
-    pub reorder: bool,
-}
-
-impl Quality {
-    pub(crate) fn of(rates: &FaultRates) -> Self {
-        Self {
-            loss_ppm: rates.loss_ppm,
-            duplicates_ppm: rates.duplicates_ppm,
-            reorder: rates.reorder,
-            ..Self::good()
-        }
-    }
-
-    pub(crate) fn good() -> Self {
-        Self {
-            loss_ppm: 0,
-            duplicates_ppm: 0,
-            refused_ppm: 0,
-            min_delay_us: 50,
-            max_delay_us: 3000,
-            reorder: false,
+impl FaultRates {
+    pub(crate) fn quality(&self) -> Quality {
+        Quality {
+            loss_ppm: self.loss_ppm,
+            duplicates_ppm: self.duplicates_ppm,
+            reorder: self.reorder,
+            ..Quality::good()
         }
     }
 }
@@ -47,24 +27,23 @@ impl Quality {
 #[derive(Debug)]
 pub(crate) struct Network {
     pub quality: Quality,
-    /// Directions in which all messages are lost, with the number of partitions that cause this.
-    blocked: BTreeMap<(usize, usize), u32>,
+    /// Directions in which all messages are lost. An event ends them, not the time.
+    partitions: Partitions,
     /// The connections of each node. The value is the other end, and the arrival time of the last message to it.
     peers: Vec<BTreeMap<LinkId, (End, u64)>>,
 }
 
 impl Network {
     pub(crate) fn new() -> Self {
-        Self { quality: Quality::good(), blocked: BTreeMap::new(), peers: Vec::new() }
+        Self { quality: Quality::good(), partitions: Partitions::default(), peers: Vec::new() }
     }
 
     pub(crate) fn delay_us(&self, rng: &mut Rng) -> u64 {
-        let Quality { min_delay_us, max_delay_us, .. } = self.quality;
-        min_delay_us + rng.below(max_delay_us - min_delay_us + 1)
+        self.quality.delay_us(rng)
     }
 
     pub(crate) fn is_blocked(&self, from: usize, to: usize) -> bool {
-        self.blocked.contains_key(&(from, to))
+        self.partitions.is_blocked(from, to, 0)
     }
 
     /// Starts or ends a partition between a group and other nodes.
@@ -86,15 +65,15 @@ impl Network {
     }
 
     fn block(&mut self, from: usize, to: usize, begins: bool) {
-        let count = self.blocked.entry((from, to)).or_default();
-        *count = if begins { *count + 1 } else { count.saturating_sub(1) };
-        if *count == 0 {
-            self.blocked.remove(&(from, to));
+        if begins {
+            self.partitions.block(from, to, u64::MAX);
+        } else {
+            self.partitions.unblock(from, to);
         }
     }
 
     pub(crate) fn heal(&mut self) {
-        self.blocked.clear();
+        self.partitions.heal();
         self.quality = Quality::good();
     }
 
@@ -119,7 +98,8 @@ impl Network {
             return Vec::new();
         };
         let peer_end = *peer;
-        if self.blocked.contains_key(&(from, peer_end.node)) || rng.chance(quality.loss_ppm, 1_000_000) {
+        if self.partitions.is_blocked(from, peer_end.node, now_us) || rng.chance(quality.loss_ppm, 1_000_000)
+        {
             return Vec::new();
         }
         let copies = if rng.chance(quality.duplicates_ppm, 1_000_000) { 2 } else { 1 };

@@ -9,44 +9,35 @@ fn script(scenario: &mut Scenario, faults: impl IntoIterator<Item = (u64, Fault)
 }
 
 fn passes(seed: u64, scenario: &Scenario) -> Report {
-    run(seed, scenario).unwrap_or_else(|failure| panic!("{failure}"))
+    run(seed, scenario, false).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
 #[test]
 fn two_hundred_seeds() {
-    let report = simulate_range(0..200, Options::default());
-    for failure in &report.failures {
-        println!("{failure}");
-    }
-    println!("{:?}", report.total);
-    assert!(report.failures.is_empty());
-    assert_eq!(report.passed, 200);
-    let total = &report.total;
-    assert!(total.promotions > 100 && total.votes > 300 && total.crashes > 300, "the faults are too mild");
+    let total = Simulation::Model.passes(0..200, Options::default());
+    assert!(
+        total["promotions"] > 100 && total["votes"] > 300 && total["crashes"] > 300,
+        "the faults are too mild"
+    );
 }
 
 /// Clusters of twelve nodes have migrations and all faults during the whole run. Some of the seeds have found bugs.
 #[test]
 fn slots_move_under_faults() {
-    let options = Options { nodes: Some(12), is_moving: true, ..Options::default() };
+    let options = Options { nodes: Some(12), ..Options::default() };
     for seeds in [0..20, 89..90, 200..201, 227..228, 285..286, 803..804] {
-        let (runs, report) = (seeds.end - seeds.start, simulate_range(seeds, options));
-        assert!(report.failures.is_empty(), "{}", report.failures[0]);
-        let total = &report.total;
-        assert!(total.migrations.1 >= 3 * runs && total.safe_writes > 50 * runs, "{total:?}");
+        let (runs, total) = (seeds.end - seeds.start, Simulation::Moving.passes(seeds, options));
+        assert!(total["migrations done"] >= 3 * runs && total["safe writes"] > 50 * runs, "{total}");
     }
     // These seeds choose the number of nodes.
-    for seed in [0, 24, 28, 36, 86, 113, 115, 120, 179, 1255, 1356, 1671] {
-        let scenario = Scenario::moving(seed, None);
-        passes(seed, &scenario);
-    }
+    let seeds = [0, 24, 28, 36, 86, 113, 115, 120, 179, 1255, 1356, 1671];
+    Simulation::Moving.passes(seeds.into_iter(), Options::default());
 }
 
 #[test]
 fn containers_are_replaced_under_faults() {
-    let promotions: u64 =
-        (0..40).chain([84, 264]).map(|seed| passes(seed, &Scenario::containers(seed, None)).promotions).sum();
-    assert!(promotions > 40, "the faults are too mild");
+    let total = Simulation::Containers.passes((0..40).chain([84, 264]), Options::default());
+    assert!(total["promotions"] > 40, "the faults are too mild");
 }
 
 #[test]
@@ -60,8 +51,8 @@ fn a_primary_that_returns_at_once_is_replaced_only_if_it_has_lost_files() {
             [(2000, Fault::Recreate { nodes: vec![0], down_ms: 5, loss, relocation: Relocation::Same })],
         );
         let report = passes(1, &scenario);
-        assert_eq!(report.promotions, promotions, "{loss:?}");
-        assert!(report.longest_outage_ms < 3000, "{loss:?}: {report:?}");
+        assert_eq!(report["promotions"], promotions, "{loss:?}");
+        assert!(report["longest outage ms"] < 3000, "{loss:?}: {report}");
     }
 }
 
@@ -73,10 +64,10 @@ fn faults_at_every_step_of_a_migration() {
         for victim in Victim::ALL {
             for kind in StepFaultKind::ALL {
                 let scenario = Scenario::fault_at_step(StepFault { step, victim, kind });
-                match run(step as u64, &scenario) {
+                match run(step as u64, &scenario, false) {
                     Ok(report) => {
-                        assert_eq!(report.migrations.0, 1, "{step:?} {victim:?} {kind:?}");
-                        assert!(report.safe_writes > 20, "{step:?} {victim:?} {kind:?}: {report:?}");
+                        assert_eq!(report["migrations begun"], 1, "{step:?} {victim:?} {kind:?}");
+                        assert!(report["safe writes"] > 20, "{step:?} {victim:?} {kind:?}: {report}");
                     }
                     Err(failure) => failures.push(format!("{step:?} {victim:?} {kind:?}: {failure}")),
                 }
@@ -88,13 +79,9 @@ fn faults_at_every_step_of_a_migration() {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let options = Options { log: true, ..Options::default() };
-    let scenario = Scenario::random(7, None);
-    let [first, second] = [(); 2].map(|()| run_with_options(7, &scenario, options).unwrap().log.unwrap());
-    assert!(first.len() > 10_000);
-    assert!(first == second);
-    let other = run_with_options(8, &scenario, options).unwrap().log.unwrap();
-    assert!(first != other);
+    let log = Simulation::Model.repeats(7);
+    assert!(log.len() > 10_000);
+    assert!(log != run(8, &Scenario::random(7, None), true).unwrap().log);
 }
 
 /// The checker of votes finds the deliberate bug. Without the bug, the same runs pass.
@@ -102,7 +89,7 @@ fn the_same_seed_gives_the_same_run() {
 fn a_double_vote_is_caught() {
     let sabotaged = Scenario::two_elections_in_one_epoch(Some(Sabotage::DoubleVote));
     let honest = Scenario::two_elections_in_one_epoch(None);
-    let failure = (0..160).find_map(|seed| run(seed, &sabotaged).err()).expect("a run shows the bug");
+    let failure = (0..160).find_map(|seed| run(seed, &sabotaged, false).err()).expect("a run shows the bug");
     assert!(failure.text.starts_with("one vote per epoch"), "{failure}");
     for seed in 0..40 {
         passes(seed, &honest);
@@ -121,9 +108,9 @@ fn a_killed_primary_is_replaced_within_four_seconds() {
         let kill = Fault::Crash { node: seed as usize % 3, down_ms: None, noticed };
         script(&mut scenario, [(1000, kill)]);
         let report = passes(seed, &scenario);
-        assert_eq!(report.promotions, 1, "seed {seed}");
+        assert_eq!(report["promotions"], 1, "seed {seed}");
         let allowed_ms = if noticed { 4000 } else { 5000 };
-        assert!(report.longest_outage_ms < allowed_ms, "seed {seed}: {} ms", report.longest_outage_ms);
+        assert!(report["longest outage ms"] < allowed_ms, "seed {seed}: {} ms", report["longest outage ms"]);
     }
 }
 
@@ -135,7 +122,7 @@ fn a_hung_executor_is_failed_over() {
         scenario.faults_ms = 32_000;
         script(&mut scenario, [(1000, Fault::Hang { node: 0, for_ms: 30_000 })]);
         let report = passes(seed, &scenario);
-        assert_eq!(report.promotions, 1, "seed {seed}");
+        assert_eq!(report["promotions"], 1, "seed {seed}");
     }
 }
 
@@ -147,7 +134,11 @@ fn a_long_command_raises_no_suspicion() {
         scenario.faults_ms = 10_000;
         script(&mut scenario, (0..6).map(|node| (1000, Fault::LongCommand { node, for_ms: 6000 })));
         let report = passes(seed, &scenario);
-        assert_eq!((report.suspicions, report.failures, report.promotions), (0, 0, 0), "seed {seed}");
+        assert_eq!(
+            (report["suspicions"], report["failures"], report["promotions"]),
+            (0, 0, 0),
+            "seed {seed}"
+        );
     }
 }
 
@@ -159,7 +150,7 @@ fn a_short_partition_causes_no_failover() {
         let cut = Fault::Partition { group: [0].into(), others: None, one_way: false, for_ms: 900 };
         script(&mut scenario, [(1000, cut)]);
         let report = passes(seed, &scenario);
-        assert_eq!((report.failures, report.promotions), (0, 0), "seed {seed}");
+        assert_eq!((report["failures"], report["promotions"]), (0, 0), "seed {seed}");
     }
 }
 
@@ -173,7 +164,7 @@ fn no_election_without_a_majority() {
             &mut scenario,
             (0..2).map(|node| (1000, Fault::Crash { node, down_ms: Some(15_000), noticed: true })),
         );
-        assert_eq!(passes(seed, &scenario).promotions, 0, "seed {seed}");
+        assert_eq!(passes(seed, &scenario)["promotions"], 0, "seed {seed}");
     }
 }
 
@@ -185,8 +176,12 @@ fn a_manual_failover_takes_no_time_and_no_failure() {
             scenario.faults_ms = 5000;
             script(&mut scenario, [(1000, Fault::ManualFailover { node: 3, kind })]);
             let report = passes(seed, &scenario);
-            assert_eq!((report.promotions, report.suspicions), (1, 0), "{kind:?}, seed {seed}");
-            assert!(report.longest_outage_ms < 1000, "{kind:?}, seed {seed}: {}", report.longest_outage_ms);
+            assert_eq!((report["promotions"], report["suspicions"]), (1, 0), "{kind:?}, seed {seed}");
+            assert!(
+                report["longest outage ms"] < 1000,
+                "{kind:?}, seed {seed}: {}",
+                report["longest outage ms"]
+            );
         }
     }
 }
@@ -197,8 +192,7 @@ fn a_replica_migrates_to_an_orphaned_primary() {
     scenario.faults_ms = 30_000;
     let crash = |node| Fault::Crash { node, down_ms: None, noticed: true };
     script(&mut scenario, [(1000, crash(3)), (1500, crash(6))]);
-    let log =
-        run_with_options(1, &scenario, Options { log: true, ..Options::default() }).unwrap().log.unwrap();
+    let log = run(1, &scenario, true).unwrap().log;
     assert_eq!(log.matches("Migrating to orphaned master").count(), 1);
 }
 
@@ -213,8 +207,8 @@ fn a_hundred_nodes() {
         (0..5).map(|node| (1000, Fault::Crash { node, down_ms: None, noticed: node % 2 == 0 })),
     );
     let report = passes(1, &scenario);
-    println!("{report:?}");
-    assert_eq!(report.promotions, 5);
+    println!("{report}");
+    assert_eq!(report["promotions"], 5);
 }
 
 /// CLUSTER FORGET at one node removes a node from the lists of all nodes. No node adds it again, although it is running and

@@ -5,7 +5,8 @@ use crate::checkers::{Checkers, SafeWrites, check_healed, last_copy};
 use crate::event::Event;
 use crate::faults::{Fault, Loss, Relocation, TimedFault};
 use crate::keys::Keys;
-use crate::network::{End, Network, Quality};
+use crate::link::Quality;
+use crate::network::{End, Network};
 use crate::node_model::NodeModel;
 use crate::peers::PeerLink;
 use crate::process::SimulatedNode;
@@ -249,7 +250,7 @@ impl World {
             }
             Event::StormEnds => {
                 if !self.faults_are_over {
-                    self.network.quality = Quality::of(&self.scenario.rates);
+                    self.network.quality = self.scenario.rates.quality();
                 }
                 Ok(())
             }

@@ -1,8 +1,10 @@
 //! The world of a proxy in virtual time.
 
-use super::ProxyReport;
+use super::NUMBERS;
 use super::clients::Client;
 use super::cluster::{Cluster, NODES, node_at};
+use crate::link::Flow;
+use crate::report::Report;
 use shoal_protocol::RequestReader;
 use shoal_protocol::request::Limits;
 use shoal_proxy::config::{self, Address};
@@ -39,8 +41,7 @@ struct Connection {
     opens_at: Monotonic,
     reader: RequestReader,
     is_asking: bool,
-    /// Replies on their way, and when they arrive.
-    replies: VecDeque<(Monotonic, Vec<u8>)>,
+    replies: Flow<Vec<u8>>,
 }
 
 struct Host {
@@ -81,7 +82,7 @@ struct Outside {
 pub struct World {
     server: ProxyServer,
     outside: Outside,
-    pub report: ProxyReport,
+    pub report: Report,
 }
 
 impl World {
@@ -113,14 +114,19 @@ impl World {
             errors: 0,
             failure: None,
         };
-        Ok(Self { server, outside, report: ProxyReport::default() })
+        Ok(Self { server, outside, report: Report::new(NUMBERS) })
     }
 
     pub fn run(&mut self) -> Result<(), String> {
         let result = self.run_parts();
         self.report.log = std::mem::take(&mut self.outside.host.log);
-        (self.report.replies, self.report.errors) = (self.outside.replies, self.outside.errors);
+        self.report.add("replies", self.outside.replies);
+        self.report.add("errors", self.outside.errors);
         result
+    }
+
+    pub fn now_us(&self) -> u64 {
+        self.outside.host.now.monotonic.0
     }
 
     fn run_parts(&mut self) -> Result<(), String> {
@@ -157,7 +163,7 @@ impl World {
         let node = rng.index(NODES);
         let what = match rng.below(4) {
             0 => {
-                self.report.kills += 1;
+                self.report.add("kills", 1);
                 let down_until = now.plus_ms(rng.below(1500));
                 cluster.nodes[node].down_until = down_until;
                 cluster.nodes[node].loads_until = down_until.plus_ms(rng.below(300));
@@ -176,14 +182,14 @@ impl World {
                 "is killed"
             }
             1 => {
-                self.report.stops += 1;
+                self.report.add("stops", 1);
                 cluster.nodes[node].stopped_until = now.plus_ms(rng.below(1200));
                 "stops"
             }
             2 => "is replaced",
             _ if now.ms_since(*changed_at) < CALM_MS => return,
             _ => {
-                self.report.moves += 1;
+                self.report.add("moves", 1);
                 cluster.move_slots(rng);
                 *changed_at = now;
                 "moves slots"
@@ -252,8 +258,7 @@ impl Outside {
                 connection.node,
                 words.join(" ")
             );
-            let last = connection.replies.back().map_or(now, |(at, _)| *at);
-            connection.replies.push_back((last.max(Monotonic(now.0 + self.rng.below(3000))), reply));
+            connection.replies.send(now.0 + self.rng.below(3000), reply);
         }
     }
 
@@ -261,9 +266,8 @@ impl Outside {
         let now = self.host.now;
         let connection = &mut self.connections[index];
         let Some(handle) = connection.handle else { return };
-        let mut bytes = Vec::new();
-        let due = connection.replies.iter().take_while(|(at, _)| *at <= now.monotonic).count();
-        connection.replies.drain(..due).for_each(|(_, reply)| bytes.extend(reply));
+        let bytes: Vec<u8> =
+            std::iter::from_fn(|| connection.replies.receive(now.monotonic.0)).flatten().collect();
         let id = connection.id;
         let middle = self.rng.index(bytes.len().max(1));
         for part in [&bytes[..middle], &bytes[middle..]] {
@@ -321,7 +325,7 @@ impl Io<ProxyServer> for Outside {
                     opens_at: Monotonic(now.monotonic.0 + self.rng.below(2000)),
                     reader: RequestReader::new(),
                     is_asking: false,
-                    replies: VecDeque::new(),
+                    replies: Flow::default(),
                 });
             }
             Action::Disconnect(link) => {

@@ -12,7 +12,7 @@ impl World {
             2 | 16 => self.cut_synchronisation(),
             3 if index != other => {
                 let until_ms = self.now_ms + 500 + self.rng.below(15_000);
-                self.partitions.push((index.min(other), index.max(other), until_ms));
+                self.partitions.separate(index, other, until_ms);
                 self.record(&format!("{index} and {other} are apart until {until_ms}"));
             }
             4 | 5 => self.crash(index),
@@ -61,7 +61,7 @@ impl World {
         let answer = self.command(index, "REPLICAOF NO ONE")?;
         if answer.starts_with("+OK") {
             self.members[index].primary = None;
-            self.report.promotions += u64::from(was_replica);
+            self.report.add("promotions", u64::from(was_replica));
         }
         self.record(&format!("{index} is promoted: {answer}"));
         Ok(())
@@ -98,7 +98,7 @@ impl World {
             return;
         }
         let returns_at_ms = self.now_ms + 200 + self.rng.below(8000);
-        self.report.crashes += 1;
+        self.report.add("crashes", 1);
         match self.rng.index(4) {
             0 => {
                 self.record(&format!("{index} is shut down until {returns_at_ms}"));
@@ -133,7 +133,7 @@ impl World {
             self.members[replica].facts().is_some_and(|facts| facts.is_synchronising)
         });
         if let Some(at) = found {
-            self.report.broken_syncs += 1;
+            self.report.add("broken syncs", 1);
             self.cut_wire(at);
         }
     }

@@ -128,7 +128,7 @@ pub fn fuzz_link(data: &[u8]) {
         step(&mut world, pace, &mut Vec::new());
     }
     // Without its connection, a snapshot stops loading.
-    world.partitions.push((0, 1, u64::MAX));
+    world.partitions.separate(0, 1, u64::MAX);
     while !world.wires.is_empty() {
         cut(&mut world, 0);
     }

@@ -2,12 +2,12 @@
 
 use super::member::Member;
 use shoal_node::NodeLink;
+use crate::link::Flow;
 use shoal_node::testing::Fixture;
 use shoal_node::{ClientService, Handle, RequestStatus};
 use shoal_protocol::request::{Limits, RequestReader};
 use shoal_server_core::Close;
 use shoal_state_machine::Rng;
-use std::collections::VecDeque;
 
 /// The maximum number of bytes on their way in one direction. At this limit, the sender must wait.
 const IN_FLIGHT_MAX_BYTES: usize = 16 * 1024;
@@ -15,9 +15,6 @@ const IN_FLIGHT_MAX_BYTES: usize = 16 * 1024;
 const SLOW_BYTES: usize = 60;
 /// The number of bytes in one step for a normal connection.
 const USUAL_BYTES: usize = 5000;
-
-/// Bytes on their way, with their arrival time.
-type Flow = VecDeque<(u64, Vec<u8>)>;
 
 /// The direction of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +36,8 @@ pub(crate) struct Wire {
     delay_ms: u64,
     /// The number of bytes that the replica receives in one step.
     pace: usize,
-    to_replica: Flow,
-    to_primary: Flow,
+    to_replica: Flow<Vec<u8>>,
+    to_primary: Flow<Vec<u8>>,
     reader: RequestReader,
 }
 
@@ -62,8 +59,8 @@ impl Wire {
                 .choose(&[SLOW_BYTES, 300, 300, USUAL_BYTES, USUAL_BYTES, 100_000])
                 .copied()
                 .unwrap_or(USUAL_BYTES),
-            to_replica: Flow::new(),
-            to_primary: Flow::new(),
+            to_replica: Flow::default(),
+            to_primary: Flow::default(),
             reader: RequestReader::new(),
         }
     }
@@ -81,21 +78,20 @@ impl Wire {
         take(&mut members[replica], self.at_replica, &mut self.to_primary, due_ms, &mut to_primary);
         let mut to_replica = |bytes: &mut Vec<u8>| change(Direction::ToReplica, bytes);
         take(&mut members[primary], self.at_primary, &mut self.to_replica, due_ms, &mut to_replica);
-        while self.to_primary.front().is_some_and(|(due_ms, _)| *due_ms <= now_ms) {
-            let Some((_, bytes)) = self.to_primary.pop_front() else { break };
+        while let Some(bytes) = self.to_primary.receive(now_ms) {
             if !self.execute(&mut members[primary], &bytes) {
                 return false;
             }
         }
         let mut left = self.pace;
-        while left > 0 && self.to_replica.front().is_some_and(|(due_ms, _)| *due_ms <= now_ms) {
+        while left > 0 {
             let Some(Fixture { node, host, .. }) = &mut members[replica].fixture else { break };
             if !node.wants_link_input(NodeLink::Primary(0), self.at_replica) {
                 break;
             }
-            let Some((due_ms, mut bytes)) = self.to_replica.pop_front() else { break };
+            let Some(mut bytes) = self.to_replica.receive(now_ms) else { break };
             if bytes.len() > left {
-                self.to_replica.push_front((due_ms, bytes.split_off(left)));
+                self.to_replica.put_back(bytes.split_off(left));
             }
             left -= bytes.len();
             node.link_input(host.clock, host, NodeLink::Primary(0), self.at_replica, &bytes);
@@ -153,11 +149,11 @@ impl Wire {
 fn take(
     member: &mut Member,
     handle: Handle,
-    flow: &mut Flow,
+    flow: &mut Flow<Vec<u8>>,
     due_ms: u64,
     change: &mut dyn FnMut(&mut Vec<u8>),
 ) {
-    let in_flight: usize = flow.iter().map(|(_, bytes)| bytes.len()).sum();
+    let in_flight: usize = flow.iter().map(Vec::len).sum();
     let Some(Fixture { node, .. }) = &mut member.fixture else { return };
     if node.core().close_of(handle) == Close::Now {
         return;
@@ -168,7 +164,7 @@ fn take(
     if !bytes.is_empty() {
         node.output_sent(handle, bytes.len());
         change(&mut bytes);
-        flow.push_back((due_ms, bytes));
+        flow.send(due_ms, bytes);
     }
 }
 

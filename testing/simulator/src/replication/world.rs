@@ -1,11 +1,13 @@
 //! Runs the simulation with its time, clients and faults. After the faults, all nodes must recover.
 
-use super::ReplicationReport;
+use super::NUMBERS;
 use super::history::{Histories, Point};
 use super::member::{Facts, Member};
 use super::wire::{Change, Wire};
 use shoal_node::NodeLink;
 use shoal_node::testing::refused;
+use crate::link::Partitions;
+use crate::report::Report;
 use shoal_node::testing::{Fixture, START_UNIX_US};
 use shoal_node::{Action, ClientService};
 use shoal_server_core::Identity;
@@ -48,11 +50,10 @@ pub(crate) struct World {
     pub members: Vec<Member>,
     pub wires: Vec<Wire>,
     attempts: Vec<Attempt>,
-    /// Pairs of nodes that cannot reach each other, and the end time.
-    pub partitions: Vec<(usize, usize, u64)>,
+    pub partitions: Partitions,
     histories: Histories,
     has_ended_faults: bool,
-    pub report: ReplicationReport,
+    pub report: Report,
 }
 
 impl World {
@@ -88,10 +89,10 @@ impl World {
             members,
             wires: Vec::new(),
             attempts: Vec::new(),
-            partitions: Vec::new(),
+            partitions: Partitions::default(),
             histories: Histories::default(),
             has_ended_faults: false,
-            report: ReplicationReport::default(),
+            report: Report::new(NUMBERS),
         }
     }
 
@@ -169,9 +170,7 @@ impl World {
         }
         match self.histories.check(&point) {
             Ok(is_known) => {
-                let count =
-                    if is_known { &mut self.report.comparisons } else { &mut self.report.unknown_places };
-                *count += 1;
+                self.report.add(if is_known { "comparisons" } else { "unknown places" }, 1);
                 Ok(())
             }
             // Each question lets the replica apply a piece of a buffered stream, so the digest may belong to a later offset.
@@ -198,8 +197,7 @@ impl World {
     }
 
     pub fn are_apart(&self, first: usize, second: usize) -> bool {
-        let pair = (first.min(second), first.max(second));
-        self.partitions.iter().any(|&(one, other, until_ms)| (one, other) == pair && until_ms > self.now_ms)
+        self.partitions.is_blocked(first, second, self.now_ms)
     }
 
     /// Advances the time by one step. All nodes make some progress, and their data are compared.
@@ -215,12 +213,18 @@ impl World {
             if let Some(fixture) = &mut self.members[index].fixture {
                 fixture.advance_ms(STEP_MS);
                 for (_, line) in fixture.host.log.drain(..) {
-                    self.report.count_line(&line);
+                    let is_handover =
+                        line.starts_with("Failover target") || line.contains("time out exceeded");
+                    self.report.add("handovers", u64::from(is_handover));
+                    self.report.add(
+                        "output limit cuts",
+                        u64::from(line.contains("overcoming of output buffer limits")),
+                    );
                     let _ = writeln!(self.report.log, "{:>7} [{index}] {line}", self.now_ms);
                 }
             }
             self.observe(index, Changes::Several)?;
-            self.report.served += u64::from(self.members[index].has_served());
+            self.report.add("served", u64::from(self.members[index].has_served()));
             self.members[index].step(&mut self.rng);
         }
         self.carry_out_actions();
@@ -317,11 +321,11 @@ impl World {
             node.link_opened(host.clock, host, NodeLink::Primary(ticket), identity(port))
         };
         let Some(at_replica) = at_replica else {
-            self.report.given_up_attempts += 1;
+            self.report.add("given up attempts", 1);
             let life = self.members[primary].life;
             return self.members[primary].disconnected(at_primary, life);
         };
-        self.report.dual_syncs += u64::from(is_channel);
+        self.report.add("dual syncs", u64::from(is_channel));
         let lives = (self.members[replica].life, self.members[primary].life);
         let mut wire = Wire::new((replica, primary), (at_replica, at_primary), lives, &mut self.rng);
         if self.has_ended_faults {
@@ -335,7 +339,7 @@ impl World {
     fn heal(&mut self) -> Result<(), String> {
         self.record("faults end");
         self.has_ended_faults = true;
-        self.partitions.clear();
+        self.partitions.heal();
         self.wires.iter_mut().for_each(Wire::recover);
         for index in 0..self.members.len() {
             if self.members[index].fixture.is_none() {
@@ -361,9 +365,9 @@ impl World {
         }
         for member in &self.members {
             let Some(fixture) = &member.fixture else { continue };
-            self.report.full_syncs += fixture.node.stats().full_syncs;
-            self.report.partial_syncs += fixture.node.stats().partial_syncs;
-            self.report.expired_keys += fixture.node.stats().expired_keys;
+            self.report.add("full syncs", fixture.node.stats().full_syncs);
+            self.report.add("partial syncs", fixture.node.stats().partial_syncs);
+            self.report.add("expired keys", fixture.node.stats().expired_keys);
         }
         let text = format!("healed: {}", self.describe());
         self.record(&text);

@@ -23,7 +23,7 @@ impl World {
             15 => (0..self.stranger()).for_each(|node| self.crash_node(node, down_ms)),
             4 | 5 if self.processes[sentinel].machine.is_some() => {
                 let returns_at_ms = now_ms + 200 + self.rng.below(12_000);
-                self.report.sentinel_crashes += 1;
+                self.report.add("sentinel crashes", 1);
                 self.processes[sentinel].crash(returns_at_ms);
                 self.record(&format!("Sentinel {sentinel} crashes until {returns_at_ms}"));
             }
@@ -65,7 +65,7 @@ impl World {
         }
         self.stop_node(index, down_ms, false);
         self.nodes.members[index].lose_file();
-        self.report.lost_files += 1;
+        self.report.add("lost files", 1);
         self.record(&format!("node {index} loses its file"));
     }
 
@@ -77,7 +77,7 @@ impl World {
         std::mem::swap(&mut first.port, &mut second.port);
         self.stop_node(one, down_ms, true);
         self.stop_node(other, down_ms, true);
-        self.report.moves += 1;
+        self.report.add("moves", 1);
         self.record(&format!("nodes {one} and {other} exchange their addresses"));
     }
 
@@ -94,7 +94,7 @@ impl World {
         self.displaced = Some(index);
         self.nodes.members[stranger].port = self.nodes.members[index].port;
         self.nodes.members[stranger].returns_at_ms = self.nodes.now_ms + self.rng.below(down_ms.min(3000));
-        self.report.moves += 1;
+        self.report.add("moves", 1);
         self.record(&format!("the stranger gets the address of node {index}"));
     }
 
@@ -109,26 +109,20 @@ impl World {
         } else {
             member.crash(returns_at_ms);
         }
-        self.report.node_crashes += 1;
+        self.report.add("node crashes", 1);
         self.record(&format!("node {index} stops until {returns_at_ms}, saved: {saves}"));
     }
 
     /// Cuts one place off from some of the others.
     fn part(&mut self) {
-        let nodes = self.nodes.members.len();
-        let count = nodes + self.processes.len();
+        let count = self.nodes.members.len() + self.processes.len();
         let one = self.rng.index(count);
         let until_ms = self.nodes.now_ms + 500 + self.rng.below(15_000);
         let share = 1 + self.rng.below(4);
         let others: Vec<usize> =
             (0..count).filter(|&other| other != one && self.rng.chance(share, 4)).collect();
         for &other in &others {
-            let pair = (one.min(other), one.max(other), until_ms);
-            if pair.1 < nodes {
-                self.nodes.partitions.push(pair);
-            } else {
-                self.partitions.push(pair);
-            }
+            self.nodes.partitions.separate(one, other, until_ms);
         }
         self.record(&format!("{one} cannot reach {others:?} until {until_ms}"));
     }

@@ -1,6 +1,7 @@
 //! A connection of a Sentinel to a node or to another Sentinel.
 
 use super::process::Process;
+use crate::link::Flow;
 use crate::replication::member::Member;
 use shoal_node::testing::Fixture;
 use shoal_node::{ClientService, Handle, RequestStatus};
@@ -8,7 +9,6 @@ use shoal_protocol::OwnedRequest;
 use shoal_protocol::value::{Decoder, NullKind, Value};
 use shoal_sentinel::{Address, Answer, ConnectionId, Input, Request};
 use shoal_server_core::Close;
-use std::collections::VecDeque;
 
 /// The other side of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,9 +16,6 @@ pub(super) enum Peer {
     Node { index: usize, handle: Handle },
     Sentinel { index: usize },
 }
-
-/// Things on their way, with their arrival time.
-type Flow<T> = VecDeque<(u64, T)>;
 
 pub(super) struct Link {
     /// The Sentinel that has opened the connection, and its life.
@@ -44,19 +41,21 @@ impl Link {
             peer: peer.0,
             peer_life: peer.1,
             delay_ms,
-            to_peer: Flow::new(),
-            to_owner: Flow::new(),
+            to_peer: Flow::default(),
+            to_owner: Flow::default(),
             decoder: Decoder::default(),
             asked: None,
         }
     }
 
     pub fn send(&mut self, now_ms: u64, requests: Vec<Vec<String>>) {
-        self.to_peer.extend(requests.into_iter().map(|words| (now_ms + self.delay_ms, words)));
+        for words in requests {
+            self.to_peer.send(now_ms + self.delay_ms, words);
+        }
     }
 
     pub fn reply(&mut self, now_ms: u64, value: Value) {
-        self.to_owner.push_back((now_ms + self.delay_ms, value));
+        self.to_owner.send(now_ms + self.delay_ms, value);
     }
 
     pub fn is_owner_alive(&self, processes: &[Process]) -> bool {
@@ -89,8 +88,9 @@ impl Link {
         if !self.is_peer_alive(nodes, processes) {
             return false;
         }
-        while self.asked.is_none() && self.to_peer.front().is_some_and(|(due_ms, _)| *due_ms <= now_ms) {
-            let Some((due_ms, words)) = self.to_peer.pop_front() else { break };
+        while self.asked.is_none()
+            && let Some(words) = self.to_peer.receive(now_ms)
+        {
             match self.peer {
                 Peer::Node { index, handle } => {
                     let Some(Fixture { node, host, .. }) = &mut nodes[index].fixture else { return false };
@@ -100,14 +100,14 @@ impl Link {
                     let request = OwnedRequest::new(&words);
                     let status = node.execute(host.clock, host, handle, request.as_request());
                     if status == RequestStatus::Deferred {
-                        self.to_peer.push_front((due_ms, words));
+                        self.to_peer.put_back(words);
                         break;
                     }
                 }
                 Peer::Sentinel { index } => {
                     // A process that stands still reads nothing.
                     if processes[index].still_until_ms > now_ms {
-                        self.to_peer.push_front((due_ms, words));
+                        self.to_peer.put_back(words);
                         break;
                     }
                     match ask(&mut processes[index], &words, last_ticket) {
@@ -131,8 +131,7 @@ impl Link {
                 return false;
             }
         }
-        while self.to_owner.front().is_some_and(|(due_ms, _)| *due_ms <= now_ms) {
-            let Some((_, value)) = self.to_owner.pop_front() else { break };
+        while let Some(value) = self.to_owner.receive(now_ms) {
             processes[self.owner].deliver(Input::Received { connection: self.connection, value });
         }
         true

@@ -71,7 +71,7 @@ fn a_quick_restart_is_a_failure_only_on_request() {
     check(|group, is_fast| {
         group.0.stop_node(0, if is_fast { 1900 } else { 700 }, true);
         group.within(15_000, World::is_healed);
-        assert_eq!(group.0.report.promotions, u64::from(is_fast));
+        assert_eq!(group.0.report["promotions"], u64::from(is_fast));
     });
 }
 
@@ -100,7 +100,7 @@ fn restarts_that_no_sentinel_has_seen_do_not_make_a_stranger() {
             group.count(500);
         }
         group.within(15_000, World::is_healed);
-        assert_eq!(group.0.report.promotions, 0);
+        assert_eq!(group.0.report["promotions"], 0);
     });
 }
 
@@ -124,7 +124,7 @@ fn empty_replicas_are_not_promoted_and_do_not_block_the_next_failover() {
         group.0.lose_file(1, 100);
         group.0.lose_file(2, 100);
         group.within(15_000, World::is_healed);
-        assert_eq!(group.0.report.promotions, 0);
+        assert_eq!(group.0.report["promotions"], 0);
         group.0.stop_node(0, LONG_MS, false);
         group.within(5000, has_new_master);
     });
@@ -183,7 +183,7 @@ fn the_only_copy_takes_over_at_the_address_of_the_master() {
 fn a_requested_failover_waits_for_the_last_write() {
     check(|group, _| {
         let until_ms = group.0.nodes.now_ms + 2500;
-        group.0.nodes.partitions.extend([(0, 1, until_ms), (0, 2, until_ms)]);
+        (1..3).for_each(|replica| group.0.nodes.partitions.separate(0, replica, until_ms));
         let mut confirmed = group.count(500);
         group.ask_for_failover();
         confirmed += group.count(5000);
@@ -195,10 +195,10 @@ fn a_requested_failover_waits_for_the_last_write() {
 #[test]
 fn a_requested_failover_is_given_up_if_no_replica_catches_up() {
     check(|group, _| {
-        group.0.nodes.partitions.extend([(0, 1, LONG_MS), (0, 2, LONG_MS)]);
+        (1..3).for_each(|replica| group.0.nodes.partitions.separate(0, replica, LONG_MS));
         group.count(500);
         group.ask_for_failover();
         group.pass(7000);
-        assert_eq!((group.count(STEP_MS), group.0.report.promotions), (1, 0));
+        assert_eq!((group.count(STEP_MS), group.0.report["promotions"]), (1, 0));
     });
 }

@@ -1,12 +1,13 @@
 //! Runs the simulation with its time and connections. After the faults, the group must agree.
 
-use super::SentinelReport;
+use super::NUMBERS;
 use super::copies::{Copies, FOREIGN, OWN};
 use super::link::{Link, Peer, answer_value};
 use super::process::{GROUP, Process};
 use super::promises::Promises;
 use crate::replication::member::Member;
 use crate::replication::world::{Changes, FIRST_PORT, STEP_MS, World as Nodes};
+use crate::report::Report;
 use shoal_node::ClientService;
 use shoal_node::testing::Fixture;
 use shoal_sentinel::{Address, ConnectionId, Event, Input, Output, RefusalPolicy};
@@ -39,19 +40,18 @@ struct Attempt {
 pub(super) struct World {
     pub rng: Rng,
     seed: u64,
+    /// The nodes, and the partitions of all places. The Sentinels are numbered after the nodes.
     pub nodes: Nodes,
     pub processes: Vec<Process>,
     links: Vec<Link>,
     attempts: Vec<Attempt>,
-    /// Pairs of places that cannot reach each other, and the end time. The Sentinels are numbered after the nodes.
-    pub partitions: Vec<(usize, usize, u64)>,
     promises: Promises,
     copies: Copies,
     /// The stopped node whose address the stranger has.
     pub displaced: Option<usize>,
     pub last_ticket: u64,
     written: u64,
-    pub report: SentinelReport,
+    pub report: Report,
 }
 
 impl World {
@@ -87,13 +87,12 @@ impl World {
             processes,
             links: Vec::new(),
             attempts: Vec::new(),
-            partitions: Vec::new(),
             promises: Promises::default(),
             copies: Copies::default(),
             displaced: None,
             last_ticket: 0,
             written: 0,
-            report: SentinelReport { sentinels: sentinel_count, ..SentinelReport::default() },
+            report: Report::new(NUMBERS),
         }
     }
 
@@ -178,10 +177,7 @@ impl World {
             Peer::Node { index, .. } => index,
             Peer::Sentinel { index } => count + index,
         };
-        let (one, two) = (other.min(count + sentinel), other.max(count + sentinel));
-        self.partitions
-            .iter()
-            .any(|&(first, second, until_ms)| (first, second) == (one, two) && until_ms > self.nodes.now_ms)
+        self.nodes.are_apart(count + sentinel, other)
     }
 
     /// Advances the nodes, and checks their data.
@@ -301,14 +297,14 @@ impl World {
         self.record(&format!("Sentinel {index}: {} {} ({})", event.name, event.text, event.cause));
         match event.name {
             "+elected-leader" => {
-                self.report.elections += 1;
+                self.report.add("elections", 1);
                 let machine = self.processes[index].machine.as_ref();
                 let epoch = machine.and_then(|machine| machine.failover(GROUP)).map_or(0, |(_, epoch)| epoch);
                 self.promises.elected(index, epoch)?;
             }
-            "-failover-abort-not-elected" => self.report.lost_elections += 1,
-            "+promoted-slave" => self.report.promotions += 1,
-            "+tilt" => self.report.tilts += 1,
+            "-failover-abort-not-elected" => self.report.add("lost elections", 1),
+            "+promoted-slave" => self.report.add("promotions", 1),
+            "+tilt" => self.report.add("tilts", 1),
             _ => {}
         }
         Ok(())
@@ -380,8 +376,7 @@ impl World {
     /// Ends all faults, and waits until the group agrees.
     pub fn heal(&mut self) -> Result<(), String> {
         self.record("faults end");
-        self.partitions.clear();
-        self.nodes.partitions.clear();
+        self.nodes.partitions.heal();
         for process in &mut self.processes {
             process.still_until_ms = 0;
         }
