@@ -37,13 +37,15 @@ pub enum Before {
 }
 
 /// Returns the part of a history from `from` to `to`. Writes that overlap a border are included, because they may take
-/// effect inside. Reads must lie completely inside.
+/// effect inside. They lose their end, because they may also take effect outside. Reads must lie completely inside.
 pub fn part(operations: &[Operation], from: u64, to: u64) -> Vec<Operation> {
     let inside = operations.iter().filter_map(|operation| {
         let end = operation.end.filter(|&end| end <= to);
         let touches = operation.begin <= to && operation.end.is_none_or(|end| end >= from);
         match operation.action {
-            Action::Write(_) => touches.then_some(Operation { end, ..*operation }),
+            Action::Write(_) => {
+                touches.then_some(Operation { end: end.filter(|_| operation.begin >= from), ..*operation })
+            }
             Action::Read(_) => (operation.begin >= from && end.is_some()).then_some(*operation),
         }
     });
@@ -208,6 +210,13 @@ mod tests {
         assert_eq!(check(&stale, Before::Unknown), Ok(()));
         let changing = [operation(5, 6, Read(Some(9))), operation(7, 8, Read(Some(8)))];
         assert!(check(&changing, Before::Unknown).is_err());
+    }
+
+    #[test]
+    fn a_write_with_a_late_reply_can_be_overwritten_before_a_part() {
+        let history =
+            [operation(0, 12, Write(1)), operation(2, 4, Write(2)), operation(14, 15, Read(Some(2)))];
+        assert_eq!(check(&part(&history, 10, 20), Before::Unknown), Ok(()));
     }
 
     #[test]
