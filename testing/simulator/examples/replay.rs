@@ -4,7 +4,7 @@
 #![allow(clippy::print_stdout, reason = "a command-line tool prints its results")]
 
 use clap::Parser;
-use shoal_simulator::{Failure, Options, Report, Simulation};
+use shoal_simulator::{Failure, Options, Promise, Report, Simulation};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::ExitCode;
@@ -15,6 +15,10 @@ struct Arguments {
     first: u64,
     /// The first seed that does not run
     end: u64,
+    #[arg(long)]
+    whole_nodes: bool,
+    #[arg(long)]
+    linearizable: bool,
     #[arg(long)]
     replication: bool,
     #[arg(long)]
@@ -36,6 +40,7 @@ struct Arguments {
 impl Arguments {
     fn simulation(self) -> Simulation {
         let choices = [
+            (self.whole_nodes, Simulation::WholeNodes),
             (self.replication, Simulation::Replication),
             (self.sentinels, Simulation::Sentinels),
             (self.proxy, Simulation::Proxy),
@@ -49,7 +54,8 @@ impl Arguments {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let Arguments { first, end, nodes, .. } = arguments;
-    let options = Options { nodes, log: arguments.log || arguments.checksums };
+    let promise = if arguments.linearizable { Promise::Linearizable } else { Promise::Asynchronous };
+    let options = Options { nodes, promise, log: arguments.log || arguments.checksums };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let (mut done, mut checksums) = (0_u64, BTreeMap::new());
     let see = |seed, result: &Result<Report, Failure>| {

@@ -1,5 +1,7 @@
-//! Simulates clusters in virtual time. Many nodes run the real cluster machine, and a seed decides the faults. The folder
-//! `replication/` simulates replication between complete nodes, and `proxy/` a proxy between clients and a cluster.
+//! Simulates clusters in virtual time. Many nodes run the real cluster machine, and a seed decides the faults. A model
+//! replaces their executors, so that clusters can be large. The folder `whole_nodes/` simulates small clusters of complete nodes
+//! with keys and clients, `replication/` and `sentinel/` complete nodes without a cluster, and `proxy/` a proxy between clients
+//! and a cluster. [`Simulation`] runs the seeds of all of them.
 //!
 //! ```text
 //!   Scenario + seed --> World: event queue in virtual time
@@ -37,6 +39,7 @@ mod sentinel;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod whole_nodes;
 mod world;
 
 pub use faults::{Fault, Loss, Relocation, TimedFault};
@@ -47,3 +50,4 @@ pub use runner::{Options, Simulation, Summary};
 pub use scale::{KillReport, ScaleOptions, ScaleProgress, ScaleReport, run_scale};
 pub use scenario::{FaultRates, Formation, Sabotage, Scenario};
 pub use steps::{Step, StepFault, StepFaultKind, Victim};
+pub use whole_nodes::Promise;

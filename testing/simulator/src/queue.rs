@@ -36,6 +36,12 @@ impl<E> Queue<E> {
         self.heap.push(Entry { at_us, number: self.scheduled, place });
     }
 
+    /// Removes the first event if its time has come.
+    pub(crate) fn pop_due(&mut self, now_us: u64) -> Option<E> {
+        self.heap.peek().filter(|entry| entry.at_us <= now_us)?;
+        self.pop().map(|(_, event)| event)
+    }
+
     pub(crate) fn pop(&mut self) -> Option<(u64, E)> {
         let Entry { at_us, place, .. } = self.heap.pop()?;
         self.free.push(place);

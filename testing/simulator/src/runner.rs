@@ -2,6 +2,7 @@
 
 use crate::report::{Failure, Report};
 use crate::scenario::Scenario;
+use crate::whole_nodes::{self, Promise};
 use crate::{play, proxy, replication, sentinel};
 use std::sync::{Mutex, PoisonError};
 
@@ -13,6 +14,8 @@ pub enum Simulation {
     Moving,
     /// The model, as in [`Scenario::containers`].
     Containers,
+    /// A cluster of whole nodes with keys and clients.
+    WholeNodes,
     Replication,
     Sentinels,
     Proxy,
@@ -24,6 +27,8 @@ pub struct Options {
     pub nodes: Option<usize>,
     /// Whether all events must be kept as text.
     pub log: bool,
+    /// The promise that a cluster of whole nodes must keep.
+    pub promise: Promise,
 }
 
 /// The results of several seeds.
@@ -46,6 +51,7 @@ impl Simulation {
             Self::Model => model(Scenario::random(seed, options.nodes)),
             Self::Moving => model(Scenario::moving(seed, options.nodes)),
             Self::Containers => model(Scenario::containers(seed, options.nodes)),
+            Self::WholeNodes => whole_nodes::run(seed, options.promise, options.log),
             Self::Replication => replication::run(seed),
             Self::Sentinels => sentinel::run(seed),
             Self::Proxy => proxy::run(seed),

@@ -149,7 +149,7 @@ impl World {
     pub(crate) fn run_until_healed(&mut self, within_ms: u64) -> Result<(), String> {
         let deadline_us = self.now_us + within_ms * 1000;
         loop {
-            let result = check_healed(self.nodes.iter().map(|node| node.model.as_ref()).enumerate());
+            let result = check_healed(self.nodes.iter().map(|node| node.model.as_ref()));
             match result {
                 Ok(()) => return Ok(()),
                 Err(text) if self.now_us >= deadline_us => return Err(format!("not healed: {text}")),

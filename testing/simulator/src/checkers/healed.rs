@@ -7,17 +7,29 @@ use shoal_cluster::{NodeFlags, NodeId};
 
 /// Returns an error that names the first missing condition.
 pub(crate) fn check_healed<'a>(
-    nodes: impl Iterator<Item = (usize, Option<&'a NodeModel>)>,
+    models: impl Iterator<Item = Option<&'a NodeModel>> + Clone,
 ) -> Result<(), String> {
+    check_views(models.clone().map(|model| model?.view.as_deref()))?;
+    for (index, model) in models.flatten().enumerate() {
+        let Some(view) = &model.view else { continue };
+        let primary = primary_of(index, view)?;
+        if model.following != primary {
+            return Err(format!("n{index}'s executor follows {:?} instead of {primary:?}", model.following));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the views alone. A node that is down has none.
+pub(crate) fn check_views<'a>(views: impl Iterator<Item = Option<&'a ClusterView>>) -> Result<(), String> {
     let mut first: Option<Vec<(u16, u16, NodeId)>> = None;
     let mut count = 0;
     let mut known = None;
-    for (index, model) in nodes {
+    for (index, view) in views.enumerate() {
         count += 1;
-        let view = model.and_then(|model| Some((model, model.view.as_ref()?)));
-        let Some((model, view)) = view else { return Err(format!("n{index} is down")) };
-        check_view(index, model, view)?;
+        let Some(view) = view else { return Err(format!("n{index} is down")) };
         let owners = owners(view);
+        check_view(index, view, &owners)?;
         match &first {
             None => first = Some(owners),
             Some(first) if *first != owners => {
@@ -36,11 +48,21 @@ fn owners(view: &ClusterView) -> Vec<(u16, u16, NodeId)> {
     view.owners.runs().filter_map(|(first, last, owner)| Some((first, last, view.node(owner)?.id))).collect()
 }
 
-fn check_view(index: usize, model: &NodeModel, view: &ClusterView) -> Result<(), String> {
+/// Returns the primary of a replica.
+fn primary_of(index: usize, view: &ClusterView) -> Result<Option<NodeId>, String> {
+    let ViewRole::Replica(primary) = view.role else { return Ok(None) };
+    match primary.and_then(|key| view.node(key)) {
+        None => Err(format!("n{index} is a replica without a primary")),
+        Some(primary) if primary.flags.has(NodeFlags::PRIMARY) => Ok(Some(primary.id)),
+        Some(_) => Err(format!("n{index} is a replica of a replica")),
+    }
+}
+
+fn check_view(index: usize, view: &ClusterView, owners: &[(u16, u16, NodeId)]) -> Result<(), String> {
     if !view.is_ok {
         return Err(format!("n{index} takes the cluster to be down"));
     }
-    let covered: usize = owners(view).iter().map(|&(first, last, _)| usize::from(last - first) + 1).sum();
+    let covered: usize = owners.iter().map(|&(first, last, _)| usize::from(last - first) + 1).sum();
     if covered != 16384 {
         return Err(format!("n{index} sees {covered} slots covered"));
     }
@@ -48,22 +70,7 @@ fn check_view(index: usize, model: &NodeModel, view: &ClusterView) -> Result<(),
     if let Some(node) = view.nodes.iter().find(|node| node.flags.has(bad)) {
         return Err(format!("n{index} sees {:?} as {}", node.id, node.flags.text()));
     }
-    let primary = match view.role {
-        ViewRole::Primary => None,
-        ViewRole::Replica(primary) => {
-            let primary = primary.and_then(|key| view.node(key));
-            let Some(primary) = primary else {
-                return Err(format!("n{index} is a replica without a primary"));
-            };
-            if !primary.flags.has(NodeFlags::PRIMARY) {
-                return Err(format!("n{index} is a replica of a replica"));
-            }
-            Some(primary.id)
-        }
-    };
-    if model.following != primary {
-        return Err(format!("n{index}'s executor follows {:?} instead of {primary:?}", model.following));
-    }
+    primary_of(index, view)?;
     let mut epochs: Vec<u64> = view
         .nodes
         .iter()

@@ -11,7 +11,7 @@ mod one_vote;
 
 use deposed::Deposed;
 use epochs::Epochs;
-pub(crate) use healed::check_healed;
+pub(crate) use healed::{check_healed, check_views};
 pub(crate) use keys::SafeWrites;
 use one_owner::OneOwner;
 use one_server::OneServer;

@@ -283,7 +283,7 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    fn read(text: &str) -> Option<Self> {
+    pub fn read(text: &str) -> Option<Self> {
         let fields: BTreeMap<&str, &str> =
             text.split("\\r\\n").filter_map(|line| line.split_once(':')).collect();
         let field = |name: &str| fields.get(name).copied();

@@ -1,0 +1,67 @@
+//! Connections to the client ports of nodes, for clients, the operator and MIGRATE.
+
+use super::network::{Actor, Network, Packet, Socket};
+use shoal_protocol::value::{Decoder, Value, encode_request};
+use std::collections::BTreeMap;
+
+/// The connection has ended, or has carried an invalid reply. Requests without a reply may have run.
+#[derive(Debug)]
+pub(super) struct Broken;
+
+pub(super) struct Caller {
+    actor: Actor,
+    connections: BTreeMap<usize, (Socket, Decoder)>,
+}
+
+impl Caller {
+    pub fn new(actor: Actor) -> Self {
+        Self { actor, connections: BTreeMap::new() }
+    }
+
+    /// Connects to a node, unless a connection is open. Returns whether the connection is new.
+    pub fn open(&mut self, network: &mut Network, node: usize) -> bool {
+        let is_new = self.receive(network, node).is_err();
+        if is_new {
+            let socket = network.connect(self.actor, Actor::Executor(node));
+            self.connections.insert(node, (socket, Decoder::new()));
+        }
+        is_new
+    }
+
+    pub fn send_bytes(&mut self, network: &mut Network, node: usize, bytes: Vec<u8>) {
+        if let Some((socket, _)) = self.connections.get(&node) {
+            network.send(*socket, bytes);
+        }
+    }
+
+    /// Sends a request on an open connection. Spaces separate its words.
+    pub fn send(&mut self, network: &mut Network, node: usize, line: &str) {
+        let mut bytes = Vec::new();
+        encode_request(&line.split(' ').collect::<Vec<_>>(), &mut bytes);
+        self.send_bytes(network, node, bytes);
+    }
+
+    /// Returns the next reply of a node, if it has arrived.
+    pub fn receive(&mut self, network: &mut Network, node: usize) -> Result<Option<Value>, Broken> {
+        let (socket, decoder) = self.connections.get_mut(&node).ok_or(Broken)?;
+        while let Ok(value) = decoder.next_value() {
+            if value.is_some() {
+                return Ok(value);
+            }
+            match network.receive(*socket) {
+                None => return Ok(None),
+                Some(Packet::Opened) => {}
+                Some(Packet::Bytes(bytes)) => decoder.feed(&bytes),
+                Some(Packet::Closed { .. }) => break,
+            }
+        }
+        self.close(network, node);
+        Err(Broken)
+    }
+
+    pub fn close(&mut self, network: &mut Network, node: usize) {
+        if let Some((socket, _)) = self.connections.remove(&node) {
+            network.close(socket);
+        }
+    }
+}

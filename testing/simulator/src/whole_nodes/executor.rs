@@ -1,0 +1,476 @@
+//! The executor of a node: the real [`Node`], wired as in `crates/transport/src/server.rs` and `crates/event-loop`. No other
+//! file of this simulation uses the node directly.
+
+use super::files::Files;
+use super::network::{Actor, Network, Packet, Socket, node_at};
+use super::sabotage::Sabotage;
+use crate::addresses::address;
+use shoal_cluster::ClusterConfig;
+use shoal_config::{Config, FileAccess, Mode};
+use shoal_node::{
+    Action, ClientService, Handle, Host, Node, NodeLink, NodeSettings, RequestStatus, ShutdownRequest,
+    SnapshotReport, SnapshotTarget,
+};
+use shoal_protocol::RequestReader;
+use shoal_protocol::request::Limits;
+use shoal_server_core::{Close, Committed, Identity, Io, LinkFailure, ServerIdentity, run_turn};
+use shoal_state_machine::{Now, Rng};
+use std::collections::BTreeMap;
+
+/// The number of bytes that are loaded or written in one step. Files are small, so the steps are small too.
+const PIECE_BYTES: usize = 1024;
+/// The longest time for one such step.
+const PIECE_MAX_US: u64 = 10_000;
+/// The time between two turns if the node has more work.
+const TURN_US: u64 = 20;
+
+/// The world as the executor of one node sees it.
+pub(super) trait NodeHost: Host + 'static {
+    /// The index of the node.
+    fn node(&self) -> usize;
+    fn network(&mut self) -> &mut Network;
+    fn files(&mut self) -> &mut Files;
+    fn sabotage(&self) -> Sabotage;
+    fn accept(&mut self) -> Option<Socket>;
+    /// Begins to connect to another node. Returns `None` if the process has ended.
+    fn connect(&mut self, target: usize) -> Option<Socket>;
+}
+
+pub(super) struct Executor {
+    node: Node,
+    stage: Stage,
+    shell: Shell,
+}
+
+enum Stage {
+    New,
+    /// The node waits for its first view. It then loads this source.
+    Waiting(Source),
+    Loading(Source),
+    Serving,
+}
+
+enum Source {
+    Nothing,
+    /// The rest of the snapshot file.
+    Snapshot(Vec<u8>),
+    AppendOnlyFile,
+}
+
+#[derive(Default)]
+struct Shell {
+    connections: BTreeMap<Handle, Connection>,
+    opening: Vec<(Socket, NodeLink)>,
+    child: Option<Child>,
+    /// The replicas that wait for the snapshot file.
+    file_receivers: Vec<(Handle, Vec<u8>)>,
+    has_more: bool,
+    has_stopped: bool,
+}
+
+struct Connection {
+    socket: Socket,
+    /// `None` for a client.
+    link: Option<NodeLink>,
+    reader: RequestReader,
+    /// Bytes that have arrived while the client was waiting.
+    unread: Vec<u8>,
+    /// The node has resumed the client.
+    is_queued: bool,
+    is_ended: bool,
+}
+
+/// The process that writes a snapshot.
+struct Child {
+    target: SnapshotTarget,
+    image: Vec<u8>,
+    written: usize,
+    next_us: u64,
+}
+
+/// The outside world of the node during a turn.
+struct Turn<'a, H> {
+    shell: &'a mut Shell,
+    host: &'a mut H,
+}
+
+impl Executor {
+    pub fn new(configuration: &str, now: Now, rng: &mut Rng) -> Result<Self, String> {
+        let mut config = Config::default();
+        config
+            .load(configuration.as_bytes(), Mode::Server, &mut NoFiles)
+            .map_err(|error| error.to_string())?;
+        let run_id = rng.hex_id().map(char::from).iter().collect();
+        let identity = ServerIdentity { run_id, ..ServerIdentity::default() };
+        let settings = NodeSettings { config, identity, seed: rng.next_u64(), hash_key: (rng.next_u64(), 1) };
+        Ok(Self { node: Node::new(settings, now)?, stage: Stage::New, shell: Shell::default() })
+    }
+
+    pub fn cluster_config(&self) -> ClusterConfig {
+        self.node.cluster_config()
+    }
+
+    /// The number of keys, including those that the node hides from clients.
+    pub fn key_count(&self) -> usize {
+        self.node.keyspace().len()
+    }
+
+    /// Handles SIGTERM.
+    pub fn terminate(&mut self) {
+        self.node.begin_shutdown(sigterm());
+    }
+
+    /// Whether the node has finished its shutdown.
+    pub fn has_stopped(&self) -> bool {
+        self.shell.has_stopped
+    }
+
+    /// Runs one turn. Returns the time at which the next one must begin, even without input.
+    ///
+    /// # Errors
+    /// The node cannot load its files.
+    pub fn turn(&mut self, host: &mut impl NodeHost) -> Result<Option<u64>, String> {
+        self.stage = match std::mem::replace(&mut self.stage, Stage::Serving) {
+            Stage::New => Stage::Waiting(self.begin_load(host)?),
+            Stage::Waiting(source) => match host.cluster_bus().next_message() {
+                Some(message) => {
+                    self.node.cluster_message(host.now(), host, message);
+                    Stage::Loading(source)
+                }
+                None => Stage::Waiting(source),
+            },
+            Stage::Loading(source) => self.load_piece(host, source)?,
+            Stage::Serving => Stage::Serving,
+        };
+        let began_us = host.now().monotonic.0;
+        if matches!(self.stage, Stage::Waiting(_)) {
+            return Ok(Some(began_us + PIECE_MAX_US));
+        }
+        self.shell.has_more = false;
+        let turn = run_turn(&mut self.node, &mut Turn { shell: &mut self.shell, host });
+        let now_us = host.now().monotonic.0;
+        // A turn that has waited may have missed input.
+        let is_busy = turn.has_more || now_us > began_us || !host.files().host.snapshots.is_empty();
+        let is_loading = matches!(self.stage, Stage::Loading(_));
+        let times_us = [
+            turn.wake_at.map(|at| at.0.max(now_us + TURN_US)),
+            is_busy.then_some(now_us + TURN_US),
+            is_loading.then(|| now_us + host.network().rng.below(PIECE_MAX_US)),
+        ];
+        Ok(times_us.into_iter().flatten().min())
+    }
+
+    fn begin_load(&mut self, host: &mut impl NodeHost) -> Result<Source, String> {
+        if self.node.core().config.appendonly {
+            let has_data = self.node.begin_startup_aof(host.now(), host)?;
+            return Ok(if has_data { Source::AppendOnlyFile } else { Source::Nothing });
+        }
+        let file = host.files().host.snapshot_file.clone();
+        if file.is_empty() {
+            return Ok(Source::Nothing);
+        }
+        self.node.begin_startup_load(host.now(), file.len() as u64);
+        Ok(Source::Snapshot(file))
+    }
+
+    fn load_piece(&mut self, host: &mut impl NodeHost, mut source: Source) -> Result<Stage, String> {
+        let now = host.now();
+        let is_done = match &mut source {
+            Source::Nothing => true,
+            Source::AppendOnlyFile => self.node.load_startup_aof(now, host, &mut [0; 8 * PIECE_BYTES])?,
+            Source::Snapshot(rest) => {
+                let piece: Vec<u8> = rest.drain(..PIECE_BYTES.min(rest.len())).collect();
+                piece.is_empty() || self.node.feed_startup_load(&piece).map_err(|error| error.to_string())?
+            }
+        };
+        if !is_done {
+            return Ok(Stage::Loading(source));
+        }
+        if !matches!(source, Source::Nothing) {
+            self.node
+                .finish_startup_load(now, host)
+                .map_err(|offset| format!("a file ends at byte {offset}"))?;
+        }
+        self.node.open_aof(now, host)?;
+        host.files().sync_aof(now.monotonic.0, 0);
+        self.node.cluster_data_loaded(now, host);
+        Ok(Stage::Serving)
+    }
+}
+
+impl<H: NodeHost> Io<Node> for Turn<'_, H> {
+    fn host(&mut self) -> &mut (dyn Host + 'static) {
+        self.host
+    }
+
+    fn receive(&mut self, node: &mut Node) {
+        node.take_cluster_messages(self.host);
+        for (socket, link) in std::mem::take(&mut self.shell.opening) {
+            self.finish_opening(node, socket, link);
+        }
+        for handle in self.shell.connections.keys().copied().collect::<Vec<_>>() {
+            match self.shell.connections.get(&handle).and_then(|connection| connection.link) {
+                Some(link) => self.read_link(node, handle, link),
+                None => self.serve_client(node, handle),
+            }
+        }
+    }
+
+    fn perform(&mut self, node: &mut Node, action: Action) {
+        match action {
+            Action::Resume(handle) => {
+                self.shell.has_more = true;
+                self.shell.connections.entry(handle).and_modify(|connection| connection.is_queued = true);
+            }
+            Action::ConnectPrimary { ticket, host, .. } => {
+                self.drop_links_to_primary();
+                self.open(NodeLink::Primary(ticket), &host);
+            }
+            Action::ConnectSnapshotChannel { ticket, host, .. } => {
+                self.open(NodeLink::SnapshotChannel(ticket), &host);
+            }
+            Action::ConnectTarget { ticket, host, .. } => self.open(NodeLink::Target(ticket), &host),
+            Action::DisconnectPrimary => self.drop_links_to_primary(),
+            Action::SendSnapshotFile(handle) => {
+                self.shell.has_more = true;
+                self.shell.file_receivers.push((handle, self.host.files().host.snapshot_file.clone()));
+            }
+            Action::Shutdown(_) => self.shell.has_stopped = true,
+            // A node refuses to stop while it writes its first append-only file. Its supervisor repeats the signal.
+            Action::ShutdownAborted => node.begin_shutdown(sigterm()),
+            Action::DelaySmallPackets(_) => {}
+        }
+    }
+
+    fn transfer(&mut self, node: &mut Node) {
+        for (handle, file) in std::mem::take(&mut self.shell.file_receivers) {
+            if node.output_waiting_bytes(handle).is_some() {
+                node.file_chunk(handle, &file);
+                node.file_sent(self.host.now(), self.host, handle, Ok(()));
+            }
+        }
+        self.run_child(node);
+    }
+
+    fn send(&mut self, node: &mut Node, _: &Committed) {
+        let mut pending = Vec::new();
+        ClientService::take_pending(node, &mut pending);
+        pending.retain(|&handle| self.write(node, handle));
+        let ended = self.shell.connections.iter().filter(|(_, connection)| connection.is_ended);
+        pending.extend(ended.map(|(&handle, _)| handle));
+        pending.into_iter().for_each(|handle| self.close(node, handle));
+        while let Some(socket) = self.host.accept() {
+            let identity = self.identity(socket);
+            match node.core_mut().connect(self.host.now(), identity) {
+                Ok(handle) => self.add(handle, socket, None),
+                Err(_) => self.host.network().close(socket),
+            }
+        }
+    }
+
+    fn has_more(&self, _: &Node) -> bool {
+        self.shell.has_more
+    }
+}
+
+impl<H: NodeHost> Turn<'_, H> {
+    fn identity(&mut self, socket: Socket) -> Identity {
+        let host = match self.host.network().peer_of(socket) {
+            Actor::Executor(node) => address(node),
+            _ => "10.0.1.1".into(),
+        };
+        let local_address = format!("{}:6379", address(self.host.node()));
+        Identity { address: format!("{host}:50000"), local_address, ..Identity::default() }
+    }
+
+    fn add(&mut self, handle: Handle, socket: Socket, link: Option<NodeLink>) {
+        let reader = RequestReader::new();
+        let connection =
+            Connection { socket, link, reader, unread: Vec::new(), is_queued: false, is_ended: false };
+        if let Some(forgotten) = self.shell.connections.insert(handle, connection) {
+            self.host.network().close(forgotten.socket);
+        }
+        self.shell.has_more = true;
+    }
+
+    fn open(&mut self, link: NodeLink, address: &str) {
+        let socket = self.host.connect(node_at(address).unwrap_or(usize::MAX));
+        self.shell.opening.extend(socket.map(|socket| (socket, link)));
+    }
+
+    fn finish_opening(&mut self, node: &mut Node, socket: Socket, link: NodeLink) {
+        let now = self.host.now();
+        match self.host.network().receive(socket) {
+            None => return self.shell.opening.push((socket, link)),
+            Some(Packet::Closed { is_refused }) => {
+                let reason =
+                    if is_refused { "Connection refused" } else { "Connection timed out" }.to_owned();
+                node.link_failed(now, self.host, link, &LinkFailure { reason, is_refused });
+            }
+            Some(_) => {
+                let identity = self.identity(socket);
+                if let Some(handle) = node.link_opened(now, self.host, link, identity) {
+                    return self.add(handle, socket, Some(link));
+                }
+            }
+        }
+        self.host.network().close(socket);
+    }
+
+    /// The node has already forgotten these connections, so it is not told.
+    fn drop_links_to_primary(&mut self) {
+        let is_dropped = |link| matches!(link, NodeLink::Primary(_) | NodeLink::SnapshotChannel(_));
+        let Shell { connections, opening, .. } = &mut *self.shell;
+        let open = connections.extract_if(.., |_, connection| connection.link.is_some_and(is_dropped));
+        let opening = opening.extract_if(.., |(_, link)| is_dropped(*link)).map(|(socket, _)| socket);
+        for socket in open.map(|(_, connection)| connection.socket).chain(opening) {
+            self.host.network().close(socket);
+        }
+    }
+
+    fn read_link(&mut self, node: &mut Node, handle: Handle, link: NodeLink) {
+        let Some(connection) = self.shell.connections.get_mut(&handle) else { return };
+        while !connection.is_ended && node.wants_link_input(link, handle) {
+            match self.host.network().receive(connection.socket) {
+                None => break,
+                Some(Packet::Bytes(mut bytes)) => {
+                    self.host.sabotage().change_input(link, &mut bytes);
+                    node.link_input(self.host.now(), self.host, link, handle, &bytes);
+                }
+                Some(_) => connection.is_ended = true,
+            }
+        }
+    }
+
+    fn serve_client(&mut self, node: &mut Node, handle: Handle) {
+        let Some(connection) = self.shell.connections.get_mut(&handle) else { return };
+        while !connection.is_ended
+            && let Some(packet) = self.host.network().receive(connection.socket)
+        {
+            match packet {
+                Packet::Bytes(bytes) => {
+                    connection.unread.extend(bytes);
+                    connection.is_queued = true;
+                }
+                _ => connection.is_ended = true,
+            }
+        }
+        if !std::mem::take(&mut connection.is_queued) || ClientService::is_waiting(node, handle) {
+            return;
+        }
+        let (now, bytes) = (self.host.now(), std::mem::take(&mut connection.unread));
+        let reader = &mut connection.reader;
+        if !bytes.is_empty() {
+            reader.feed(&bytes);
+            ClientService::input_arrived(
+                node,
+                now,
+                handle,
+                bytes.len(),
+                reader.waiting_bytes(),
+                reader.free_bytes(),
+            );
+        }
+        node.requests_begin(now, self.host, handle);
+        while !ClientService::is_waiting(node, handle) {
+            match reader.next(&Limits::default()) {
+                Ok(Some(request)) => match ClientService::execute(node, now, self.host, handle, request) {
+                    RequestStatus::Done => continue,
+                    RequestStatus::Blocked => {}
+                    RequestStatus::Deferred => reader.put_back(),
+                },
+                Ok(None) => {}
+                Err(error) => node.protocol_error(handle, error),
+            }
+            break;
+        }
+        node.requests_end(self.host);
+    }
+
+    /// Sends the output of a connection. Returns true if the connection must be closed.
+    fn write(&mut self, node: &mut Node, handle: Handle) -> bool {
+        let Some(connection) = self.shell.connections.get(&handle) else { return false };
+        if node.core().close_of(handle) == Close::Now {
+            return true;
+        }
+        loop {
+            let mut bytes = Vec::new();
+            ClientService::output_slices(node, handle, 64)
+                .iter()
+                .for_each(|slice| bytes.extend_from_slice(slice));
+            if bytes.is_empty() {
+                break;
+            }
+            ClientService::output_sent(node, handle, bytes.len());
+            self.host.sabotage().change_output(connection.link, &mut bytes);
+            self.host.network().send(connection.socket, bytes);
+        }
+        let close = node.core().close_of(handle);
+        close == Close::Now || close == Close::AfterReply && !ClientService::has_output(node, handle)
+    }
+
+    fn close(&mut self, node: &mut Node, handle: Handle) {
+        if let Some(connection) = self.shell.connections.remove(&handle) {
+            self.host.network().close(connection.socket);
+            ClientService::disconnected(node, self.host.now(), self.host, handle);
+        }
+    }
+
+    /// Lets the process that writes a snapshot make one step.
+    fn run_child(&mut self, node: &mut Node) {
+        let now = self.host.now();
+        if let Some((target, image)) = self.host.files().take_snapshot() {
+            let next_us = wake_for_piece(self.host);
+            self.shell.child = Some(Child { target, image, written: 0, next_us });
+        }
+        if std::mem::take(&mut self.host.files().host.cancelled_snapshots) > 0
+            && self.shell.child.take().is_some()
+        {
+            node.snapshot_ended(now, self.host, Err("terminated by signal 10".to_owned()));
+        }
+        let Some(child) = self.shell.child.as_mut().filter(|child| child.next_us <= now.monotonic.0) else {
+            return;
+        };
+        if child.written < child.image.len() {
+            child.next_us = wake_for_piece(self.host);
+            let end = (child.written + PIECE_BYTES).min(child.image.len());
+            if matches!(child.target, SnapshotTarget::Stream | SnapshotTarget::Slots) {
+                if !node.wants_snapshot_bytes() {
+                    return;
+                }
+                node.snapshot_chunk(now, self.host, &child.image[child.written..end]);
+            }
+            child.written = end;
+        } else if let Some(Child { target, image, .. }) = self.shell.child.take() {
+            let report = SnapshotReport { size_bytes: image.len() as u64, ..SnapshotReport::default() };
+            if target == SnapshotTarget::File {
+                self.host.files().host.snapshot_file = image;
+            }
+            node.snapshot_ended(now, self.host, Ok(report));
+        }
+    }
+}
+
+fn sigterm() -> ShutdownRequest {
+    ShutdownRequest { hand_over: true, ..ShutdownRequest::default() }
+}
+
+/// Returns the time at which the next piece of a snapshot is ready.
+fn wake_for_piece(host: &mut impl NodeHost) -> u64 {
+    let (actor, network) = (Actor::Executor(host.node()), host.network());
+    let at_us = network.now_us() + network.rng.below(PIECE_MAX_US);
+    network.wake(actor, at_us);
+    at_us
+}
+
+struct NoFiles;
+
+impl FileAccess for NoFiles {
+    fn include(&mut self, pattern: &str) -> Result<Vec<(String, Vec<u8>)>, String> {
+        Err(format!("no file {pattern}"))
+    }
+
+    fn enter_directory(&mut self, path: &str) -> Result<String, String> {
+        Ok(path.to_owned())
+    }
+}

@@ -1,0 +1,118 @@
+//! The files of a node. All written bytes survive the end of the process. Only synced bytes survive a power cut.
+
+use shoal_cluster::nodes_conf::NodesConf;
+use shoal_node::testing::TestHost;
+use shoal_node::{SnapshotFile, SnapshotTarget};
+use shoal_state_machine::Rng;
+use std::sync::Arc;
+
+/// The time after which the shell syncs a nodes.conf that the machine does not need to be durable.
+const NODES_CONF_SYNC_US: u64 = 200_000;
+
+#[derive(Default)]
+pub(super) struct Files {
+    /// The snapshot file and the append-only files, with the traits through which a node uses them.
+    pub host: TestHost,
+    /// The append-only file that was open at the last sync, and its length.
+    synced_aof: Option<(String, usize)>,
+    aof_synced_us: u64,
+    nodes_conf: Option<Arc<NodesConf>>,
+    /// The nodes.conf that a power cut brings back, and the time until which it does.
+    older_nodes_conf: Option<(Arc<NodesConf>, u64)>,
+}
+
+impl Files {
+    pub fn new(nodes_conf: Option<NodesConf>) -> Self {
+        Self { nodes_conf: nodes_conf.map(Arc::new), ..Self::default() }
+    }
+
+    /// Reads nodes.conf from its text, as a starting process does.
+    pub fn read_nodes_conf(&self) -> Result<Option<NodesConf>, String> {
+        let Some(contents) = &self.nodes_conf else { return Ok(None) };
+        NodesConf::parse(&contents.to_string()).map_err(|error| error.to_string())
+    }
+
+    pub fn write_nodes_conf(&mut self, now_us: u64, contents: Arc<NodesConf>, is_durable: bool) {
+        let replaced = self.nodes_conf.replace(contents);
+        let unsynced = self.older_nodes_conf.take().filter(|&(_, until_us)| until_us > now_us);
+        if !is_durable {
+            self.older_nodes_conf = unsynced.or(replaced.map(|older| (older, now_us + NODES_CONF_SYNC_US)));
+        }
+    }
+
+    /// Syncs the append-only file if the last sync is at least this old.
+    pub fn sync_aof(&mut self, now_us: u64, interval_us: u64) {
+        if now_us >= self.aof_synced_us + interval_us {
+            let aof = &self.host.aof;
+            self.synced_aof =
+                aof.open.as_ref().and_then(|name| Some((name.clone(), aof.files.get(name)?.len())));
+            self.aof_synced_us = now_us;
+        }
+    }
+
+    /// Returns the target and the contents of a background snapshot that the node has begun since the last call.
+    pub fn take_snapshot(&mut self) -> Option<(SnapshotTarget, Vec<u8>)> {
+        // The host needs the image again if it becomes the base of the append-only file.
+        Some((self.host.snapshots.pop()?, self.host.images.last()?.clone()))
+    }
+
+    /// Loses a random part of the bytes that are not synced.
+    pub fn cut_power(&mut self, now_us: u64, is_torn: bool, rng: &mut Rng) {
+        if let Some((older, _)) = self.older_nodes_conf.take().filter(|&(_, until_us)| until_us > now_us) {
+            self.nodes_conf = Some(older);
+        }
+        let aof = &mut self.host.aof;
+        let Some((name, file)) = aof.files.iter_mut().find(|(name, _)| Some(*name) == aof.open.as_ref())
+        else {
+            return;
+        };
+        let synced = self.synced_aof.as_ref().filter(|(synced, _)| synced == name);
+        let synced_bytes = synced.map_or(0, |&(_, length)| length.min(file.len()));
+        let begins_command = |&at: &usize| file[at..].starts_with(b"*") && file[..at].ends_with(b"\r\n");
+        let length = synced_bytes + rng.index(file.len() - synced_bytes + 1);
+        let length = (length..file.len()).find(|at| is_torn || begins_command(at)).unwrap_or(file.len());
+        file.truncate(length);
+    }
+
+    /// Forgets the state of a process, and keeps its files.
+    pub fn end_process(&mut self) {
+        let old = std::mem::take(&mut self.host);
+        (self.host.snapshot_file, self.host.aof.files) = (old.snapshot_file, old.aof.files);
+        self.aof_synced_us = 0;
+    }
+
+    /// Loses all files except nodes.conf.
+    pub fn lose_keys(&mut self) {
+        self.host = TestHost::default();
+    }
+}
+
+/// A complete snapshot from the primary replaces the snapshot file.
+impl SnapshotFile for Files {
+    fn begin(&mut self) -> Result<(), String> {
+        self.host.received_snapshot.begin()
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.host.received_snapshot.append(bytes)
+    }
+
+    fn finish(&mut self) -> Result<u64, String> {
+        let size_bytes = self.host.received_snapshot.finish()?;
+        self.host.snapshot_file.clone_from(&self.host.received_snapshot.complete);
+        Ok(size_bytes)
+    }
+
+    fn keep_old(&mut self) -> Result<String, String> {
+        self.host.snapshot_file.clear();
+        self.host.received_snapshot.keep_old()
+    }
+
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
+        self.host.received_snapshot.read(offset, buffer)
+    }
+
+    fn discard(&mut self) {
+        self.host.received_snapshot.discard();
+    }
+}

@@ -1,0 +1,72 @@
+//! The log, the numbers and the first failure of a run.
+
+use crate::report::Report;
+use std::fmt::Write as _;
+
+const NUMBERS: &[&str] = &[
+    "virtual ms",
+    "reads",
+    "confirmed writes",
+    // WAIT has confirmed them for all replicas.
+    "replicated writes",
+    "lost writes",
+    "MOVED",
+    "ASK",
+    "episodes",
+    "episodes with takeovers",
+    "promotions",
+    "restarts",
+    "full syncs",
+    "atomic migrations",
+    "failed migrations",
+    "migrations by key",
+    // The operator had to send them back to their shard.
+    "stray nodes",
+];
+
+/// Beginnings of log lines of a node, and the numbers that count them.
+const COUNTED_LINES: [(&str, &str); 2] =
+    [("Failover election won", "promotions"), ("Full resync from master", "full syncs")];
+
+pub(super) struct Journal {
+    report: Report,
+    keeps_log: bool,
+    failure: Option<String>,
+}
+
+impl Journal {
+    pub fn new(keeps_log: bool) -> Self {
+        Self { report: Report::new(NUMBERS), keeps_log, failure: None }
+    }
+
+    pub fn record(&mut self, now_us: u64, text: impl FnOnce() -> String) {
+        if self.keeps_log {
+            let _ = writeln!(self.report.log, "{:>10.6} {}", now_us as f64 / 1e6, text());
+        }
+    }
+
+    /// Records a line of the log of a node.
+    pub fn record_line(&mut self, now_us: u64, node: usize, text: &str) {
+        if let Some((_, name)) = COUNTED_LINES.iter().find(|(start, _)| text.starts_with(start)) {
+            self.count(name, 1);
+        }
+        self.record(now_us, || format!("n{node} # {text}"));
+    }
+
+    pub fn count(&mut self, name: &str, amount: u64) {
+        self.report.add(name, amount);
+    }
+
+    /// Records a failure in a place that cannot return it. Only the first one is kept.
+    pub fn fail(&mut self, text: String) {
+        self.failure.get_or_insert(text);
+    }
+
+    pub fn check(&self) -> Result<(), String> {
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    pub fn take_report(&mut self) -> Report {
+        std::mem::take(&mut self.report)
+    }
+}

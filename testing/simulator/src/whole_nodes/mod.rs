@@ -1,0 +1,56 @@
+//! Simulates a cluster of whole nodes with real keys and clients. A seed decides the [`plan::Plan`] and all delays.
+//!
+//! ```text
+//!  World ── Operator: failovers, moving slots, the look at the settled cluster
+//!       └── Cluster ── Network: time, connections, partitions
+//!                   ├── Clients ──▶ History: the checker
+//!                   └── Member ── Files: nodes.conf, snapshot, append-only file
+//!                              └── Process ── Bus: the real ClusterMachine
+//!                                          └── Executor: the real Node
+//! ```
+//!
+//! A run consists of episodes. In each of them, a few faults and orders of the operator overlap. Then the cluster must
+//! *settle*: all nodes agree about the owners of the slots, no migration runs, and each replica has reached its primary.
+//!
+//! Replication is asynchronous, so a *takeover* may lose writes. These events are takeovers of a shard:
+//!
+//! - An election that no operator has asked for.
+//! - CLUSTER FAILOVER with FORCE or TAKEOVER.
+//! - The restart of a primary whose files lack some of its writes.
+//!
+//! Nothing else may lose a write: neither moving slots, coordinated failovers, SIGTERM, partitions, pauses, nor crashes and
+//! power cuts with `appendfsync always`. The rules are those of `docs/consistency.md`:
+//!
+//! 1. The history of each key is linearizable, except during an episode with a takeover of its shard.
+//! 2. A confirmed write is lost only in such an episode, and only if WAIT has not confirmed it for all replicas.
+//! 3. No write takes effect twice, after a refusal, or before a write that was confirmed before it began.
+//! 4. At the end, replicas equal their primaries, and each key is in exactly one shard.
+//!
+//! [`Promise::Linearizable`] removes the exceptions from the first two rules. The file `plan.rs` names the combinations of faults
+//! that no seed chooses, because they lose more.
+
+mod bus;
+mod caller;
+mod clients;
+mod cluster;
+mod executor;
+mod files;
+mod history;
+mod journal;
+mod keys;
+mod network;
+mod operator;
+mod plan;
+mod sabotage;
+#[cfg(test)]
+mod tests;
+mod world;
+
+use crate::report::{Failure, Report};
+pub use history::Promise;
+use plan::Plan;
+use world::World;
+
+pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report, Failure> {
+    World::new(seed, Plan::random(seed, promise), keeps_log).run()
+}

@@ -1,0 +1,237 @@
+//! Virtual time, and connections that behave like TCP. A partition delays bytes, but does not lose them.
+
+use crate::link::{Flow, Partitions, Quality};
+use shoal_node::testing::START_UNIX_US;
+use shoal_state_machine::{Monotonic, Now, Rng};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time after which a connection attempt without an answer fails.
+const CONNECT_TIMEOUT_US: u64 = 1_000_000;
+/// The time at which a run begins. Nodes may take 0 for "never".
+const START_US: u64 = 1_000_000;
+/// The place of the first client in [`Partitions`]. The place of a node is its index.
+const FIRST_CLIENT_PLACE: usize = 1000;
+
+/// A thread or a program that runs when it is woken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Actor {
+    /// The schedule of faults and restarts.
+    Faults,
+    Bus(usize),
+    Executor(usize),
+    Client(usize),
+    Operator,
+}
+
+impl Actor {
+    /// The machine on which the actor runs.
+    pub fn place(self) -> usize {
+        match self {
+            Self::Bus(node) | Self::Executor(node) => node,
+            Self::Client(client) => FIRST_CLIENT_PLACE + client,
+            Self::Faults | Self::Operator => usize::MAX,
+        }
+    }
+}
+
+/// One end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Socket(usize);
+
+impl Socket {
+    fn peer(self) -> Self {
+        Self(self.0 ^ 1)
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Packet {
+    Opened,
+    Bytes(Vec<u8>),
+    /// The connection has ended, or could not be opened. `is_refused` tells that no process listens.
+    Closed {
+        is_refused: bool,
+    },
+}
+
+const CLOSED: Packet = Packet::Closed { is_refused: false };
+
+struct End {
+    owner: Actor,
+    /// `None` after the owner has closed this end.
+    incoming: Option<Flow<Packet>>,
+}
+
+pub(super) struct Network {
+    pub rng: Rng,
+    pub quality: Quality,
+    pub partitions: Partitions,
+    now_us: u64,
+    agenda: BTreeSet<(u64, Actor)>,
+    ends: Vec<End>,
+    /// The actors that listen, with the connections that they have not accepted yet.
+    backlogs: BTreeMap<Actor, Flow<Socket>>,
+    /// The time until which the machine of a node has no power.
+    dark_until_us: BTreeMap<usize, u64>,
+}
+
+impl Network {
+    pub fn new(rng: Rng) -> Self {
+        Self {
+            rng,
+            quality: Quality::good(),
+            partitions: Partitions::default(),
+            now_us: START_US,
+            agenda: BTreeSet::new(),
+            ends: Vec::new(),
+            backlogs: BTreeMap::new(),
+            dark_until_us: BTreeMap::new(),
+        }
+    }
+
+    pub fn now_us(&self) -> u64 {
+        self.now_us
+    }
+
+    pub fn now(&self) -> Now {
+        Now::new(Monotonic(self.now_us), START_UNIX_US + self.now_us)
+    }
+
+    pub fn wake(&mut self, actor: Actor, at_us: u64) {
+        self.agenda.insert((at_us.max(self.now_us), actor));
+    }
+
+    /// Advances the time to the next actor that wakes, but not beyond the limit.
+    pub fn next_actor(&mut self, limit_us: u64) -> Option<Actor> {
+        let is_due = self.agenda.first().is_some_and(|&(at_us, _)| at_us <= limit_us);
+        let next = if is_due { self.agenda.pop_first() } else { None };
+        self.now_us = self.now_us.max(next.map_or(limit_us, |(at_us, _)| at_us));
+        next.map(|(_, actor)| actor)
+    }
+
+    /// Returns the time at which a message to another thread arrives. The delay is usually short.
+    pub fn thread_arrival_us(&mut self) -> u64 {
+        let is_slow = self.rng.chance(1, 20);
+        self.now_us + self.rng.below(if is_slow { 20_000 } else { 200 })
+    }
+
+    pub fn listen(&mut self, actor: Actor) {
+        self.backlogs.insert(actor, Flow::default());
+    }
+
+    /// Begins to connect. Bytes can be sent at once.
+    pub fn connect(&mut self, from: Actor, to: Actor) -> Socket {
+        let near = Socket(self.ends.len());
+        self.ends.push(End { owner: from, incoming: Some(Flow::default()) });
+        let there_us = self.arrival_us();
+        let back_us = there_us + self.quality.delay_us(&mut self.rng);
+        let is_dark = self.dark_until_us.get(&to.place()).is_some_and(|&until_us| until_us > self.now_us);
+        let is_silent = is_dark || self.is_blocked(from, to) || self.is_blocked(to, from);
+        if let Some(backlog) = self.backlogs.get_mut(&to).filter(|_| !is_silent) {
+            let there_us = backlog.send(there_us, near.peer());
+            self.wake(to, there_us);
+            self.ends.push(End { owner: to, incoming: Some(Flow::default()) });
+            self.deliver(near, back_us, Packet::Opened);
+        } else {
+            // The own system reports the failure, so no partition delays it.
+            self.ends.push(End { owner: from, incoming: None });
+            let at_us = if is_silent { self.now_us + CONNECT_TIMEOUT_US } else { back_us };
+            self.deliver(near, at_us, Packet::Closed { is_refused: !is_silent });
+        }
+        near
+    }
+
+    pub fn accept(&mut self, actor: Actor) -> Option<Socket> {
+        self.backlogs.get_mut(&actor)?.receive(self.now_us)
+    }
+
+    /// The actor at the other end.
+    pub fn peer_of(&self, socket: Socket) -> Actor {
+        self.ends[socket.peer().0].owner
+    }
+
+    /// Sends bytes. Sometimes they arrive in two parts.
+    pub fn send(&mut self, socket: Socket, mut bytes: Vec<u8>) {
+        if bytes.is_empty() || self.ends[socket.0].incoming.is_none() {
+            return;
+        }
+        let is_split = bytes.len() > 1 && self.rng.chance(1, 16);
+        let rest = is_split.then(|| bytes.split_off(1 + self.rng.index(bytes.len() - 1)));
+        for part in [Some(bytes), rest].into_iter().flatten() {
+            let at_us = self.arrival_us();
+            self.deliver(socket.peer(), at_us, Packet::Bytes(part));
+        }
+    }
+
+    pub fn receive(&mut self, socket: Socket) -> Option<Packet> {
+        let packet = self.ends[socket.0].incoming.as_mut()?.receive(self.now_us)?;
+        if !self.is_blocked(self.peer_of(socket), self.ends[socket.0].owner) {
+            return Some(packet);
+        }
+        self.ends[socket.0].incoming.as_mut()?.put_back(packet);
+        None
+    }
+
+    /// Closes one end. The bytes that it has sent still arrive.
+    pub fn close(&mut self, socket: Socket) {
+        if self.ends[socket.0].incoming.take().is_some() {
+            let at_us = self.arrival_us();
+            self.deliver(socket.peer(), at_us, CLOSED);
+        }
+    }
+
+    /// Closes all sockets of a process that has ended.
+    pub fn end_process(&mut self, node: usize) {
+        self.backlogs.retain(|actor, _| actor.place() != node);
+        self.sockets_of(node).into_iter().for_each(|socket| self.close(socket));
+    }
+
+    /// Loses all bytes that a node has sent. The other ends notice nothing until the machine has power again.
+    pub fn cut_power(&mut self, node: usize, until_us: u64) {
+        self.dark_until_us.insert(node, until_us);
+        self.sockets_of(node).into_iter().for_each(|socket| self.reset(socket.peer(), until_us));
+    }
+
+    /// Breaks about half of the connections of a node. The bytes on their way are lost.
+    pub fn break_connections(&mut self, node: usize) {
+        for socket in self.sockets_of(node) {
+            if self.rng.chance(1, 2) {
+                for end in [socket, socket.peer()] {
+                    let at_us = self.arrival_us();
+                    self.reset(end, at_us);
+                }
+            }
+        }
+    }
+
+    fn reset(&mut self, socket: Socket, at_us: u64) {
+        if let Some(incoming) = &mut self.ends[socket.0].incoming {
+            *incoming = Flow::default();
+        }
+        self.deliver(socket, at_us, CLOSED);
+    }
+
+    fn sockets_of(&self, node: usize) -> Vec<Socket> {
+        let is_open = |end: &End| end.owner.place() == node && end.incoming.is_some();
+        self.ends.iter().enumerate().filter(|(_, end)| is_open(end)).map(|(index, _)| Socket(index)).collect()
+    }
+
+    fn deliver(&mut self, to: Socket, at_us: u64, packet: Packet) {
+        let End { owner, incoming: Some(incoming) } = &mut self.ends[to.0] else { return };
+        let (owner, at_us) = (*owner, incoming.send(at_us, packet));
+        self.wake(owner, at_us);
+    }
+
+    fn arrival_us(&mut self) -> u64 {
+        self.now_us + self.quality.delay_us(&mut self.rng)
+    }
+
+    fn is_blocked(&self, from: Actor, to: Actor) -> bool {
+        self.partitions.is_blocked(from.place(), to.place(), self.now_us)
+    }
+}
+
+/// Returns the node with this address.
+pub(super) fn node_at(host: &str) -> Option<usize> {
+    host.strip_prefix("10.0.0.")?.parse::<usize>().ok()?.checked_sub(1)
+}

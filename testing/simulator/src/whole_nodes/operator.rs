@@ -1,0 +1,225 @@
+//! An operator who sends commands to nodes, moves slots, and waits until the cluster has settled. No partition cuts the
+//! operator off.
+
+use super::caller::Caller;
+use super::cluster::Cluster;
+use super::keys::Key;
+use super::network::Actor;
+use super::plan::Who;
+use crate::addresses::address;
+use crate::checkers::check_views;
+use crate::replication::member::Facts;
+use crate::world::PORT;
+use shoal_cluster::view::{RestartStage, ViewRole};
+use shoal_cluster::{ClusterView, NodeId};
+use shoal_node::testing::show;
+use shoal_protocol::value::Value;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+const REPLY_TIMEOUT_US: u64 = 1_500_000;
+const MIGRATE_TIMEOUT_MS: u64 = 1000;
+/// The time between two attempts, and the time limit for all of them.
+const ATTEMPT_INTERVAL_US: u64 = 200_000;
+const ATTEMPTS_US: u64 = 40_000_000;
+
+/// The roles and the owners in a settled cluster. Node n is in shard n modulo the number of shards.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Layout {
+    /// The nodes of each shard. The primary is the first.
+    pub shards: Vec<Vec<usize>>,
+    /// The shard of each slot with keys.
+    pub owners: BTreeMap<u16, usize>,
+    ids: Vec<NodeId>,
+}
+
+impl Layout {
+    pub fn node(&self, who: Who) -> usize {
+        self.shards[who.shard][who.rank]
+    }
+
+    pub fn primary(&self, shard: usize) -> usize {
+        self.shards[shard][0]
+    }
+}
+
+pub(super) struct Operator {
+    caller: Caller,
+    shards: usize,
+    keys: Vec<Key>,
+}
+
+impl Operator {
+    pub fn new(shards: usize) -> Self {
+        Self { caller: Caller::new(Actor::Operator), shards, keys: Key::all(shards) }
+    }
+
+    /// Sends a command, and waits for its reply. An error reply is an error.
+    pub fn ask(&mut self, cluster: &mut Cluster, node: usize, line: &str) -> Result<Value, String> {
+        self.caller.open(&mut cluster.network, node);
+        self.caller.send(&mut cluster.network, node, line);
+        let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
+        match cluster
+            .run_until(deadline_us, |cluster| self.caller.receive(&mut cluster.network, node).transpose())
+        {
+            Some(Ok(reply)) if reply.is_error() => Err(format!("n{node} {line}: {}", show(&reply))),
+            Some(Ok(reply)) => Ok(reply),
+            _ => {
+                self.caller.close(&mut cluster.network, node);
+                Err(format!("n{node} {line}: no reply"))
+            }
+        }
+    }
+
+    /// Does the same as [`Operator::ask`], and writes the result to the log.
+    pub fn order(&mut self, cluster: &mut Cluster, node: usize, line: &str) -> Result<Value, String> {
+        let reply = self.ask(cluster, node, line);
+        cluster.record(|| match &reply {
+            Ok(reply) => format!("operator n{node} {line}: {}", show(reply)),
+            Err(text) => format!("operator {text}"),
+        });
+        reply
+    }
+
+    /// Repeats an attempt until it succeeds. Returns the last error at the time limit.
+    pub fn insist<T>(
+        &mut self,
+        cluster: &mut Cluster,
+        mut attempt: impl FnMut(&mut Self, &mut Cluster) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let deadline_us = cluster.network.now_us() + ATTEMPTS_US;
+        loop {
+            match attempt(self, cluster) {
+                Err(_) if cluster.network.now_us() < deadline_us => cluster.run_for(ATTEMPT_INTERVAL_US)?,
+                result => return result,
+            }
+        }
+    }
+
+    /// Begins an atomic migration. A fault may prevent it.
+    pub fn move_slot(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, to: usize) {
+        let line = migration(slot, layout.ids[layout.primary(to)]);
+        let _ = self.order(cluster, layout.primary(layout.owners[&slot]), &line);
+    }
+
+    /// Moves a slot key by key, as `--cluster reshard` of Redis does.
+    pub fn move_keys(
+        &mut self,
+        cluster: &mut Cluster,
+        layout: &Layout,
+        slot: u16,
+        to: usize,
+    ) -> Result<(), String> {
+        let (source, target) = (layout.primary(layout.owners[&slot]), layout.primary(to));
+        let set = |state: &str, node: usize| format!("CLUSTER SETSLOT {slot} {state} {}", layout.ids[node]);
+        self.insist(cluster, |operator, cluster| {
+            operator.order(cluster, target, &set("IMPORTING", source))?;
+            operator.order(cluster, source, &set("MIGRATING", target))?;
+            loop {
+                let keys = operator.ask(cluster, source, &format!("CLUSTER GETKEYSINSLOT {slot} 1"))?;
+                let Some(key) = keys.as_elements().and_then(<[Value]>::first).and_then(Value::as_text) else {
+                    return Ok(());
+                };
+                let line = format!("MIGRATE {} {PORT} {key} 0 {MIGRATE_TIMEOUT_MS} REPLACE", address(target));
+                operator.order(cluster, source, &line)?;
+            }
+        })?;
+        for node in [target, source] {
+            self.insist(cluster, |operator, cluster| operator.order(cluster, node, &set("NODE", target)))?;
+        }
+        cluster.journal.count("migrations by key", 1);
+        Ok(())
+    }
+
+    /// Waits until the cluster has settled. Returns its layout, and a time. All nodes of a shard have the writes that were
+    /// confirmed before this time. `has_moved_slot` allows stray nodes.
+    pub fn settle(&mut self, cluster: &mut Cluster, has_moved_slot: bool) -> Result<(Layout, u64), String> {
+        let result = self.insist(cluster, |operator, cluster| {
+            let (layout, settled_us) = (operator.layout(cluster)?, cluster.network.now_us());
+            if has_moved_slot {
+                operator.fetch_stray_nodes(cluster, &layout)?;
+            }
+            layout.shards.iter().try_for_each(|nodes| operator.check_shard(cluster, nodes))?;
+            if operator.layout(cluster)? == layout {
+                Ok((layout, settled_us))
+            } else {
+                Err("roles change".to_owned())
+            }
+        });
+        result.map_err(|text| format!("the cluster does not settle: {text}"))
+    }
+
+    fn layout(&self, cluster: &Cluster) -> Result<Layout, String> {
+        let views = cluster.views();
+        let views: Option<Vec<&ClusterView>> = views.iter().map(Option::as_deref).collect();
+        let views = views.ok_or("a node is down")?;
+        let mut layout = Layout { shards: vec![Vec::new(); self.shards], ..Layout::default() };
+        for (node, view) in views.iter().enumerate() {
+            let is_moving = !view.migrating.is_empty() || !view.importing.is_empty();
+            if !view.is_ok || is_moving || view.manual_failover || view.restart == RestartStage::Comparing {
+                return Err(format!("n{node} is not at rest"));
+            }
+            layout.shards[node % self.shards].push(node);
+            layout.ids.extend(view.my_facts().map(|facts| facts.id));
+            let own = self.keys.iter().filter(|key| view.owns(key.slot));
+            layout.owners.extend(own.map(|key| (key.slot, node % self.shards)));
+        }
+        let slot_count = |&node: &usize| Reverse(views[node].my_facts().map(|facts| facts.slots.len()));
+        layout.shards.iter_mut().for_each(|nodes| nodes.sort_by_key(slot_count));
+        check_views(views.iter().map(|view| Some(*view)))?;
+        Ok(layout)
+    }
+
+    /// A migration and a failover at the same time can leave a shard with two primaries. The old primary of the source may
+    /// lose its slots to two nodes, and then follows neither. The old primary of the target may keep the moved slot.
+    fn fetch_stray_nodes(&mut self, cluster: &mut Cluster, layout: &Layout) -> Result<(), String> {
+        let views = cluster.views();
+        for nodes in &layout.shards {
+            for &node in &nodes[1..] {
+                let view = views[node].as_deref().filter(|view| view.role == ViewRole::Primary);
+                let Some(facts) = view.and_then(ClusterView::my_facts) else { continue };
+                let primary = layout.ids[nodes[0]];
+                if let Some(slot) = facts.slots.iter().next() {
+                    self.order(cluster, node, &migration(slot, primary))?;
+                } else {
+                    self.order(cluster, node, &format!("CLUSTER REPLICATE {primary}"))?;
+                    cluster.journal.count("stray nodes", 1);
+                }
+                return Err(format!("n{node} has left its shard"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no migration runs, and that the replicas reach the offset of the primary.
+    fn check_shard(&mut self, cluster: &mut Cluster, nodes: &[usize]) -> Result<(), String> {
+        let migrations = self.ask(cluster, nodes[0], "CLUSTER GETSLOTMIGRATIONS")?;
+        for migration in migrations.as_elements().unwrap_or_default() {
+            let state = migration.field("state").and_then(Value::as_text).unwrap_or_default();
+            if !["success", "failed", "cancelled"].contains(&&*state) {
+                return Err(format!("a migration of n{} is in the state {state}", nodes[0]));
+            }
+        }
+        let primary = self.facts(cluster, nodes[0])?;
+        for &node in &nodes[1..] {
+            let replica = self.facts(cluster, node)?;
+            if replica.is_primary
+                || !replica.is_link_up
+                || replica.id != primary.id
+                || replica.offset < primary.offset
+            {
+                return Err(format!("n{node} has not reached n{}: {replica:?}, {primary:?}", nodes[0]));
+            }
+        }
+        Ok(())
+    }
+
+    fn facts(&mut self, cluster: &mut Cluster, node: usize) -> Result<Facts, String> {
+        let text = show(&self.ask(cluster, node, "INFO replication")?);
+        Facts::read(&text).ok_or_else(|| format!("n{node} INFO replication: {text}"))
+    }
+}
+
+fn migration(slot: u16, target: NodeId) -> String {
+    format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {target}")
+}

@@ -1,0 +1,288 @@
+//! The settings and the episodes of a run. A seed or a test chooses them.
+
+use super::clients::Clients;
+use super::history::Promise;
+use super::sabotage::Sabotage;
+use shoal_state_machine::Rng;
+
+const EPISODES: usize = 5;
+/// A replica replaces a silent primary within this time.
+const FAILOVER_US: u64 = 2_500_000;
+
+/// The directives of all nodes. Without replica migration, each node stays in its shard.
+const DIRECTIVES: &str = "\
+    cluster-enabled yes\ncluster-node-timeout 1000\ncluster-allow-replica-migration no\nprotected-mode no\n\
+    enable-debug-command yes\nrepl-timeout 3\nrepl-ping-replica-period 1\nrepl-diskless-sync-delay 0\n";
+
+/// Directives whose value a seed chooses.
+const CHOICES: [(&str, &[&str]); 7] = [
+    ("repl-diskless-sync", &["yes", "no"]),
+    ("repl-diskless-load", &["disabled", "on-empty-db", "swapdb"]),
+    ("dual-channel-replication-enabled", &["yes", "no"]),
+    ("repl-backlog-size", &["16kb", "1mb"]),
+    ("aof-use-rdb-preamble", &["yes", "no"]),
+    ("cluster-require-full-coverage", &["yes", "no", "no"]),
+    ("cluster-fast-failure-detection", &["yes", "yes", "no"]),
+];
+
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    pub settings: Settings,
+    pub episodes: Vec<Episode>,
+    pub promise: Promise,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    pub shards: usize,
+    /// The number of replicas of each shard.
+    pub replicas: usize,
+    pub storage: Storage,
+    /// Without automatic failovers and with [`Storage::Always`], not even a long fault may lose a write.
+    pub has_automatic_failover: bool,
+    pub directives: Vec<(&'static str, &'static str)>,
+    pub sabotage: Sabotage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Storage {
+    /// An append-only file with `appendfsync always`.
+    Always,
+    EverySecond,
+    Snapshots,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Episode {
+    /// The shard with the slot that gets most requests. Moves take this slot.
+    pub shard: usize,
+    /// The steps, and their times since the begin of the episode in microseconds.
+    pub steps: Vec<(u64, Step)>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Step {
+    Fault {
+        fault: Fault,
+        nodes: Vec<Who>,
+        for_us: u64,
+    },
+    /// A command of the operator. It may fail.
+    Command(Who, &'static str),
+    /// Moves a slot with CLUSTER MIGRATESLOTS. It may fail.
+    MoveSlot {
+        to: usize,
+    },
+    /// Moves a slot with CLUSTER SETSLOT and MIGRATE. The operator repeats commands until they succeed.
+    MoveKeys {
+        to: usize,
+    },
+}
+
+/// A node, by its role at the begin of an episode. The primary has rank 0.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Who {
+    pub shard: usize,
+    pub rank: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// SIGKILL. The system still sends the output of the process, and closes its connections.
+    Kill,
+    /// `is_torn` tells that the append-only file may end inside a command.
+    PowerCut {
+        is_torn: bool,
+    },
+    /// SIGKILL, and the loss of all files except nodes.conf.
+    LoseKeys,
+    /// SIGTERM.
+    Terminate,
+    /// SIGSTOP.
+    Pause,
+    /// The executor stops, and the bus continues.
+    Hang,
+    /// The nodes and this number of clients reach only each other.
+    CutOff {
+        clients: usize,
+    },
+    /// Nothing from the first node reaches the others.
+    Silence,
+    BreakConnections,
+    /// All packets of the network are slow.
+    Slow,
+}
+
+impl Plan {
+    pub fn random(seed: u64, promise: Promise) -> Self {
+        let rng = &mut Rng::new(seed ^ 0x706c_616e);
+        let storage =
+            pick(rng, &[Storage::Always, Storage::Always, Storage::EverySecond, Storage::Snapshots]);
+        let settings = Settings {
+            shards: 3,
+            replicas: pick(rng, &[1, 1, 2]),
+            storage,
+            has_automatic_failover: storage != Storage::Always || rng.chance(1, 2),
+            directives: CHOICES.iter().map(|(name, values)| (*name, pick(rng, values))).collect(),
+            sabotage: Sabotage::None,
+        };
+        let episodes = (0..EPISODES).map(|_| Dice::new(&settings, promise, rng).episode()).collect();
+        Self { settings, episodes, promise }
+    }
+}
+
+impl Settings {
+    pub fn nodes(&self) -> usize {
+        self.shards * (self.replicas + 1)
+    }
+
+    /// The text of the configuration file.
+    pub fn configuration(&self) -> String {
+        let storage = match self.storage {
+            Storage::Always => "save \"\"\nappendonly yes\nappendfsync always",
+            Storage::EverySecond => "save \"\"\nappendonly yes\nappendfsync everysec",
+            Storage::Snapshots => "save 3 1",
+        };
+        let no_failover = if self.has_automatic_failover { "no" } else { "yes" };
+        let chosen: String =
+            self.directives.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
+        format!("{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}")
+    }
+}
+
+impl Storage {
+    /// Whether a node may return from this fault without some of its writes.
+    pub fn loses_writes(self, fault: Fault) -> bool {
+        match fault {
+            Fault::Kill => self == Self::Snapshots,
+            Fault::PowerCut { .. } => self != Self::Always,
+            _ => fault == Fault::LoseKeys,
+        }
+    }
+}
+
+/// Chooses an episode. Most of its steps concern two shards, and follow each other closely.
+struct Dice<'a> {
+    settings: &'a Settings,
+    promise: Promise,
+    rng: &'a mut Rng,
+    shard: usize,
+    other: usize,
+}
+
+impl<'a> Dice<'a> {
+    fn new(settings: &'a Settings, promise: Promise, rng: &'a mut Rng) -> Self {
+        let shard = rng.index(settings.shards);
+        let other = (shard + 1 + rng.index(settings.shards - 1)) % settings.shards;
+        Self { settings, promise, rng, shard, other }
+    }
+
+    fn episode(mut self) -> Episode {
+        let steps = if self.rng.chance(1, 7) { self.move_of_keys() } else { self.mixture() };
+        let mut steps: Vec<(u64, Step)> = steps.into_iter().map(|step| (self.time_us(&step), step)).collect();
+        steps.sort_by_key(|(at_us, _)| *at_us);
+        Episode { shard: self.shard, steps }
+    }
+
+    /// Replicas do not learn that a slot moves key by key. So a failover would lose its keys, as in Redis. So would a
+    /// power cut, because nodes.conf is not synced for this state. A test shows that loss.
+    fn move_of_keys(&mut self) -> Vec<Step> {
+        let (fault, who) = match self.rng.index(4) {
+            0 => (Fault::BreakConnections, self.anyone()),
+            1 => (Fault::Slow, self.anyone()),
+            2 if !self.settings.has_automatic_failover => (Fault::Kill, self.anyone()),
+            _ => (Fault::Kill, self.replica()),
+        };
+        vec![
+            Step::MoveKeys { to: self.other },
+            Step::Fault { fault, nodes: vec![who], for_us: self.duration_us() },
+        ]
+    }
+
+    fn mixture(&mut self) -> Vec<Step> {
+        let mut faults: Vec<Step> =
+            (0..pick(self.rng, &[0, 1, 1, 1, 2, 2, 3])).map(|_| self.fault()).collect();
+        // Data survive only if the other nodes of the shard keep them. So a node that loses writes is the only fault.
+        let storage = self.settings.storage;
+        let is_lossy =
+            |step: &Step| matches!(step, Step::Fault { fault, .. } if storage.loses_writes(*fault));
+        let lossy = faults.iter().position(is_lossy);
+        let mut steps = lossy.map(|index| vec![faults.swap_remove(index)]).unwrap_or(faults);
+        let moves_slot = self.rng.chance(1, 2);
+        steps.extend(moves_slot.then_some(Step::MoveSlot { to: self.other }));
+        // TAKEOVER asks no other node. So it may take back a slot that has just moved, and no quorum can make it safe.
+        let may_take_over = lossy.is_none() && !moves_slot && self.promise == Promise::Asynchronous;
+        let primary = Who { shard: self.shard, rank: 0 };
+        steps.extend(match self.rng.index(12) {
+            0..=3 => Some(Step::Command(self.replica(), "CLUSTER FAILOVER")),
+            4 if lossy.is_none() => Some(Step::Command(self.replica(), "CLUSTER FAILOVER FORCE")),
+            5 if may_take_over => Some(Step::Command(self.replica(), "CLUSTER FAILOVER TAKEOVER")),
+            6 => Some(Step::Command(primary, "CLUSTER CANCELSLOTMIGRATIONS")),
+            7 | 8 if storage == Storage::Snapshots => Some(Step::Command(self.anyone(), "BGSAVE")),
+            7 | 8 => Some(Step::Command(self.anyone(), "BGREWRITEAOF")),
+            _ => None,
+        });
+        steps
+    }
+
+    fn fault(&mut self) -> Step {
+        let (mut nodes, for_us) = (vec![self.anyone()], self.duration_us());
+        let fault = match self.rng.index(16) {
+            0..=2 => Fault::Kill,
+            // A torn file has no replication offset. A primary with such a file must not return before its failover, because its
+            // replicas would copy it. A test shows this loss.
+            3 | 4 => Fault::PowerCut { is_torn: nodes[0].rank > 0 || for_us >= FAILOVER_US },
+            5 if self.settings.storage == Storage::Always => {
+                let ranks = |shard| (0..=self.settings.replicas).map(move |rank| Who { shard, rank });
+                nodes = (0..self.settings.shards).flat_map(ranks).collect();
+                Fault::PowerCut { is_torn: true }
+            }
+            6 if self.settings.has_automatic_failover => Fault::LoseKeys,
+            5..=7 => Fault::Terminate,
+            8 => Fault::Pause,
+            9 => Fault::Hang,
+            10..=12 => {
+                let companion = self.anyone();
+                nodes.extend(self.rng.chance(1, 3).then_some(companion));
+                Fault::CutOff { clients: self.rng.index(Clients::COUNT) }
+            }
+            13 => {
+                nodes.extend([self.anyone(), self.anyone()]);
+                Fault::Silence
+            }
+            14 => Fault::BreakConnections,
+            _ => Fault::Slow,
+        };
+        Step::Fault { fault, nodes, for_us }
+    }
+
+    fn anyone(&mut self) -> Who {
+        let replica = self.replica();
+        if self.rng.chance(2, 3) { Who { rank: 0, ..replica } } else { replica }
+    }
+
+    fn replica(&mut self) -> Who {
+        let shard = if self.rng.chance(3, 5) { self.shard } else { self.other };
+        Who { shard, rank: 1 + self.rng.index(self.settings.replicas) }
+    }
+
+    /// A migration takes about 60 ms. It begins early, so that most other steps hit it in the middle or soon after its end.
+    fn time_us(&mut self, step: &Step) -> u64 {
+        let is_move = matches!(step, Step::MoveSlot { .. } | Step::MoveKeys { .. });
+        let scale_us = if is_move { 10_000 } else { pick(self.rng, &[80_000, 80_000, 150_000, 300_000]) };
+        30_000 + self.rng.below(scale_us)
+    }
+
+    /// About half of the faults last long enough for a failover.
+    fn duration_us(&mut self) -> u64 {
+        let (least_us, range_us) = pick(
+            self.rng,
+            &[(2000, 50_000), (50_000, 900_000), (1_500_000, 2_000_000), (FAILOVER_US, 1_500_000)],
+        );
+        least_us + self.rng.below(range_us)
+    }
+}
+
+fn pick<T: Copy>(rng: &mut Rng, items: &[T]) -> T {
+    items[rng.index(items.len())]
+}

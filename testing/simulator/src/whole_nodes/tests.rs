@@ -1,0 +1,139 @@
+//! Seeds that must pass, the known loss of writes, and deliberate bugs that the checks must find.
+
+use super::history::{Outcome, Promise};
+use super::plan::{Episode, Fault, Plan, Settings, Step, Storage, Who};
+use super::sabotage::Sabotage;
+use super::world::World;
+use crate::{Options, Simulation};
+
+const PRIMARY: Who = Who { shard: 0, rank: 0 };
+const REPLICA: Who = Who { shard: 0, rank: 1 };
+
+/// A plan with one step in the first shard, which must not lose anything.
+fn plan_with(step: Step) -> Plan {
+    let settings = Settings {
+        shards: 3,
+        replicas: 1,
+        storage: Storage::Always,
+        has_automatic_failover: true,
+        directives: Vec::new(),
+        sabotage: Sabotage::None,
+    };
+    Plan {
+        settings,
+        episodes: vec![Episode { shard: 0, steps: vec![(200_000, step)] }],
+        promise: Promise::Linearizable,
+    }
+}
+
+/// Checks that one plan passes with the same seeds with which the other one fails.
+#[track_caller]
+fn check_failure(passing: &Plan, failing: &Plan, reason: &str) {
+    for seed in 0..5 {
+        World::new(seed, passing.clone(), false).run().unwrap_or_else(|failure| panic!("{failure}"));
+        if let Err(failure) = World::new(seed, failing.clone(), false).run() {
+            println!("{failure}");
+            return assert!(failure.text.contains(reason), "{failure}");
+        }
+    }
+    panic!("no seed fails");
+}
+
+#[track_caller]
+fn check_bug_is_found(sabotage: Sabotage, step: Step, reason: &str) {
+    let honest = plan_with(step);
+    let sabotaged = Plan { settings: Settings { sabotage, ..honest.settings.clone() }, ..honest.clone() };
+    check_failure(&honest, &sabotaged, reason);
+}
+
+#[test]
+fn keys_survive_failovers_restarts_and_moving_slots() {
+    let total = Simulation::WholeNodes.passes(0..20, Options::default());
+    let names =
+        ["promotions", "restarts", "atomic migrations", "failed migrations", "migrations by key", "ASK"];
+    assert!(names.iter().all(|name| total[name] > 5), "the faults are too mild: {total}");
+    assert!(total["episodes"] > 2 * total["episodes with takeovers"], "too much may be lost: {total}");
+}
+
+#[test]
+fn the_same_seed_gives_the_same_events() {
+    Simulation::WholeNodes.repeats(1);
+}
+
+/// The primary serves its client until it notices that it has lost the majority. The others elect its replica.
+#[test]
+fn a_primary_that_is_cut_off_with_a_client_loses_confirmed_writes() {
+    let strict = plan_with(Step::Fault {
+        fault: Fault::CutOff { clients: 1 },
+        nodes: vec![PRIMARY],
+        for_us: 4_000_000,
+    });
+    let mut world = World::new(0, Plan { promise: Promise::Asynchronous, ..strict.clone() }, false);
+    let report = world.run().unwrap_or_else(|failure| panic!("{failure}"));
+    let ends_us = world.lost.iter().map(|write| match write.outcome {
+        Outcome::Confirmed { node: 0, end_us, .. } => end_us,
+        _ => panic!("the primary has not confirmed {write:?}"),
+    });
+    let span_ms = (ends_us.clone().max().unwrap() - ends_us.min().unwrap()) / 1000;
+    println!(
+        "{} of {} confirmed writes are lost, within {span_ms} ms",
+        report["lost writes"], report["confirmed writes"]
+    );
+    assert_eq!(report["promotions"], 1);
+    assert!(report["lost writes"] > 1 && span_ms < 2000, "the node timeout limits the loss: {report}");
+
+    let failure = World::new(0, strict, false).run().unwrap_err();
+    assert!(failure.text.contains("a confirmed write is lost"), "{failure}");
+}
+
+/// A known fault. The replica has all writes, but the primary cannot compare offsets after it has cut off a torn command.
+#[test]
+fn a_primary_that_returns_with_a_torn_file_loses_replicated_writes() {
+    let plan = |is_torn| {
+        let step = Step::Fault { fault: Fault::PowerCut { is_torn }, nodes: vec![PRIMARY], for_us: 10_000 };
+        let mut plan = plan_with(step);
+        (plan.settings.storage, plan.promise) = (Storage::EverySecond, Promise::Asynchronous);
+        plan
+    };
+    check_failure(&plan(false), &plan(true), "a confirmed write is lost");
+}
+
+/// A known fault. The source forgets that the slot is moving, and creates the moved keys again.
+#[test]
+fn a_power_cut_while_keys_move_loses_writes() {
+    let plan = |fault| {
+        let mut plan = plan_with(Step::MoveKeys { to: 1 });
+        plan.episodes[0].steps.push((230_000, Step::Fault { fault, nodes: vec![PRIMARY], for_us: 10_000 }));
+        plan.settings.has_automatic_failover = false;
+        plan
+    };
+    check_failure(&plan(Fault::Kill), &plan(Fault::PowerCut { is_torn: true }), "a confirmed write is lost");
+}
+
+#[test]
+fn a_disk_that_does_not_sync_is_found() {
+    let nodes = (0..3).flat_map(|shard| [0, 1].map(|rank| Who { shard, rank })).collect();
+    let step = Step::Fault { fault: Fault::PowerCut { is_torn: true }, nodes, for_us: 100_000 };
+    check_bug_is_found(Sabotage::LyingDisk, step, "a confirmed write is lost");
+}
+
+#[test]
+fn a_primary_that_writes_during_its_failover_is_found() {
+    let step = Step::Command(REPLICA, "CLUSTER FAILOVER");
+    check_bug_is_found(Sabotage::PauseEndsAtOnce, step, "a confirmed write is lost");
+}
+
+#[test]
+fn a_migration_that_loses_changes_is_found() {
+    check_bug_is_found(Sabotage::LostChanges, Step::MoveSlot { to: 1 }, "a confirmed write is lost");
+}
+
+#[test]
+fn a_source_that_keeps_moved_keys_is_found() {
+    check_bug_is_found(Sabotage::KeptKeys, Step::MoveSlot { to: 1 }, "keys are in the wrong shard");
+}
+
+#[test]
+fn a_replica_with_other_data_is_found() {
+    check_bug_is_found(Sabotage::ChangedStream, Step::MoveKeys { to: 1 }, "a replica differs");
+}

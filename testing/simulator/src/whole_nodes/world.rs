@@ -1,0 +1,181 @@
+//! Runs the episodes of a plan, and checks the data at the end.
+
+use super::clients::{Clients, TIMEOUT_US};
+use super::cluster::Cluster;
+use super::history::{Outcome, Write};
+use super::journal::Journal;
+use super::keys::{Key, numbers_in};
+use super::operator::{Layout, Operator};
+use super::plan::{Episode, Plan, Step};
+use crate::report::{Failure, Report};
+use shoal_state_machine::Rng;
+use std::collections::BTreeSet;
+
+/// The time after the last step of an episode in which the clients still hurry.
+const HURRY_US: u64 = 150_000;
+/// An executor reports a change to its machine within this time.
+const REPORT_US: u64 = 250_000;
+
+pub(super) struct World {
+    seed: u64,
+    plan: Plan,
+    cluster: Cluster,
+    operator: Operator,
+    /// The layout and the time of the last settled cluster.
+    layout: Layout,
+    settled_us: u64,
+    /// The confirmed writes that are missing at the end.
+    pub lost: Vec<Write>,
+}
+
+impl World {
+    pub fn new(seed: u64, plan: Plan, keeps_log: bool) -> Self {
+        let settings = plan.settings.clone();
+        let (clients, operator) = (Clients::new(&settings), Operator::new(settings.shards));
+        let cluster = Cluster::new(settings, clients, Journal::new(keeps_log), Rng::new(seed));
+        Self { seed, plan, cluster, operator, layout: Layout::default(), settled_us: 0, lost: Vec::new() }
+    }
+
+    pub fn run(&mut self) -> Result<Report, Failure> {
+        let result = self.run_episodes();
+        let (journal, now_us) = (&mut self.cluster.journal, self.cluster.network.now_us());
+        journal.count("virtual ms", now_us / 1000);
+        journal.count("lost writes", self.lost.len() as u64);
+        let result = journal.check().and(result);
+        journal.take_report().conclude(self.seed, now_us, result)
+    }
+
+    fn run_episodes(&mut self) -> Result<(), String> {
+        self.cluster.record(|| format!("{:?}", self.plan.settings));
+        self.fill()?;
+        self.plan.episodes.clone().iter().try_for_each(|episode| self.run_episode(episode))?;
+        self.cluster.clients.rest();
+        self.cluster.run_for(TIMEOUT_US)?;
+        let counts = self.check_keys()?;
+        self.check_copies(&counts)
+    }
+
+    /// Writes half of the keys. A primary that has not reported any key yet hands its slots over to a replica that restarts.
+    fn fill(&mut self) -> Result<(), String> {
+        let Self { cluster, operator, .. } = self;
+        let (layout, _) = operator.settle(cluster, false)?;
+        for key in Key::all(layout.shards.len()).into_iter().step_by(2) {
+            let node = layout.primary(layout.owners[&key.slot]);
+            let number = cluster.clients.history.begin_write(key, cluster.network.now_us());
+            operator.order(cluster, node, &key.write(number))?;
+            let end_us = cluster.network.now_us();
+            *cluster.clients.history.outcome_mut(number) =
+                Outcome::Confirmed { node, end_us, is_replicated: false };
+        }
+        cluster.run_for(REPORT_US)?;
+        (self.layout, self.settled_us) = operator.settle(cluster, false)?;
+        Ok(())
+    }
+
+    fn run_episode(&mut self, episode: &Episode) -> Result<(), String> {
+        let Self { cluster, operator, layout, .. } = self;
+        cluster.record(|| format!("episode {episode:?} in {:?}, {:?}", layout.shards, layout.owners));
+        let begin_us = cluster.network.now_us();
+        let slots: Vec<u16> = layout
+            .owners
+            .iter()
+            .filter(|(_, shard)| **shard == episode.shard)
+            .map(|(slot, _)| *slot)
+            .collect();
+        // All slots with keys may have left the shard.
+        let any = layout.owners.keys().next();
+        let slot = cluster.network.rng.choose(&slots).or(any).copied().ok_or("no slot has an owner")?;
+        let mut end_us =
+            begin_us + episode.steps.iter().map(|(at_us, _)| *at_us).max().unwrap_or(0) + HURRY_US;
+        cluster.clients.focus_on(&mut cluster.network, slot, end_us);
+        for (at_us, step) in &episode.steps {
+            if let Step::Fault { fault, nodes, for_us } = step {
+                let nodes = nodes.iter().map(|&who| layout.node(who)).collect();
+                cluster.schedule_fault(begin_us + at_us, *fault, nodes, *for_us);
+                end_us = end_us.max(begin_us + at_us + for_us);
+            }
+        }
+        let (mut forced, mut target) = (Vec::new(), None);
+        for (at_us, step) in &episode.steps {
+            cluster.run_for((begin_us + at_us).saturating_sub(cluster.network.now_us()))?;
+            match *step {
+                Step::Command(who, line) => {
+                    let _ = operator.order(cluster, layout.node(who), line);
+                    forced
+                        .extend((line.ends_with("FORCE") || line.ends_with("TAKEOVER")).then_some(who.shard));
+                }
+                Step::MoveSlot { to } if to != layout.owners[&slot] => {
+                    operator.move_slot(cluster, layout, slot, to);
+                    target = Some(to);
+                }
+                Step::MoveKeys { to } if to != layout.owners[&slot] => {
+                    operator.move_keys(cluster, layout, slot, to)?;
+                }
+                Step::Fault { .. } | Step::MoveSlot { .. } | Step::MoveKeys { .. } => {}
+            }
+        }
+        cluster.run_for(end_us.saturating_sub(cluster.network.now_us()))?;
+        self.end_episode(forced, target.map(|to| (slot, to)))
+    }
+
+    /// Waits until the cluster has settled, and records the takeovers. `migration` names a slot and its target.
+    fn end_episode(&mut self, forced: Vec<usize>, migration: Option<(u16, usize)>) -> Result<(), String> {
+        let (layout, settled_us) = self.operator.settle(&mut self.cluster, migration.is_some())?;
+        let journal = &mut self.cluster.journal;
+        journal.count("episodes", 1);
+        if let Some((slot, to)) = migration {
+            journal
+                .count(if layout.owners[&slot] == to { "atomic migrations" } else { "failed migrations" }, 1);
+        }
+        let nodes = self.cluster.take_takeovers();
+        let shards: BTreeSet<usize> =
+            nodes.iter().map(|node| node % layout.shards.len()).chain(forced).collect();
+        self.cluster.journal.count("episodes with takeovers", u64::from(!shards.is_empty()));
+        self.cluster.record(|| format!("settled at {settled_us}, with takeovers of the shards {shards:?}"));
+        let owners = self.layout.owners.iter().map(|(&slot, &shard)| (slot, shard)).chain(migration);
+        let slots: BTreeSet<u16> =
+            owners.filter(|(_, shard)| shards.contains(shard)).map(|(slot, _)| slot).collect();
+        for slot in slots {
+            self.cluster.clients.history.record_takeover(slot, self.settled_us..=settled_us);
+        }
+        (self.layout, self.settled_us) = (layout, settled_us);
+        Ok(())
+    }
+
+    /// Reads all keys, and checks their histories. Returns the number of keys that each shard must have.
+    fn check_keys(&mut self) -> Result<Vec<usize>, String> {
+        let mut counts = vec![0; self.layout.shards.len()];
+        for key in Key::all(counts.len()) {
+            let shard = self.layout.owners[&key.slot];
+            let reply =
+                self.operator.order(&mut self.cluster, self.layout.primary(shard), &key.read_all())?;
+            let numbers = numbers_in(&reply).ok_or_else(|| format!("{key} holds {reply:?}"))?;
+            counts[shard] += usize::from(!numbers.is_empty());
+            let lost = self.cluster.clients.history.check(key, &numbers, self.plan.promise);
+            self.lost.extend(lost.map_err(|text| format!("{key}: {text}"))?);
+        }
+        Ok(counts)
+    }
+
+    /// Checks that each node has the data of its primary, and no other keys. Nodes need some time to delete moved keys.
+    fn check_copies(&mut self, counts: &[usize]) -> Result<(), String> {
+        self.operator.insist(&mut self.cluster, |operator, cluster| {
+            for (nodes, &count) in self.layout.shards.iter().zip(counts) {
+                let mut digests = Vec::new();
+                for &node in nodes {
+                    digests.push(operator.ask(cluster, node, "DEBUG DIGEST")?);
+                    let found = cluster.key_count(node);
+                    if found != Some(count) {
+                        return Err(format!(
+                            "keys are in the wrong shard: n{node} has {found:?} instead of {count}"
+                        ));
+                    }
+                }
+                if digests.iter().any(|digest| *digest != digests[0]) {
+                    return Err(format!("a replica differs from its primary n{}", nodes[0]));
+                }
+            }
+            Ok(())
+        })
+    }
+}
