@@ -6,9 +6,9 @@ use shoal_harness::{Outcome, process, workspace};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The default seeds for the cluster and for replication, without the end.
+/// The default seeds for the cluster model and for whole nodes, without the end.
 const DEFAULT_SEEDS: (u64, u64) = (0, 1000);
-const DEFAULT_REPLICATION_SEEDS: (u64, u64) = (0, 500);
+const DEFAULT_WHOLE_NODE_SEEDS: (u64, u64) = (0, 500);
 const DEFAULT_OPERATOR_SEEDS: (u64, u64) = (0, 200);
 
 /// The page with the table of large clusters, and the markers around the table.
@@ -20,6 +20,12 @@ const HEADING_LINES: usize = 2;
 
 #[derive(clap::Args)]
 pub struct Options {
+    /// Simulate a cluster of whole nodes with keys and clients instead of a model
+    #[arg(long, conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
+    whole_nodes: bool,
+    /// With --whole-nodes: allow no lost write and no stale read, even in an unplanned failover
+    #[arg(long, requires = "whole_nodes")]
+    linearizable: bool,
     /// Simulate replication between whole nodes instead of a cluster
     #[arg(long, conflicts_with_all = ["moving", "nodes"])]
     replication: bool,
@@ -74,7 +80,7 @@ pub fn run(options: Options) -> Outcome<()> {
     }
     let (first, end) = match (options.seed, options.seeds) {
         (Some(seed), _) => (seed, seed + 1),
-        (None, None) if is_replication => DEFAULT_REPLICATION_SEEDS,
+        (None, None) if is_replication || options.whole_nodes => DEFAULT_WHOLE_NODE_SEEDS,
         (None, None) if options.operator => DEFAULT_OPERATOR_SEEDS,
         (None, seeds) => seeds.unwrap_or(DEFAULT_SEEDS),
     };
@@ -90,6 +96,8 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo.args([first.to_string(), end.to_string()]);
     cargo.args(options.sentinels.then_some("--sentinels")).args(options.proxy.then_some("--proxy"));
     cargo.args(is_replication.then_some("--replication")).args(is_moving.then_some("--moving"));
+    cargo.args(options.whole_nodes.then_some("--whole-nodes"));
+    cargo.args(options.linearizable.then_some("--linearizable"));
     cargo.args(options.containers.then_some("--containers"));
     cargo.args(log.then_some("--log")).args(checksums.then_some("--checksums"));
     cargo.args(nodes.map(|nodes| format!("--nodes={nodes}")));
