@@ -1,8 +1,8 @@
 //! A connection between a replica and its primary, with delay, limited speed and silence.
 
 use super::member::Member;
-use shoal_node::NodeLink;
 use crate::link::Flow;
+use shoal_node::NodeLink;
 use shoal_node::testing::Fixture;
 use shoal_node::{ClientService, Handle, RequestStatus};
 use shoal_protocol::request::{Limits, RequestReader};
