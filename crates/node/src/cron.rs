@@ -58,3 +58,19 @@ impl Cron {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Ground;
+
+    #[test]
+    fn the_peak_of_memory_is_sampled_once_per_second() {
+        let (mut ground, mut cron) = (Ground::new(""), super::Cron::default());
+        for used_bytes in [5, 900, 30] {
+            ground.host.facts.used_memory_bytes = used_bytes;
+            cron.sample(&mut ground.below());
+            ground.host.advance_us(500_000);
+        }
+        assert_eq!(cron.record_memory(10), (5, 30));
+    }
+}

@@ -124,3 +124,19 @@ pub(crate) fn may_use_fast_path(command: &Command) -> bool {
         && !command.flags.contains(Flags::BLOCKING)
         && !command.has(Properties::FLUSH)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Ground;
+
+    #[test]
+    fn the_fast_path_is_allowed_for_one_batch_of_one_client() {
+        let mut requests = Requests::default();
+        requests.set_batch(Some(Handle(1)));
+        requests.allow_fast_path(&Ground::new("").base.core, true);
+        assert!(requests.uses_fast_path(Handle(1)) && !requests.uses_fast_path(Handle(2)));
+        requests.set_batch(Some(Handle(1)));
+        assert!(!requests.uses_fast_path(Handle(1)));
+    }
+}

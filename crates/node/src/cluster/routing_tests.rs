@@ -404,3 +404,23 @@ fn addresses_for_clients() {
         }
     }
 }
+
+#[test]
+fn the_router_names_the_reason_without_a_text() {
+    use super::{Misroute, RequestKeys, Router};
+    let (mut ground, router) = (crate::testing::Ground::new("cluster-enabled yes"), Router::default());
+    let now = ground.host.clock;
+    ground.base.set_view(Arc::new(ClusterView { published_at: now.monotonic, ..view() }));
+    let session = shoal_server_core::Session::new(1, Default::default(), now);
+    let command = shoal_protocol::Command::lookup(b"mget").unwrap();
+    for (keys, expected) in [
+        (["a", "{a}2"], Ok(())),
+        (["b", "b"], Err(Misroute::Elsewhere { slot: slot("b"), node: OTHER, is_ask: false })),
+        (["a", "b"], Err(Misroute::Split)),
+        (["n", "n"], Err(Misroute::Unserved)),
+    ] {
+        let request = shoal_protocol::OwnedRequest::new(["MGET", keys[0], keys[1]]);
+        let keys = RequestKeys::new(command, request.as_request());
+        assert_eq!(router.check(&ground.base, now, &session, &keys, command.flags), expected);
+    }
+}

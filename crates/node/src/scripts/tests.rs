@@ -332,3 +332,15 @@ fn commands_are_not_charged_for_the_time_between_them() {
         assert!(info.contains(line), "{line} in {info}");
     }
 }
+
+#[test]
+fn a_reused_session_has_the_state_of_its_new_caller() {
+    let (mut scripts, now) = (super::Scripts::default(), crate::testing::TestHost::default().clock);
+    let mut caller = shoal_server_core::Session::new(1, Default::default(), now);
+    for (database, is_asking) in [(3, true), (0, false)] {
+        (caller.database, caller.is_asking) = (database, is_asking);
+        let session = scripts.take_session(now, &caller);
+        assert_eq!((session.database, session.is_asking), (database, is_asking));
+        scripts.keep_session(session);
+    }
+}

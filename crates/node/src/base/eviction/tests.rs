@@ -1,7 +1,7 @@
 //! Eviction as clients, replicas and INFO see it.
 
-use super::time_limit_us;
-use crate::testing::Fixture;
+use super::{Eviction, Pressure, time_limit_us};
+use crate::testing::{Fixture, Ground};
 
 const OUT_OF_MEMORY: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
 const BASE_BYTES: u64 = 1_000_000;
@@ -200,4 +200,19 @@ fn tenacity_sets_a_time_limit() {
     assert_eq!(limits[4] / 1000, 133);
     assert_eq!(limits[5] / 1_000_000, 126);
     assert_eq!(limits[6], u64::MAX);
+}
+
+#[test]
+fn the_time_over_the_limit_counts_until_memory_is_free() {
+    let (mut ground, mut eviction) = (Ground::new("maxmemory 1000000"), Eviction::default());
+    for (used_bytes, pressure, exceeded_us) in [
+        (2_000_000, Pressure::Failed, (7, 7)),
+        (2_000_000, Pressure::Failed, (14, 14)),
+        (1, Pressure::Fine, (14, 0)),
+    ] {
+        ground.host.facts.used_memory_bytes = used_bytes;
+        assert_eq!(eviction.evict(&mut ground.below(), None), pressure);
+        ground.host.advance_us(7);
+        assert_eq!(eviction.exceeded_us(&ground.below()), exceeded_us);
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::AofState;
 use crate::host::{SnapshotReport, SnapshotTarget};
-use crate::testing::Fixture;
+use crate::testing::{Fixture, Ground};
 use shoal_config::AppendFsync;
 use shoal_formats::aof::CommandReader;
 
@@ -594,4 +594,16 @@ fn a_reset_replica_stays_empty_after_a_restart() {
     assert_eq!(commands(&mut fixture, FIRST).last().unwrap(), "FLUSHALL");
     assert_eq!(fixture.host.saves, [0], "the snapshot is empty, too");
     assert_eq!(restarted(&fixture, &[("cluster-enabled", "yes")]).node.keyspace().len(), 0);
+}
+
+#[test]
+fn the_change_log_reaches_the_file_at_the_next_flush() {
+    let (mut ground, mut aof) = (Ground::new("appendonly yes"), super::Aof::default());
+    aof.open(&mut ground.below()).unwrap();
+    ground.base.changes.add_own(0, ["DEL", "gone"]);
+    let position = ground.base.changes.positions().1;
+    assert!(!aof.is_synced(position));
+    aof.flush(&mut ground.below());
+    let file = &ground.host.aof.files["appendonly.aof.1.incr.aof"];
+    assert!(aof.is_synced(position) && String::from_utf8_lossy(file).contains("gone"));
 }
