@@ -65,7 +65,8 @@ impl Service for Node {
     }
 
     fn wake_at(&self) -> Option<Monotonic> {
-        self.next_deadline().into_iter().chain([self.cron.next_at()]).min()
+        let regular = self.cron.next_at();
+        Some(self.next_deadline().map_or(regular, |deadline| deadline.min(regular)))
     }
 
     fn has_more(&self) -> bool {
@@ -390,9 +391,9 @@ impl Node {
             self.replication.waits.next_deadline(),
             pauses.next_deadline(),
             observers.blocking.next_deadline(),
-            self.cluster.migrations.next_deadline(),
+            if self.base.is_cluster() { self.cluster.migrations.next_deadline() } else { None },
         ];
-        deadlines.into_iter().flatten().min()
+        deadlines.iter().filter_map(|deadline| *deadline).min()
     }
 
     pub(crate) fn has_piece_to_load(&self) -> bool {

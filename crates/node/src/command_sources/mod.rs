@@ -28,7 +28,7 @@ impl Node {
                 }
             }
             // A job has one command for each of its inputs, so the loop ends.
-            if !cluster.run_migration_commands(below, persistence, replication) {
+            if !below.is_cluster() || !cluster.run_migration_commands(below, persistence, replication) {
                 break;
             }
         }

@@ -414,6 +414,7 @@ impl Migrations {
     }
 
     /// Records the imports that a snapshot describes. If `joins` is false, they replace the recorded imports of the old dataset.
+    #[inline(never)]
     fn follow_imports(&mut self, below: &mut Below<'_>, marks: Vec<ImportMark>, joins: bool) {
         self.imports.retain(|job| joins || !job.is_elsewhere());
         for (name, ranges) in marks {
@@ -428,6 +429,7 @@ impl Migrations {
         self.hide_slots(below);
     }
 
+    #[inline(never)]
     fn pass_on_changes(&mut self, base: &mut Base) {
         for (slot, bytes) in base.changes.exported.take() {
             if let Some(job) =
