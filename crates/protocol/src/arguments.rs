@@ -72,13 +72,21 @@ impl<'a> Arguments<'a> {
         number::parse_i64(self.take()?).ok_or(errors::NOT_AN_INTEGER)
     }
 
-    /// The next word as an integer between two bounds.
+    /// The next word as an integer of at least `min`.
     ///
     /// # Errors
-    /// The word is not an integer, or is outside the bounds.
-    pub fn take_i64_in(&mut self, bounds: std::ops::RangeInclusive<i64>) -> Result<i64, ErrorReply> {
-        let value = self.take_i64()?;
-        if bounds.contains(&value) { Ok(value) } else { Err(errors::OUT_OF_RANGE) }
+    /// `error` for any other word.
+    pub fn take_count(&mut self, min: usize, error: ErrorReply) -> Result<usize, ErrorReply> {
+        let count = number::parse_i64(self.take()?).and_then(|count| usize::try_from(count).ok());
+        count.filter(|count| *count >= min).ok_or(error)
+    }
+
+    /// The next `count` words. Clients choose the count, so memory is used only for words that are present.
+    ///
+    /// # Errors
+    /// A syntax error if there are fewer.
+    pub fn take_many(&mut self, count: usize) -> Result<Vec<&'a [u8]>, ErrorReply> {
+        (0..count).map(|_| self.take()).collect()
     }
 
     /// The next word as a double.
@@ -95,6 +103,21 @@ impl<'a> Arguments<'a> {
         let found = self.peek().is_some_and(|word| word.eq_ignore_ascii_case(keyword.as_bytes()));
         self.next += usize::from(found);
         found
+    }
+
+    /// Like [`Arguments::take_keyword`], but only if a value follows the keyword.
+    pub fn take_option(&mut self, keyword: &str) -> bool {
+        self.remaining() >= 2 && self.take_keyword(keyword)
+    }
+
+    /// If the next word is one of these keywords, skips it and returns its meaning.
+    pub fn take_choice<T>(&mut self, choices: impl IntoIterator<Item = (&'static str, T)>) -> Option<T> {
+        choices.into_iter().find(|(keyword, _)| self.take_keyword(keyword)).map(|(_, meaning)| meaning)
+    }
+
+    /// If the next word is one of these keywords, skips it, sets its flag and returns true.
+    pub fn take_flag<const N: usize>(&mut self, flags: [(&'static str, &mut bool); N]) -> bool {
+        self.take_choice(flags).map(|flag| *flag = true).is_some()
     }
 
     /// Checks that no words are left.

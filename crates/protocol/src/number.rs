@@ -18,9 +18,13 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     }
 }
 
-/// Reads an unsigned 64-bit integer in its canonical form.
-pub fn parse_u64(text: &[u8]) -> Option<u64> {
-    parse_digits(text)
+/// Reads an unsigned 64-bit integer as `strtoull` does, but without leading spaces. A negative number wraps around.
+pub fn parse_wrapping_u64(text: &[u8]) -> Option<u64> {
+    let text = std::str::from_utf8(text).ok()?;
+    match text.strip_prefix('-') {
+        Some(digits) if !digits.starts_with('+') => digits.parse().ok().map(u64::wrapping_neg),
+        _ => text.parse().ok(),
+    }
 }
 
 /// The number at the beginning of `text`, as C's `atoi` and `strtoll` read it, saturating.
@@ -444,8 +448,8 @@ mod tests {
         ] {
             assert_eq!(parse_i64(text.as_bytes()), value, "{text:?}");
         }
-        assert_eq!(parse_u64(b"18446744073709551615"), Some(u64::MAX));
-        assert_eq!(parse_u64(b"-1"), None);
+        assert_eq!(parse_digits(b"18446744073709551615"), Some(u64::MAX));
+        assert_eq!(parse_digits(b"-1"), None);
     }
 
     #[test]

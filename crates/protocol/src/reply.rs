@@ -400,11 +400,6 @@ impl<'a> Reply<'a> {
         self.resp3
     }
 
-    /// Switches the protocol from the next reply on.
-    pub fn set_resp3(&mut self, resp3: bool) {
-        self.resp3 = resp3;
-    }
-
     /// How many errors have been written, and the code of the last one.
     pub fn errors(&self) -> (u32, Option<&str>) {
         (self.error_count, self.last_error_code.as_deref())
@@ -427,22 +422,12 @@ impl<'a> Reply<'a> {
 
     /// Writes a simple string. Line ends in the text become spaces.
     pub fn simple(&mut self, text: &str) {
-        self.line(b'+', text);
+        self.byte_line(b'+', text.trim_end_matches(['\r', '\n']).as_bytes());
     }
 
     /// Writes an error. Line ends in the text become spaces.
     pub fn error(&mut self, error: &ErrorReply) {
         self.error_bytes(&error.0);
-    }
-
-    fn line(&mut self, kind: u8, text: &str) {
-        self.output.extend(&[kind]);
-        if text.contains(['\r', '\n']) {
-            self.output.extend(text.trim_end_matches(['\r', '\n']).replace(['\r', '\n'], " ").as_bytes());
-        } else {
-            self.output.extend(text.as_bytes());
-        }
-        self.output.extend(b"\r\n");
     }
 
     /// Writes a simple string of any bytes. Line ends in the text become spaces.
@@ -552,6 +537,35 @@ impl<'a> Reply<'a> {
     /// Begins a map of `length` pairs. In RESP2 it is an array of twice the length.
     pub fn map(&mut self, length: usize) {
         if self.resp3 { self.header(b'%', length as i64) } else { self.array(length * 2) }
+    }
+
+    /// Writes the name of a field in a map. Its value must follow.
+    pub fn field(&mut self, name: &str) -> &mut Self {
+        self.bulk(name.as_bytes());
+        self
+    }
+
+    /// Writes an array of bulk strings.
+    pub fn bulks(&mut self, texts: impl IntoIterator<Item: AsRef<[u8]>, IntoIter: ExactSizeIterator>) {
+        let texts = texts.into_iter();
+        self.array(texts.len());
+        texts.for_each(|text| self.bulk(text.as_ref()));
+    }
+
+    /// Writes the value with `write`, or a null bulk string if there is none.
+    #[inline]
+    pub fn or_null<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut Self, T)) {
+        match value {
+            Some(value) => write(self, value),
+            None => self.null(),
+        }
+    }
+
+    /// Writes the help text of a command: a heading, the given lines, and the lines about HELP itself.
+    pub fn help(&mut self, command: &str, lines: &[&str]) {
+        self.array(lines.len() + 3);
+        self.simple(&format!("{command} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
+        lines.iter().chain(&["HELP", "    Print this help."]).for_each(|line| self.simple(line));
     }
 
     /// Begins a set. In RESP2 it is an array.
