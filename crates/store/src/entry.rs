@@ -28,7 +28,6 @@ use std::sync::Arc;
 pub const INLINE_MAX_BYTES: usize = 1024;
 /// The longest string that reports the encoding `embstr`.
 pub const EMBEDDED_MAX_BYTES: usize = 44;
-pub const KEY_MAX_BYTES: usize = 512 * 1024 * 1024;
 
 const HEADER_BYTES: usize = 8;
 const WORD_BYTES: usize = 8;

@@ -13,6 +13,10 @@ use shoal_protocol::value::{Decoder, Value};
 use shoal_protocol::{Arguments, Command, ErrorReply, OutputBuffer, OwnedRequest, Reply, errors};
 use shoal_state_machine::{Monotonic, Now, Rng};
 
+pub const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+pub const NOT_NEGATABLE: &str =
+    "-ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
+
 /// The maximum number of elements for [`small_digest`], so that it stays quick.
 const DIGEST_ELEMENTS_MAX: usize = 100;
 
@@ -76,6 +80,17 @@ impl Fixture {
             database_index: 0,
             resp3: false,
         }
+    }
+
+    /// A fixture after these command lines, none of which may fail.
+    #[track_caller]
+    pub fn after(lines: &[&str]) -> Self {
+        let mut fixture = Self::default();
+        for line in lines {
+            let reply = fixture.run(line);
+            assert!(!reply.starts_with('-'), "{line}: {reply}");
+        }
+        fixture
     }
 
     /// The fixture's time.
@@ -161,6 +176,24 @@ impl Fixture {
     pub fn check_all(&mut self, cases: &[(&str, &str)]) {
         for (line, expected) in cases {
             self.check(line, expected);
+        }
+    }
+
+    /// Like [`Fixture::check`], but also compares the number of changes and the events.
+    #[track_caller]
+    pub fn check_change(&mut self, line: &str, reply: &str, dirty: u64, events: &[&str]) {
+        self.check(line, reply);
+        assert_eq!(self.effects.dirty, dirty, "changes of {line}");
+        assert_eq!(self.events(), events, "events of {line}");
+    }
+
+    /// Runs command lines, and compares their propagated commands and their events.
+    #[track_caller]
+    pub fn check_effects(&mut self, cases: &[(&str, &[&str], &[&str])]) {
+        for &(line, propagated, events) in cases {
+            self.run(line);
+            assert_eq!(self.propagated(line), propagated, "{line}");
+            assert_eq!(self.events(), events, "{line}");
         }
     }
 

@@ -15,84 +15,51 @@ const LASTING: u64 = 3000;
 const PASSING_MAX: u64 = 60_000;
 const CALLS_MAX: usize = 200_000;
 
-/// An iterating command, and the commands that add and remove elements.
+/// An iterating command, and the commands that add and remove elements. In `element`, `*` stands for the name of an element.
 #[derive(Clone, Copy, Debug)]
 struct Scanned {
-    scan: &'static [&'static str],
-    add: &'static [&'static str],
-    remove: &'static [&'static str],
-    /// Whether `add` takes a value after each element, and whether the reply has one.
-    has_values: (bool, bool),
-    value_first: bool,
+    scan: &'static str,
+    add: &'static str,
+    remove: &'static str,
+    element: &'static str,
 }
 
-const KEYS: Scanned = Scanned {
-    scan: &["SCAN"],
-    add: &["MSET"],
-    remove: &["DEL"],
-    has_values: (true, false),
-    value_first: false,
-};
-const SET: Scanned = Scanned {
-    scan: &["SSCAN", "c"],
-    add: &["SADD", "c"],
-    remove: &["SREM", "c"],
-    has_values: (false, false),
-    value_first: false,
-};
-const HASH: Scanned = Scanned {
-    scan: &["HSCAN", "c"],
-    add: &["HSET", "c"],
-    remove: &["HDEL", "c"],
-    has_values: (true, true),
-    value_first: false,
-};
-const SORTED_SET: Scanned = Scanned {
-    scan: &["ZSCAN", "c"],
-    add: &["ZADD", "c"],
-    remove: &["ZREM", "c"],
-    has_values: (true, true),
-    value_first: true,
-};
+const KEYS: Scanned = Scanned { scan: "SCAN", add: "MSET", remove: "DEL", element: "* 1" };
+const SET: Scanned = Scanned { scan: "SSCAN c", add: "SADD c", remove: "SREM c", element: "*" };
+const HASH: Scanned = Scanned { scan: "HSCAN c", add: "HSET c", remove: "HDEL c", element: "* 1" };
+const SORTED_SET: Scanned = Scanned { scan: "ZSCAN c", add: "ZADD c", remove: "ZREM c", element: "1 *" };
 
 impl Scanned {
-    fn add(&self, fixture: &mut Fixture, elements: &[String]) {
-        if elements.is_empty() {
-            return;
-        }
-        let mut words: Vec<&str> = self.add.to_vec();
-        for element in elements {
-            match (self.has_values.0, self.value_first) {
-                (false, _) => words.push(element),
-                (true, false) => words.extend([element, "1"]),
-                (true, true) => words.extend(["1", element]),
-            }
-        }
-        assert!(!fixture.run_words(&words).starts_with(b"-"));
+    fn add(&self, fixture: &mut Fixture, names: &[String]) {
+        change(fixture, self.add, self.element, names);
     }
 
-    fn remove(&self, fixture: &mut Fixture, elements: &[String]) {
-        if !elements.is_empty() {
-            let words: Vec<&str> =
-                self.remove.iter().copied().chain(elements.iter().map(String::as_str)).collect();
-            assert!(!fixture.run_words(&words).starts_with(b"-"));
-        }
+    fn remove(&self, fixture: &mut Fixture, names: &[String]) {
+        change(fixture, self.remove, "*", names);
     }
 
     /// Runs one call. Returns the next cursor and the elements.
     fn page(&self, fixture: &mut Fixture, cursor: u64, count: u64) -> (u64, Vec<String>) {
         let (cursor, count) = (cursor.to_string(), count.to_string());
-        let words: Vec<&str> = self.scan.iter().copied().chain([cursor.as_str(), "COUNT", &count]).collect();
+        let words: Vec<&str> = self.scan.split(' ').chain([cursor.as_str(), "COUNT", &count]).collect();
         let mut decoder = Decoder::new();
         decoder.feed(&fixture.run_words(&words));
         let Some(Value::Array(reply)) = decoder.next_value().unwrap() else {
             panic!("no page for {words:?}")
         };
         let [next, Value::Array(elements)] = &reply[..] else { panic!("no page for {words:?}") };
-        let step = if self.has_values.1 { 2 } else { 1 };
+        let step = if matches!(self.scan, "HSCAN c" | "ZSCAN c") { 2 } else { 1 };
         let elements = elements.iter().step_by(step).map(|element| element.as_text().unwrap().into_owned());
         (next.as_text().unwrap().parse().unwrap(), elements.collect())
     }
+}
+
+fn change(fixture: &mut Fixture, command: &str, element: &str, names: &[String]) {
+    let elements = names
+        .iter()
+        .flat_map(|name| element.split(' ').map(move |word| if word == "*" { name } else { word }));
+    let words: Vec<&str> = command.split(' ').chain(elements).collect();
+    assert!(names.is_empty() || !fixture.run_words(&words).starts_with(b"-"));
 }
 
 fn names(kind: &str, range: std::ops::Range<u64>) -> Vec<String> {

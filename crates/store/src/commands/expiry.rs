@@ -1,7 +1,7 @@
 //! The expiry arguments of commands.
 
 use crate::context::KeyContext;
-use shoal_protocol::{ErrorReply, errors, number};
+use shoal_protocol::{Arguments, ErrorReply, errors, number};
 use shoal_state_machine::Now;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,4 +71,35 @@ impl ExpiryArgument<'_> {
 /// or a primary that loads a file, keeps the key until it receives the deletion.
 pub(super) fn is_already_past(context: &KeyContext<'_, '_>, unix_ms: i64) -> bool {
     unix_ms <= context.now.unix_ms() as i64 && !context.access.on_replica && !context.access.from_primary
+}
+
+/// The conditions for setting the expiry of a key or field.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Conditions {
+    /// `NX`, only if there is no expiry.
+    pub none: bool,
+    /// `XX`, only if there is an expiry.
+    pub some: bool,
+    /// `GT`, only if the new expiry is later.
+    pub later: bool,
+    /// `LT`, only if the new expiry is earlier.
+    pub earlier: bool,
+}
+
+impl Conditions {
+    /// Adds the next word if it is a condition.
+    pub fn take_one(&mut self, arguments: &mut Arguments<'_>) -> bool {
+        let Self { none, some, later, earlier } = self;
+        arguments.take_flag([("NX", none), ("XX", some), ("GT", later), ("LT", earlier)])
+    }
+
+    /// Whether the conditions allow the new expiry. A key or field without an expiry counts as having the latest one.
+    pub fn allow(self, present: Option<u64>, wanted: i64) -> bool {
+        match present.map(|at| at as i64) {
+            None => !self.some && !self.later,
+            Some(present) => {
+                !(self.none || self.later && wanted <= present || self.earlier && wanted >= present)
+            }
+        }
+    }
 }

@@ -9,6 +9,7 @@ mod geo;
 mod hash;
 mod hyperloglog;
 mod list;
+mod pop;
 mod random;
 mod set;
 mod sorted_set;
@@ -16,9 +17,13 @@ mod stream;
 mod string;
 pub mod timeout;
 
-use crate::context::KeyContext;
+use crate::context::{Change, Edited, Editor, KeyContext};
+use crate::database::Found;
+use crate::entry::NewValue;
+use crate::types::Collection;
 use shoal_formats::listpack::Element;
-use shoal_protocol::{Arguments, CommandId, Outcome, Reply};
+use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply};
+use std::ops::Range;
 
 /// The handler of a data command. Its arguments begin after the name of the command or subcommand.
 pub type Handler = for<'a, 'r, 'q> fn(&'a mut KeyContext<'_, 'r>, Arguments<'q>) -> Outcome;
@@ -36,4 +41,66 @@ fn reply_with_element(reply: &mut Reply<'_>, element: Element<'_>) {
         Element::Integer(integer) => reply.bulk_integer(integer),
         Element::Bytes(bytes) => reply.bulk(bytes),
     }
+}
+
+fn reply_zero(context: &mut KeyContext<'_, '_>) -> Outcome {
+    context.reply.integer(0);
+    Ok(())
+}
+
+fn reply_null(context: &mut KeyContext<'_, '_>) -> Outcome {
+    context.reply.null();
+    Ok(())
+}
+
+fn reply_empty(context: &mut KeyContext<'_, '_>) -> Outcome {
+    context.reply.array(0);
+    Ok(())
+}
+
+/// Begins an array of members or fields, with or without their values. In RESP3, each pair is an array.
+fn begin_members(reply: &mut Reply<'_>, length: usize, with_values: bool) {
+    let is_flat = with_values && !reply.is_resp3();
+    reply.array(if is_flat { length.saturating_mul(2) } else { length });
+}
+
+/// Edits a collection, or replies 0 if the key does not exist.
+#[inline]
+fn edit_existing<'r, T: Collection>(
+    context: &mut KeyContext<'_, 'r>,
+    key: &[u8],
+    edit: impl FnOnce(&mut T, Editor<'_, 'r>) -> Edited,
+) -> Outcome {
+    let Some(found) = context.find_collection_for_write::<T>(key)? else { return reply_zero(context) };
+    context.edit(found, key, edit)
+}
+
+/// Stores a result under a key, replacing any value, and replies with its length. An empty result deletes the key.
+fn store_result(context: &mut KeyContext<'_, '_>, key: &[u8], result: impl Collection, change: Change) {
+    let found = context.find_for_write(key);
+    context.reply.integer(result.len() as i64);
+    if !result.is_empty() {
+        context.store(found, key, NewValue::Object(result.into()), Some(None), change);
+    } else if let Some(found) = found {
+        context.remove(found, key, Change::DELETION);
+    }
+}
+
+/// Deletes a key, and propagates DEL or UNLINK instead of the command.
+fn delete_key(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], is_lazy: bool) {
+    context.remove(found, key, Change::DELETION);
+    context.propagate_instead([if is_lazy { b"UNLINK".as_slice() } else { b"DEL" }, key]);
+}
+
+/// The length of a string, or `None` for a missing key.
+fn string_length(context: &KeyContext<'_, '_>, found: Option<Found>) -> Result<Option<usize>, ErrorReply> {
+    found.map(|found| Ok(context.string(found)?.text().len())).transpose()
+}
+
+/// The range of indexes from `first` to `last`, both inclusive. Negative indexes count from the end.
+fn index_range(first: i64, last: i64, length: usize) -> Range<usize> {
+    let length = length as i64;
+    let from_start = |index: i64| if index < 0 { index.saturating_add(length) } else { index };
+    let (first, last) = (from_start(first).max(0), from_start(last).min(length - 1));
+    if first > last { 0..0 } else { first as usize..last as usize + 1 }
 }

@@ -2,7 +2,7 @@
 
 use shoal_protocol::{Arguments, ErrorReply, errors};
 
-const OUT_OF_RANGE: ErrorReply = ErrorReply::new(
+pub(super) const OUT_OF_RANGE: ErrorReply = ErrorReply::new(
     "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
 );
 
@@ -25,10 +25,20 @@ impl RandomCount {
         }
     }
 
-    /// Checks the limit for replies that have two values per element.
-    pub fn check_pairs(self) -> Result<Self, ErrorReply> {
+    /// Reads the count, and whether `keyword` follows. It asks for two values per element, so the count has a lower limit.
+    pub fn take_with(mut arguments: Arguments<'_>, keyword: &str) -> Result<(Self, bool), ErrorReply> {
         const PAIRS_MAX: u64 = i64::MAX as u64 / 2;
-        let (Self::Distinct(count) | Self::Repeated(count)) = self;
-        if count > PAIRS_MAX { Err(errors::OUT_OF_RANGE) } else { Ok(self) }
+        let (count, has_pairs) = (Self::take(&mut arguments)?, arguments.take_keyword(keyword));
+        arguments.finish()?;
+        let (Self::Distinct(number) | Self::Repeated(number)) = count;
+        if has_pairs && number > PAIRS_MAX { Err(errors::OUT_OF_RANGE) } else { Ok((count, has_pairs)) }
+    }
+
+    /// The number of elements in the reply, for a collection of `available` elements.
+    pub fn length(self, available: usize) -> usize {
+        match self {
+            Self::Distinct(count) => available.min(count as usize),
+            Self::Repeated(count) => count as usize,
+        }
     }
 }

@@ -10,6 +10,7 @@ use crate::database::{Database, Found};
 use crate::entry::{Entry, INLINE_MAX_BYTES, NewValue};
 use crate::keyspace::{Keyspace, StringRef};
 use crate::table::Item;
+use crate::types::hash::Live;
 use crate::types::{Collection, Hash, Settings, Type};
 use shoal_protocol::{ErrorReply, Outcome, OwnedRequest, Reply, errors};
 use shoal_state_machine::{Now, Rng};
@@ -236,6 +237,34 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.check_type(found, T::TYPE)
     }
 
+    /// Finds a collection for a read, and lets `read` reply. A missing key is `None`.
+    #[inline]
+    pub(crate) fn read<T: Collection>(
+        &mut self,
+        key: &[u8],
+        read: impl FnOnce(Option<&T>, &mut Reply<'r>),
+    ) -> Outcome {
+        let found = self.find_collection::<T>(key)?;
+        read(
+            found.map(|found| self.keyspace.collection::<T>(self.database_index, found)).as_deref(),
+            self.reply,
+        );
+        Ok(())
+    }
+
+    /// Like [`KeyContext::read`], for the fields of a hash that have not expired.
+    #[inline]
+    pub(crate) fn read_hash(
+        &mut self,
+        key: &[u8],
+        read: impl FnOnce(Option<Live<'_>>, &mut Reply<'r>),
+    ) -> Outcome {
+        let hash =
+            self.find_hash(key)?.map(|found| self.keyspace.collection::<Hash>(self.database_index, found));
+        read(hash.as_ref().map(|hash| hash.live(self.fields_now_ms())), self.reply);
+        Ok(())
+    }
+
     /// Finds a collection for a write, see [`KeyContext::find_for_write`]. [`KeyContext::edit`] changes it.
     ///
     /// # Errors
@@ -315,10 +344,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         key: &[u8],
         fields: impl Iterator<Item = &'q [u8]>,
     ) -> Result<Found, ErrorReply> {
-        match self.find_hash_for_write(key, fields)? {
-            Some(found) => Ok(found),
-            None => Ok(self.create(key, Hash::default())),
-        }
+        Ok(self.find_hash_for_write(key, fields)?.unwrap_or_else(|| self.create(key, Hash::default())))
     }
 
     /// The time that decides which fields have expired for this client. Commands from the primary or a file see all fields.
@@ -494,10 +520,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// Sets or removes the expiry of a key, with the event `expire` or `persist`.
     pub fn set_expiry(&mut self, found: Found, key: &[u8], expiry_ms: Option<u64>) {
         self.database_mut().set_expiry(found, expiry_ms);
-        self.record(
-            key,
-            Change::new(EventClass::Generic, if expiry_ms.is_some() { "expire" } else { "persist" }),
-        );
+        let event = if expiry_ms.is_some() { "expire" } else { "persist" };
+        self.record(key, Change::new(EventClass::Generic, event));
     }
 
     /// Blocks the client until one of the keys has the required data. If blocking is not allowed, replies as after a timeout.
@@ -647,10 +671,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
             self.keyspace.0.discard(garbage);
         }
         for key in &keys {
-            self.database()
-                .find(key)
-                .into_iter()
-                .for_each(|found| self.remove_from(self.database_index, found));
+            if let Some(found) = self.database().find(key) {
+                self.remove_from(self.database_index, found);
+            }
             self.record(key, Change::QUIET);
         }
         keys
@@ -720,11 +743,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     }
 
     /// Propagates these words instead of what the client sent.
-    pub fn propagate_instead<I>(&mut self, words: I)
-    where
-        I: IntoIterator,
-        I::Item: AsRef<[u8]>,
-    {
+    pub fn propagate_instead(&mut self, words: impl IntoIterator<Item: AsRef<[u8]>>) {
         if !self.effects.skip_propagation {
             self.propagate_request_instead(OwnedRequest::new(words));
         }
@@ -745,10 +764,5 @@ impl<'a, 'r> KeyContext<'a, 'r> {
             Some(text) => text.write_to(self.reply),
             None => self.reply.null(),
         }
-    }
-
-    /// The name of the key of an entry, for callers that have only the entry.
-    pub fn key_of(&self, found: Found) -> Vec<u8> {
-        self.database().entry(found).key().to_vec()
     }
 }

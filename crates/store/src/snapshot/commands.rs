@@ -35,18 +35,14 @@ impl Snapshot<'_> {
             out.command(6 + 2 * ranges.len()).word(b"CLUSTER").word(b"SYNCSLOTS").word(b"ESTABLISH");
             out.word(b"NAME").word(name.as_bytes()).word(b"SLOTSRANGE");
             for (first, last) in ranges {
-                out.number(i64::from(*first)).number(i64::from(*last));
+                out.number(first).number(last);
             }
         }
         for (index, database) in
             self.keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty())
         {
-            out.command(2).word(b"SELECT").number(index as i64);
-            database.for_each(|entry| {
-                if !out.stopped {
-                    out.entry(entry);
-                }
-            });
+            out.command(2).word(b"SELECT").number(index);
+            database.for_each(|entry| out.entry(entry));
         }
         out.drain();
         if out.stopped { Err(Stopped) } else { Ok(out.summary) }
@@ -64,11 +60,7 @@ impl Commands<'_> {
     /// Writes the keys of these slots.
     fn slots(&mut self, database: &Database, ranges: &[(u16, u16)]) {
         for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
-            database.slot_entries(slot, usize::MAX, |entry| {
-                if !self.stopped {
-                    self.entry(entry);
-                }
-            });
+            database.slot_entries(slot, usize::MAX, |entry| self.entry(entry));
         }
         self.drain();
     }
@@ -94,20 +86,13 @@ impl Commands<'_> {
         self
     }
 
-    fn number(&mut self, number: i64) -> &mut Self {
+    /// Writes a number or an id.
+    fn number(&mut self, number: impl ToString) -> &mut Self {
         self.word(number.to_string().as_bytes())
     }
 
-    fn id(&mut self, id: StreamId) -> &mut Self {
-        self.word(id.to_string().as_bytes())
-    }
-
     fn text(&mut self, text: Text<'_>) -> &mut Self {
-        match text {
-            Text::Integer(integer) => self.number(integer),
-            Text::Bytes(bytes) => self.word(bytes),
-            Text::Shared(bytes) => self.word(bytes),
-        }
+        text.with_bytes(|bytes| self.word(bytes))
     }
 
     fn drain(&mut self) {
@@ -119,6 +104,9 @@ impl Commands<'_> {
     }
 
     fn entry(&mut self, entry: &Entry) {
+        if self.stopped {
+            return;
+        }
         self.summary.keys += 1;
         let key = entry.key();
         match entry.value() {
@@ -135,7 +123,7 @@ impl Commands<'_> {
             Value::Stream(stream) => self.stream(key, stream),
         }
         if let Some(at_ms) = entry.expiry_ms() {
-            self.command(3).word(b"PEXPIREAT").word(key).word(at_ms.to_string().as_bytes());
+            self.command(3).word(b"PEXPIREAT").word(key).number(at_ms);
         }
     }
 
@@ -170,19 +158,13 @@ impl Commands<'_> {
 
     fn set(&mut self, key: &[u8], set: &Set) {
         self.groups((b"SADD", key), (set.len(), 1), set.iter(), |out, member| {
-            member.with_text(|text| {
-                out.word(text);
-            });
+            out.text(member.into());
         });
     }
 
     fn hash(&mut self, key: &[u8], hash: &Hash) {
         self.groups((b"HMSET", key), (hash.len(), 2), hash.iter(), |out, (name, value)| {
-            for element in [name, value] {
-                element.with_text(|text| {
-                    out.word(text);
-                });
-            }
+            out.text(name.into()).text(value.into());
         });
     }
 
@@ -194,7 +176,7 @@ impl Commands<'_> {
         for (name, _) in hash.iter() {
             name.with_text(|name| {
                 if let Some(at_ms) = hash.expiry_ms(name) {
-                    self.command(6).word(b"HPEXPIREAT").word(key).word(at_ms.to_string().as_bytes());
+                    self.command(6).word(b"HPEXPIREAT").word(key).number(at_ms);
                     self.word(b"FIELDS").word(b"1").word(name);
                 }
             });
@@ -204,20 +186,16 @@ impl Commands<'_> {
     fn sorted_set(&mut self, key: &[u8], set: &SortedSet) {
         self.groups((b"ZADD", key), (set.len(), 2), set.iter(), |out, (member, score)| {
             out.word(DoubleText::shortest(score).as_bytes());
-            member.with_text(|text| {
-                out.word(text);
-            });
+            out.text(member.into());
         });
     }
 
     fn stream(&mut self, key: &[u8], stream: &Stream) {
         let log = stream.log();
         for entry in log.entries(StreamId::MIN, StreamId::MAX) {
-            self.command(3 + 2 * entry.field_count()).word(b"XADD").word(key).id(entry.id);
+            self.command(3 + 2 * entry.field_count()).word(b"XADD").word(key).number(entry.id);
             for word in entry.words() {
-                word.with_text(|text| {
-                    self.word(text);
-                });
+                self.text(word.into());
             }
         }
         if log.is_empty() {
@@ -226,24 +204,21 @@ impl Commands<'_> {
             self.word(b"0-1").word(b"x").word(b"y");
         }
         let history = log.history();
-        self.command(7).word(b"XSETID").word(key).id(log.last_id());
-        self.word(b"ENTRIESADDED").word(history.entries_added.to_string().as_bytes());
-        self.word(b"MAXDELETEDID").id(history.max_deleted_id);
+        self.command(7).word(b"XSETID").word(key).number(log.last_id());
+        self.word(b"ENTRIESADDED").number(history.entries_added);
+        self.word(b"MAXDELETEDID").number(history.max_deleted_id);
         for (name, group) in stream.groups() {
-            self.command(7).word(b"XGROUP").word(b"CREATE").word(key).word(name).id(group.last_id);
+            self.command(7).word(b"XGROUP").word(b"CREATE").word(key).word(name).number(group.last_id);
             self.word(b"ENTRIESREAD").number(group.entries_read.unwrap_or(-1));
-            for consumer in group.consumers() {
-                let consumer_name = consumer.name();
-                if consumer.pending_len() == 0 {
-                    self.command(5).word(b"XGROUP").word(b"CREATECONSUMER").word(key).word(name);
-                    self.word(consumer_name);
-                }
+            for consumer in group.consumers().filter(|consumer| consumer.pending_len() == 0) {
+                self.command(5).word(b"XGROUP").word(b"CREATECONSUMER").word(key).word(name);
+                self.word(consumer.name());
             }
             for (id, pending) in group.pending_from(StreamId::MIN) {
                 let consumer = group.consumer(pending.consumer);
                 self.command(12).word(b"XCLAIM").word(key).word(name).word(consumer.name()).word(b"0");
-                self.id(id).word(b"TIME").number(pending.delivered_ms);
-                self.word(b"RETRYCOUNT").word(pending.deliveries.to_string().as_bytes());
+                self.number(id).word(b"TIME").number(pending.delivered_ms);
+                self.word(b"RETRYCOUNT").number(pending.deliveries);
                 self.word(b"JUSTID").word(b"FORCE");
             }
         }

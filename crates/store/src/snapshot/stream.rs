@@ -1,6 +1,6 @@
 //! Streams in files: first the nodes, then the groups with their pending entries and consumers.
 
-use super::build::{BadValue, BuildOptions, WRONG_PART};
+use super::build::{BadValue, WRONG_PART};
 use super::emit::ValueSink;
 use crate::types::Stream;
 use crate::types::stream::{Consumer, ConsumerId, Group, Log, Pending, StreamId};
@@ -58,7 +58,7 @@ fn emit_group(name: &[u8], group: &Group, sink: &mut impl ValueSink) {
 }
 
 /// Builds a stream from single parts.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Builder {
     /// The nodes so far.
     log: Log,
@@ -78,10 +78,6 @@ struct OpenGroup {
 }
 
 impl Builder {
-    pub(super) fn new(_: &BuildOptions) -> Self {
-        Self { log: Log::default(), stream: None, group: None }
-    }
-
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
         match (*element, &mut self.stream, &mut self.group) {
             (Element::StreamNode { id, listpack }, None, _) => {

@@ -15,14 +15,7 @@ enum Unit {
 
 impl Unit {
     fn take(arguments: &mut Arguments<'_>) -> Result<Self, ErrorReply> {
-        let word = arguments.take()?;
-        if word.eq_ignore_ascii_case(b"BIT") {
-            Ok(Self::Bit)
-        } else if word.eq_ignore_ascii_case(b"BYTE") {
-            Ok(Self::Byte)
-        } else {
-            Err(errors::SYNTAX)
-        }
+        arguments.take_choice([("BIT", Self::Bit), ("BYTE", Self::Byte)]).ok_or(errors::SYNTAX)
     }
 
     fn range(self, start: i64, end: i64, bytes: usize) -> Option<BitRange> {

@@ -1,8 +1,9 @@
 //! BITFIELD and BITFIELD_RO, which access integers of 1 to 64 bits anywhere in a string.
 
 use super::take_offset;
+use crate::commands::string_length;
 use crate::context::{Change, EventClass, KeyContext};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors, number};
 
 const BAD_TYPE: ErrorReply = ErrorReply::new(
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
@@ -55,11 +56,7 @@ enum Overflow {
 }
 
 impl Overflow {
-    fn parse(word: &[u8]) -> Option<Self> {
-        let known = [("WRAP", Self::Wrap), ("SAT", Self::Saturate), ("FAIL", Self::Fail)];
-        let found = known.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
-        found.map(|(_, overflow)| *overflow)
-    }
+    const NAMES: [(&str, Self); 3] = [("WRAP", Self::Wrap), ("SAT", Self::Saturate), ("FAIL", Self::Fail)];
 
     /// Returns the value to store. `None` if `value` does not fit and the overflow mode is FAIL. `is_above` tells whether an
     /// unfit value is above the range or below it.
@@ -165,7 +162,7 @@ fn take_steps(context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Re
         };
         let (is_get, is_set, is_increment) = (is("GET", 2), is("SET", 3), is("INCRBY", 3));
         if is("OVERFLOW", 1) {
-            overflow = Overflow::parse(arguments.take()?).ok_or(BAD_OVERFLOW)?;
+            overflow = arguments.take_choice(Overflow::NAMES).ok_or(BAD_OVERFLOW)?;
             continue;
         }
         if !is_get && !is_set && !is_increment {
@@ -225,11 +222,7 @@ fn read_only(context: &mut KeyContext<'_, '_>, key: &[u8], steps: &[Step]) -> Ou
 
 fn read_and_write(context: &mut KeyContext<'_, '_>, key: &[u8], steps: &[Step], length: usize) -> Outcome {
     let found = context.find_for_write(key);
-    let length_before = match found {
-        Some(found) => Some(context.string(found)?.text().len()),
-        None => None,
-    };
-    let has_grown = length_before.is_none_or(|before| before < length);
+    let has_grown = string_length(context, found)?.is_none_or(|before| before < length);
     let mut replies = Vec::with_capacity(steps.len());
     context.edit_bytes(found, key, length, |bytes| {
         let mut changes = 0;
@@ -242,11 +235,6 @@ fn read_and_write(context: &mut KeyContext<'_, '_>, key: &[u8], steps: &[Step], 
         Ok(Change::new(EventClass::String, "setbit").times(changes.max(usize::from(has_grown))))
     })?;
     context.reply.array(replies.len());
-    for reply in replies {
-        match reply {
-            Some(value) => context.reply.integer(value),
-            None => context.reply.null(),
-        }
-    }
+    replies.into_iter().for_each(|value| context.reply.or_null(value, Reply::integer));
     Ok(())
 }

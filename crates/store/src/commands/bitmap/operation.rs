@@ -2,6 +2,7 @@
 
 use crate::context::{Change, EventClass, KeyContext};
 use crate::keyspace::StringRef;
+use crate::types::Type;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 const TOO_MANY_SOURCES: ErrorReply =
@@ -35,11 +36,6 @@ impl Operation {
         ("ANDOR", Self::AndOr),
         ("ONE", Self::One),
     ];
-
-    fn parse(word: &[u8]) -> Option<Self> {
-        let found = Self::NAMES.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
-        found.map(|(_, operation)| *operation)
-    }
 
     /// Whether the first source has another role than the others.
     fn has_special_source(self) -> bool {
@@ -112,28 +108,25 @@ impl Operation {
 }
 
 pub(crate) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let operation = Operation::parse(arguments.take()?).ok_or(errors::SYNTAX)?;
+    let operation = arguments.take_choice(Operation::NAMES).ok_or(errors::SYNTAX)?;
     let target = arguments.take()?;
     operation.check_sources(arguments.remaining())?;
     let mut found = Vec::with_capacity(arguments.remaining());
     for source in arguments.rest() {
         let place = context.find_for_read(source);
-        if let Some(place) = place {
-            context.string(place)?;
-        }
-        found.push(place);
+        found.push(context.check_type(place, Type::String)?);
     }
     let string = |place| context.keyspace.string(context.database_index, place);
     let sources: Vec<_> = found.into_iter().map(|place| place.map(string)).collect();
     let result = operation.combine_all(&sources);
     drop(sources);
     context.reply.integer(result.len() as i64);
-    store_result(context, target, result);
+    store_string(context, target, result);
     Ok(())
 }
 
 /// Replaces the target with the result. An empty result deletes the target.
-fn store_result(context: &mut KeyContext<'_, '_>, target: &[u8], result: Vec<u8>) {
+fn store_string(context: &mut KeyContext<'_, '_>, target: &[u8], result: Vec<u8>) {
     match context.find_for_write(target) {
         None if result.is_empty() => {}
         Some(found) if result.is_empty() => context.remove(found, target, Change::DELETION),

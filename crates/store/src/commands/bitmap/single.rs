@@ -1,6 +1,7 @@
 //! GETBIT and SETBIT, which access a single bit.
 
 use super::take_offset;
+use crate::commands::{reply_zero, string_length};
 use crate::context::{Change, EventClass, KeyContext};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 
@@ -14,13 +15,11 @@ fn place(offset: u64) -> (usize, u8) {
 pub(crate) fn getbit(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (byte, mask) = place(take_offset(context, &mut arguments, None)?);
-    let is_set = match context.find_for_read(key) {
-        None => false,
-        Some(found) => context
-            .string(found)?
-            .text()
-            .with_bytes(|bytes| bytes.get(byte).is_some_and(|byte| byte & mask != 0)),
-    };
+    let Some(found) = context.find_for_read(key) else { return reply_zero(context) };
+    let is_set = context
+        .string(found)?
+        .text()
+        .with_bytes(|bytes| bytes.get(byte).is_some_and(|byte| byte & mask != 0));
     context.reply.integer(i64::from(is_set));
     Ok(())
 }
@@ -33,11 +32,7 @@ pub(crate) fn setbit(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         _ => return Err(BAD_BIT),
     };
     let found = context.find_for_write(key);
-    let length_before = match found {
-        Some(found) => Some(context.string(found)?.text().len()),
-        None => None,
-    };
-    let has_grown = length_before.is_none_or(|length| length <= byte);
+    let has_grown = string_length(context, found)?.is_none_or(|length| length <= byte);
     let mut was_set = false;
     context.edit_bytes(found, key, byte + 1, |bytes| {
         let byte = &mut bytes[byte];

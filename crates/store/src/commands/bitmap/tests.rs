@@ -32,13 +32,9 @@ fn single_bits() {
         ("SETBIT k 0 x", "-ERR bit is not an integer or out of range"),
         ("RESTORE list 0 x", "-ERR DUMP payload version or checksum are wrong"),
     ]);
-    fixture.check("SETBIT fresh 0 0", ":0");
-    assert_eq!(fixture.effects.dirty, 1);
-    assert_eq!(fixture.events(), ["new 0 fresh", "setbit 0 fresh"]);
-    fixture.check("SETBIT fresh 0 0", ":0");
-    assert_eq!((fixture.effects.dirty, fixture.events().len()), (0, 0));
-    fixture.check("SETBIT fresh 8 0", ":0");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (1, vec!["setbit 0 fresh".to_owned()]));
+    fixture.check_change("SETBIT fresh 0 0", ":0", 1, &["new 0 fresh", "setbit 0 fresh"]);
+    fixture.check_change("SETBIT fresh 0 0", ":0", 0, &[]);
+    fixture.check_change("SETBIT fresh 8 0", ":0", 1, &["setbit 0 fresh"]);
 }
 
 #[test]
@@ -142,9 +138,7 @@ fn operations() {
         ("GET r", "\"12\""),
         ("OBJECT ENCODING r", "\"raw\""),
     ]);
-    fixture.check("BITOP OR r none", ":0");
-    assert_eq!(fixture.events(), ["keymiss 0 none", "del 0 r"]);
-    assert_eq!(fixture.effects.dirty, 1);
+    fixture.check_change("BITOP OR r none", ":0", 1, &["keymiss 0 none", "del 0 r"]);
     fixture.check("BITOP OR r none", ":0");
     assert_eq!(fixture.effects.dirty, 0);
     fixture.check("BITOP OR r a", ":3");
@@ -153,8 +147,7 @@ fn operations() {
 
 #[test]
 fn operations_with_a_special_source() {
-    let mut fixture = Fixture::default();
-    fixture.check_all(&[
+    Fixture::default().check_all(&[
         ("SET a \"\\xf0\\x0f\"", "+OK"),
         ("SET b \"\\x3c\"", "+OK"),
         ("SET c \"\\x11\\xff\\x01\"", "+OK"),
@@ -214,8 +207,7 @@ fn fields() {
         ("BITFIELD_RO k GET u8 0 GET u4 #1", "[:255 :15]"),
         ("BITFIELD_RO k SET u8 0 1", "-ERR BITFIELD_RO only supports the GET subcommand"),
     ]);
-    fixture.check("BITFIELD k SET u4 0 3 SET u4 0 3 SET u4 4 1", "[:15 :3 :15]");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (2, vec!["setbit 0 k".to_owned()]));
+    fixture.check_change("BITFIELD k SET u4 0 3 SET u4 0 3 SET u4 4 1", "[:15 :3 :15]", 2, &["setbit 0 k"]);
     fixture.check("BITFIELD fresh OVERFLOW FAIL SET u4 0 16", "[nil]");
     assert_eq!(fixture.effects.dirty, 1, "replicas receive the longer string");
     fixture.check("GET fresh", "\"\\x00\"");

@@ -2,6 +2,7 @@
 
 use crate::access;
 use crate::commands::expiry::is_already_past;
+use crate::commands::{delete_key, reply_null};
 use crate::context::{Change, EventClass, KeyContext};
 use crate::entry::Entry;
 use crate::snapshot::{self, BadValue, BuildOptions};
@@ -15,10 +16,7 @@ const WRONG_PAYLOAD: ErrorReply = ErrorReply::new("ERR DUMP payload version or c
 const BAD_FORMAT: ErrorReply = ErrorReply::new("ERR Bad data format");
 
 pub(crate) fn dump(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let Some(found) = context.find_for_read(arguments.take()?) else {
-        context.reply.null();
-        return Ok(());
-    };
+    let Some(found) = context.find_for_read(arguments.take()?) else { return reply_null(context) };
     let entry = context.keyspace.database(context.database_index).entry(found);
     let payload = snapshot::dump(entry.value(), context.options);
     context.reply.bulk(&payload);
@@ -37,14 +35,13 @@ impl Options {
     fn parse(mut arguments: Arguments<'_>) -> Result<Self, ErrorReply> {
         let mut options = Self::default();
         while !arguments.is_empty() {
-            let has_value = arguments.remaining() >= 2;
             if arguments.take_keyword("REPLACE") {
                 options.replace = true;
             } else if arguments.take_keyword("ABSTTL") {
                 options.absolute = true;
-            } else if has_value && options.frequency.is_none() && arguments.take_keyword("IDLETIME") {
+            } else if options.frequency.is_none() && arguments.take_option("IDLETIME") {
                 options.idle_s = Some(u64::try_from(arguments.take_i64()?).map_err(|_| INVALID_IDLE_TIME)?);
-            } else if has_value && options.idle_s.is_none() && arguments.take_keyword("FREQ") {
+            } else if options.idle_s.is_none() && arguments.take_option("FREQ") {
                 options.frequency = Some(u8::try_from(arguments.take_i64()?).map_err(|_| INVALID_FREQUENCY)?);
             } else {
                 return Err(errors::SYNTAX);
@@ -90,8 +87,7 @@ pub(crate) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let before = context.keyspace.database(context.database_index).find(key);
     if expiry_ms.is_some_and(|at| is_already_past(context, at)) {
         if let Some(found) = before {
-            context.remove(found, key, Change::DELETION);
-            context.propagate_instead([b"DEL".as_slice(), key]);
+            delete_key(context, found, key, false);
         }
         context.reply.ok();
         return Ok(());
@@ -115,10 +111,9 @@ fn propagate_absolute(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>
     let request = arguments.request();
     let mut absolute = OwnedRequest::new([b"RESTORE"]);
     for index in 1..request.len() {
-        match request.shared(index) {
-            _ if index == TTL_INDEX => absolute.push(itoa::Buffer::new().format(expiry_ms).as_bytes()),
-            Some(shared) => absolute.push_shared(shared),
-            None => absolute.push(request.argument(index)),
+        match index {
+            TTL_INDEX => absolute.push(expiry_ms.to_string().as_bytes()),
+            _ => absolute.push_from(request, index),
         }
     }
     absolute.push(b"ABSTTL");

@@ -1,7 +1,8 @@
 //! The EXPIRE and TTL families.
 
-use crate::commands::expiry::{ExpiryUnit, is_already_past};
-use crate::context::{Change, KeyContext};
+use crate::commands::expiry::{Conditions, ExpiryUnit, is_already_past};
+use crate::commands::{delete_key, reply_zero};
+use crate::context::KeyContext;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 const NX_WITH_OTHERS: ErrorReply =
@@ -24,46 +25,16 @@ pub(crate) fn pexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<'
     set_expiry(context, arguments, ExpiryUnit::UnixMilliseconds, "pexpireat")
 }
 
-/// The conditions for setting an expiry.
-#[derive(Clone, Copy, Default)]
-struct Conditions {
-    /// `NX`, only if the key has no expiry.
-    none: bool,
-    /// `XX`, only if the key has an expiry.
-    some: bool,
-    /// `GT`, only if the new expiry is later.
-    later: bool,
-    /// `LT`, only if the new expiry is earlier.
-    earlier: bool,
-}
-
-impl Conditions {
-    fn parse(mut arguments: Arguments<'_>) -> Result<Self, ErrorReply> {
-        let mut conditions = Self::default();
-        while let Some(word) = arguments.take_optional() {
-            let condition = match word.to_ascii_uppercase().as_slice() {
-                b"NX" => &mut conditions.none,
-                b"XX" => &mut conditions.some,
-                b"GT" => &mut conditions.later,
-                b"LT" => &mut conditions.earlier,
-                _ => return Err(ErrorReply::with_words("ERR Unsupported option {}", &[word])),
-            };
-            *condition = true;
-        }
-        if conditions.none && (conditions.some || conditions.later || conditions.earlier) {
-            return Err(NX_WITH_OTHERS);
-        }
-        if conditions.later && conditions.earlier { Err(GT_WITH_LT) } else { Ok(conditions) }
+fn take_conditions(mut arguments: Arguments<'_>) -> Result<Conditions, ErrorReply> {
+    let mut conditions = Conditions::default();
+    while conditions.take_one(&mut arguments) {}
+    if let Some(word) = arguments.peek() {
+        return Err(ErrorReply::with_words("ERR Unsupported option {}", &[word]));
     }
-
-    /// Whether the conditions allow the new expiry. A key without an expiry counts as having the latest one.
-    fn allow(self, present: Option<u64>, wanted: i64) -> bool {
-        let present_ms = present.map_or(i64::MAX, |at| at as i64);
-        !(self.none && present.is_some()
-            || self.some && present.is_none()
-            || self.later && (present.is_none() || wanted <= present_ms)
-            || self.earlier && present.is_some() && wanted >= present_ms)
+    if conditions.none && (conditions.some || conditions.later || conditions.earlier) {
+        return Err(NX_WITH_OTHERS);
     }
+    if conditions.later && conditions.earlier { Err(GT_WITH_LT) } else { Ok(conditions) }
 }
 
 fn set_expiry(
@@ -74,27 +45,20 @@ fn set_expiry(
 ) -> Outcome {
     let key = arguments.take()?;
     let number = arguments.take();
-    let conditions = Conditions::parse(arguments)?;
+    let conditions = take_conditions(arguments)?;
     let number = shoal_protocol::number::parse_i64(number?).ok_or(errors::NOT_AN_INTEGER)?;
     let wanted = unit.to_unix_ms(number, context.now).ok_or_else(|| errors::invalid_expire(name))?;
-    let Some(found) = context.find_for_write(key) else {
-        context.reply.integer(0);
-        return Ok(());
-    };
+    let Some(found) = context.find_for_write(key) else { return reply_zero(context) };
     if !conditions.allow(context.database().entry(found).expiry_ms(), wanted) {
-        context.reply.integer(0);
-        return Ok(());
+        return reply_zero(context);
     }
     if is_already_past(context, wanted) {
-        context.remove(found, key, Change::DELETION);
-        let name = if context.options.lazy_expire { b"UNLINK".as_slice() } else { b"DEL" };
-        context.propagate_instead([name, key]);
+        delete_key(context, found, key, context.options.lazy_expire);
     } else {
         // A time before 1970 can only come from a primary or a file. It has the same effect as 1970.
         let expiry_ms = u64::try_from(wanted).unwrap_or(0);
         context.set_expiry(found, key, Some(expiry_ms));
-        let digits = itoa::Buffer::new().format(wanted).to_owned();
-        context.propagate_instead([b"PEXPIREAT".as_slice(), key, digits.as_bytes()]);
+        context.propagate_instead([b"PEXPIREAT", key, wanted.to_string().as_bytes()]);
     }
     context.reply.integer(1);
     Ok(())

@@ -4,6 +4,7 @@ use super::{check_database, is_clustered};
 use crate::context::{Change, KeyContext};
 use crate::prefetch::KeysAhead;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, number};
+use std::ops::Range;
 
 const SWAPDB_IN_CLUSTER: ErrorReply = ErrorReply::new("ERR SWAPDB is not allowed in cluster mode");
 const INVALID_FIRST: ErrorReply = ErrorReply::new("ERR invalid first DB index");
@@ -11,32 +12,29 @@ const INVALID_SECOND: ErrorReply = ErrorReply::new("ERR invalid second DB index"
 
 /// DEL and UNLINK. They do the same here, because large values are always freed later.
 pub(crate) fn del(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let mut deleted = 0;
-    let mut keys = KeysAhead::new(arguments.rest());
-    while let Some(key) = keys.next(context) {
-        let Some(found) = context.find(key) else { continue };
-        context.remove(found, key, Change::DELETION);
-        deleted += 1;
-    }
-    context.reply.integer(deleted);
-    Ok(())
+    count_keys(context, arguments, |context, key| {
+        context.find(key).map(|found| context.remove(found, key, Change::DELETION)).is_some()
+    })
 }
 
 pub(crate) fn exists(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let mut count = 0;
-    let mut keys = KeysAhead::new(arguments.rest());
-    while let Some(key) = keys.next(context) {
-        count += i64::from(context.peek(key).is_some());
-    }
-    context.reply.integer(count);
-    Ok(())
+    count_keys(context, arguments, |context, key| context.peek(key).is_some())
 }
 
 pub(crate) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    count_keys(context, arguments, |context, key| context.find_for_read(key).is_some())
+}
+
+/// Replies with the number of keys for which `visit` returns true.
+fn count_keys(
+    context: &mut KeyContext<'_, '_>,
+    arguments: Arguments<'_>,
+    visit: impl Fn(&mut KeyContext<'_, '_>, &[u8]) -> bool,
+) -> Outcome {
     let mut count = 0;
     let mut keys = KeysAhead::new(arguments.rest());
     while let Some(key) = keys.next(context) {
-        count += i64::from(context.find_for_read(key).is_some());
+        count += i64::from(visit(context, key));
     }
     context.reply.integer(count);
     Ok(())
@@ -58,36 +56,22 @@ pub(crate) fn dbsize(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outc
 }
 
 pub(crate) fn flushdb(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let at_once = flush_at_once(arguments)?;
-    context.flush(context.database_index, at_once);
-    propagate_flush(context);
-    context.reply.ok();
-    Ok(())
+    flush(context, arguments, context.database_index..context.database_index + 1)
 }
 
 pub(crate) fn flushall(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let at_once = flush_at_once(arguments)?;
-    for index in 0..context.keyspace.database_count() {
-        context.flush(index, at_once);
-    }
-    propagate_flush(context);
+    flush(context, arguments, 0..context.keyspace.database_count())
+}
+
+/// Empties databases. With SYNC, the client wants the memory to be freed before the reply.
+fn flush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, indexes: Range<usize>) -> Outcome {
+    let at_once = arguments.take_choice([("SYNC", true), ("ASYNC", false)]).unwrap_or(false);
+    arguments.finish()?;
+    indexes.for_each(|index| context.flush(index, at_once));
+    // The command is propagated even if the database was empty. Replicas may still have keys that have expired here.
+    context.effects.dirty = context.effects.dirty.max(1);
     context.reply.ok();
     Ok(())
-}
-
-/// Whether the client wants the memory to be freed before the reply.
-fn flush_at_once(mut arguments: Arguments<'_>) -> Result<bool, ErrorReply> {
-    let at_once = arguments.take_keyword("SYNC");
-    if !at_once {
-        arguments.take_keyword("ASYNC");
-    }
-    arguments.finish()?;
-    Ok(at_once)
-}
-
-/// Propagates the command even if the database was empty. Replicas may still have keys that have expired here.
-fn propagate_flush(context: &mut KeyContext<'_, '_>) {
-    context.effects.dirty = context.effects.dirty.max(1);
 }
 
 pub(crate) fn swapdb(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

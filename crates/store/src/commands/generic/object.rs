@@ -3,8 +3,8 @@
 use crate::access;
 use crate::context::KeyContext;
 use crate::database::Found;
-use crate::entry::{Text, Value};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
+use crate::entry::Text;
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 
 const IDLE_TIME_UNDER_LFU: ErrorReply = ErrorReply::new(
     "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between \
@@ -46,15 +46,8 @@ pub(crate) fn encoding(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
 
 pub(crate) fn refcount(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     if let Some(found) = inspect(context, arguments)? {
-        let references = match context.database().entry(found).value() {
-            Value::String(Text::Integer(integer))
-                if SHARED_INTEGERS.contains(&integer) && !context.options.own_integers =>
-            {
-                SHARED_REFERENCES
-            }
-            _ => 1,
-        };
-        context.reply.integer(references);
+        let is_shared = matches!(context.database().entry(found).text(), Some(Text::Integer(integer)) if SHARED_INTEGERS.contains(&integer));
+        context.reply.integer(if is_shared && !context.options.own_integers { SHARED_REFERENCES } else { 1 });
     }
     Ok(())
 }
@@ -83,8 +76,7 @@ pub(crate) fn freq(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
 }
 
 pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
-    const LINES: [&str; 11] = [
-        "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    let lines = [
         "ENCODING <key>",
         "    How the value of <key> is kept in memory.",
         "FREQ <key>",
@@ -93,13 +85,8 @@ pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcom
         "    Seconds since <key> was accessed (not with LFU policies).",
         "REFCOUNT <key>",
         "    How many places refer to the value of <key>.",
-        "HELP",
-        "    Print this help.",
     ];
-    context.reply.array(LINES.len());
-    for line in LINES {
-        context.reply.simple(line);
-    }
+    context.reply.help("OBJECT", &lines);
     Ok(())
 }
 
@@ -108,16 +95,12 @@ pub(crate) fn memory_usage(context: &mut KeyContext<'_, '_>, mut arguments: Argu
     const SAMPLES: usize = 5;
     let key = arguments.take()?;
     let mut samples = SAMPLES;
-    while !arguments.is_empty() {
-        if arguments.remaining() < 2 || !arguments.take_keyword("SAMPLES") {
-            return Err(errors::SYNTAX);
-        }
+    while arguments.take_option("SAMPLES") {
         samples = usize::try_from(arguments.take_i64()?).map_err(|_| errors::SYNTAX)?;
     }
+    arguments.finish()?;
     let database = context.keyspace.database(context.database_index);
-    match database.find(key) {
-        Some(found) => context.reply.integer(database.memory_usage(found, samples) as i64),
-        None => context.reply.null(),
-    }
+    let bytes = database.find(key).map(|found| database.memory_usage(found, samples) as i64);
+    context.reply.or_null(bytes, Reply::integer);
     Ok(())
 }

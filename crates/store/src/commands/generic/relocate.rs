@@ -1,6 +1,7 @@
 //! RENAME, COPY and MOVE, which put values under other names or into other databases.
 
 use super::{database_number, is_clustered};
+use crate::commands::reply_zero;
 use crate::context::{Change, EventClass, KeyContext};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
@@ -9,9 +10,8 @@ const COPY_IN_CLUSTER: ErrorReply =
 const MOVE_IN_CLUSTER: ErrorReply = ErrorReply::new("ERR MOVE is not allowed in cluster mode");
 
 pub(crate) fn rename(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    if rename_key(context, arguments, false)? {
-        context.reply.ok();
-    }
+    rename_key(context, arguments, false)?;
+    context.reply.ok();
     Ok(())
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     while !arguments.is_empty() {
         if arguments.take_keyword("REPLACE") {
             replace = true;
-        } else if arguments.remaining() >= 2 && arguments.take_keyword("DB") {
+        } else if arguments.take_option("DB") {
             target = database_number(context, arguments.take()?)?;
         } else {
             return Err(errors::SYNTAX);
@@ -61,13 +61,11 @@ pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         return Err(errors::SAME_OBJECT);
     }
     if context.find_for_read(from).is_none() {
-        context.reply.integer(0);
-        return Ok(());
+        return reply_zero(context);
     }
     let taken = context.find_for_write_in(target, to);
     let Some(found) = context.find(from).filter(|_| replace || taken.is_none()) else {
-        context.reply.integer(0);
-        return Ok(());
+        return reply_zero(context);
     };
     let mut entry = context.database().entry(found).copied(to);
     entry.set_access(context.initial_access());

@@ -1,11 +1,13 @@
 //! KEYS, SCAN and RANDOMKEY, and the common code of SSCAN, HSCAN and ZSCAN.
 
+use crate::commands::reply_null;
 use crate::context::KeyContext;
 use crate::entry::Entry;
 use crate::table::Item;
+use shoal_formats::listpack::Element;
 use shoal_protocol::glob::{Case, matches};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
 
 const INVALID_CURSOR: ErrorReply = ErrorReply::new("ERR invalid cursor");
 const NO_VALUES: ErrorReply = ErrorReply::new("ERR NOVALUES option can only be used in HSCAN");
@@ -90,16 +92,13 @@ impl<'q> ScanOptions<'q> {
                 }
                 continue;
             }
-            if arguments.remaining() < 2 {
-                return Err(errors::SYNTAX);
-            }
-            if arguments.take_keyword("COUNT") {
+            if arguments.take_option("COUNT") {
                 let count = arguments.take_i64()?;
                 options.count =
                     usize::try_from(count).ok().filter(|count| *count > 0).ok_or(errors::SYNTAX)?;
-            } else if arguments.take_keyword("MATCH") {
+            } else if arguments.take_option("MATCH") {
                 options.pattern = Some(Pattern(arguments.take()?));
-            } else if scanned == Scanned::Keys && arguments.take_keyword("TYPE") {
+            } else if scanned == Scanned::Keys && arguments.take_option("TYPE") {
                 options.type_name = Some(arguments.take()?);
             } else {
                 return Err(errors::SYNTAX);
@@ -145,9 +144,7 @@ pub(in crate::commands) fn reply_with_page(context: &mut KeyContext<'_, '_>, nex
     context.reply.array(2);
     context.reply.bulk(itoa::Buffer::new().format(next).as_bytes());
     context.reply.array(found.ends.len());
-    for text in found.iter() {
-        context.reply.bulk(text);
-    }
+    found.iter().for_each(|text| context.reply.bulk(text));
 }
 
 /// Reads the next word as a cursor.
@@ -157,20 +154,7 @@ pub(in crate::commands) fn take_cursor(arguments: &mut Arguments<'_>) -> Result<
 
 /// Reads a cursor as `strtoul` does. An empty cursor is zero. A sign is allowed, but spaces are not.
 fn parse_cursor(text: &[u8]) -> Option<u64> {
-    let (negative, digits) = match text {
-        [] => return Some(0),
-        [b'-', rest @ ..] => (true, rest),
-        [b'+', rest @ ..] => (false, rest),
-        _ => (false, text),
-    };
-    if digits.is_empty() {
-        return None;
-    }
-    let cursor = digits.iter().try_fold(0u64, |cursor, byte| {
-        let digit = char::from(*byte).to_digit(10)?;
-        cursor.checked_mul(10)?.checked_add(u64::from(digit))
-    })?;
-    Some(if negative { cursor.wrapping_neg() } else { cursor })
+    if text.is_empty() { Some(0) } else { number::parse_wrapping_u64(text) }
 }
 
 /// Copies of strings in one buffer.
@@ -187,6 +171,23 @@ impl Texts {
         self.ends.push(self.bytes.len());
     }
 
+    /// Appends a member or field if it matches the pattern. `push_value` then appends its value, if the client wants values.
+    pub fn push_match(
+        &mut self,
+        options: &ScanOptions<'_>,
+        name: Element<'_>,
+        push_value: impl FnOnce(&mut Self),
+    ) {
+        name.with_text(|name| {
+            if options.matches(name) {
+                self.push(name);
+                if !options.only_names {
+                    push_value(self);
+                }
+            }
+        });
+    }
+
     fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let starts = std::iter::once(0).chain(self.ends.iter().copied());
         starts.zip(&self.ends).map(|(start, end)| &self.bytes[start..*end])
@@ -197,10 +198,7 @@ pub(crate) fn randomkey(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> O
     let mut tries = 0;
     loop {
         let database = context.keyspace.database(context.database_index);
-        let Some(entry) = database.random(context.rng, false) else {
-            context.reply.null();
-            return Ok(());
-        };
+        let Some(entry) = database.random(context.rng, false) else { return reply_null(context) };
         let expired = context.is_expired(entry.expiry_ms());
         if !expired || tries == RANDOM_TRIES {
             context.reply.bulk(entry.key());

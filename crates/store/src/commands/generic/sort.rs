@@ -4,11 +4,13 @@
 //! expired keys, and STORE may replace the sorted key.
 
 use super::is_clustered;
+use crate::commands::store_result;
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
-use crate::entry::{NewValue, Text, Value};
+use crate::entry::{Text, Value};
 use crate::types::list::{End, NewElement, Quicklist};
 use crate::types::{Collection, Hash, List, Type};
+use shoal_formats::listpack::Element;
 use shoal_protocol::number::parse_f64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use std::cmp::Ordering;
@@ -23,6 +25,7 @@ pub(crate) fn sort_ro(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>
 }
 
 /// The options of the command.
+#[derive(Default)]
 struct Request<'q> {
     descending: bool,
     alphabetic: bool,
@@ -46,28 +49,17 @@ impl<'q> Request<'q> {
             ErrorReply::new("ERR BY option of SORT denied due to insufficient ACL permissions.");
         const GET_DENIED: ErrorReply =
             ErrorReply::new("ERR GET option of SORT denied due to insufficient ACL permissions.");
-        let mut request = Self {
-            descending: false,
-            alphabetic: false,
-            limit: (0, -1),
-            keep_order: false,
-            by: None,
-            gets: Vec::new(),
-            store: None,
-        };
+        let mut request = Self { limit: (0, -1), ..Self::default() };
         while !arguments.is_empty() {
-            let left = arguments.remaining() - 1;
-            if arguments.take_keyword("ASC") {
-                request.descending = false;
-            } else if arguments.take_keyword("DESC") {
-                request.descending = true;
+            if let Some(descending) = arguments.take_choice([("ASC", false), ("DESC", true)]) {
+                request.descending = descending;
             } else if arguments.take_keyword("ALPHA") {
                 request.alphabetic = true;
-            } else if left >= 2 && arguments.take_keyword("LIMIT") {
+            } else if arguments.remaining() > 2 && arguments.take_keyword("LIMIT") {
                 request.limit = (arguments.take_i64()?, arguments.take_i64()?);
-            } else if !read_only && left >= 1 && arguments.take_keyword("STORE") {
+            } else if !read_only && arguments.take_option("STORE") {
                 request.store = Some(arguments.take()?);
-            } else if left >= 1 && arguments.take_keyword("BY") {
+            } else if arguments.take_option("BY") {
                 let pattern = Pattern::new(arguments.take()?);
                 if matches!(pattern, Pattern::Nothing | Pattern::Itself) {
                     request.keep_order = true;
@@ -77,7 +69,7 @@ impl<'q> Request<'q> {
                     return Err(BY_DENIED);
                 }
                 request.by = Some(pattern);
-            } else if left >= 1 && arguments.take_keyword("GET") {
+            } else if arguments.take_option("GET") {
                 if is_clustered(context) {
                     return Err(GET_IN_CLUSTER);
                 }
@@ -200,6 +192,7 @@ enum Weight {
 }
 
 /// The elements, with all their texts in one buffer.
+#[derive(Default)]
 struct Elements {
     buffer: Vec<u8>,
     items: Vec<(Piece, Weight)>,
@@ -208,10 +201,6 @@ struct Elements {
 }
 
 impl Elements {
-    fn new() -> Self {
-        Self { buffer: Vec::new(), items: Vec::new(), are_ordered: false }
-    }
-
     fn append(&mut self, text: &[u8]) -> Piece {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(text);
@@ -252,13 +241,11 @@ impl Elements {
             }
             Value::SortedSet(set) => {
                 let (loaded, asked) = part(set.len());
+                let push = |(member, _): (Element<'_>, f64)| member.with_text(|text| self.push(text));
                 if request.keep_order && request.descending {
-                    let mirrored = set.len() - loaded.end..set.len() - loaded.start;
-                    set.range(mirrored)
-                        .rev()
-                        .for_each(|(member, _)| member.with_text(|text| self.push(text)));
+                    set.range(set.len() - loaded.end..set.len() - loaded.start).rev().for_each(push);
                 } else {
-                    set.range(loaded).for_each(|(member, _)| member.with_text(|text| self.push(text)));
+                    set.range(loaded).for_each(push);
                 }
                 asked
             }
@@ -298,9 +285,7 @@ impl Elements {
                     }))
                 }
             };
-            if let Some(item) = self.items.get_mut(index) {
-                item.1 = weight;
-            }
+            self.items[index].1 = weight;
         }
         if are_scores { Ok(()) } else { Err(NOT_A_DOUBLE) }
     }
@@ -341,7 +326,7 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, read_only
     let key = arguments.take()?;
     let mut request = Request::take(context, &mut arguments, read_only)?;
     let found = context.find_for_read(key);
-    let mut elements = Elements::new();
+    let mut elements = Elements::default();
     let mut range = 0..0;
     if let Some(found) = found {
         let kind = context.database().entry(found).kind();
@@ -406,19 +391,6 @@ fn store(
             }
         }
     }
-    let count = list.len();
-    let found = context.find_for_write(target);
-    if count > 0 {
-        let value = NewValue::from(List::from_quicklist(list, &limits));
-        context.store(
-            found,
-            target,
-            value,
-            Some(None),
-            Change::new(EventClass::List, "sortstore").times(count),
-        );
-    } else if let Some(found) = found {
-        context.remove(found, target, Change::DELETION);
-    }
-    context.reply.integer(count as i64);
+    let change = Change::new(EventClass::List, "sortstore").times(list.len());
+    store_result(context, target, List::from_quicklist(list, &limits), change);
 }

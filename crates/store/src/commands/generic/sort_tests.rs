@@ -1,18 +1,16 @@
 //! Cases for SORT and SORT_RO. Replies were compared with those of a redis-server 7.0.
 
 use crate::database::Layout;
-use crate::testing::Fixture;
-
-const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+use crate::testing::{Fixture, WRONG_TYPE};
 
 fn with_weights() -> Fixture {
-    let mut fixture = Fixture::default();
-    fixture.run("RPUSH l 3 1 2 10");
-    fixture.run("MSET w1 30 w2 20 w3 10 o1 uno o2 due o10 dieci");
-    fixture.run("HSET h1 f 7 g x");
-    fixture.run("HSET h2 f 9");
-    fixture.run("HSET h3 f 8 g y");
-    fixture
+    Fixture::after(&[
+        "RPUSH l 3 1 2 10",
+        "MSET w1 30 w2 20 w3 10 o1 uno o2 due o10 dieci",
+        "HSET h1 f 7 g x",
+        "HSET h2 f 9",
+        "HSET h3 f 8 g y",
+    ])
 }
 
 #[test]
@@ -109,8 +107,7 @@ fn sets_and_sorted_sets() {
 fn outcomes_are_stored() {
     let mut fixture = with_weights();
     fixture.run("SET out v EX 100");
-    fixture.check("SORT l STORE out", ":4");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (4, vec!["sortstore 0 out".to_owned()]));
+    fixture.check_change("SORT l STORE out", ":4", 4, &["sortstore 0 out"]);
     assert_eq!(fixture.propagated("SORT l STORE out"), ["SORT l STORE out"]);
     fixture.check_all(&[
         ("LRANGE out 0 -1", "[\"1\" \"2\" \"3\" \"10\"]"),

@@ -212,8 +212,7 @@ fn listing() {
             assert_eq!(seen.len(), expected, "{options} {layout:?}");
         }
     }
-    let mut fixture = Fixture::default();
-    fixture.check_all(&[
+    Fixture::default().check_all(&[
         ("SCAN x", "-ERR invalid cursor"),
         ("SCAN \" 1\"", "-ERR invalid cursor"),
         ("SCAN 18446744073709551616", "-ERR invalid cursor"),
@@ -262,43 +261,32 @@ fn inspection() {
 
 #[test]
 fn effects_are_the_same_everywhere() {
-    let mut fixture = Fixture::default();
-    fixture.run("MSET a 1 b 2 c 3");
-    for (line, propagated, events) in [
-        ("EXPIRE a 10", vec!["PEXPIREAT a 1700000010000"], vec!["expire 0 a"]),
-        ("PERSIST a", vec!["PERSIST a"], vec!["persist 0 a"]),
-        ("EXPIRE a -10", vec!["DEL a"], vec!["del 0 a"]),
-        ("DEL none", vec![], vec![]),
-        ("DEL b none", vec!["DEL b none"], vec!["del 0 b"]),
-        ("RENAME c d", vec!["RENAME c d"], vec!["new 0 d", "rename_from 0 c", "rename_to 0 d"]),
-        ("COPY d e DB 2", vec!["COPY d e DB 2"], vec!["new 2 e", "copy_to 2 e"]),
-        ("MOVE d 2", vec!["MOVE d 2"], vec!["new 2 d", "move_from 0 d", "move_to 2 d"]),
-        ("FLUSHDB", vec!["FLUSHDB"], vec![]),
-        ("SWAPDB 0 2", vec!["SWAPDB 0 2"], vec![]),
-        ("TTL none", vec![], vec!["keymiss 0 none"]),
-    ] {
-        fixture.run(line);
-        assert_eq!(fixture.propagated(line), propagated, "{line}");
-        assert_eq!(fixture.events(), events, "{line}");
-    }
+    let mut fixture = Fixture::after(&["MSET a 1 b 2 c 3"]);
+    fixture.check_effects(&[
+        ("EXPIRE a 10", &["PEXPIREAT a 1700000010000"], &["expire 0 a"]),
+        ("PERSIST a", &["PERSIST a"], &["persist 0 a"]),
+        ("EXPIRE a -10", &["DEL a"], &["del 0 a"]),
+        ("DEL none", &[], &[]),
+        ("DEL b none", &["DEL b none"], &["del 0 b"]),
+        ("RENAME c d", &["RENAME c d"], &["new 0 d", "rename_from 0 c", "rename_to 0 d"]),
+        ("COPY d e DB 2", &["COPY d e DB 2"], &["new 2 e", "copy_to 2 e"]),
+        ("MOVE d 2", &["MOVE d 2"], &["new 2 d", "move_from 0 d", "move_to 2 d"]),
+        ("FLUSHDB", &["FLUSHDB"], &[]),
+        ("SWAPDB 0 2", &["SWAPDB 0 2"], &[]),
+        ("TTL none", &[], &["keymiss 0 none"]),
+    ]);
     fixture.run("FLUSHALL");
     assert_eq!((fixture.effects.dirty, &fixture.effects.changed_databases[..]), (2, &[0][..]));
     fixture.run("FLUSHALL");
     assert_eq!(fixture.propagated("FLUSHALL"), ["FLUSHALL"]);
 }
 
-/// Quotes a payload for use in a command line.
-fn quoted(payload: &[u8]) -> String {
-    shoal_protocol::quoting::quote(payload)
-}
-
 #[test]
 fn values_are_dumped_and_restored() {
-    let mut fixture = Fixture::default();
-    fixture.run("MSET n 10 s hello");
+    let mut fixture = Fixture::after(&["MSET n 10 s hello"]);
     // The payloads have the version of Redis 7.0.
     fixture.options.rdb_version = 10;
-    let number = quoted(b"\x00\xc0\n\n\x00n\x9fWE\x0e\xaec\xbb");
+    let number = shoal_protocol::quoting::quote(b"\x00\xc0\n\n\x00n\x9fWE\x0e\xaec\xbb");
     fixture.check("DUMP n", &number);
     fixture.check("DUMP none", "nil");
     fixture.options.rdb_version = 11;

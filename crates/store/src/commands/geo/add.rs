@@ -13,20 +13,15 @@ pub(crate) fn geoadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let mut options = AddOptions::default();
     let mut request = OwnedRequest::new([b"ZADD".as_slice(), key]);
     while let Some(word) = arguments.peek() {
-        if arguments.take_keyword("NX") {
-            options.only_new = true;
-        } else if arguments.take_keyword("XX") {
-            options.only_known = true;
-        } else if arguments.take_keyword("CH") {
-            options.count_changed = true;
-        } else {
+        let AddOptions { only_new, only_known, count_changed, .. } = &mut options;
+        if !arguments.take_flag([("NX", only_new), ("XX", only_known), ("CH", count_changed)]) {
             break;
         }
         request.push(word);
     }
     let count = arguments.remaining() / WORDS_PER_PLACE;
     let contradicts = options.only_new && options.only_known;
-    if contradicts || !arguments.remaining().is_multiple_of(WORDS_PER_PLACE) {
+    if contradicts || count == 0 || !arguments.remaining().is_multiple_of(WORDS_PER_PLACE) {
         return Err(errors::SYNTAX);
     }
     let mut members = Vec::with_capacity(count);
@@ -36,9 +31,6 @@ pub(crate) fn geoadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         request.push(itoa::Buffer::new().format(score).as_bytes());
         request.push(member);
         members.push((score as f64, member));
-    }
-    if members.is_empty() {
-        return Err(errors::SYNTAX);
     }
     add_members(context, key, options, count, members.into_iter())?;
     if !context.effects.skip_propagation {

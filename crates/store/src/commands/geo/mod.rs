@@ -16,23 +16,13 @@ fn take_point(arguments: &mut Arguments<'_>) -> Result<Point, ErrorReply> {
         return Ok(point);
     }
     let Point { longitude, latitude } = point;
-    Err(ErrorReply::from(format!(
-        "ERR invalid longitude,latitude pair {},{}",
-        six_digits(longitude),
-        six_digits(latitude)
-    )))
-}
-
-/// A number as `printf` prints it for `%f`.
-fn six_digits(value: f64) -> String {
-    if value.is_finite() { format!("{value:.6}") } else { format!("{value}") }
+    // The numbers look as `printf` prints them for `%f`.
+    Err(format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}").into())
 }
 
 /// The next word as a unit, in meters.
 fn take_unit(arguments: &mut Arguments<'_>) -> Result<f64, ErrorReply> {
-    const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
-    let known = UNITS.iter().find(|(name, _)| arguments.take_keyword(name));
-    known.map(|(_, meters)| *meters).ok_or(UNKNOWN_UNIT)
+    arguments.take_choice([("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)]).ok_or(UNKNOWN_UNIT)
 }
 
 /// Replies with a distance, with four digits after the decimal point.

@@ -14,9 +14,8 @@ pub(crate) fn geopos(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
 }
 
 pub(crate) fn geohash(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    for_each_place(context, arguments, |reply, point| match point {
-        Some(point) => reply.bulk(&point.to_text()),
-        None => reply.null(),
+    for_each_place(context, arguments, |reply, point| {
+        reply.or_null(point, |reply, point| reply.bulk(&point.to_text()));
     })
 }
 
@@ -25,14 +24,12 @@ fn for_each_place(
     mut arguments: Arguments<'_>,
     write: impl Fn(&mut Reply<'_>, Option<Point>),
 ) -> Outcome {
-    let found = context.find_collection::<SortedSet>(arguments.take()?)?;
-    let set = found.map(|found| context.keyspace.collection::<SortedSet>(context.database_index, found));
-    context.reply.array(arguments.remaining());
-    for member in arguments.rest() {
-        let score = set.as_ref().and_then(|set| set.score(member));
-        write(context.reply, score.map(Point::from_score));
-    }
-    Ok(())
+    context.read(arguments.take()?, |set: Option<&SortedSet>, reply| {
+        reply.array(arguments.remaining());
+        for member in arguments.rest() {
+            write(reply, set.and_then(|set| set.score(member)).map(Point::from_score));
+        }
+    })
 }
 
 pub(crate) fn geodist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -41,12 +38,9 @@ pub(crate) fn geodist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         return Err(errors::SYNTAX);
     }
     let unit_m = if arguments.is_empty() { 1.0 } else { take_unit(&mut arguments)? };
-    let found = context.find_collection::<SortedSet>(key)?;
-    let set = found.map(|found| context.keyspace.collection::<SortedSet>(context.database_index, found));
-    let point = |member| set.as_ref().and_then(|set| set.score(member)).map(Point::from_score);
-    match (point(from), point(to)) {
-        (Some(from), Some(to)) => write_distance(context.reply, from.distance_m(to) / unit_m),
-        _ => context.reply.null(),
-    }
-    Ok(())
+    context.read(key, |set: Option<&SortedSet>, reply| {
+        let point = |member| set?.score(member).map(Point::from_score);
+        let distance = point(from).zip(point(to)).map(|(from, to)| from.distance_m(to) / unit_m);
+        reply.or_null(distance, write_distance);
+    })
 }

@@ -50,6 +50,7 @@ enum Order {
     Farthest,
 }
 
+#[derive(Default)]
 struct Query<'q> {
     /// The center. `Some(None)` means a member of a missing key.
     center: Option<Option<Point>>,
@@ -95,7 +96,7 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, form: For
     let destination = if form == Form::SearchStore { Some(arguments.take()?) } else { None };
     let source = arguments.take()?;
     let found = context.find_collection::<SortedSet>(source)?;
-    let mut query = Query::new(destination);
+    let mut query = Query { store: destination, unit_m: 1.0, ..Query::default() };
     query.take_start(context, &mut arguments, form, found)?;
     query.take_options(context, &mut arguments, form, found)?;
     query.check(form, arguments.request().argument(0))?;
@@ -104,12 +105,8 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, form: For
             let set = found.map(|found| collect(context, found, &query)).unwrap_or_default();
             let added = crate::types::Collection::len(&set);
             let event = if form.is_search() { "geosearchstore" } else { "georadiusstore" };
-            sorted_set::store(
-                context,
-                destination,
-                set,
-                Change::new(EventClass::SortedSet, event).times(added),
-            );
+            let change = Change::new(EventClass::SortedSet, event).times(added);
+            sorted_set::store(context, destination, set, change);
         }
         None => match found {
             Some(found) => reply_with_places(context, found, &query),
@@ -120,22 +117,6 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, form: For
 }
 
 impl<'q> Query<'q> {
-    fn new(store: Option<&'q [u8]>) -> Self {
-        Self {
-            center: None,
-            shape: None,
-            unit_m: 1.0,
-            with_distance: false,
-            with_hash: false,
-            with_point: false,
-            order: None,
-            count: None,
-            any: false,
-            store,
-            store_distance: false,
-        }
-    }
-
     /// Reads the arguments before the options of the GEORADIUS commands.
     fn take_start(
         &mut self,
@@ -155,9 +136,7 @@ impl<'q> Query<'q> {
                     return self.take_radius(arguments);
                 }
                 // If the key does not exist, radius and unit are skipped without a check.
-                arguments.take()?;
-                arguments.take()?;
-                Ok(())
+                arguments.take_many(2).map(drop)
             }
             Form::Search | Form::SearchStore => Ok(()),
         }
@@ -263,46 +242,34 @@ impl<'q> Query<'q> {
     }
 
     fn take_flag(&mut self, arguments: &mut Arguments<'q>) -> bool {
-        if arguments.take_keyword("ASC") {
-            self.order = Some(Order::Nearest);
-            return true;
-        }
-        if arguments.take_keyword("DESC") {
-            self.order = Some(Order::Farthest);
-            return true;
-        }
-        let flags = [
-            ("WITHDIST", &mut self.with_distance),
-            ("WITHHASH", &mut self.with_hash),
-            ("WITHCOORD", &mut self.with_point),
-            ("ANY", &mut self.any),
-        ];
-        for (word, flag) in flags {
-            if arguments.take_keyword(word) {
-                *flag = true;
-                return true;
-            }
-        }
-        false
+        let order = arguments.take_choice([("ASC", Order::Nearest), ("DESC", Order::Farthest)]);
+        self.order = order.or(self.order);
+        order.is_some()
+            || arguments.take_flag([
+                ("WITHDIST", &mut self.with_distance),
+                ("WITHHASH", &mut self.with_hash),
+                ("WITHCOORD", &mut self.with_point),
+                ("ANY", &mut self.any),
+            ])
     }
 
     /// Checks that the options can be combined.
     fn check(&self, form: Form, name: &[u8]) -> Outcome {
-        let refused = |text: String| Err(ErrorReply::from(text));
         if self.store.is_some() && (self.with_distance || self.with_hash || self.with_point) {
             let what = if form == Form::SearchStore { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
-            return refused(format!(
+            return Err(format!(
                 "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
-            ));
+            )
+            .into());
         }
         let name = String::from_utf8_lossy(name);
         if form.is_search() && self.center.is_none() {
-            return refused(format!(
-                "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}"
-            ));
+            return Err(
+                format!("ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}").into()
+            );
         }
         if form.is_search() && self.shape.is_none() {
-            return refused(format!("ERR exactly one of BYRADIUS and BYBOX can be specified for {name}"));
+            return Err(format!("ERR exactly one of BYRADIUS and BYBOX can be specified for {name}").into());
         }
         if self.any && self.count.is_none() { Err(ANY_WITHOUT_COUNT) } else { Ok(()) }
     }

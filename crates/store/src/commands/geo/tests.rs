@@ -111,25 +111,21 @@ fn polygons() {
 #[test]
 fn effects_are_the_same_everywhere() {
     let mut fixture = sicily();
-    for (line, propagated, events) in [
-        ("GEOADD s CH 13.361389 38.115556 New", vec!["ZADD s CH 3479099956230698 New"], vec!["zadd 0 s"]),
-        ("GEOADD s NX 1 1 New", vec![], vec![]),
+    fixture.check_effects(&[
+        ("GEOADD s CH 13.361389 38.115556 New", &["ZADD s CH 3479099956230698 New"], &["zadd 0 s"]),
+        ("GEOADD s NX 1 1 New", &[], &[]),
         (
             "GEORADIUS s 15 37 200 km STORE t",
-            vec!["GEORADIUS s 15 37 200 km STORE t"],
-            vec!["new 0 t", "georadiusstore 0 t"],
+            &["GEORADIUS s 15 37 200 km STORE t"],
+            &["new 0 t", "georadiusstore 0 t"],
         ),
         (
             "GEOSEARCHSTORE t s FROMLONLAT 0 0 BYRADIUS 1 m",
-            vec!["GEOSEARCHSTORE t s FROMLONLAT 0 0 BYRADIUS 1 m"],
-            vec!["del 0 t"],
+            &["GEOSEARCHSTORE t s FROMLONLAT 0 0 BYRADIUS 1 m"],
+            &["del 0 t"],
         ),
-        ("GEOSEARCHSTORE t none FROMMEMBER x BYRADIUS 1 m", vec![], vec!["keymiss 0 none"]),
-    ] {
-        fixture.run(line);
-        assert_eq!(fixture.propagated(line), propagated, "{line}");
-        assert_eq!(fixture.events(), events, "{line}");
-    }
+        ("GEOSEARCHSTORE t none FROMMEMBER x BYRADIUS 1 m", &[], &["keymiss 0 none"]),
+    ]);
     fixture.run("GEORADIUS s 15 37 200 km STORE t");
     assert_eq!(fixture.effects.dirty, 3, "every place counts");
 }

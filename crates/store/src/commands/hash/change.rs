@@ -1,5 +1,6 @@
 //! Commands that set and delete fields.
 
+use crate::commands::reply_zero;
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::Hash;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -57,10 +58,7 @@ pub(crate) fn hsetnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 
 pub(crate) fn hdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let Some(found) = context.find_hash_for_write(key, arguments.rest())? else {
-        context.reply.integer(0);
-        return Ok(());
-    };
+    let Some(found) = context.find_hash_for_write(key, arguments.rest())? else { return reply_zero(context) };
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
         let removed = arguments.rest().filter(|field| hash.remove(field, settings)).count();
         reply.integer(removed as i64);

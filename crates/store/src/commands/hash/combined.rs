@@ -9,7 +9,7 @@
 
 use super::expire::{COUNT, edit_expiries, take_expiry, take_fields};
 use crate::commands::expiry::{ExpiryUnit, is_already_past};
-use crate::commands::reply_with_element;
+use crate::commands::{reply_with_element, reply_zero};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::types::Hash;
@@ -85,8 +85,7 @@ pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let found = context.find_hash_for_write(key, fields.clone())?;
     let hash = found.map(|found| context.keyspace.collection::<Hash>(context.database_index, found));
     if !options.allow(hash.as_deref(), fields.clone()) {
-        context.reply.integer(0);
-        return Ok(());
+        return reply_zero(context);
     }
     let found = found.unwrap_or_else(|| context.create(key, Hash::default()));
     context.reply.integer(1);

@@ -1,17 +1,8 @@
 //! Tests of HSETEX, HGETEX and HGETDEL. The replies are those of Redis 8.2.
 
-use crate::testing::Fixture;
+use crate::testing::{Fixture, WRONG_TYPE};
 
 const AT: u64 = Fixture::START_MS + 10_000;
-
-fn fixture(lines: &[&str]) -> Fixture {
-    let mut fixture = Fixture::default();
-    for line in lines {
-        let reply = fixture.run(line);
-        assert!(!reply.starts_with('-'), "{line}: {reply}");
-    }
-    fixture
-}
 
 /// Runs each command and compares its reply, its propagated commands and its events. `@` is the time in ten seconds.
 #[track_caller]
@@ -88,7 +79,7 @@ fn hsetex_checks_its_conditions() {
         ("XX FNX", "1 new 2", true),
         ("XX FNX", "1 old 2", false),
     ] {
-        let mut fixture = fixture(&["HSET h old 1"]);
+        let mut fixture = Fixture::after(&["HSET h old 1"]);
         let line = format!("HSETEX h {condition} FIELDS {fields}");
         fixture.check(&line, if is_set { ":1" } else { ":0" });
         let propagated = if is_set { vec![format!("HSETEX h FIELDS {fields}")] } else { Vec::new() };
@@ -110,7 +101,7 @@ fn hsetex_checks_its_conditions() {
 
 #[test]
 fn hgetex_returns_values_and_changes_expiries() {
-    let mut fixture = fixture(&["HSET h a 1 b 2 c 3"]);
+    let mut fixture = Fixture::after(&["HSET h a 1 b 2 c 3"]);
     check_effects(
         &mut fixture,
         &[
@@ -139,7 +130,7 @@ fn hgetex_returns_values_and_changes_expiries() {
 
 #[test]
 fn hgetdel_returns_values_and_deletes_the_fields() {
-    let mut fixture = fixture(&["HSET h a 1 b 2 c 3", "HPEXPIRE h 5 FIELDS 1 c"]);
+    let mut fixture = Fixture::after(&["HSET h a 1 b 2 c 3", "HPEXPIRE h 5 FIELDS 1 c"]);
     check_effects(
         &mut fixture,
         &[
@@ -156,7 +147,6 @@ fn hgetdel_returns_values_and_deletes_the_fields() {
 
 #[test]
 fn wrong_arguments_are_refused() {
-    const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
     const CONDITIONS: &str = "-ERR Only one of FXX or FNX arguments can be specified";
     const EXPIRIES: &str = "-ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified";
     const ARITY: &str = "-ERR wrong number of arguments for 'hsetex' command";
@@ -164,7 +154,7 @@ fn wrong_arguments_are_refused() {
     const MISSING: &str = "-ERR Mandatory argument FIELDS is missing or not at the right position";
     const COUNT: &str = "-ERR Number of fields must be a positive integer";
     const OTHER: &str = "-ERR The `numfields` parameter must match the number of arguments";
-    let mut fixture = fixture(&["HSET h a 1", "SET s x"]);
+    let mut fixture = Fixture::after(&["HSET h a 1", "SET s x"]);
     fixture.check_all(&[
         ("HSETEX s FIELDS 1 a 1", WRONG_TYPE),
         ("HSETEX s EX x FIELDS 1 a 1", INTEGER),
@@ -202,7 +192,7 @@ fn wrong_arguments_are_refused() {
 /// These are the commands with which Redis 8 and Valkey 9 replicate HSETEX, HINCRBY and HINCRBYFLOAT.
 #[test]
 fn replicas_keep_fields_until_the_primary_deletes_them() {
-    let mut fixture = fixture(&["HSET h a 1 b 2"]);
+    let mut fixture = Fixture::after(&["HSET h a 1 b 2"]);
     fixture.access.on_replica = true;
     fixture.access.from_primary = true;
     fixture.check_all(&[

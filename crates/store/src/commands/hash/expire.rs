@@ -5,7 +5,7 @@
 //! HTTL    key                             FIELDS number field …                         -2 -1 or the time
 //! ```
 
-use crate::commands::expiry::{ExpiryUnit, is_already_past};
+use crate::commands::expiry::{Conditions, ExpiryUnit, is_already_past};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::types::Hash;
@@ -49,43 +49,6 @@ pub(crate) fn hpexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     set_expiries(context, arguments, ExpiryUnit::UnixMilliseconds, "hpexpireat")
 }
 
-/// The condition for setting an expiry.
-#[derive(Clone, Copy)]
-enum Condition {
-    Always,
-    /// `NX`, only if the field has no expiry.
-    None,
-    /// `XX`, only if the field has an expiry.
-    Some,
-    /// `GT`, only if the new expiry is later. A field without an expiry counts as having the latest one.
-    Later,
-    /// `LT`, only if the new expiry is earlier.
-    Earlier,
-}
-
-impl Condition {
-    fn take(arguments: &mut Arguments<'_>) -> Self {
-        const WORDS: [(&str, Condition); 4] = [
-            ("NX", Condition::None),
-            ("XX", Condition::Some),
-            ("GT", Condition::Later),
-            ("LT", Condition::Earlier),
-        ];
-        let found = WORDS.iter().find(|(word, _)| arguments.take_keyword(word));
-        found.map_or(Self::Always, |(_, condition)| *condition)
-    }
-
-    fn allows(self, present_ms: Option<u64>, wanted_ms: u64) -> bool {
-        match self {
-            Self::Always => true,
-            Self::None => present_ms.is_none(),
-            Self::Some => present_ms.is_some(),
-            Self::Later => present_ms.is_some_and(|present| wanted_ms > present),
-            Self::Earlier => present_ms.is_none_or(|present| wanted_ms < present),
-        }
-    }
-}
-
 /// Reads an expiry and converts it to milliseconds since 1970. Valkey has no limit, so a later expiry from a primary is
 /// accepted. The hash then stores the latest possible one.
 pub(super) fn take_expiry(
@@ -94,7 +57,7 @@ pub(super) fn take_expiry(
     unit: ExpiryUnit,
     command: &str,
 ) -> Result<i64, ErrorReply> {
-    let number = number::parse_i64(arguments.take()?).ok_or(errors::NOT_AN_INTEGER)?;
+    let number = arguments.take_i64()?;
     if number < 0 {
         return Err(NEGATIVE_EXPIRY);
     }
@@ -109,11 +72,7 @@ pub(super) fn take_fields(arguments: &mut Arguments<'_>, wrong_count: ErrorReply
         return Err(FIELDS_MISSING);
     }
     let count = arguments.take_optional().and_then(number::parse_i64).filter(|count| *count > 0);
-    if usize::try_from(count.ok_or(wrong_count)?) == Ok(arguments.remaining()) {
-        Ok(())
-    } else {
-        Err(OTHER_COUNT)
-    }
+    if count.ok_or(wrong_count)? == arguments.remaining() as i64 { Ok(()) } else { Err(OTHER_COUNT) }
 }
 
 fn reply_without_hash(context: &mut KeyContext<'_, '_>, fields: usize) -> Outcome {
@@ -131,7 +90,8 @@ fn set_expiries(
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     let wanted = take_expiry(context, &mut arguments, unit, command)?;
-    let condition = Condition::take(&mut arguments);
+    let mut condition = Conditions::default();
+    condition.take_one(&mut arguments);
     take_fields(&mut arguments, EXPIRE_COUNT)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
     let is_past = is_already_past(context, wanted);
@@ -142,7 +102,7 @@ fn set_expiries(
         for field in arguments.rest() {
             reply.integer(if !hash.live(now_ms).contains(field) {
                 NO_FIELD
-            } else if !condition.allows(hash.expiry_ms(field), wanted_ms) {
+            } else if !condition.allow(hash.expiry_ms(field), wanted) {
                 NOT_DONE
             } else if is_past {
                 hash.remove(field, settings);

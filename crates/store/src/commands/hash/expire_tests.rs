@@ -1,16 +1,7 @@
 //! Tests of expiring fields. The replies are those of Redis 7.4.
 
-use crate::testing::Fixture;
+use crate::testing::{Fixture, WRONG_TYPE};
 use crate::types::Hash;
-
-fn fixture(lines: &[&str]) -> Fixture {
-    let mut fixture = Fixture::default();
-    for line in lines {
-        let reply = fixture.run(line);
-        assert!(!reply.starts_with('-'), "{line}: {reply}");
-    }
-    fixture
-}
 
 /// Returns enough fields to make the hash a table.
 fn many_fields(count: usize) -> String {
@@ -19,7 +10,7 @@ fn many_fields(count: usize) -> String {
 
 #[test]
 fn expiries_are_set_and_reported() {
-    let mut fixture = fixture(&["HSET h a 1 b 2 c 3"]);
+    let mut fixture = Fixture::after(&["HSET h a 1 b 2 c 3"]);
     let now_s = Fixture::START_MS / 1000;
     fixture.check_all(&[
         ("HTTL h FIELDS 2 a none", "[:-1 :-2]"),
@@ -45,13 +36,13 @@ fn expiries_are_set_and_reported() {
 
 #[test]
 fn wrong_arguments_are_refused() {
-    let mut fixture = fixture(&["HSET h a 1", "SET s x"]);
+    let mut fixture = Fixture::after(&["HSET h a 1", "SET s x"]);
     const MISSING: &str = "-ERR Mandatory argument FIELDS is missing or not at the right position";
     const OTHER: &str = "-ERR The `numfields` parameter must match the number of arguments";
     fixture.check_all(&[
-        ("HEXPIRE s x FIELDS 1 a", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
-        ("HTTL s nothing 1 a", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
-        ("HPERSIST s nothing 1 a", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+        ("HEXPIRE s x FIELDS 1 a", WRONG_TYPE),
+        ("HTTL s nothing 1 a", WRONG_TYPE),
+        ("HPERSIST s nothing 1 a", WRONG_TYPE),
         ("HEXPIRE h 10 FIELDS 1", "-ERR wrong number of arguments for 'hexpire' command"),
         ("HEXPIRE h x FIELDS 1 a", "-ERR value is not an integer or out of range"),
         ("HEXPIRE h -1 FIELDS 1 a", "-ERR invalid expire time, must be >= 0"),
@@ -97,7 +88,7 @@ fn conditions_are_checked() {
         (Some(20), "GT", 0, 0),
         (Some(20), "LT", 0, 2),
     ] {
-        let mut fixture = fixture(&["HSET h a 1 b 2"]);
+        let mut fixture = Fixture::after(&["HSET h a 1 b 2"]);
         if let Some(present) = present {
             fixture.check(&format!("HEXPIRE h {present} FIELDS 1 a"), "[:1]");
         }
@@ -116,7 +107,7 @@ fn conditions_are_checked() {
 #[test]
 fn effects_are_the_same_everywhere() {
     let at = Fixture::START_MS + 10_000;
-    let mut fixture = fixture(&["HSET h a 1 b 2 c 3"]);
+    let mut fixture = Fixture::after(&["HSET h a 1 b 2 c 3"]);
     let line = "HEXPIRE h 10 NX FIELDS 3 a none b";
     fixture.run(line);
     assert_eq!(fixture.propagated(line), [format!("HPEXPIREAT h {at} FIELDS 2 a b")]);
@@ -155,7 +146,7 @@ fn effects_are_the_same_everywhere() {
 #[test]
 fn expired_fields_are_not_visible() {
     for count in [0, 600] {
-        let mut fixture = fixture(&["HSET h a 1 b 2"]);
+        let mut fixture = Fixture::after(&["HSET h a 1 b 2"]);
         if count > 0 {
             fixture.run(&format!("HSET h {}", many_fields(count)));
         }
@@ -181,7 +172,7 @@ fn the_key_is_deleted_with_its_last_field() {
     for line in
         ["HGET h a", "HLEN h", "HGETALL h", "HDEL h a", "HTTL h FIELDS 1 a", "HRANDFIELD h", "HSCAN h 0"]
     {
-        let mut fixture = fixture(&["HSET h a 1", "HPEXPIRE h 10 FIELDS 1 a"]);
+        let mut fixture = Fixture::after(&["HSET h a 1", "HPEXPIRE h 10 FIELDS 1 a"]);
         assert_eq!(fixture.keyspace.database(0).timed_hashes_len(), 1);
         fixture.now_ms += 11;
         fixture.run(line);
@@ -189,7 +180,7 @@ fn the_key_is_deleted_with_its_last_field() {
         assert_eq!(fixture.keyspace.database(0).timed_hashes_len(), 0);
         fixture.check("EXISTS h", ":0");
     }
-    let mut fixture = fixture(&["HSET h a 1", "HPEXPIRE h 10 FIELDS 1 a"]);
+    let mut fixture = Fixture::after(&["HSET h a 1", "HPEXPIRE h 10 FIELDS 1 a"]);
     fixture.now_ms += 11;
     fixture.check("HSETNX h a 2", ":1");
     assert_eq!(fixture.events(), ["hexpired 0 h", "del 0 h", "new 0 h", "hset 0 h"]);
@@ -198,7 +189,7 @@ fn the_key_is_deleted_with_its_last_field() {
 /// More fields have expired than one lookup deletes.
 #[test]
 fn expired_fields_are_hidden_before_their_deletion() {
-    let mut fixture = fixture(&[&format!("HSET h live 1 {}", many_fields(1000))]);
+    let mut fixture = Fixture::after(&[&format!("HSET h live 1 {}", many_fields(1000))]);
     let names = (0..1000).map(|number| format!("f{number}")).collect::<Vec<_>>().join(" ");
     fixture.run(&format!("HPEXPIRE h 10 FIELDS 1000 {names}"));
     fixture.now_ms += 11;
@@ -226,7 +217,7 @@ fn expired_fields_are_hidden_before_their_deletion() {
 
 #[test]
 fn replicas_hide_expired_fields_until_their_deletion() {
-    let mut fixture = fixture(&["HSET h a 1 b 2", "HPEXPIRE h 10 FIELDS 1 a"]);
+    let mut fixture = Fixture::after(&["HSET h a 1 b 2", "HPEXPIRE h 10 FIELDS 1 a"]);
     fixture.now_ms += 11;
     fixture.access.on_replica = true;
     fixture.check_all(&[("HGET h a", "nil"), ("HLEN h", ":1"), ("HGETALL h", "[\"b\" \"2\"]")]);
@@ -245,7 +236,7 @@ fn replicas_hide_expired_fields_until_their_deletion() {
 
 #[test]
 fn other_commands_keep_or_drop_expiries() {
-    let mut fixture = fixture(&["HSET h a 1 b 2", "HEXPIRE h 10 FIELDS 1 a"]);
+    let mut fixture = Fixture::after(&["HSET h a 1 b 2", "HEXPIRE h 10 FIELDS 1 a"]);
     fixture.check_all(&[
         ("RENAME h r", "+OK"),
         ("HTTL r FIELDS 2 a b", "[:10 :-1]"),
@@ -273,7 +264,7 @@ fn other_commands_keep_or_drop_expiries() {
 #[test]
 fn payloads_keep_expiries() {
     for fields in ["a 1 b 2".to_owned(), format!("a 1 b 2 {}", many_fields(600))] {
-        let mut fixture = fixture(&[&format!("HSET h {fields}"), "HEXPIRE h 10 FIELDS 1 a"]);
+        let mut fixture = Fixture::after(&[&format!("HSET h {fields}"), "HEXPIRE h 10 FIELDS 1 a"]);
         let digest = |fixture: &Fixture, key: &[u8]| {
             let database = fixture.keyspace.database(0);
             crate::digest::value_digest(database, database.find(key))
@@ -300,7 +291,7 @@ fn payloads_keep_expiries() {
 
 #[test]
 fn expiries_need_memory_only_where_they_are_used() {
-    let mut fixture = fixture(&["HSET plain a 1 b 2", "HSET timed a 1 b 2"]);
+    let mut fixture = Fixture::after(&["HSET plain a 1 b 2", "HSET timed a 1 b 2"]);
     let size = |fixture: &Fixture, key: &[u8]| {
         let database = fixture.keyspace.database(0);
         database.entry(database.find(key).unwrap()).size_bytes(0)

@@ -8,89 +8,51 @@ use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, Outcome};
 
 pub(crate) fn hget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let now_ms = context.fields_now_ms();
     let (key, field) = (arguments.take()?, arguments.take()?);
-    let Some(found) = context.find_hash(key)? else {
-        context.reply.null();
-        return Ok(());
-    };
-    match context.keyspace.collection::<Hash>(context.database_index, found).live(now_ms).value(field) {
-        Some(value) => reply_with_element(context.reply, value),
-        None => context.reply.null(),
-    }
-    Ok(())
+    context.read_hash(key, |hash, reply| {
+        reply.or_null(hash.and_then(|hash| hash.value(field)), reply_with_element)
+    })
 }
 
 pub(crate) fn hmget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let now_ms = context.fields_now_ms();
-    let found = context.find_hash(arguments.take()?)?;
-    let hash = found.map(|found| context.keyspace.collection::<Hash>(context.database_index, found));
-    let hash = hash.as_ref().map(|hash| hash.live(now_ms));
-    context.reply.array(arguments.remaining());
-    for field in arguments.rest() {
-        match hash.as_ref().and_then(|hash| hash.value(field)) {
-            Some(value) => reply_with_element(context.reply, value),
-            None => context.reply.null(),
+    context.read_hash(arguments.take()?, |hash, reply| {
+        reply.array(arguments.remaining());
+        for field in arguments.rest() {
+            reply.or_null(hash.and_then(|hash| hash.value(field)), reply_with_element);
         }
-    }
-    Ok(())
+    })
 }
 
 pub(crate) fn hexists(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let now_ms = context.fields_now_ms();
     let (key, field) = (arguments.take()?, arguments.take()?);
-    let is_there = match context.find_hash(key)? {
-        Some(found) => {
-            context.keyspace.collection::<Hash>(context.database_index, found).live(now_ms).contains(field)
-        }
-        None => false,
-    };
-    context.reply.integer(i64::from(is_there));
-    Ok(())
+    context.read_hash(key, |hash, reply| reply.integer(hash.is_some_and(|hash| hash.contains(field)).into()))
 }
 
 pub(crate) fn hlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let now_ms = context.fields_now_ms();
-    let length = match context.find_hash(arguments.take()?)? {
-        Some(found) => context.keyspace.collection::<Hash>(context.database_index, found).live(now_ms).len(),
-        None => 0,
-    };
-    context.reply.integer(length as i64);
-    Ok(())
+    let key = arguments.take()?;
+    context.read_hash(key, |hash, reply| reply.integer(hash.map_or(0, |hash| hash.len()) as i64))
 }
 
 pub(crate) fn hstrlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let now_ms = context.fields_now_ms();
     let (key, field) = (arguments.take()?, arguments.take()?);
-    let length = match context.find_hash(key)? {
-        Some(found) => {
-            let hash = context.keyspace.collection::<Hash>(context.database_index, found);
-            let hash = hash.live(now_ms);
-            hash.value(field).map_or(0, Element::text_length)
-        }
-        None => 0,
-    };
-    context.reply.integer(length as i64);
-    Ok(())
+    context.read_hash(key, |hash, reply| {
+        reply.integer(hash.and_then(|hash| hash.value(field)).map_or(0, Element::text_length) as i64);
+    })
 }
 
 pub(crate) fn hgetall(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let now_ms = context.fields_now_ms();
-    let Some(found) = context.find_hash(arguments.take()?)? else {
-        context.reply.map(0);
-        return Ok(());
-    };
-    let hash = context.keyspace.collection::<Hash>(context.database_index, found);
-    let hash = hash.live(now_ms);
-    context.reply.map(hash.len());
-    for (field, value) in hash.iter() {
-        if context.access.gives_up(context.reply) {
-            break;
+    let access = context.access;
+    context.read_hash(arguments.take()?, |hash, reply| {
+        let Some(hash) = hash else { return reply.map(0) };
+        reply.map(hash.len());
+        for (field, value) in hash.iter() {
+            if access.gives_up(reply) {
+                break;
+            }
+            reply_with_element(reply, field);
+            reply_with_element(reply, value);
         }
-        reply_with_element(context.reply, field);
-        reply_with_element(context.reply, value);
-    }
-    Ok(())
+    })
 }
 
 pub(crate) fn hkeys(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
@@ -106,21 +68,17 @@ fn reply_with_each(
     mut arguments: Arguments<'_>,
     part: for<'e> fn((Element<'e>, Element<'e>)) -> Element<'e>,
 ) -> Outcome {
-    let now_ms = context.fields_now_ms();
-    let Some(found) = context.find_hash(arguments.take()?)? else {
-        context.reply.array(0);
-        return Ok(());
-    };
-    let hash = context.keyspace.collection::<Hash>(context.database_index, found);
-    let hash = hash.live(now_ms);
-    context.reply.array(hash.len());
-    for pair in hash.iter() {
-        if context.access.gives_up(context.reply) {
-            break;
+    let access = context.access;
+    context.read_hash(arguments.take()?, |hash, reply| {
+        let Some(hash) = hash else { return reply.array(0) };
+        reply.array(hash.len());
+        for pair in hash.iter() {
+            if access.gives_up(reply) {
+                break;
+            }
+            reply_with_element(reply, part(pair));
         }
-        reply_with_element(context.reply, part(pair));
-    }
-    Ok(())
+    })
 }
 
 pub(crate) fn hscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -134,14 +92,7 @@ pub(crate) fn hscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         let hash = context.keyspace.collection::<Hash>(context.database_index, found);
         let hash = hash.live(now_ms);
         next = hash.scan(cursor, options.count, |field, value| {
-            field.with_text(|field| {
-                if options.matches(field) {
-                    page.push(field);
-                    if !options.only_names {
-                        value.with_text(|value| page.push(value));
-                    }
-                }
-            });
+            page.push_match(&options, field, |page| value.with_text(|value| page.push(value)));
         });
     }
     reply_with_page(context, next, &page);

@@ -1,9 +1,7 @@
 //! Tests of hash commands. The replies come from redis-server 7.0.
 
-use crate::testing::Fixture;
+use crate::testing::{Fixture, NOT_NEGATABLE, WRONG_TYPE};
 use std::collections::BTreeSet;
-
-const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 
 #[test]
 fn fields_are_added_and_deleted() {
@@ -85,16 +83,11 @@ fn changes_are_counted_and_have_events() {
     fixture.check("HSET h a 1 b 2 c 3", ":3");
     assert_eq!((fixture.effects.dirty, fixture.effects.changed_keys.len()), (3, 1));
     assert_eq!(fixture.events(), ["new 0 h", "hset 0 h"]);
-    fixture.check("HSET h a 1", ":0");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (1, vec!["hset 0 h".to_owned()]));
-    fixture.check("HSETNX h a 1", ":0");
-    assert_eq!((fixture.effects.dirty, fixture.events().len()), (0, 0));
-    fixture.check("HSETNX h d 1", ":1");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (1, vec!["hset 0 h".to_owned()]));
-    fixture.check("HDEL h a b x", ":2");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (2, vec!["hdel 0 h".to_owned()]));
-    fixture.check("HDEL h x", ":0");
-    assert_eq!((fixture.effects.dirty, fixture.events().len()), (0, 0));
+    fixture.check_change("HSET h a 1", ":0", 1, &["hset 0 h"]);
+    fixture.check_change("HSETNX h a 1", ":0", 0, &[]);
+    fixture.check_change("HSETNX h d 1", ":1", 1, &["hset 0 h"]);
+    fixture.check_change("HDEL h a b x", ":2", 2, &["hdel 0 h"]);
+    fixture.check_change("HDEL h x", ":0", 0, &[]);
     fixture.check("HDEL h c d", ":2");
     assert_eq!(fixture.events(), ["hdel 0 h", "del 0 h"]);
 }
@@ -188,10 +181,7 @@ fn random_fields() {
         ("HRANDFIELD h 1 nothing", "-ERR syntax error"),
         ("HRANDFIELD h 1 WITHVALUES WITHVALUES", "-ERR syntax error"),
         ("HRANDFIELD h -9223372036854770000 WITHVALUES", "-ERR value is out of range"),
-        (
-            "HRANDFIELD h -9223372036854775808 WITHVALUES",
-            "-ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
-        ),
+        ("HRANDFIELD h -9223372036854775808 WITHVALUES", NOT_NEGATABLE),
     ]);
     fixture.resp3 = true;
     fixture.check_all(&[
@@ -242,12 +232,9 @@ fn replies_beyond_the_output_limit_end_early() {
     let mut fixture = Fixture::default();
     let words: Vec<String> = (0..5000).map(|number| format!("f{number}")).collect();
     fixture.run(&format!("SADD s {}", words.join(" ")));
-    fixture.run(&format!(
-        "HSET h {}",
-        words.iter().map(|word| format!("{word} v")).collect::<Vec<_>>().join(" ")
-    ));
-    fixture
-        .run(&format!("MSET {}", words.iter().map(|word| format!("{word} v")).collect::<Vec<_>>().join(" ")));
+    let pairs = words.join(" v ") + " v";
+    fixture.run(&format!("HSET h {pairs}"));
+    fixture.run(&format!("MSET {pairs}"));
     for line in [&["SMEMBERS", "s"][..], &["HGETALL", "h"], &["HKEYS", "h"], &["HVALS", "h"], &["KEYS", "*"]]
     {
         fixture.access.reply_max_bytes = 0;

@@ -1,6 +1,6 @@
 //! PFDEBUG and PFSELFTEST.
 
-use super::{Corrupted, Encoding, dense, encoding_of, sketch, sparse};
+use super::{Encoding, dense, encoding_of, sketch, sparse};
 use crate::context::{Change, KeyContext};
 use crate::database::Found;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
@@ -18,14 +18,14 @@ pub(crate) fn pfdebug(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let found = context.find(key).ok_or(NO_KEY)?;
     let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
     if is("GETREG") {
-        registers(context, found, key, encoding)
+        registers(context, found, key)
     } else if is("DECODE") {
         decode(context, found, encoding)
     } else if is("ENCODING") {
         context.reply.simple(if encoding == Encoding::Dense { "dense" } else { "sparse" });
         Ok(())
     } else if is("TODENSE") {
-        let was_sparse = make_dense(context, found, key, encoding)?;
+        let was_sparse = make_dense(context, found, key)?;
         context.reply.integer(i64::from(was_sparse));
         Ok(())
     } else {
@@ -34,25 +34,19 @@ pub(crate) fn pfdebug(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
 }
 
 /// Converts a sketch to the dense encoding. True if it was sparse. The command is then propagated.
-fn make_dense(
-    context: &mut KeyContext<'_, '_>,
-    found: Found,
-    key: &[u8],
-    encoding: Encoding,
-) -> Result<bool, Corrupted> {
-    if encoding == Encoding::Dense {
+fn make_dense(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8]) -> Result<bool, ErrorReply> {
+    if encoding_of(context, found)? == Encoding::Dense {
         return Ok(false);
     }
-    let edited = context.edit_string(Some(found), key, |bytes| {
+    context.edit_string(Some(found), key, |bytes| {
         sketch::make_dense(bytes)?;
         Ok(Change::QUIET.unobserved())
-    });
-    edited.map_err(|_| Corrupted)?;
+    })?;
     Ok(true)
 }
 
-fn registers(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], encoding: Encoding) -> Outcome {
-    make_dense(context, found, key, encoding)?;
+fn registers(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8]) -> Outcome {
+    make_dense(context, found, key)?;
     // The edit may have moved the key.
     let found = context.find(key).ok_or(NO_KEY)?;
     let string = context.keyspace.string(context.database_index, found);

@@ -21,7 +21,7 @@ pub fn for_each(bytes: &[u8], mut visit: impl FnMut(usize, u8)) {
 
 /// Counts the registers with each value.
 pub fn histogram(bytes: &[u8]) -> Histogram {
-    let mut histogram = Histogram::default();
+    let mut histogram = [0; _];
     for_each(bytes, |_, value| histogram[usize::from(value)] += 1);
     histogram
 }

@@ -7,31 +7,10 @@
 use super::sketch::{REGISTERS, RUN_BITS, Registers};
 
 /// The number of registers with each value. Data from clients can have values that no hash produces.
-#[derive(Clone, Copy, Debug)]
-pub struct Histogram([u32; 64]);
-
-impl Default for Histogram {
-    fn default() -> Self {
-        Self([0; 64])
-    }
-}
-
-impl std::ops::Index<usize> for Histogram {
-    type Output = u32;
-
-    fn index(&self, value: usize) -> &u32 {
-        &self.0[value]
-    }
-}
-
-impl std::ops::IndexMut<usize> for Histogram {
-    fn index_mut(&mut self, value: usize) -> &mut u32 {
-        &mut self.0[value]
-    }
-}
+pub type Histogram = [u32; 64];
 
 pub fn of_registers(registers: &Registers) -> Histogram {
-    let mut histogram = Histogram::default();
+    let mut histogram = [0; _];
     for &value in registers {
         histogram[usize::from(value)] += 1;
     }
@@ -96,7 +75,7 @@ mod tests {
 
     #[test]
     fn lowest_and_highest_estimates() {
-        let mut histogram = Histogram::default();
+        let mut histogram: Histogram = [0; _];
         histogram[0] = REGISTERS as u32;
         assert_eq!(count(&histogram), 0);
         histogram[0] = 0;

@@ -7,6 +7,7 @@ mod estimate;
 mod sketch;
 mod sparse;
 
+use crate::commands::reply_zero;
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
@@ -73,10 +74,7 @@ fn add_all(bytes: &mut Vec<u8>, elements: Arguments<'_>, max_bytes: usize) -> Re
 }
 
 fn add_to_dense(bytes: &mut [u8], elements: Arguments<'_>) -> u64 {
-    let mut updates = 0;
-    for element in elements.rest() {
-        updates += u64::from(sketch::add_to_dense(bytes, element));
-    }
+    let updates = elements.rest().filter(|element| sketch::add_to_dense(bytes, element)).count() as u64;
     if updates > 0 {
         sketch::forget_count(bytes);
     }
@@ -90,10 +88,7 @@ pub(super) fn pfcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         return Ok(());
     }
     let key = arguments.take()?;
-    let Some(found) = context.find_for_read(key) else {
-        context.reply.integer(0);
-        return Ok(());
-    };
+    let Some(found) = context.find_for_read(key) else { return reply_zero(context) };
     encoding_of(context, found)?;
     let known = context.string(found)?.text().with_bytes(sketch::known_count);
     let count = match known {

@@ -96,7 +96,7 @@ pub fn count(bytes: &[u8]) -> Result<u64, Corrupted> {
     let histogram = match encoding(bytes).ok_or(Corrupted)? {
         Encoding::Dense => dense::histogram(&bytes[HEADER_BYTES..]),
         Encoding::Sparse => {
-            let mut histogram = estimate::Histogram::default();
+            let mut histogram = [0; _];
             sparse::runs(bytes, |_, run, value| histogram[usize::from(value)] += run as u32)?;
             histogram
         }

@@ -90,19 +90,16 @@ pub fn runs(bytes: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> Result<(),
 
 /// Formats the runs for `PFDEBUG DECODE`.
 pub fn describe(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    let mut text = String::new();
-    let mut place = HEADER_BYTES;
+    let (mut words, mut place) = (Vec::new(), HEADER_BYTES);
     while let Some(opcode) = Opcode::at(bytes, place) {
-        let separator = if text.is_empty() { "" } else { " " };
-        let _ = match opcode {
-            Opcode { value: 0, bytes: 1, run } => write!(text, "{separator}z:{run}"),
-            Opcode { value: 0, run, .. } => write!(text, "{separator}Z:{run}"),
-            Opcode { value, run, .. } => write!(text, "{separator}v:{value},{run}"),
-        };
+        words.push(match opcode {
+            Opcode { value: 0, bytes: 1, run } => format!("z:{run}"),
+            Opcode { value: 0, run, .. } => format!("Z:{run}"),
+            Opcode { value, run, .. } => format!("v:{value},{run}"),
+        });
         place += opcode.bytes;
     }
-    text
+    words.join(" ")
 }
 
 /// The result of an attempt to increase a register.
@@ -116,9 +113,9 @@ pub enum Change {
     DoesNotFit,
 }
 
-/// A position in a sketch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+/// The position at which the search for a register begins. It can be reused for higher registers of the same sketch.
+#[derive(Clone, Copy, Debug)]
+pub struct Cursor {
     /// The position of the opcode.
     at: usize,
     /// The first register that the opcode describes.
@@ -127,13 +124,9 @@ struct Place {
     before: Option<usize>,
 }
 
-/// The position at which the search for a register begins. It can be reused for higher registers of the same sketch.
-#[derive(Clone, Copy, Debug)]
-pub struct Cursor(Place);
-
 impl Default for Cursor {
     fn default() -> Self {
-        Self(Place { at: HEADER_BYTES, first: 0, before: None })
+        Self { at: HEADER_BYTES, first: 0, before: None }
     }
 }
 
@@ -151,16 +144,16 @@ pub fn raise(
     if value > VALUE_MAX {
         return Ok(Change::DoesNotFit);
     }
-    let mut place = cursor.0;
+    let mut place = *cursor;
     let opcode = loop {
         let opcode = Opcode::at(bytes, place.at).ok_or(Corrupted)?;
         if index < place.first + opcode.run {
             break opcode;
         }
         // The change never moves the opcode before the found one. So the next search can begin there.
-        cursor.0 = place;
+        *cursor = place;
         place =
-            Place { at: place.at + opcode.bytes, first: place.first + opcode.run, before: Some(place.at) };
+            Cursor { at: place.at + opcode.bytes, first: place.first + opcode.run, before: Some(place.at) };
     };
     if opcode.value >= value {
         return Ok(Change::None);

@@ -13,8 +13,7 @@ fn counts_are_cached_in_the_string() {
     fixture.check("GET h", "\"HYLL\\x01\\x00\\x00\\x00\\x00\\x00\\x00\\x00\\x00\\x00\\x00\\x80\\x7f\\xff\"");
     fixture.check("PFADD h", ":0");
     assert_eq!(fixture.effects.dirty, 0);
-    fixture.check("PFADD h a b c", ":1");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (3, vec!["pfadd 0 h".to_owned()]));
+    fixture.check_change("PFADD h a b c", ":1", 3, &["pfadd 0 h"]);
     fixture.check("PFADD h a b c", ":0");
     fixture.check("PFCOUNT h", ":3");
     assert_eq!(fixture.propagated("PFCOUNT h"), ["PFCOUNT h"]);
@@ -53,8 +52,7 @@ fn merging_takes_what_is_highest() {
         ("PFMERGE d none", "+OK"),
         ("PFCOUNT d", ":0"),
     ]);
-    fixture.check("PFMERGE d", "+OK");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (1, vec!["pfadd 0 d".to_owned()]));
+    fixture.check_change("PFMERGE d", "+OK", 1, &["pfadd 0 d"]);
 }
 
 #[test]

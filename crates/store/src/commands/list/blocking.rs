@@ -3,11 +3,12 @@
 //! Each command first does the same as its non-blocking form, and blocks if it finds no element. The node runs the same
 //! handler again when one of the keys has changed. The actual pop or move is propagated.
 
-use super::pop::{ManyPop, pop_one};
+use super::pop::{pop_from_first, pop_one};
 use super::relocate::move_element;
-use super::take_end;
+use super::{ENDS, take_end};
+use crate::commands::pop::{ManyPop, first_found, wait};
 use crate::commands::timeout::timeout_ms;
-use crate::context::{Block, KeyContext, TimeoutReply};
+use crate::context::KeyContext;
 use crate::types::list::End;
 use crate::types::{List, Type};
 use shoal_protocol::{Arguments, Outcome, errors};
@@ -24,24 +25,23 @@ fn pop(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>, end: End) -> 
     let words: Vec<_> = arguments.rest().collect();
     let (timeout, keys) = words.split_last().ok_or(errors::SYNTAX)?;
     let timeout_ms = timeout_ms(context.now, timeout)?;
-    for key in keys {
-        let Some(found) = context.find_collection_for_write::<List>(key)? else { continue };
+    if let Some((found, key)) = first_found::<List>(context, keys)? {
         context.reply.array(2);
         context.reply.bulk(key);
         pop_one(context, found, key, end)?;
         context.propagate_instead([end.pop_command(), key]);
-        return Ok(());
+    } else {
+        wait(context, Type::List, keys, timeout_ms);
     }
-    wait(context, keys, timeout_ms);
     Ok(())
 }
 
 pub(crate) fn blmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let timeout = arguments.take()?;
-    let pop = ManyPop::take(&mut arguments)?;
+    let pop = ManyPop::take(arguments, ENDS)?;
     let timeout_ms = timeout_ms(context.now, timeout)?;
-    if !pop.run(context)? {
-        wait(context, &pop.keys, timeout_ms);
+    if !pop_from_first(context, &pop)? {
+        wait(context, Type::List, &pop.keys, timeout_ms);
     }
     Ok(())
 }
@@ -77,23 +77,12 @@ fn move_or_wait(
 ) -> Result<bool, shoal_protocol::ErrorReply> {
     match context.find_collection_for_write::<List>(source)? {
         Some(found) => {
-            move_element(context, found, source, destination, from, to)?;
+            move_element(context, found, source, destination, (from, to))?;
             return Ok(true);
         }
         // As in Redis, a client that must not block gets a null string. A client that reached its timeout gets a null array.
         None if context.access.deny_blocking => context.reply.null(),
-        None => wait(context, &[source], timeout_ms),
+        None => wait(context, Type::List, &[source], timeout_ms),
     }
     Ok(false)
-}
-
-fn wait(context: &mut KeyContext<'_, '_>, keys: &[&[u8]], timeout_ms: u64) {
-    context.block(Block {
-        keys: keys.iter().map(|key| key.to_vec()).collect(),
-        kind: Type::List,
-        timeout_ms,
-        on_timeout: TimeoutReply::NullArray,
-        retry: None,
-        until_key_goes: false,
-    });
 }

@@ -1,6 +1,7 @@
 //! Commands that change or remove elements anywhere in a list.
 
-use super::{index_of, range_of, shrink, take_element};
+use super::{index_of, shrink, take_element};
+use crate::commands::{edit_existing, index_range};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::list::End;
 use crate::types::{Collection, List};
@@ -34,12 +35,12 @@ pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     };
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
         let length = list.len();
-        let (first, count) = range_of(start, stop, length).unwrap_or((length, 0));
-        list.remove_range(first + count, length);
-        list.remove_range(0, first);
+        let kept = index_range(start, stop, length);
+        list.remove_range(kept.end, length);
+        list.remove_range(0, kept.start);
         shrink(list, settings.limits);
         reply.ok();
-        Ok(Change::new(EventClass::List, "ltrim").counted_as(length - count))
+        Ok(Change::new(EventClass::List, "ltrim").counted_as(length - kept.len()))
     })
 }
 
@@ -47,13 +48,9 @@ pub(crate) fn lrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let key = arguments.take()?;
     let count = arguments.take_i64()?;
     let element = arguments.take()?;
-    let Some(found) = context.find_collection_for_write::<List>(key)? else {
-        context.reply.integer(0);
-        return Ok(());
-    };
     let from = if count < 0 { End::Tail } else { End::Head };
     let limit = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
-    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+    edit_existing(context, key, |list: &mut List, Editor { reply, settings, .. }| {
         let removed = list.remove_equal(element, limit, from);
         if removed > 0 {
             shrink(list, settings.limits);

@@ -1,6 +1,7 @@
 //! Commands that add elements.
 
 use super::take_element;
+use crate::commands::{edit_existing, reply_zero};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::list::{End, Needle};
 use crate::types::{Collection, List};
@@ -31,10 +32,7 @@ fn push(
 ) -> Outcome {
     let key = arguments.take()?;
     let found = if only_if_there {
-        let Some(found) = context.find_collection_for_write::<List>(key)? else {
-            context.reply.integer(0);
-            return Ok(());
-        };
+        let Some(found) = context.find_collection_for_write::<List>(key)? else { return reply_zero(context) };
         found
     } else {
         context.find_or_insert::<List>(key)?
@@ -53,20 +51,10 @@ fn push(
 
 pub(crate) fn linsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let behind = if arguments.take_keyword("AFTER") {
-        true
-    } else if arguments.take_keyword("BEFORE") {
-        false
-    } else {
-        return Err(errors::SYNTAX);
-    };
+    let behind = arguments.take_choice([("AFTER", true), ("BEFORE", false)]).ok_or(errors::SYNTAX)?;
     let pivot = arguments.take()?;
     let element = take_element(&mut arguments)?;
-    let Some(found) = context.find_collection_for_write::<List>(key)? else {
-        context.reply.integer(0);
-        return Ok(());
-    };
-    context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
+    edit_existing(context, key, |list: &mut List, Editor { reply, settings, .. }| {
         let limits = settings.limits;
         // Redis converts the encoding before it searches for the pivot. So the encoding can change even if nothing is inserted.
         list.make_room(1, element.bytes.len(), limits);

@@ -1,27 +1,21 @@
 //! Commands that only read a list.
 
-use super::{index_of, range_of, take_count};
+use super::index_of;
+use crate::commands::random::OUT_OF_RANGE;
+use crate::commands::{index_range, reply_null};
 use crate::context::KeyContext;
 use crate::types::list::{End, Needle};
 use crate::types::{Collection, List};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 use std::ops::ControlFlow;
 
 pub(crate) fn llen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let length = match context.find_collection::<List>(arguments.take()?)? {
-        Some(found) => context.keyspace.collection::<List>(context.database_index, found).len(),
-        None => 0,
-    };
-    context.reply.integer(length as i64);
-    Ok(())
+    context.read(arguments.take()?, |list, reply| reply.integer(list.map_or(0, List::len) as i64))
 }
 
 pub(crate) fn lindex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let Some(found) = context.find_collection::<List>(key)? else {
-        context.reply.null();
-        return Ok(());
-    };
+    let Some(found) = context.find_collection::<List>(key)? else { return reply_null(context) };
     let index = arguments.take_i64()?;
     let list = context.keyspace.collection::<List>(context.database_index, found);
     let index = index_of(index, list.len());
@@ -34,15 +28,12 @@ pub(crate) fn lindex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 pub(crate) fn lrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (start, stop) = (arguments.take_i64()?, arguments.take_i64()?);
-    let Some(found) = context.find_collection::<List>(key)? else {
-        context.reply.array(0);
-        return Ok(());
-    };
-    let list = context.keyspace.collection::<List>(context.database_index, found);
-    let (first, count) = range_of(start, stop, list.len()).unwrap_or((0, 0));
-    context.reply.array(count);
-    list.visit_range(first, count, End::Tail, |text| text.write_to(context.reply));
-    Ok(())
+    context.read(key, |list: Option<&List>, reply| {
+        let Some(list) = list else { return reply.array(0) };
+        let range = index_range(start, stop, list.len());
+        reply.array(range.len());
+        list.visit_range(range.start, range.len(), End::Tail, |text| text.write_to(reply));
+    })
 }
 
 /// The options of LPOS.
@@ -63,26 +54,20 @@ impl Search {
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
              or use negative to start from the end of the list",
         );
-        const RANK_OUT_OF_RANGE: ErrorReply = ErrorReply::new(
-            "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
-        );
         let mut search = Self { rank: 1, from: End::Head, count: None, max_length: 0 };
         while !arguments.is_empty() {
-            if arguments.remaining() < 2 {
-                return Err(errors::SYNTAX);
-            }
-            if arguments.take_keyword("RANK") {
+            if arguments.take_option("RANK") {
                 let rank = arguments.take_i64()?;
                 search.from = if rank < 0 { End::Tail } else { End::Head };
                 search.rank = match rank {
                     0 => return Err(RANK_IS_ZERO),
-                    i64::MIN => return Err(RANK_OUT_OF_RANGE),
+                    i64::MIN => return Err(OUT_OF_RANGE),
                     rank => rank.unsigned_abs() as usize,
                 };
-            } else if arguments.take_keyword("COUNT") {
-                search.count = Some(take_count(arguments, 0, "ERR COUNT can't be negative")?);
-            } else if arguments.take_keyword("MAXLEN") {
-                search.max_length = take_count(arguments, 0, "ERR MAXLEN can't be negative")?;
+            } else if arguments.take_option("COUNT") {
+                search.count = Some(arguments.take_count(0, "ERR COUNT can't be negative".into())?);
+            } else if arguments.take_option("MAXLEN") {
+                search.max_length = arguments.take_count(0, "ERR MAXLEN can't be negative".into())?;
             } else {
                 return Err(errors::SYNTAX);
             }
@@ -110,10 +95,8 @@ impl Search {
                 }
             }
             compared += 1;
-            if used == wanted || compared == self.max_length {
-                return ControlFlow::Break(());
-            }
-            ControlFlow::Continue(())
+            let is_done = used == wanted || compared == self.max_length;
+            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
     }
 }
@@ -121,30 +104,15 @@ impl Search {
 pub(crate) fn lpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, element) = (arguments.take()?, arguments.take()?);
     let search = Search::take(&mut arguments)?;
-    let Some(found) = context.find_collection::<List>(key)? else {
-        match search.count {
-            Some(_) => context.reply.array(0),
-            None => context.reply.null(),
+    context.read(key, |list: Option<&List>, reply| {
+        let mut indexes = Vec::new();
+        if let Some(list) = list {
+            search.run(list, Needle::new(element), |index| indexes.push(index));
         }
-        return Ok(());
-    };
-    let list = context.keyspace.collection::<List>(context.database_index, found);
-    let needle = Needle::new(element);
-    if search.count.is_some() {
-        let length = context.reply.deferred();
-        let mut count = 0;
-        search.run(&list, needle, |index| {
-            context.reply.integer(index);
-            count += 1;
-        });
-        context.reply.finish_array(length, count);
-    } else {
-        let mut position = None;
-        search.run(&list, needle, |index| position = Some(index));
-        match position {
-            Some(index) => context.reply.integer(index),
-            None => context.reply.null(),
+        if search.count.is_none() {
+            return reply.or_null(indexes.pop(), Reply::integer);
         }
-    }
-    Ok(())
+        reply.array(indexes.len());
+        indexes.into_iter().for_each(|index| reply.integer(index));
+    })
 }

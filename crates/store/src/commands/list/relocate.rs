@@ -1,6 +1,7 @@
 //! Commands that move an element from one list to another.
 
 use super::{shrink, take_end};
+use crate::commands::reply_null;
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::Text;
@@ -11,28 +12,22 @@ use shoal_protocol::{Arguments, Outcome, SharedBytes};
 pub(crate) fn lmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (source, destination) = (arguments.take()?, arguments.take()?);
     let (from, to) = (take_end(&mut arguments)?, take_end(&mut arguments)?);
-    move_or_null(context, source, destination, from, to)
+    move_or_null(context, source, destination, (from, to))
 }
 
 pub(crate) fn rpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (source, destination) = (arguments.take()?, arguments.take()?);
-    move_or_null(context, source, destination, End::Tail, End::Head)
+    move_or_null(context, source, destination, (End::Tail, End::Head))
 }
 
 fn move_or_null(
     context: &mut KeyContext<'_, '_>,
     source: &[u8],
     destination: &[u8],
-    from: End,
-    to: End,
+    (from, to): (End, End),
 ) -> Outcome {
-    match context.find_collection_for_write::<List>(source)? {
-        Some(found) => move_element(context, found, source, destination, from, to),
-        None => {
-            context.reply.null();
-            Ok(())
-        }
-    }
+    let Some(found) = context.find_collection_for_write::<List>(source)? else { return reply_null(context) };
+    move_element(context, found, source, destination, (from, to))
 }
 
 /// Moves an element and replies with it. Source and destination may be the same list.
@@ -41,8 +36,7 @@ pub(super) fn move_element(
     found: Found,
     source: &[u8],
     destination: &[u8],
-    from: End,
-    to: End,
+    (from, to): (End, End),
 ) -> Outcome {
     // The destination is checked before anything changes, because it may have another type.
     let target = context.find_collection_for_write::<List>(destination)?;

@@ -1,10 +1,8 @@
 //! Tests of list commands. The replies were compared with redis-server 7.0. The encodings are those of 7.2.
 
 use crate::context::{Block, TimeoutReply};
-use crate::testing::Fixture;
+use crate::testing::{Fixture, NOT_NEGATABLE, WRONG_TYPE};
 use crate::types::Type;
-
-const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 
 #[test]
 fn pushes_and_reads() {
@@ -149,6 +147,8 @@ fn pops() {
 
 #[test]
 fn positions() {
+    const RANK_IS_ZERO: &str = "-ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
+                                or use negative to start from the end of the list";
     Fixture::default().check_all(&[
         ("RPUSH l a b c 1 2 3 c c", ":8"),
         ("LPOS l a", ":0"),
@@ -171,15 +171,8 @@ fn positions() {
         ("LPOS l x COUNT 1", "[]"),
         ("LPOS none x", "nil"),
         ("LPOS none x COUNT 1", "[]"),
-        (
-            "LPOS l c RANK 0",
-            "-ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
-             negative to start from the end of the list",
-        ),
-        (
-            "LPOS l c RANK -9223372036854775808",
-            "-ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
-        ),
+        ("LPOS l c RANK 0", RANK_IS_ZERO),
+        ("LPOS l c RANK -9223372036854775808", NOT_NEGATABLE),
         ("LPOS l c RANK x", "-ERR value is not an integer or out of range"),
         ("LPOS l c COUNT -1", "-ERR COUNT can't be negative"),
         ("LPOS l c COUNT x", "-ERR COUNT can't be negative"),
@@ -187,11 +180,7 @@ fn positions() {
         ("LPOS l c COUNT", "-ERR syntax error"),
         ("LPOS l c FIRST 1", "-ERR syntax error"),
         ("SET s v", "+OK"),
-        (
-            "LPOS s v RANK 0 COUNT",
-            "-ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
-          second ... or use negative to start from the end of the list",
-        ),
+        ("LPOS s v RANK 0 COUNT", RANK_IS_ZERO),
         ("LPOS s v", WRONG_TYPE),
     ]);
 }
@@ -335,10 +324,6 @@ fn blocking_commands_wait() {
 fn encodings() {
     let mut fixture = Fixture::default();
     fixture.options.limits.list_max_listpack_size = 4;
-    let encoding = |fixture: &mut Fixture, line: &str, expected: &str| {
-        fixture.run(line);
-        fixture.check("OBJECT ENCODING l", expected);
-    };
     for (line, expected) in [
         ("RPUSH l a b c d", "\"listpack\""),
         ("RPUSH l e", "\"quicklist\""),
@@ -363,7 +348,8 @@ fn encodings() {
         ("RPOPLPUSH l other", "\"listpack\""),
         ("RPOPLPUSH l other", "\"listpack\""),
     ] {
-        encoding(&mut fixture, line, expected);
+        fixture.run(line);
+        fixture.check("OBJECT ENCODING l", expected);
     }
     fixture.options.limits.list_max_listpack_size = -1;
     let long = "x".repeat(1000);
@@ -395,11 +381,8 @@ fn changes_are_counted_and_have_events() {
         ("LREM l 0 nosuch", 0, &[]),
     ] {
         fixture.run(line);
-        assert_eq!(
-            (fixture.effects.dirty, fixture.events().as_slice()),
-            (dirty, &events.iter().map(|event| (*event).to_owned()).collect::<Vec<_>>()[..]),
-            "{line}"
-        );
+        assert_eq!(fixture.effects.dirty, dirty, "{line}");
+        assert_eq!(fixture.events(), events, "{line}");
         assert_eq!(fixture.effects.changed_keys.len() as u64, dirty.min(1), "{line}");
         if dirty > 0 {
             assert_eq!(fixture.propagated(line), [line]);
@@ -474,11 +457,8 @@ fn old_list_formats_are_converted() {
         }
         assert_eq!(reply, b"+OK\r\n", "{name}");
         fixture.check("LRANGE l 0 -1", expected);
-        let encoding = if name.starts_with("type 1:") || name.starts_with("type 10") {
-            "\"listpack\""
-        } else {
-            "\"quicklist\""
-        };
+        let is_packed = name.starts_with("type 1:") || name.starts_with("type 10");
+        let encoding = if is_packed { "\"listpack\"" } else { "\"quicklist\"" };
         fixture.check("OBJECT ENCODING l", encoding);
     }
 }

@@ -1,184 +1,133 @@
 //! Intersections, unions and differences of several sets.
 
-use crate::commands::reply_with_element;
+use crate::commands::pop::NO_KEYS;
+use crate::commands::{reply_with_element, store_result};
 use crate::context::{Change, EventClass, KeyContext};
-use crate::database::Found;
-use crate::entry::NewValue;
-use crate::keyspace::{CollectionRef, Keyspace};
 use crate::types::{Collection, Set, Settings};
 use shoal_formats::listpack::{Element, Listpack};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply};
 use std::cmp::Reverse;
 
-const NO_KEYS: ErrorReply = ErrorReply::new("ERR numkeys should be greater than 0");
 const TOO_MANY_KEYS: ErrorReply = ErrorReply::new("ERR Number of keys can't be greater than number of args");
 const NEGATIVE_LIMIT: ErrorReply = ErrorReply::new("ERR LIMIT can't be negative");
 
 pub(crate) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let keys: Vec<&[u8]> = arguments.rest().collect();
-    let found = find_sets(context, &keys)?;
-    let sets = ascending(sets_of(&context.keyspace, context.database_index, &found));
-    let length = context.reply.deferred();
-    let mut count = 0;
-    intersect(&sets, |member| {
-        reply_with_element(context.reply, member);
-        count += 1;
-        true
-    });
-    context.reply.finish_set(length, count);
-    Ok(())
+    with_sets(context, arguments.rest(), |sets, reply| {
+        let (length, mut count) = (reply.deferred(), 0);
+        intersect(&ascending(sets), |member| {
+            reply_with_element(reply, member);
+            count += 1;
+            true
+        });
+        reply.finish_set(length, count);
+    })
 }
 
 pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let key_count = number::parse_i64(arguments.take()?).filter(|count| *count > 0).ok_or(NO_KEYS)?;
-    let key_count = usize::try_from(key_count).unwrap_or(usize::MAX);
-    if key_count > arguments.remaining() {
-        return Err(TOO_MANY_KEYS);
-    }
-    let mut keys = Vec::with_capacity(key_count);
-    for _ in 0..key_count {
-        keys.push(arguments.take()?);
-    }
+    let key_count = arguments.take_count(1, NO_KEYS)?;
+    let keys = arguments.take_many(key_count).map_err(|_| TOO_MANY_KEYS)?;
     let mut limit = 0;
-    while !arguments.is_empty() {
-        if !arguments.take_keyword("LIMIT") || arguments.is_empty() {
-            return Err(errors::SYNTAX);
-        }
-        limit = number::parse_i64(arguments.take()?).filter(|limit| *limit >= 0).ok_or(NEGATIVE_LIMIT)?;
+    while arguments.take_option("LIMIT") {
+        limit = arguments.take_count(0, NEGATIVE_LIMIT)?;
     }
-    let found = find_sets(context, &keys)?;
-    let sets = ascending(sets_of(&context.keyspace, context.database_index, &found));
-    let mut count = 0;
-    intersect(&sets, |_| {
-        count += 1;
-        count != limit
-    });
-    context.reply.integer(count);
-    Ok(())
+    arguments.finish()?;
+    with_sets(context, keys.into_iter(), |sets, reply| {
+        let mut count = 0;
+        intersect(&ascending(sets), |_| {
+            count += 1;
+            count != limit
+        });
+        reply.integer(count as i64);
+    })
 }
 
-pub(crate) fn sinterstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let destination = arguments.take()?;
-    let keys: Vec<&[u8]> = arguments.rest().collect();
-    let found = find_sets(context, &keys)?;
-    let settings = context.settings();
-    let sets = ascending(sets_of(&context.keyspace, context.database_index, &found));
-    let mut result = match sets.first().map(|set| &**set) {
-        Some(Set::Integers(_)) => Set::default(),
-        _ => Set::Packed(Listpack::new()),
-    };
-    intersect(&sets, |member| {
-        insert_compact(&mut result, member, settings);
-        true
-    });
-    result.become_integers_if_possible(settings);
-    drop(sets);
-    store(context, destination, result, "sinterstore")
+pub(crate) fn sinterstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    store(context, arguments, "sinterstore", |sets, settings| {
+        let sets = ascending(sets);
+        let mut result = match sets.first() {
+            Some(Set::Integers(_)) => Set::default(),
+            _ => Set::Packed(Listpack::new()),
+        };
+        intersect(&sets, |member| {
+            insert_compact(&mut result, member, settings);
+            true
+        });
+        result.become_integers_if_possible(settings);
+        result
+    })
 }
 
 pub(crate) fn sunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let keys: Vec<&[u8]> = arguments.rest().collect();
-    let found = find_sets(context, &keys)?;
     let settings = context.settings();
-    let sets = sets_of(&context.keyspace, context.database_index, &found);
-    let mut present = sets.iter().flatten();
-    match (present.next(), present.next()) {
-        (None, _) => context.reply.set(0),
-        (Some(only), None) => {
-            context.reply.set(only.len());
-            only.iter().for_each(|member| reply_with_element(context.reply, member));
-        }
-        _ => {
-            let all = unite(&sets, Some(context.options.limits.set_max_listpack_entries), settings);
-            context.reply.set(all.len());
-            all.iter().for_each(|member| reply_with_element(context.reply, member));
-        }
-    }
-    Ok(())
+    with_sets(context, arguments.rest(), |sets, reply| {
+        let mut present = sets.iter().flatten();
+        let all = match (present.next(), present.next()) {
+            (Some(only), None) => *only,
+            _ => &unite(&sets, Some(settings.limits.set_max_listpack_entries), settings),
+        };
+        reply.set(all.len());
+        all.iter().for_each(|member| reply_with_element(reply, member));
+    })
 }
 
-pub(crate) fn sunionstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let destination = arguments.take()?;
-    let keys: Vec<&[u8]> = arguments.rest().collect();
-    let found = find_sets(context, &keys)?;
-    let settings = context.settings();
-    let sets = sets_of(&context.keyspace, context.database_index, &found);
-    let result = unite(&sets, None, settings);
-    drop(sets);
-    store(context, destination, result, "sunionstore")
+pub(crate) fn sunionstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    store(context, arguments, "sunionstore", |sets, settings| unite(&sets, None, settings))
 }
 
 pub(crate) fn sdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let keys: Vec<&[u8]> = arguments.rest().collect();
-    let found = find_sets(context, &keys)?;
     let settings = context.settings();
-    let sets = sets_of(&context.keyspace, context.database_index, &found);
-    let length = context.reply.deferred();
-    let mut count = 0;
-    subtract(Subtraction::of(&keys, sets), settings, |member| {
-        reply_with_element(context.reply, member);
-        count += 1;
-    });
-    context.reply.finish_set(length, count);
-    Ok(())
+    with_sets(context, arguments.rest(), |sets, reply| {
+        let (length, mut count) = (reply.deferred(), 0);
+        subtract(Subtraction::of(arguments.rest(), sets), settings, |member| {
+            reply_with_element(reply, member);
+            count += 1;
+        });
+        reply.finish_set(length, count);
+    })
 }
 
-pub(crate) fn sdiffstore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let destination = arguments.take()?;
-    let keys: Vec<&[u8]> = arguments.rest().collect();
-    let found = find_sets(context, &keys)?;
-    let settings = context.settings();
-    let sets = sets_of(&context.keyspace, context.database_index, &found);
-    let result = match Subtraction::of(&keys, sets) {
-        Subtraction::Each { first, others } => {
-            let mut result = Set::default();
-            subtract(Subtraction::Each { first, others }, settings, |member| {
-                insert_compact(&mut result, member, settings);
-            });
-            result
+pub(crate) fn sdiffstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    store(context, arguments, "sdiffstore", |sets, settings| {
+        match Subtraction::of(arguments.rest().skip(1), sets) {
+            Subtraction::Whole(first, others) => subtract_whole(first, &others, settings),
+            subtraction => {
+                let mut result = Set::default();
+                subtract(subtraction, settings, |member| insert_compact(&mut result, member, settings));
+                result
+            }
         }
-        Subtraction::Whole { first, others } => subtract_whole(&first, &others, settings),
-        Subtraction::Empty => Set::default(),
-    };
-    store(context, destination, result, "sdiffstore")
+    })
 }
 
-/// Finds all keys in order. A missing key is an empty set.
-fn find_sets(context: &mut KeyContext<'_, '_>, keys: &[&[u8]]) -> Result<Vec<Option<Found>>, ErrorReply> {
+/// Finds all keys in order, and passes their sets to `use_sets`. A missing key is an empty set.
+fn with_sets<'q, R>(
+    context: &mut KeyContext<'_, '_>,
+    keys: impl Iterator<Item = &'q [u8]> + Clone,
+    use_sets: impl FnOnce(Vec<Option<&Set>>, &mut Reply<'_>) -> R,
+) -> Result<R, ErrorReply> {
     let expired_before = context.effects.expired;
-    let mut found = Vec::with_capacity(keys.len());
-    for key in keys {
-        found.push(context.find_collection::<Set>(key)?);
-    }
+    let mut found: Vec<_> =
+        keys.clone().map(|key| context.find_collection::<Set>(key)).collect::<Result<_, _>>()?;
     if context.effects.expired != expired_before {
         // The deletion of expired keys may have moved the keys found before.
         for (found, key) in found.iter_mut().zip(keys).filter(|(found, _)| found.is_some()) {
             *found = context.database().find(key);
         }
     }
-    Ok(found)
-}
-
-type SetRef<'k> = CollectionRef<'k, Set>;
-
-fn sets_of<'k>(
-    keyspace: &'k Keyspace,
-    database_index: usize,
-    found: &[Option<Found>],
-) -> Vec<Option<SetRef<'k>>> {
-    let set = |found: &Option<Found>| found.map(|found| keyspace.collection::<Set>(database_index, found));
-    found.iter().map(set).collect()
+    let set = |found| context.keyspace.collection::<Set>(context.database_index, found);
+    let sets: Vec<_> = found.into_iter().map(|found| found.map(set)).collect();
+    Ok(use_sets(sets.iter().map(Option::as_deref).collect(), context.reply))
 }
 
 /// The sets in ascending order of size. The result is empty if one of the sets is empty.
-fn ascending(sets: Vec<Option<SetRef<'_>>>) -> Vec<SetRef<'_>> {
+fn ascending(sets: Vec<Option<&Set>>) -> Vec<&Set> {
     let mut sets = sets.into_iter().collect::<Option<Vec<_>>>().unwrap_or_default();
     sets.sort_by_key(|set| set.len());
     sets
 }
 
 /// Visits the members that are in all sets, until `visit` returns false. The first set must be the smallest.
-fn intersect(sets: &[SetRef<'_>], mut visit: impl FnMut(Element<'_>) -> bool) {
+fn intersect(sets: &[&Set], mut visit: impl FnMut(Element<'_>) -> bool) {
     let Some((smallest, others)) = sets.split_first() else { return };
     for member in smallest.iter() {
         if others.iter().all(|set| set.contains_element(member)) && !visit(member) {
@@ -197,12 +146,10 @@ fn insert_compact(set: &mut Set, member: Element<'_>, settings: Settings<'_>) {
 
 /// Returns the union of all sets. `table_from` is for callers that need only the members and not the right encoding. If the
 /// sets have more members than this in total, the result is a table from the start, which is faster.
-fn unite(sets: &[Option<SetRef<'_>>], table_from: Option<usize>, settings: Settings<'_>) -> Set {
+fn unite(sets: &[Option<&Set>], table_from: Option<usize>, settings: Settings<'_>) -> Set {
     let mut result = Set::default();
     let most: usize = sets.iter().flatten().map(|set| set.len()).sum();
-    if let Some(limit) = table_from
-        && most > limit
-    {
+    if table_from.is_some_and(|limit| most > limit) {
         result.expect(usize::MAX, settings);
     }
     for set in sets.iter().flatten() {
@@ -215,22 +162,16 @@ fn unite(sets: &[Option<SetRef<'_>>], table_from: Option<usize>, settings: Setti
 enum Subtraction<'k> {
     Empty,
     /// Each member of the first set is searched in the others, the largest first.
-    Each {
-        first: SetRef<'k>,
-        others: Vec<SetRef<'k>>,
-    },
+    Each(&'k Set, Vec<&'k Set>),
     /// The members of the other sets are removed from a copy of the first.
-    Whole {
-        first: SetRef<'k>,
-        others: Vec<SetRef<'k>>,
-    },
+    Whole(&'k Set, Vec<&'k Set>),
 }
 
 impl<'k> Subtraction<'k> {
-    fn of(keys: &[&[u8]], sets: Vec<Option<SetRef<'k>>>) -> Self {
+    fn of<'q>(mut keys: impl Iterator<Item = &'q [u8]>, sets: Vec<Option<&'k Set>>) -> Self {
         let mut sets = sets.into_iter();
         let Some(first) = sets.next().flatten() else { return Self::Empty };
-        if keys[1..].contains(&keys[0]) {
+        if keys.next().is_some_and(|first| keys.any(|key| key == first)) {
             return Self::Empty;
         }
         let mut others: Vec<_> = sets.flatten().collect();
@@ -239,31 +180,30 @@ impl<'k> Subtraction<'k> {
         // A search ends early if one of the first sets has the member. So its estimated cost is halved.
         if each / 2 <= whole {
             others.sort_by_key(|set| Reverse(set.len()));
-            Self::Each { first, others }
+            Self::Each(first, others)
         } else {
-            Self::Whole { first, others }
+            Self::Whole(first, others)
         }
     }
 }
 
 /// Calls `visit` with each member of the difference.
-fn subtract(subtraction: Subtraction<'_>, settings: Settings<'_>, mut visit: impl FnMut(Element<'_>)) {
+fn subtract(subtraction: Subtraction<'_>, settings: Settings<'_>, visit: impl FnMut(Element<'_>)) {
     match subtraction {
         Subtraction::Empty => {}
-        Subtraction::Each { first, others } => {
-            for member in first.iter() {
-                if !others.iter().any(|set| set.contains_element(member)) {
-                    visit(member);
-                }
-            }
+        Subtraction::Each(first, others) => {
+            first
+                .iter()
+                .filter(|member| !others.iter().any(|set| set.contains_element(*member)))
+                .for_each(visit);
         }
-        Subtraction::Whole { first, others } => {
-            subtract_whole(&first, &others, settings).iter().for_each(visit);
+        Subtraction::Whole(first, others) => {
+            subtract_whole(first, &others, settings).iter().for_each(visit);
         }
     }
 }
 
-fn subtract_whole(first: &SetRef<'_>, others: &[SetRef<'_>], settings: Settings<'_>) -> Set {
+fn subtract_whole(first: &Set, others: &[&Set], settings: Settings<'_>) -> Set {
     let mut result = Set::default();
     first.iter().for_each(|member| insert_compact(&mut result, member, settings));
     for set in others {
@@ -277,21 +217,15 @@ fn subtract_whole(first: &SetRef<'_>, others: &[SetRef<'_>], settings: Settings<
     result
 }
 
-/// Stores a result under a key, replacing any value. An empty result deletes the key.
-fn store(context: &mut KeyContext<'_, '_>, destination: &[u8], result: Set, event: &'static str) -> Outcome {
-    let found = context.find_for_write(destination);
-    let length = result.len();
-    if length > 0 {
-        context.store(
-            found,
-            destination,
-            NewValue::from(result),
-            Some(None),
-            Change::new(EventClass::Set, event),
-        );
-    } else if let Some(found) = found {
-        context.remove(found, destination, Change::DELETION);
-    }
-    context.reply.integer(length as i64);
+/// Combines the sets after the first key, and stores the result under that key.
+fn store(
+    context: &mut KeyContext<'_, '_>,
+    mut arguments: Arguments<'_>,
+    event: &'static str,
+    combine: impl FnOnce(Vec<Option<&Set>>, Settings<'_>) -> Set,
+) -> Outcome {
+    let (destination, settings) = (arguments.take()?, context.settings());
+    let result = with_sets(context, arguments.rest(), |sets, _| combine(sets, settings))?;
+    store_result(context, destination, result, Change::new(EventClass::Set, event));
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Commands that put members in and take them out.
 
+use crate::commands::{edit_existing, reply_zero};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::{Set, Type};
 use shoal_protocol::{Arguments, Outcome};
@@ -20,11 +21,7 @@ pub(crate) fn sadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 
 pub(crate) fn srem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let Some(found) = context.find_collection_for_write::<Set>(key)? else {
-        context.reply.integer(0);
-        return Ok(());
-    };
-    context.edit(found, key, |set: &mut Set, Editor { reply, settings, .. }| {
+    edit_existing(context, key, |set: &mut Set, Editor { reply, settings, .. }| {
         let removed = arguments.rest().filter(|member| set.remove(member, settings)).count();
         reply.integer(removed as i64);
         Ok(Change::new(EventClass::Set, "srem").times(removed))
@@ -36,8 +33,7 @@ pub(crate) fn smove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let is_there = context.find_for_write(source_key).is_some();
     let target = context.find_for_write(target_key);
     if !is_there {
-        context.reply.integer(0);
-        return Ok(());
+        return reply_zero(context);
     }
     // The look-up of the second key may have moved the first one.
     let source = context.find(source_key);

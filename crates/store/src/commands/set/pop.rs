@@ -2,7 +2,7 @@
 //!
 //! The removed members are propagated as SREM, or as DEL if the set is empty afterwards.
 
-use crate::commands::reply_with_element;
+use crate::commands::{reply_null, reply_with_element};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::NewValue;
@@ -10,7 +10,7 @@ use crate::sample::Selection;
 use crate::types::{Collection, Set};
 use shoal_formats::intset::Intset;
 use shoal_formats::listpack::{Element, Listpack};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors, number};
+use shoal_protocol::{Arguments, Outcome, OwnedRequest, errors};
 
 /// The factor that selects the faster way to remove many members. If the remaining members times this factor are at most the
 /// removed ones, the remaining members are moved to a new set.
@@ -28,10 +28,7 @@ pub(crate) fn spop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 }
 
 fn pop_one(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Outcome {
-    let Some(found) = context.find_collection_for_write::<Set>(key)? else {
-        context.reply.null();
-        return Ok(());
-    };
+    let Some(found) = context.find_collection_for_write::<Set>(key)? else { return reply_null(context) };
     let mut member = Vec::new();
     context.edit(found, key, |set: &mut Set, Editor { reply, rng, settings }| {
         member = set.random(rng).map(Element::to_vec).unwrap_or_default();
@@ -44,7 +41,7 @@ fn pop_one(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Outcome {
 }
 
 fn pop_many(context: &mut KeyContext<'_, '_>, key: &[u8], arguments: &mut Arguments<'_>) -> Outcome {
-    let count = take_count(arguments)?;
+    let count = arguments.take_count(0, errors::MUST_BE_POSITIVE)?;
     let found = context.find_collection_for_write::<Set>(key)?;
     let Some(found) = found.filter(|_| count > 0) else {
         context.reply.set(0);
@@ -63,14 +60,13 @@ fn pop_many(context: &mut KeyContext<'_, '_>, key: &[u8], arguments: &mut Argume
     } else {
         let mut removals = Removals::new(key, context.effects.skip_propagation);
         take_some(context, found, key, count, &mut removals)?;
-        removals.finish().into_iter().for_each(|request| context.propagate_request_instead(request));
+        removals
+            .requests
+            .into_iter()
+            .flatten()
+            .for_each(|request| context.propagate_request_instead(request));
     }
     Ok(())
-}
-
-fn take_count(arguments: &mut Arguments<'_>) -> Result<usize, ErrorReply> {
-    let count = number::parse_i64(arguments.take()?).and_then(|count| usize::try_from(count).ok());
-    count.ok_or(errors::MUST_BE_POSITIVE)
 }
 
 /// Removes `count` random members from a set that has more members.
@@ -160,9 +156,5 @@ impl<'k> Removals<'k> {
         if let Some(last) = requests.last_mut() {
             member.with_text(|text| last.push(text));
         }
-    }
-
-    fn finish(self) -> Vec<OwnedRequest> {
-        self.requests.unwrap_or_default()
     }
 }

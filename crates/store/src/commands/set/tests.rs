@@ -1,10 +1,8 @@
 //! Tests of set commands. The replies come from redis-server 7.0. The encodings are those of 7.2.
 
 use crate::entry::Value;
-use crate::testing::Fixture;
+use crate::testing::{Fixture, NOT_NEGATABLE, WRONG_TYPE};
 use std::collections::BTreeSet;
-
-const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// The words of a reply in order, without brackets.
 fn sorted(reply: &str) -> Vec<String> {
@@ -12,12 +10,6 @@ fn sorted(reply: &str) -> Vec<String> {
     let mut words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
     words.sort();
     words
-}
-
-#[track_caller]
-fn check_sorted(fixture: &mut Fixture, line: &str, expected: &str) {
-    let reply = fixture.run(line);
-    assert_eq!(sorted(&reply).join(" "), expected, "reply to {line}");
 }
 
 #[test]
@@ -68,9 +60,7 @@ fn changes_are_counted_and_have_events() {
     fixture.check("SADD s a", ":0");
     assert_eq!(fixture.effects.dirty, 0);
     assert!(fixture.events().is_empty() && fixture.effects.changed_keys.is_empty());
-    fixture.check("SREM s a b", ":2");
-    assert_eq!(fixture.effects.dirty, 2);
-    assert_eq!(fixture.events(), ["srem 0 s"]);
+    fixture.check_change("SREM s a b", ":2", 2, &["srem 0 s"]);
     fixture.check("SREM s c d", ":1");
     assert_eq!(fixture.events(), ["srem 0 s", "del 0 s"]);
     fixture.check("SMEMBERS s", "[]");
@@ -119,12 +109,8 @@ fn moving() {
         ("SMOVE from from x", ":0"),
     ]);
     assert_eq!(fixture.effects.dirty, 0);
-    fixture.check("SMOVE from to a", ":1");
-    assert_eq!(fixture.effects.dirty, 2);
-    assert_eq!(fixture.events(), ["srem 0 from", "sadd 0 to"]);
-    fixture.check("SMOVE from to b", ":1");
-    assert_eq!(fixture.effects.dirty, 1);
-    assert_eq!(fixture.events(), ["srem 0 from"]);
+    fixture.check_change("SMOVE from to a", ":1", 2, &["srem 0 from", "sadd 0 to"]);
+    fixture.check_change("SMOVE from to b", ":1", 1, &["srem 0 from"]);
     fixture.check("SMOVE from fresh 1", ":1");
     assert_eq!(fixture.events(), ["srem 0 from", "del 0 from", "new 0 fresh", "sadd 0 fresh"]);
     fixture.check("OBJECT ENCODING fresh", "\"intset\"");
@@ -234,9 +220,8 @@ fn unions_and_differences() {
         ("SMEMBERS d", "[\"x\"]"),
     ]);
     assert_eq!(fixture.events(), Vec::<String>::new());
-    check_sorted(&mut fixture, "SUNION a b", "\"1\" \"2\" \"3\" \"x\"");
-    fixture.check("SDIFFSTORE d a a", ":0");
-    assert_eq!((fixture.effects.dirty, fixture.events()), (1, vec!["del 0 d".to_owned()]));
+    assert_eq!(sorted(&fixture.run("SUNION a b")).join(" "), "\"1\" \"2\" \"3\" \"x\"");
+    fixture.check_change("SDIFFSTORE d a a", ":0", 1, &["del 0 d"]);
     fixture.check("SUNIONSTORE d b", ":2");
     assert_eq!(fixture.events(), ["new 0 d", "sunionstore 0 d"]);
     fixture.check("SDIFFSTORE d a b", ":2");
@@ -324,6 +309,7 @@ fn popping_several() {
 /// The cases cover all ways to pop, for each encoding and for few and most of the members.
 #[test]
 fn popped_members_are_propagated() {
+    let unquoted = |reply: String| BTreeSet::from_iter(sorted(&reply.replace('"', "")));
     for (length, prefix, pops) in [
         (400, "", &[1usize, 50, 399][..]),
         (100, "m", &[1, 50, 99]),
@@ -335,10 +321,7 @@ fn popped_members_are_propagated() {
             let members: BTreeSet<String> = (0..length).map(|number| format!("{prefix}{number}")).collect();
             let words: Vec<&str> = members.iter().map(String::as_str).collect();
             fixture.run(&format!("SADD s {}", words.join(" ")));
-            let popped: BTreeSet<String> =
-                sorted(&fixture.run(&format!("SPOP s {pop}"))).into_iter().collect();
-            let popped: BTreeSet<String> =
-                popped.iter().map(|member| member.trim_matches('"').to_owned()).collect();
+            let popped = unquoted(fixture.run(&format!("SPOP s {pop}")));
             assert_eq!(popped.len(), pop);
             assert_eq!(fixture.effects.dirty, pop as u64);
             let mut removed = BTreeSet::new();
@@ -348,11 +331,7 @@ fn popped_members_are_propagated() {
                 removed.extend(words);
             }
             assert_eq!(removed, popped);
-            let rest: BTreeSet<String> = sorted(&fixture.run("SMEMBERS s"))
-                .iter()
-                .map(|member| member.trim_matches('"').to_owned())
-                .collect();
-            assert_eq!(rest, &members - &popped);
+            assert_eq!(unquoted(fixture.run("SMEMBERS s")), &members - &popped);
         }
     }
 }
@@ -385,10 +364,7 @@ fn random_members() {
         ("SRANDMEMBER s -3", "[\"a\" \"a\" \"a\"]"),
         ("SRANDMEMBER s x", "-ERR value is not an integer or out of range"),
         ("SRANDMEMBER s 1 2", "-ERR syntax error"),
-        (
-            "SRANDMEMBER s -9223372036854775808",
-            "-ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
-        ),
+        ("SRANDMEMBER s -9223372036854775808", NOT_NEGATABLE),
         ("SET str v", "+OK"),
         ("SRANDMEMBER str", WRONG_TYPE),
         ("SRANDMEMBER str 1", WRONG_TYPE),

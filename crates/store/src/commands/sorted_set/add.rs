@@ -29,7 +29,7 @@ impl AddOptions {
     fn take(arguments: &mut Arguments<'_>, increments: bool) -> Self {
         let mut options = Self { increments, ..Self::default() };
         while let Some(word) = arguments.peek() {
-            let option = match word.to_ascii_uppercase_short() {
+            let option = match short_word(word) {
                 Some([b'N', b'X', 0, 0]) => &mut options.only_new,
                 Some([b'X', b'X', 0, 0]) => &mut options.only_known,
                 Some([b'C', b'H', 0, 0]) => &mut options.count_changed,
@@ -59,18 +59,12 @@ impl AddOptions {
     }
 }
 
-/// Short words in upper case, padded with zeros.
-trait ShortWord {
-    fn to_ascii_uppercase_short(&self) -> Option<[u8; 4]>;
-}
-
-impl ShortWord for [u8] {
-    fn to_ascii_uppercase_short(&self) -> Option<[u8; 4]> {
-        let mut short = [0; 4];
-        short.get_mut(..self.len())?.copy_from_slice(self);
-        short.make_ascii_uppercase();
-        Some(short)
-    }
+/// A short word in upper case, padded with zeros.
+fn short_word(word: &[u8]) -> Option<[u8; 4]> {
+    let mut short = [0; 4];
+    short.get_mut(..word.len())?.copy_from_slice(word);
+    short.make_ascii_uppercase();
+    Some(short)
 }
 
 /// The results for the members.

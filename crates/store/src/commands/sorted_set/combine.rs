@@ -1,6 +1,7 @@
 //! Unions, intersections and differences of sorted sets and sets.
 
-use super::{begin_members, store, write_scored};
+use super::{store, write_scored};
+use crate::commands::begin_members;
 use crate::context::{Change, EventClass, KeyContext};
 use crate::keyspace::CollectionRef;
 use crate::types::{Collection, Set, SortedSet, Type};
@@ -25,25 +26,17 @@ enum Aggregate {
     Max,
 }
 
+const AGGREGATES: [(&str, Aggregate); 3] =
+    [("SUM", Aggregate::Sum), ("MIN", Aggregate::Min), ("MAX", Aggregate::Max)];
+
 impl Aggregate {
     fn apply(self, score: f64, other: f64) -> f64 {
         match self {
             // As in Redis, the sum of two infinities with different signs is zero.
             Self::Sum => or_zero(score + other),
-            Self::Min => {
-                if other < score {
-                    other
-                } else {
-                    score
-                }
-            }
-            Self::Max => {
-                if other > score {
-                    other
-                } else {
-                    score
-                }
-            }
+            Self::Min if other < score => other,
+            Self::Max if other > score => other,
+            Self::Min | Self::Max => score,
         }
     }
 }
@@ -83,40 +76,28 @@ impl<'q> Query<'q> {
         let Some(count) = usize::try_from(count).ok().filter(|count| *count > 0) else {
             return Err(ErrorReply::from(format!("ERR at least 1 input key is needed for '{name}' command")));
         };
-        if count > arguments.remaining() {
-            return Err(errors::SYNTAX);
-        }
-        let mut query = Self {
-            keys: Vec::with_capacity(count),
-            weights: vec![1.0; count],
-            aggregate: Aggregate::Sum,
-            with_scores: false,
-            limit: 0,
-        };
-        for _ in 0..count {
-            let key = arguments.take()?;
+        let keys = arguments.take_many(count)?;
+        for key in &keys {
             if let Some(found) = context.find_for_read(key)
                 && !matches!(context.database().entry(found).kind(), Type::SortedSet | Type::Set)
             {
                 return Err(errors::WRONG_TYPE);
             }
-            query.keys.push(key);
         }
+        let weights = vec![1.0; count];
+        let mut query = Self { keys, weights, aggregate: Aggregate::Sum, with_scores: false, limit: 0 };
         let weighs = operation != Operation::Difference && outlet != Outlet::Count;
         while !arguments.is_empty() {
             if weighs && arguments.remaining() > count && arguments.take_keyword("WEIGHTS") {
                 for weight in &mut query.weights {
                     *weight = number::parse_f64(arguments.take()?).ok_or(WEIGHT_NOT_A_FLOAT)?;
                 }
-            } else if weighs && arguments.remaining() > 1 && arguments.take_keyword("AGGREGATE") {
-                query.aggregate = take_aggregate(arguments)?;
+            } else if weighs && arguments.take_option("AGGREGATE") {
+                query.aggregate = arguments.take_choice(AGGREGATES).ok_or(errors::SYNTAX)?;
             } else if outlet == Outlet::Members && arguments.take_keyword("WITHSCORES") {
                 query.with_scores = true;
-            } else if outlet == Outlet::Count && arguments.remaining() > 1 && arguments.take_keyword("LIMIT")
-            {
-                let limit =
-                    number::parse_i64(arguments.take()?).and_then(|limit| usize::try_from(limit).ok());
-                query.limit = limit.ok_or(NEGATIVE_LIMIT)?;
+            } else if outlet == Outlet::Count && arguments.take_option("LIMIT") {
+                query.limit = arguments.take_count(0, NEGATIVE_LIMIT)?;
             } else {
                 return Err(errors::SYNTAX);
             }
@@ -125,35 +106,21 @@ impl<'q> Query<'q> {
     }
 
     fn inputs<'a>(&self, context: &'a KeyContext<'_, '_>) -> Vec<Input<'a>> {
-        let input = |(key, weight): (&&[u8], &f64)| {
+        let source = |key: &[u8]| {
             // All keys were looked up before. So expired keys have been deleted, or are hidden on a replica.
-            let found = context.database().find(key)?;
-            let entry = context.database().entry(found);
-            if context.is_expired(entry.expiry_ms()) {
-                return None;
+            let Some(found) = context.database().find(key) else { return Source::Missing };
+            let (entry, index) = (context.database().entry(found), context.database_index);
+            match entry.kind() {
+                _ if context.is_expired(entry.expiry_ms()) => Source::Missing,
+                Type::SortedSet => Source::SortedSet(context.keyspace.collection(index, found)),
+                _ => Source::Set(context.keyspace.collection(index, found)),
             }
-            let source = match entry.kind() {
-                Type::SortedSet => {
-                    Source::SortedSet(context.keyspace.collection(context.database_index, found))
-                }
-                _ => Source::Set(context.keyspace.collection(context.database_index, found)),
-            };
-            Some(Input { source, weight: *weight })
         };
-        let inputs = self.keys.iter().zip(&self.weights);
-        inputs.map(|pair| input(pair).unwrap_or(Input { source: Source::Missing, weight: *pair.1 })).collect()
-    }
-}
-
-fn take_aggregate(arguments: &mut Arguments<'_>) -> Result<Aggregate, ErrorReply> {
-    if arguments.take_keyword("SUM") {
-        Ok(Aggregate::Sum)
-    } else if arguments.take_keyword("MIN") {
-        Ok(Aggregate::Min)
-    } else if arguments.take_keyword("MAX") {
-        Ok(Aggregate::Max)
-    } else {
-        Err(errors::SYNTAX)
+        self.keys
+            .iter()
+            .zip(&self.weights)
+            .map(|(key, &weight)| Input { source: source(key), weight })
+            .collect()
     }
 }
 
@@ -182,15 +149,11 @@ impl Input<'_> {
 
     /// Calls `visit` with each member and its score, until `visit` returns false.
     fn visit(&self, mut visit: impl FnMut(Element<'_>, f64) -> bool) {
-        match &self.source {
-            Source::Missing => {}
-            Source::SortedSet(set) => {
-                let _ = set.iter().all(|(member, score)| visit(member, score));
-            }
-            Source::Set(set) => {
-                let _ = set.iter().all(|member| visit(member, SET_SCORE));
-            }
-        }
+        let _ = match &self.source {
+            Source::Missing => true,
+            Source::SortedSet(set) => set.iter().all(|(member, score)| visit(member, score)),
+            Source::Set(set) => set.iter().all(|member| visit(member, SET_SCORE)),
+        };
     }
 
     fn score(&self, member: &[u8]) -> Option<f64> {

@@ -49,20 +49,6 @@ fn lex_interval<'q>(min: &'q [u8], max: &'q [u8]) -> Result<Interval<'q>, ErrorR
     Ok(Interval::Lex(LexRange { min: bound(min)?, max: bound(max)? }))
 }
 
-/// The range of indexes from `first` to `last`, both inclusive. Negative indexes count from the end.
-fn index_range(first: i64, last: i64, length: usize) -> Range<usize> {
-    let length = length as i64;
-    let from_start = |index: i64| if index < 0 { index.saturating_add(length) } else { index };
-    let (first, last) = (from_start(first).max(0), from_start(last).min(length - 1));
-    if first > last { 0..0 } else { first as usize..last as usize + 1 }
-}
-
-/// Begins an array of members, with or without their scores.
-fn begin_members(reply: &mut Reply<'_>, length: usize, with_scores: bool) {
-    let is_flat = with_scores && !reply.is_resp3();
-    reply.array(if is_flat { length.saturating_mul(2) } else { length });
-}
-
 /// Replies with a member, and with its score if requested. In RESP3, the two are an array.
 #[inline]
 fn write_scored(reply: &mut Reply<'_>, member: Element<'_>, score: f64, with_score: bool) {
@@ -103,9 +89,7 @@ pub(super) fn store(context: &mut KeyContext<'_, '_>, key: &[u8], set: SortedSet
         Some(found) if length == 0 => context.remove(found, key, Change::DELETION),
         None if length == 0 => {}
         Some(found) => context.replace(found, key, NewValue::from(set), change),
-        None => {
-            context.store(None, key, NewValue::from(set), None, change);
-        }
+        None => _ = context.store(None, key, NewValue::from(set), None, change),
     }
     context.reply.integer(length as i64);
 }

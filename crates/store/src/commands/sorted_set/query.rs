@@ -4,14 +4,10 @@ use super::{lex_interval, score_interval};
 use crate::context::KeyContext;
 use crate::types::sorted_set::Interval;
 use crate::types::{Collection, SortedSet};
-use shoal_protocol::{Arguments, Outcome, errors};
+use shoal_protocol::{Arguments, Outcome, Reply, errors};
 
 pub(crate) fn zcard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let found = context.find_collection::<SortedSet>(arguments.take()?)?;
-    let length = found
-        .map_or(0, |found| context.keyspace.collection::<SortedSet>(context.database_index, found).len());
-    context.reply.integer(length as i64);
-    Ok(())
+    context.read(arguments.take()?, |set, reply| reply.integer(set.map_or(0, SortedSet::len) as i64))
 }
 
 pub(crate) fn zcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -27,42 +23,25 @@ pub(crate) fn zlexcount(context: &mut KeyContext<'_, '_>, mut arguments: Argumen
 }
 
 fn count(context: &mut KeyContext<'_, '_>, key: &[u8], interval: &Interval<'_>) -> Outcome {
-    let found = context.find_collection::<SortedSet>(key)?;
-    let count = found.map_or(0, |found| {
-        context
-            .keyspace
-            .collection::<SortedSet>(context.database_index, found)
-            .interval(interval, false, 0)
-            .len()
-    });
-    context.reply.integer(count as i64);
-    Ok(())
+    context.read(key, |set: Option<&SortedSet>, reply| {
+        reply.integer(set.map_or(0, |set| set.interval(interval, false, 0).len()) as i64);
+    })
 }
 
 pub(crate) fn zscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let found = context.find_collection::<SortedSet>(arguments.take()?)?;
-    let member = arguments.take()?;
-    let score = found.and_then(|found| {
-        context.keyspace.collection::<SortedSet>(context.database_index, found).score(member)
-    });
-    match score {
-        Some(score) => context.reply.double(score),
-        None => context.reply.null(),
-    }
-    Ok(())
+    let (key, member) = (arguments.take()?, arguments.take()?);
+    context.read(key, |set: Option<&SortedSet>, reply| {
+        reply.or_null(set.and_then(|set| set.score(member)), Reply::double);
+    })
 }
 
 pub(crate) fn zmscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let found = context.find_collection::<SortedSet>(arguments.take()?)?;
-    let set = found.map(|found| context.keyspace.collection::<SortedSet>(context.database_index, found));
-    context.reply.array(arguments.remaining());
-    for member in arguments.rest() {
-        match set.as_ref().and_then(|set| set.score(member)) {
-            Some(score) => context.reply.double(score),
-            None => context.reply.null(),
+    context.read(arguments.take()?, |set: Option<&SortedSet>, reply| {
+        reply.array(arguments.remaining());
+        for member in arguments.rest() {
+            reply.or_null(set.and_then(|set| set.score(member)), Reply::double);
         }
-    }
-    Ok(())
+    })
 }
 
 pub(crate) fn zrank(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
@@ -80,21 +59,17 @@ fn rank(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, from_end
     }
     let with_score = arguments.take_keyword("WITHSCORE");
     arguments.finish()?;
-    let found = context.find_collection::<SortedSet>(key)?;
-    let rank = found.and_then(|found| {
-        let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-        let (rank, score) = set.rank(member)?;
-        Some((if from_end { set.len() - 1 - rank } else { rank }, score))
-    });
-    match rank {
-        Some((rank, score)) if with_score => {
-            context.reply.array(2);
-            context.reply.integer(rank as i64);
-            context.reply.double(score);
+    context.read(key, |set: Option<&SortedSet>, reply| {
+        let Some((set, (rank, score))) = set.and_then(|set| Some((set, set.rank(member)?))) else {
+            return if with_score { reply.null_array() } else { reply.null() };
+        };
+        let rank = if from_end { set.len() - 1 - rank } else { rank };
+        if with_score {
+            reply.array(2);
+            reply.integer(rank as i64);
+            reply.double(score);
+        } else {
+            reply.integer(rank as i64);
         }
-        Some((rank, _)) => context.reply.integer(rank as i64),
-        None if with_score => context.reply.null_array(),
-        None => context.reply.null(),
-    }
-    Ok(())
+    })
 }

@@ -1,8 +1,8 @@
 //! ZRANDMEMBER.
 
-use super::{begin_members, write_scored};
+use super::write_scored;
 use crate::commands::random::RandomCount;
-use crate::commands::reply_with_element;
+use crate::commands::{begin_members, reply_empty, reply_with_element};
 use crate::context::KeyContext;
 use crate::types::{Collection, SortedSet};
 use shoal_protocol::{Arguments, Outcome};
@@ -14,21 +14,14 @@ pub(crate) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     if arguments.is_empty() {
         return one(context, key);
     }
-    let mut count = RandomCount::take(&mut arguments)?;
-    let with_scores = arguments.take_keyword("WITHSCORES");
-    arguments.finish()?;
-    if with_scores {
-        count = count.check_pairs()?;
-    }
-    let Some(found) = context.find_collection::<SortedSet>(key)? else {
-        context.reply.array(0);
-        return Ok(());
-    };
+    let (count, with_scores) = RandomCount::take_with(arguments, "WITHSCORES")?;
+    let Some(found) = context.find_collection::<SortedSet>(key)? else { return reply_empty(context) };
     let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
     let (reply, rng) = (&mut *context.reply, &mut *context.rng);
+    let length = count.length(set.len());
+    begin_members(reply, length, with_scores);
     match count {
         RandomCount::Repeated(count) => {
-            begin_members(reply, count as usize, with_scores);
             for _ in 0..count {
                 if context.access.gives_up(reply) {
                     break;
@@ -38,15 +31,11 @@ pub(crate) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
                 }
             }
         }
-        RandomCount::Distinct(count) => {
-            let length = set.len();
-            let count = usize::try_from(count).map_or(length, |count| count.min(length));
-            begin_members(reply, count, with_scores);
-            if count == length {
-                set.iter().for_each(|(member, score)| write_scored(reply, member, score, with_scores));
-                return Ok(());
-            }
-            for index in distinct_indexes(length, count, rng) {
+        RandomCount::Distinct(_) if length == set.len() => {
+            set.iter().for_each(|(member, score)| write_scored(reply, member, score, with_scores));
+        }
+        RandomCount::Distinct(_) => {
+            for index in distinct_indexes(set.len(), length, rng) {
                 if let Some((member, score)) = set.range(index..index + 1).next() {
                     write_scored(reply, member, score, with_scores);
                 }
@@ -59,10 +48,8 @@ pub(crate) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
 fn one(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Outcome {
     let found = context.find_collection::<SortedSet>(key)?;
     let set = found.map(|found| context.keyspace.collection::<SortedSet>(context.database_index, found));
-    match set.as_ref().and_then(|set| set.random(|| context.rng.next_u64())) {
-        Some((member, _)) => reply_with_element(context.reply, member),
-        None => context.reply.null(),
-    }
+    let drawn = set.as_ref().and_then(|set| set.random(|| context.rng.next_u64()));
+    context.reply.or_null(drawn.map(|(member, _)| member), reply_with_element);
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! ZRANGE, the commands it replaces, and ZRANGESTORE.
 
-use super::{begin_members, index_range, lex_interval, score_interval, store, write_scored};
+use super::{lex_interval, score_interval, store, write_scored};
+use crate::commands::{begin_members, index_range};
 use crate::context::{Change, EventClass, KeyContext};
 use crate::types::sorted_set::Interval;
 use crate::types::{Collection, SortedSet};
@@ -137,21 +138,17 @@ fn reply_with_range(
 ) -> Outcome {
     let key = arguments.take()?;
     let query = Query::take(&mut arguments, preset)?;
-    let Some(found) = context.find_collection::<SortedSet>(key)? else {
-        context.reply.array(0);
-        return Ok(());
-    };
-    let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-    let range = query.indexes(&set);
-    let reply = &mut *context.reply;
-    begin_members(reply, range.len(), query.with_scores);
-    let members = set.range(range);
-    if query.backwards {
-        members.rev().for_each(|(member, score)| write_scored(reply, member, score, query.with_scores));
-    } else {
-        members.for_each(|(member, score)| write_scored(reply, member, score, query.with_scores));
-    }
-    Ok(())
+    context.read(key, |set: Option<&SortedSet>, reply| {
+        let Some(set) = set else { return reply.array(0) };
+        let range = query.indexes(set);
+        begin_members(reply, range.len(), query.with_scores);
+        let write = |(member, score)| write_scored(reply, member, score, query.with_scores);
+        if query.backwards {
+            set.range(range).rev().for_each(write);
+        } else {
+            set.range(range).for_each(write);
+        }
+    })
 }
 
 pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

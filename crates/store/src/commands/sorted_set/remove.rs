@@ -1,6 +1,7 @@
 //! ZREM and the ZREMRANGE commands.
 
-use super::{index_range, lex_interval, remove_indexes, score_interval};
+use super::{lex_interval, remove_indexes, score_interval};
+use crate::commands::{edit_existing, index_range, reply_zero};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::{Collection, SortedSet};
 use shoal_protocol::{Arguments, Outcome};
@@ -8,11 +9,7 @@ use std::ops::Range;
 
 pub(crate) fn zrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let Some(found) = context.find_collection_for_write::<SortedSet>(key)? else {
-        context.reply.integer(0);
-        return Ok(());
-    };
-    context.edit(found, key, |set: &mut SortedSet, Editor { reply, settings, .. }| {
+    edit_existing(context, key, |set: &mut SortedSet, Editor { reply, settings, .. }| {
         let removed = arguments.rest().filter_map(|member| set.remove(member, settings)).count();
         reply.integer(removed as i64);
         Ok(Change::new(EventClass::SortedSet, "zrem").times(removed))
@@ -44,8 +41,7 @@ fn remove_range(
     choose: impl FnOnce(&SortedSet) -> Range<usize>,
 ) -> Outcome {
     let Some(found) = context.find_collection_for_write::<SortedSet>(key)? else {
-        context.reply.integer(0);
-        return Ok(());
+        return reply_zero(context);
     };
     let range = choose(&context.keyspace.collection::<SortedSet>(context.database_index, found));
     let removed = range.len();

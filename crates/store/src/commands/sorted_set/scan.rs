@@ -18,14 +18,7 @@ pub(crate) fn zscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         let text =
             if set.as_listpack().is_some() { DoubleText::shortest } else { DoubleText::with_17_digits };
         next = set.scan(cursor, options.count, |member, score| {
-            member.with_text(|member| {
-                if options.matches(member) {
-                    page.push(member);
-                    if !options.only_names {
-                        page.push(text(score).as_bytes());
-                    }
-                }
-            });
+            page.push_match(&options, member, |page| page.push(text(score).as_bytes()));
         });
     }
     reply_with_page(context, next, &page);

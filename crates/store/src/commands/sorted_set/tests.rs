@@ -2,7 +2,7 @@
 //! those of 7.2. The tests in `real_redis` compare random commands with a real server.
 
 use crate::context::TimeoutReply;
-use crate::testing::Fixture;
+use crate::testing::{Fixture, NOT_NEGATABLE, WRONG_TYPE};
 use crate::types::Type;
 
 #[test]
@@ -43,7 +43,7 @@ fn adding_and_reading() {
         ("ZCOUNT z x 1", "-ERR min or max is not a float"),
         ("ZLEXCOUNT z x y", "-ERR min or max not valid string range item"),
         ("SET text x", "+OK"),
-        ("ZADD text 1 a", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+        ("ZADD text 1 a", WRONG_TYPE),
         ("ZADD text x a", "-ERR value is not a valid float"),
     ]);
 }
@@ -92,32 +92,28 @@ fn encodings_follow_the_limits() {
 #[test]
 fn effects_are_the_same_everywhere() {
     let mut fixture = Fixture::default();
-    for (line, propagated, events) in [
-        ("ZADD z 1 a 2 b 3 c 4 d 5 e", vec!["ZADD z 1 a 2 b 3 c 4 d 5 e"], vec!["new 0 z", "zadd 0 z"]),
-        ("ZADD z 1 a", vec![], vec![]),
-        ("ZADD z NX 9 a", vec![], vec![]),
-        ("ZINCRBY z 1 a", vec!["ZINCRBY z 1 a"], vec!["zincr 0 z"]),
-        ("ZADD z INCR 0 a", vec![], vec![]),
-        ("ZREM z none", vec![], vec![]),
-        ("ZREM z a none", vec!["ZREM z a none"], vec!["zrem 0 z"]),
-        ("ZPOPMIN z", vec!["ZPOPMIN z"], vec!["zpopmin 0 z"]),
-        ("ZMPOP 2 none z MAX COUNT 1", vec!["ZPOPMAX z 1"], vec!["zpopmax 0 z"]),
-        ("BZPOPMIN none z 0", vec!["ZPOPMIN z"], vec!["zpopmin 0 z"]),
-        ("BZMPOP 0 1 z MIN COUNT 9", vec!["ZPOPMIN z 1"], vec!["zpopmin 0 z", "del 0 z"]),
-        ("ZADD a 1 x 2 y 3 z", vec!["ZADD a 1 x 2 y 3 z"], vec!["new 0 a", "zadd 0 a"]),
-        ("ZUNIONSTORE b 1 a", vec!["ZUNIONSTORE b 1 a"], vec!["new 0 b", "zunionstore 0 b"]),
-        ("ZINTERSTORE b 2 a none", vec!["ZINTERSTORE b 2 a none"], vec!["keymiss 0 none", "del 0 b"]),
-        ("ZDIFFSTORE b 2 a a", vec![], vec![]),
-        ("ZRANGESTORE b a 0 0", vec!["ZRANGESTORE b a 0 0"], vec!["new 0 b", "zrangestore 0 b"]),
-        ("ZRANGESTORE b a 9 9", vec!["ZRANGESTORE b a 9 9"], vec!["del 0 b"]),
-        ("ZREMRANGEBYRANK a 0 0", vec!["ZREMRANGEBYRANK a 0 0"], vec!["zremrangebyrank 0 a"]),
-        ("ZREMRANGEBYSCORE a 2 2", vec!["ZREMRANGEBYSCORE a 2 2"], vec!["zremrangebyscore 0 a"]),
-        ("ZREMRANGEBYLEX a - +", vec!["ZREMRANGEBYLEX a - +"], vec!["zremrangebylex 0 a", "del 0 a"]),
-    ] {
-        fixture.run(line);
-        assert_eq!(fixture.propagated(line), propagated, "{line}");
-        assert_eq!(fixture.events(), events, "{line}");
-    }
+    fixture.check_effects(&[
+        ("ZADD z 1 a 2 b 3 c 4 d 5 e", &["ZADD z 1 a 2 b 3 c 4 d 5 e"], &["new 0 z", "zadd 0 z"]),
+        ("ZADD z 1 a", &[], &[]),
+        ("ZADD z NX 9 a", &[], &[]),
+        ("ZINCRBY z 1 a", &["ZINCRBY z 1 a"], &["zincr 0 z"]),
+        ("ZADD z INCR 0 a", &[], &[]),
+        ("ZREM z none", &[], &[]),
+        ("ZREM z a none", &["ZREM z a none"], &["zrem 0 z"]),
+        ("ZPOPMIN z", &["ZPOPMIN z"], &["zpopmin 0 z"]),
+        ("ZMPOP 2 none z MAX COUNT 1", &["ZPOPMAX z 1"], &["zpopmax 0 z"]),
+        ("BZPOPMIN none z 0", &["ZPOPMIN z"], &["zpopmin 0 z"]),
+        ("BZMPOP 0 1 z MIN COUNT 9", &["ZPOPMIN z 1"], &["zpopmin 0 z", "del 0 z"]),
+        ("ZADD a 1 x 2 y 3 z", &["ZADD a 1 x 2 y 3 z"], &["new 0 a", "zadd 0 a"]),
+        ("ZUNIONSTORE b 1 a", &["ZUNIONSTORE b 1 a"], &["new 0 b", "zunionstore 0 b"]),
+        ("ZINTERSTORE b 2 a none", &["ZINTERSTORE b 2 a none"], &["keymiss 0 none", "del 0 b"]),
+        ("ZDIFFSTORE b 2 a a", &[], &[]),
+        ("ZRANGESTORE b a 0 0", &["ZRANGESTORE b a 0 0"], &["new 0 b", "zrangestore 0 b"]),
+        ("ZRANGESTORE b a 9 9", &["ZRANGESTORE b a 9 9"], &["del 0 b"]),
+        ("ZREMRANGEBYRANK a 0 0", &["ZREMRANGEBYRANK a 0 0"], &["zremrangebyrank 0 a"]),
+        ("ZREMRANGEBYSCORE a 2 2", &["ZREMRANGEBYSCORE a 2 2"], &["zremrangebyscore 0 a"]),
+        ("ZREMRANGEBYLEX a - +", &["ZREMRANGEBYLEX a - +"], &["zremrangebylex 0 a", "del 0 a"]),
+    ]);
 }
 
 #[test]
@@ -174,8 +170,7 @@ fn expired_inputs_count_as_missing() {
 
 #[test]
 fn random_members_are_members() {
-    let mut fixture = Fixture::default();
-    fixture.run("ZADD z 1 a 2 b 3 c");
+    let mut fixture = Fixture::after(&["ZADD z 1 a 2 b 3 c"]);
     assert_eq!(fixture.run("ZRANDMEMBER z -20").split(' ').count(), 20);
     for _ in 0..50 {
         let mut drawn: Vec<_> = fixture
@@ -194,10 +189,7 @@ fn random_members_are_members() {
         ("ZRANDMEMBER none", "nil"),
         ("ZRANDMEMBER none 3", "[]"),
         ("ZRANDMEMBER z x", "-ERR value is not an integer or out of range"),
-        (
-            "ZRANDMEMBER z -9223372036854775808",
-            "-ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
-        ),
+        ("ZRANDMEMBER z -9223372036854775808", NOT_NEGATABLE),
         ("ZRANDMEMBER z 5000000000000000000 WITHSCORES", "-ERR value is out of range"),
     ]);
 }

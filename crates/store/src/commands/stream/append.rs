@@ -2,6 +2,7 @@
 
 use super::delete;
 use super::ids::{self, WantedId};
+use crate::commands::{reply_null, reply_zero};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::stream::{AppendError, References, Stream, StreamId, Trim, TrimTo};
 use shoal_protocol::request::Request;
@@ -106,11 +107,8 @@ impl Options {
         } else {
             TrimTo::Id(ids::strict(word)?)
         };
-        self.trim = Some(TrimOption {
-            trim: Trim { to, by_node, limit: 0 },
-            references: References::default(),
-            position,
-        });
+        let trim = Trim { to, by_node, limit: 0 };
+        self.trim = Some(TrimOption { trim, references: References::default(), position });
         Ok(position)
     }
 
@@ -170,8 +168,7 @@ pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
     let key = request.argument(1);
     let found = context.find_collection_for_write::<Stream>(key)?;
     if found.is_none() && options.no_create {
-        context.reply.null();
-        return Ok(());
+        return reply_null(context);
     }
     let (now_ms, store_options) = (context.now.unix_ms(), context.options);
     let (change, mut id) = (Change::new(EventClass::Stream, "xadd"), StreamId::MIN);
@@ -240,10 +237,7 @@ pub(crate) fn xtrim(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
     let options = Options::parse(context, request, false)?;
     let key = request.argument(1);
     let found = context.find_collection_for_write::<Stream>(key)?;
-    let (Some(found), Some(option)) = (found, options.trim) else {
-        context.reply.integer(0);
-        return Ok(());
-    };
+    let (Some(found), Some(option)) = (found, options.trim) else { return reply_zero(context) };
     let mut kept = None;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
         let trimmed = stream.trim(option.trim, option.references);

@@ -63,10 +63,7 @@ impl Claim {
         Pending {
             consumer,
             delivered_ms: self.delivered_ms.unwrap_or(now_ms),
-            deliveries: match self.deliveries {
-                Some(deliveries) => deliveries,
-                None => pending.deliveries.wrapping_add(u64::from(!self.just_id)),
-            },
+            deliveries: self.deliveries.unwrap_or(pending.deliveries.wrapping_add(u64::from(!self.just_id))),
         }
     }
 
@@ -171,13 +168,6 @@ fn claim_wanted(
     claimed
 }
 
-/// The range that XAUTOCLAIM searches.
-struct Search {
-    start: StreamId,
-    /// The maximum number of claimed and deleted entries.
-    count: usize,
-}
-
 #[derive(Default)]
 struct SearchOutcome {
     claimed: Vec<StreamId>,
@@ -197,7 +187,7 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     let start = ids::interval_start(arguments.take()?)?;
     let (mut count, mut just_id) = (DEFAULT_COUNT, false);
     while !arguments.is_empty() {
-        if arguments.remaining() > 1 && arguments.take_keyword("COUNT") {
+        if arguments.take_option("COUNT") {
             let given = number::parse_i64(arguments.take()?);
             count = given.filter(|count| (1..=COUNT_MAX).contains(count)).ok_or(COUNT_TOO_SMALL)?;
         } else if arguments.take_keyword("JUSTID") {
@@ -211,9 +201,8 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     let Some(consumer) = target.consumer(context, consumer) else { return Ok(()) };
     let now_ms = now_ms(context);
     let claim = Claim { min_idle_ms, just_id, ..Claim::default() };
-    let search = Search { start, count: count as usize };
     target.with(context, |parts| {
-        let outcome = claim_idle(parts, &claim, &search, consumer, now_ms);
+        let outcome = claim_idle(parts, &claim, (start, count as usize), consumer, now_ms);
         parts.reply.array(3);
         parts.reply.bulk(&outcome.next.text());
         parts.reply.array(outcome.claimed.len());
@@ -224,22 +213,23 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     Ok(())
 }
 
+/// Claims idle entries from `start` on. `count` is the maximum number of claimed and deleted entries.
 fn claim_idle(
     parts: &mut Parts<'_, '_, '_>,
     claim: &Claim,
-    search: &Search,
+    (start, count): (StreamId, usize),
     consumer: ConsumerId,
     now_ms: i64,
 ) -> SearchOutcome {
     /// The number of visited entries for each entry that may be claimed.
     const ATTEMPTS: usize = 10;
     let mut outcome = SearchOutcome::default();
-    let mut attempts = search.count.saturating_mul(ATTEMPTS);
-    let mut start = Some(search.start);
+    let mut attempts = count.saturating_mul(ATTEMPTS);
+    let mut start = Some(start);
     loop {
         let next = start.and_then(|start| parts.group.pending_from(start).next());
         let Some((id, pending)) = next else { return outcome };
-        if attempts == 0 || outcome.claimed.len() + outcome.gone.len() == search.count {
+        if attempts == 0 || outcome.claimed.len() + outcome.gone.len() == count {
             outcome.next = id;
             return outcome;
         }

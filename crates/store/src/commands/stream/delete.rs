@@ -1,6 +1,7 @@
 //! XDEL, and XDELEX and XACKDEL of Redis 8.2, which also deal with the references of consumer groups.
 
 use super::ids;
+use crate::commands::edit_existing;
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::types::stream::{Deletion, References, Stream};
@@ -17,13 +18,8 @@ const DELETED: i64 = 1;
 const REFERENCED: i64 = 2;
 
 pub(crate) fn xdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let key = arguments.take()?;
-    let Some(found) = context.find_collection_for_write::<Stream>(key)? else {
-        context.reply.integer(0);
-        return Ok(());
-    };
-    let ids = arguments.rest().map(ids::strict).collect::<Result<Vec<_>, _>>()?;
-    context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
+    edit_existing(context, arguments.take()?, |stream: &mut Stream, Editor { reply, .. }| {
+        let ids = arguments.rest().map(ids::strict).collect::<Result<Vec<_>, _>>()?;
         let deleted = stream.log_mut().delete(&ids);
         reply.integer(deleted as i64);
         Ok(Change::new(EventClass::Stream, "xdel").times(deleted as usize))
@@ -46,10 +42,7 @@ fn take_selection<'q>(mut arguments: Arguments<'q>) -> Result<(References, Vec<&
         if word.eq_ignore_ascii_case(b"IDS") {
             let count = arguments.take_optional().and_then(number::parse_i64).filter(|count| *count > 0);
             let count = usize::try_from(count.ok_or(COUNT)?).unwrap_or(usize::MAX);
-            if count > arguments.remaining() {
-                return Err(OTHER_COUNT);
-            }
-            ids = Some((0..count).map(|_| arguments.take()).collect::<Result<Vec<_>, _>>()?);
+            ids = Some(arguments.take_many(count).map_err(|_| OTHER_COUNT)?);
         } else {
             let option = references(word).filter(|_| wanted.is_none());
             wanted = Some(option.ok_or(errors::SYNTAX)?);

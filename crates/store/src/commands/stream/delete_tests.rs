@@ -1,6 +1,6 @@
 //! Tests of XDELEX and XACKDEL, and of trimming with KEEPREF, DELREF and ACKED. The replies are those of Redis 8.2.
 
-use crate::testing::Fixture;
+use crate::testing::{Fixture, WRONG_TYPE};
 
 /// A stream `s` of entries 1-1, 2-1, and so on, with the groups `g` and `h`. Both have read the first `read` entries, and `g` has
 /// acknowledged some of them. A node holds two entries.
@@ -136,7 +136,6 @@ fn wrong_arguments_are_refused() {
     const COUNT: &str = "-ERR Number of IDs must be a positive integer";
     const OTHER: &str = "-ERR The `numids` parameter must match the number of arguments";
     const INVALID: &str = "-ERR Invalid stream ID specified as stream command argument";
-    const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
     let mut fixture = stream(2, 2, "");
     fixture.run("SET string v");
     fixture.check_all(&[

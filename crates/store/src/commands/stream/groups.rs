@@ -1,6 +1,6 @@
 //! XGROUP.
 
-use super::{ids, no_group, now_ms, reply_lines, subcommand_syntax};
+use super::{ids, no_group, now_ms, subcommand_syntax};
 use crate::Found;
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::stream::{Group, Stream, StreamId};
@@ -30,7 +30,7 @@ impl Options {
         while !arguments.is_empty() {
             if creates && arguments.take_keyword("MKSTREAM") {
                 options.make_stream = true;
-            } else if arguments.remaining() >= 2 && arguments.take_keyword("ENTRIESREAD") {
+            } else if arguments.take_option("ENTRIESREAD") {
                 options.entries_read = match arguments.take_i64()? {
                     -1 => None,
                     negative if negative < 0 => return Err(NEGATIVE_ENTRIES_READ),
@@ -151,8 +151,7 @@ pub(crate) fn delete_consumer(context: &mut KeyContext<'_, '_>, mut arguments: A
 }
 
 pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
-    const LINES: [&str; 17] = [
-        "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    let lines = [
         "CREATE <key> <groupname> <id|$> [option]",
         "    Add a consumer group. The options:",
         "    * MKSTREAM",
@@ -167,8 +166,7 @@ pub(crate) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcom
         "    Take a group out of a stream.",
         "SETID <key> <groupname> <id|$> [ENTRIESREAD entries_read]",
         "    Set up to where a group has read.",
-        "HELP",
-        "    Print this help.",
     ];
-    reply_lines(context, &LINES)
+    context.reply.help("XGROUP", &lines);
+    Ok(())
 }

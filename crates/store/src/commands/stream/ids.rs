@@ -82,19 +82,5 @@ fn unsigned(text: &[u8]) -> Option<u64> {
         return u64::try_from(value).ok();
     }
     let start = text.iter().position(|byte| !matches!(byte, b' ' | b'\t'..=b'\r'))?;
-    let (negative, digits) = match &text[start..] {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] | digits => (false, digits),
-    };
-    if digits.is_empty() {
-        return None;
-    }
-    let value = digits.iter().try_fold(0u64, |value, byte| {
-        let digit = byte.wrapping_sub(b'0');
-        if digit > 9 {
-            return None;
-        }
-        value.checked_mul(10)?.checked_add(u64::from(digit))
-    })?;
-    Some(if negative { value.wrapping_neg() } else { value })
+    number::parse_wrapping_u64(&text[start..])
 }

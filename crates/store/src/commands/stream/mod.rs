@@ -14,7 +14,7 @@ use super::reply_with_element;
 use crate::Found;
 use crate::context::{Change, Editor, EventClass, KeyContext, Propagation};
 use crate::types::stream::{ConsumerId, Group, Pending, Stream, StreamEntry, StreamId};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Reply};
+use shoal_protocol::{Arguments, ErrorReply, OwnedRequest, Reply};
 
 /// The error for a missing group or a missing key.
 fn no_key_or_group(key: &[u8], group: &[u8]) -> ErrorReply {
@@ -53,30 +53,27 @@ fn reply_entry(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
 }
 
 /// Replies with at most `count` entries, or with all if `count` is 0.
-fn reply_entries<'a>(
+fn reply_entries<'a>(reply: &mut Reply<'_>, entries: impl Iterator<Item = StreamEntry<'a>>, count: u64) {
+    reply_each(reply, entries.take(at_most(count)), |reply, entry| reply_entry(reply, &entry));
+}
+
+/// Replies with an array whose length is not known before. `write` writes each element.
+fn reply_each<T>(
     reply: &mut Reply<'_>,
-    entries: impl Iterator<Item = StreamEntry<'a>>,
-    count: u64,
-) -> usize {
-    let length = reply.deferred();
-    let mut replied = 0;
-    for entry in entries.take(at_most(count)) {
-        reply_entry(reply, &entry);
-        replied += 1;
+    items: impl Iterator<Item = T>,
+    mut write: impl FnMut(&mut Reply<'_>, T),
+) {
+    let (length, mut count) = (reply.deferred(), 0);
+    for item in items {
+        write(reply, item);
+        count += 1;
     }
-    reply.finish_array(length, replied);
-    replied
+    reply.finish_array(length, count);
 }
 
 /// Converts a maximum number in which 0 means no limit.
 fn at_most(count: u64) -> usize {
     if count == 0 { usize::MAX } else { usize::try_from(count).unwrap_or(usize::MAX) }
-}
-
-fn reply_lines(context: &mut KeyContext<'_, '_>, lines: &[&str]) -> Outcome {
-    context.reply.array(lines.len());
-    lines.iter().for_each(|line| context.reply.simple(line));
-    Ok(())
 }
 
 /// A group of a stream, with the code that propagates its changes.

@@ -1,6 +1,6 @@
 //! XACK and XPENDING.
 
-use super::{ids, no_key_or_group, now_ms};
+use super::{ids, no_key_or_group, now_ms, reply_each};
 use crate::context::{Change, KeyContext};
 use crate::types::stream::{Group, Pending, Stream, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
@@ -81,15 +81,11 @@ fn reply_summary(reply: &mut Reply<'_>, group: &Group) {
     };
     reply.bulk(&first.text());
     reply.bulk(&last.text());
-    let length = reply.deferred();
-    let mut count = 0;
-    for consumer in group.consumers().filter(|consumer| consumer.pending_len() > 0) {
+    reply_each(reply, group.consumers().filter(|consumer| consumer.pending_len() > 0), |reply, consumer| {
         reply.array(2);
         reply.bulk(consumer.name());
         reply.bulk_integer(consumer.pending_len() as i64);
-        count += 1;
-    }
-    reply.finish_array(length, count);
+    });
 }
 
 fn reply_selected(reply: &mut Reply<'_>, group: &Group, selection: &Selection<'_>, now_ms: i64) {
@@ -110,15 +106,11 @@ fn reply_selected(reply: &mut Reply<'_>, group: &Group, selection: &Selection<'_
         .take_while(|(id, _)| *id <= selection.end)
         .filter(|(_, pending)| min_idle_ms == 0 || idle_ms(*pending) >= min_idle_ms)
         .take(usize::try_from(selection.count).unwrap_or(usize::MAX));
-    let length = reply.deferred();
-    let mut count = 0;
-    for (id, pending) in selected {
+    reply_each(reply, selected, |reply, (id, pending)| {
         reply.array(4);
         reply.bulk(&id.text());
         reply.bulk(group.consumer(pending.consumer).name());
         reply.integer(idle_ms(pending).max(0));
         reply.integer(pending.deliveries as i64);
-        count += 1;
-    }
-    reply.finish_array(length, count);
+    });
 }

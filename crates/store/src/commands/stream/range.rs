@@ -29,37 +29,25 @@ fn range(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, backwar
     let (start, end) = if backwards { (second, first) } else { (first, second) };
     let (start, end) = (ids::interval_start(start)?, ids::interval_end(end)?);
     let mut count = None;
-    while !arguments.is_empty() {
-        if arguments.remaining() < 2 || !arguments.take_keyword("COUNT") {
-            return Err(errors::SYNTAX);
-        }
+    while arguments.take_option("COUNT") {
         count = Some(arguments.take_i64()?.max(0) as u64);
     }
-    let Some(found) = context.find_collection::<Stream>(key)? else {
-        context.reply.array(0);
-        return Ok(());
-    };
-    if count == Some(0) {
-        context.reply.null_array();
-        return Ok(());
-    }
-    let stream = context.keyspace.collection::<Stream>(context.database_index, found);
-    let entries = stream.log().entries(start, end);
-    let count = count.unwrap_or(0);
-    if backwards {
-        reply_entries(context.reply, entries.backwards(), count);
-    } else {
-        reply_entries(context.reply, entries, count);
-    }
-    Ok(())
+    arguments.finish()?;
+    context.read(key, |stream: Option<&Stream>, reply| {
+        let Some(stream) = stream else { return reply.array(0) };
+        let entries = stream.log().entries(start, end);
+        match count {
+            Some(0) => reply.null_array(),
+            _ if backwards => reply_entries(reply, entries.backwards(), count.unwrap_or(0)),
+            _ => reply_entries(reply, entries, count.unwrap_or(0)),
+        }
+    })
 }
 
 pub(crate) fn xlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let found = context.find_collection::<Stream>(arguments.take()?)?;
-    let length = found
-        .map_or(0, |found| context.keyspace.collection::<Stream>(context.database_index, found).log().len());
-    context.reply.integer(length as i64);
-    Ok(())
+    context.read(arguments.take()?, |stream: Option<&Stream>, reply| {
+        reply.integer(stream.map_or(0, |stream| stream.log().len()) as i64);
+    })
 }
 
 pub(crate) fn xsetid(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -67,13 +55,10 @@ pub(crate) fn xsetid(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let id = ids::strict(arguments.take()?)?;
     let (mut entries_added, mut max_deleted_id) = (None, None);
     while !arguments.is_empty() {
-        if arguments.remaining() < 2 {
-            return Err(errors::SYNTAX);
-        }
-        if arguments.take_keyword("ENTRIESADDED") {
+        if arguments.take_option("ENTRIESADDED") {
             let added = u64::try_from(arguments.take_i64()?).map_err(|_| NEGATIVE_ENTRIES_ADDED)?;
             entries_added = Some(added);
-        } else if arguments.take_keyword("MAXDELETEDID") {
+        } else if arguments.take_option("MAXDELETEDID") {
             let deleted = ids::strict(arguments.take()?)?;
             if id < deleted {
                 return Err(BELOW_GIVEN_DELETED);

@@ -171,19 +171,10 @@ fn wait(
     request: Request<'_>,
     retry: Option<OwnedRequest>,
 ) {
-    let Some(timeout_ms) = options.timeout_ms else {
-        context.reply.null_array();
-        return;
-    };
+    let Some(timeout_ms) = options.timeout_ms else { return context.reply.null_array() };
     let keys = (0..options.stream_count).map(|index| options.key(request, index).to_vec()).collect();
-    context.block(Block {
-        keys,
-        kind: Type::Stream,
-        timeout_ms,
-        on_timeout: TimeoutReply::NullArray,
-        retry,
-        until_key_goes: options.reader.is_some(),
-    });
+    let (on_timeout, until_key_goes) = (TimeoutReply::NullArray, options.reader.is_some());
+    context.block(Block { keys, kind: Type::Stream, timeout_ms, on_timeout, retry, until_key_goes });
 }
 
 /// The replies of several streams, with their keys.

@@ -1,25 +1,20 @@
 //! Tests of stream commands. They check replies, propagation and events.
 
-use crate::testing::Fixture;
+use crate::testing::{Fixture, WRONG_TYPE};
 
 #[test]
 fn xadd_and_its_ids() {
-    let mut fixture = Fixture::default();
-    fixture.check_all(&[
+    const TOO_SMALL: &str =
+        "-ERR The ID specified in XADD is equal or smaller than the target stream top item";
+    Fixture::default().check_all(&[
         ("XADD s * f v", "\"1700000000000-0\""),
         ("XADD s * f v", "\"1700000000000-1\""),
         ("XADD s 1700000000000-5 f v g w", "\"1700000000000-5\""),
         ("XADD s 1700000000000-* f v", "\"1700000000000-6\""),
         ("XADD s 1700000000001-* f v", "\"1700000000001-0\""),
         ("XADD s 1700000000002 f v", "\"1700000000002-0\""),
-        (
-            "XADD s 1700000000002 f v",
-            "-ERR The ID specified in XADD is equal or smaller than the target stream top item",
-        ),
-        (
-            "XADD s 5-* f v",
-            "-ERR The ID specified in XADD is equal or smaller than the target stream top item",
-        ),
+        ("XADD s 1700000000002 f v", TOO_SMALL),
+        ("XADD s 5-* f v", TOO_SMALL),
         ("XADD s 0-0 f v", "-ERR The ID specified in XADD must be greater than 0-0"),
         ("XADD none 0-* f v", "\"0-1\""),
         ("XADD s -* f v", "-ERR Invalid stream ID specified as stream command argument"),
@@ -37,17 +32,14 @@ fn xadd_and_its_ids() {
         ),
         ("XADD new * f v", "-ERR The stream has exhausted the last possible ID, unable to add more items"),
         ("SET string v", "+OK"),
-        ("XADD string * f v", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+        ("XADD string * f v", WRONG_TYPE),
         ("OBJECT ENCODING s", "\"stream\""),
         ("TYPE s", "+stream"),
         ("XLEN s", ":6"),
         ("XLEN nothing", ":0"),
-        ("XLEN string", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+        ("XLEN string", WRONG_TYPE),
         ("XADD top 5-18446744073709551615 f v", "\"5-18446744073709551615\""),
-        (
-            "XADD top 5-* f v",
-            "-ERR The ID specified in XADD is equal or smaller than the target stream top item",
-        ),
+        ("XADD top 5-* f v", TOO_SMALL),
         ("XADD early 18446744073709551615-0 f v", "\"18446744073709551615-0\""),
         ("XADD early * f v", "\"18446744073709551615-1\""),
     ]);
@@ -55,6 +47,7 @@ fn xadd_and_its_ids() {
 
 #[test]
 fn options_of_trimming() {
+    const LIMIT_OF_EXACT: &str = "-ERR syntax error, LIMIT cannot be used without the special ~ option";
     Fixture::default().check_all(&[
         (
             "XADD s MAXLEN 2 MINID 5 * f v",
@@ -63,11 +56,8 @@ fn options_of_trimming() {
         ("XADD s MAXLEN -1 * f v", "-ERR The MAXLEN argument must be >= 0."),
         ("XADD s MAXLEN x * f v", "-ERR value is not an integer or out of range"),
         ("XADD s MAXLEN ~ 2 LIMIT -1 * f v", "-ERR The LIMIT argument must be >= 0."),
-        (
-            "XADD s MAXLEN 2 LIMIT 1 * f v",
-            "-ERR syntax error, LIMIT cannot be used without the special ~ option",
-        ),
-        ("XADD s LIMIT 0 * f v", "-ERR syntax error, LIMIT cannot be used without the special ~ option"),
+        ("XADD s MAXLEN 2 LIMIT 1 * f v", LIMIT_OF_EXACT),
+        ("XADD s LIMIT 0 * f v", LIMIT_OF_EXACT),
         (
             "XADD s LIMIT 1 * f v",
             "-ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
@@ -175,10 +165,7 @@ fn deleting_and_setting_ids() {
 
 #[test]
 fn reading() {
-    let mut fixture = Fixture::default();
-    fixture.run("XADD a 1 f 1");
-    fixture.run("XADD a 2 f 2");
-    fixture.run("XADD b 5 f 5");
+    let mut fixture = Fixture::after(&["XADD a 1 f 1", "XADD a 2 f 2", "XADD b 5 f 5"]);
     fixture.check_all(&[
         ("XREAD STREAMS a 0", "[[\"a\" [[\"1-0\" [\"f\" \"1\"]] [\"2-0\" [\"f\" \"2\"]]]]]"),
         ("XREAD COUNT 1 STREAMS a b 0 0", "[[\"a\" [[\"1-0\" [\"f\" \"1\"]]]] [\"b\" [[\"5-0\" [\"f\" \"5\"]]]]]"),
@@ -196,7 +183,7 @@ fn reading() {
         ("XREAD BLOCK -1 STREAMS a 0", "-ERR timeout is negative"),
         ("XREAD BLOCK 9223372036854775807 STREAMS a 0", "-ERR timeout is out of range"),
         ("SET string v", "+OK"),
-        ("XREAD STREAMS a string 0 0", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+        ("XREAD STREAMS a string 0 0", WRONG_TYPE),
     ]);
     fixture.resp3 = true;
     fixture
@@ -206,9 +193,7 @@ fn reading() {
 
 #[test]
 fn waiting() {
-    let mut fixture = Fixture::default();
-    fixture.run("XADD a 1 f 1");
-    fixture.run("XGROUP CREATE a g $");
+    let mut fixture = Fixture::after(&["XADD a 1 f 1", "XGROUP CREATE a g $"]);
     assert_eq!(fixture.run_words(&["XREAD", "BLOCK", "70", "STREAMS", "a", "b", "$", "$"]), b"");
     let block = fixture.effects.block.take().expect("the client waits");
     assert_eq!((block.timeout_ms, block.until_key_goes), (70, false));
@@ -329,6 +314,9 @@ fn reading_in_groups() {
 fn groups_and_consumers() {
     const NO_KEY: &str = "-ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want \
                           to use the MKSTREAM option to create an empty stream automatically.";
+    let syntax = |command, name| {
+        format!("-ERR unknown subcommand or wrong number of arguments for '{name}'. Try {command} HELP.")
+    };
     let mut fixture = Fixture::default();
     fixture.check_all(&[
         ("XGROUP CREATE s g $", NO_KEY),
@@ -341,17 +329,17 @@ fn groups_and_consumers() {
         ("XGROUP CREATE s i 5 ENTRIESREAD -2", "-ERR value for ENTRIESREAD must be positive or -1"),
         (
             "XGROUP CREATE s i 5 BAD",
-            "-ERR unknown subcommand or wrong number of arguments for 'CREATE'. Try XGROUP HELP.",
+            &syntax("XGROUP", "CREATE"),
         ),
         (
             "XGROUP CREATE s i 5 MKSTREAM MKSTREAM ENTRIESREAD 1",
-            "-ERR unknown subcommand or wrong number of arguments for 'CREATE'. Try XGROUP HELP.",
+            &syntax("XGROUP", "CREATE"),
         ),
         ("XGROUP SETID s none 0", "-NOGROUP No such consumer group 'none' for key name 's'"),
         ("XGROUP SETID s g + ENTRIESREAD 7", "+OK"),
         (
             "XGROUP SETID s g 0 MKSTREAM",
-            "-ERR unknown subcommand or wrong number of arguments for 'SETID'. Try XGROUP HELP.",
+            &syntax("XGROUP", "SETID"),
         ),
         (
             "XINFO GROUPS s",
@@ -374,7 +362,7 @@ fn groups_and_consumers() {
         ("XINFO CONSUMERS s none", "-NOGROUP No such consumer group 'none' for key name 's'"),
         (
             "XINFO STREAM s FULL COUNT",
-            "-ERR unknown subcommand or wrong number of arguments for 'STREAM'. Try XINFO HELP.",
+            &syntax("XINFO", "STREAM"),
         ),
         ("XINFO STREAM s FULL COUNT x", "-ERR value is not an integer or out of range"),
     ]);
@@ -384,8 +372,7 @@ fn groups_and_consumers() {
 
 #[test]
 fn times_of_consumers() {
-    let mut fixture = Fixture::default();
-    fixture.run("XGROUP CREATE s g $ MKSTREAM");
+    let mut fixture = Fixture::after(&["XGROUP CREATE s g $ MKSTREAM"]);
     fixture.check("XREADGROUP GROUP g c STREAMS s >", "nil");
     fixture.now_ms += 100;
     let shown = |pending: u32, idle: u32, inactive: i32| {
@@ -411,8 +398,7 @@ fn times_of_consumers() {
 
 #[test]
 fn selections_of_pending_entries() {
-    let mut fixture = Fixture::default();
-    fixture.run("XGROUP CREATE s g 0 MKSTREAM");
+    let mut fixture = Fixture::after(&["XGROUP CREATE s g 0 MKSTREAM"]);
     for id in 1..=3 {
         fixture.run(&format!("XADD s {id} f v"));
         fixture.run(&format!("XREADGROUP GROUP g c{id} STREAMS s >"));
@@ -438,8 +424,7 @@ fn selections_of_pending_entries() {
 
 #[test]
 fn claiming() {
-    let mut fixture = Fixture::default();
-    fixture.run("XGROUP CREATE s g 0 MKSTREAM");
+    let mut fixture = Fixture::after(&["XGROUP CREATE s g 0 MKSTREAM"]);
     for id in 1..=3 {
         fixture.run(&format!("XADD s {id} f {id}"));
     }
@@ -688,9 +673,7 @@ fn damaged_payloads_are_refused_or_harmless() {
 
 #[test]
 fn a_group_has_never_read_more_than_was_added() {
-    let mut fixture = Fixture::default();
-    fixture.run("XADD s 1 a b");
-    fixture.run("XSETID s 1 ENTRIESADDED 5");
+    let mut fixture = Fixture::after(&["XADD s 1 a b", "XSETID s 1 ENTRIESADDED 5"]);
     for (line, read) in [
         ("XGROUP CREATE s g $ ENTRIESREAD 100", 5),
         ("XSETID s 1 ENTRIESADDED 2", 2),

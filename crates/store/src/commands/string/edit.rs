@@ -2,6 +2,7 @@
 
 use super::ValueArgument;
 use crate::Text;
+use crate::commands::string_length;
 use crate::context::{Change, EventClass, KeyContext};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 
@@ -53,10 +54,7 @@ pub(crate) fn setrange(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     let value = arguments.take()?;
     let offset = usize::try_from(offset).map_err(|_| OFFSET_OUT_OF_RANGE)?;
     let found = context.find_for_write(key);
-    let before = match found {
-        Some(found) => context.string(found)?.text().len(),
-        None => 0,
-    };
+    let before = string_length(context, found)?.unwrap_or(0);
     if value.is_empty() {
         context.reply.integer(before as i64);
         return Ok(());

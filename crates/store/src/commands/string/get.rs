@@ -1,7 +1,8 @@
 //! Commands that read strings.
 
-use super::{delete_after_read, reply_with_string};
+use super::reply_with_string;
 use crate::commands::expiry::{ExpiryArgument, ExpiryUnit, is_already_past};
+use crate::commands::{delete_key, reply_null, reply_zero, string_length};
 use crate::context::KeyContext;
 use crate::prefetch::KeysAhead;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -24,32 +25,27 @@ pub(crate) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
 
 pub(crate) fn getdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    match reply_with_string(context, key)? {
-        Some(found) => delete_after_read(context, found, key),
-        None => Ok(()),
+    if let Some(found) = reply_with_string(context, key)? {
+        delete_key(context, found, key, context.options.lazy_user_del);
     }
+    Ok(())
 }
 
 /// DELIFEQ of Valkey 9, which deletes a string if it has a given value.
 pub(crate) fn delifeq(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, value) = (arguments.take()?, arguments.take()?);
-    let Some(found) = context.find_for_write(key) else {
-        context.reply.integer(0);
-        return Ok(());
-    };
+    let Some(found) = context.find_for_write(key) else { return reply_zero(context) };
     let is_equal = context.string(found)?.text().with_bytes(|bytes| bytes == value);
     if is_equal {
-        delete_after_read(context, found, key)?;
+        delete_key(context, found, key, context.options.lazy_user_del);
     }
     context.reply.integer(i64::from(is_equal));
     Ok(())
 }
 
 pub(crate) fn strlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let bytes = match context.find_for_read(arguments.take()?) {
-        Some(found) => context.string(found)?.text().len(),
-        None => 0,
-    };
+    let found = context.find_for_read(arguments.take()?);
+    let bytes = string_length(context, found)?.unwrap_or(0);
     context.reply.integer(bytes as i64);
     Ok(())
 }
@@ -111,10 +107,7 @@ fn getex_option<'q>(arguments: &mut Arguments<'q>) -> Result<ExpiryChange<'q>, E
 pub(crate) fn getex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let change = getex_option(&mut arguments)?;
-    let Some(found) = context.find_for_read(key) else {
-        context.reply.null();
-        return Ok(());
-    };
+    let Some(found) = context.find_for_read(key) else { return reply_null(context) };
     context.string(found)?;
     let expiry = match change {
         ExpiryChange::Expire(expiry) => Some((expiry.unit, expiry.to_unix_ms(context.now, "getex")?)),
@@ -123,21 +116,19 @@ pub(crate) fn getex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     context.reply_value(found);
     match expiry {
         Some((unit, at)) if unit.is_absolute() && is_already_past(context, at as i64) => {
-            delete_after_read(context, found, key)
+            delete_key(context, found, key, context.options.lazy_user_del);
         }
         Some((_, at)) => {
             context.set_expiry(found, key, Some(at));
-            let digits = itoa::Buffer::new().format(at).to_owned();
-            context.propagate_instead([b"PEXPIREAT".as_slice(), key, digits.as_bytes()]);
-            Ok(())
+            context.propagate_instead([b"PEXPIREAT", key, itoa::Buffer::new().format(at).as_bytes()]);
         }
         None if matches!(change, ExpiryChange::Persist)
             && context.database().entry(found).expiry_ms().is_some() =>
         {
             context.set_expiry(found, key, None);
             context.propagate_instead([b"PERSIST".as_slice(), key]);
-            Ok(())
         }
-        None => Ok(()),
+        None => {}
     }
+    Ok(())
 }

@@ -25,15 +25,14 @@ impl Options {
     fn parse(arguments: &mut Arguments<'_>) -> Result<Self, ErrorReply> {
         let mut options = Self::default();
         while !arguments.is_empty() {
-            if arguments.take_keyword("IDX") {
-                options.index = true;
-            } else if arguments.take_keyword("LEN") {
-                options.length_only = true;
-            } else if arguments.take_keyword("WITHMATCHLEN") {
-                options.with_match_length = true;
-            } else if arguments.take_keyword("MINMATCHLEN") && !arguments.is_empty() {
-                options.shortest_match = arguments.take_i64()?.max(0);
-            } else {
+            let Self { index, length_only, with_match_length, shortest_match } = &mut options;
+            if arguments.take_option("MINMATCHLEN") {
+                *shortest_match = arguments.take_i64()?.max(0);
+            } else if !arguments.take_flag([
+                ("IDX", index),
+                ("LEN", length_only),
+                ("WITHMATCHLEN", with_match_length),
+            ]) {
                 return Err(errors::SYNTAX);
             }
         }
@@ -92,8 +91,7 @@ fn reply_ranges(context: &mut KeyContext<'_, '_>, ranges: &[Range], length: u32,
             context.reply.integer(range.length as i64);
         }
     }
-    context.reply.bulk(b"len");
-    context.reply.integer(i64::from(length));
+    context.reply.field("len").integer(i64::from(length));
 }
 
 /// The length of the longest common subsequence for each pair of prefixes.

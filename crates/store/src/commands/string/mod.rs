@@ -10,9 +10,9 @@ pub(super) mod number;
 pub(super) mod set;
 
 use crate::Found;
-use crate::context::{Change, KeyContext};
+use crate::context::KeyContext;
 use crate::entry::NewValue;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, SharedBytes};
+use shoal_protocol::{Arguments, ErrorReply, SharedBytes};
 
 /// A value as the client sent it.
 #[derive(Clone, Copy)]
@@ -48,14 +48,6 @@ fn reply_with_string(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Opt
         None => context.reply.null(),
     }
     Ok(found)
-}
-
-/// Deletes a key after its string was read. The deletion is propagated as DEL or UNLINK.
-fn delete_after_read(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8]) -> Outcome {
-    context.remove(found, key, Change::DELETION);
-    let name = if context.options.lazy_user_del { b"UNLINK".as_slice() } else { b"DEL" };
-    context.propagate_instead([name, key]);
-    Ok(())
 }
 
 #[cfg(test)]

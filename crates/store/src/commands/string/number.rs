@@ -58,13 +58,8 @@ pub(crate) fn incrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     .ok_or(errors::NOT_A_FLOAT)?;
     let increment = LongDouble::parse(arguments.take()?).ok_or(errors::NOT_A_FLOAT)?;
     let sum = before.plus(&increment).and_then(|sum| sum.to_decimal()).ok_or(NOT_FINITE)?;
-    context.store(
-        found,
-        key,
-        NewValue::Bytes(sum.as_bytes()),
-        None,
-        Change::new(EventClass::String, "incrbyfloat"),
-    );
+    let change = Change::new(EventClass::String, "incrbyfloat");
+    context.store(found, key, NewValue::Bytes(sum.as_bytes()), None, change);
     context.reply.bulk(sum.as_bytes());
     // The result is propagated, because other machines may round differently.
     context.propagate_instead([b"SET".as_slice(), key, sum.as_bytes(), b"KEEPTTL"]);

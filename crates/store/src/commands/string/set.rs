@@ -219,10 +219,7 @@ pub(crate) fn msetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     if options.get || matches!(options.condition, Condition::Equals(_)) {
         return Err(errors::SYNTAX);
     }
-    let expiry_ms = match options.expiry {
-        Some(expiry) => Some(expiry.to_unix_ms(context.now, "msetex")?),
-        None => None,
-    };
+    let expiry_ms = options.expiry.map(|expiry| expiry.to_unix_ms(context.now, "msetex")).transpose()?;
     let is_allowed = match options.condition {
         Condition::Missing => keys.iter().all(|key| context.find_for_write(key).is_none()),
         Condition::Exists => keys.iter().all(|key| context.find_for_write(key).is_some()),

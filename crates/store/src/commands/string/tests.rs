@@ -1,6 +1,6 @@
 //! Cases for string commands. Replies were taken from a redis-server 7.0.
 
-use crate::testing::Fixture;
+use crate::testing::{Fixture, WRONG_TYPE};
 
 #[test]
 fn set_and_its_options() {
@@ -231,54 +231,48 @@ fn common_subsequences() {
 
 #[test]
 fn effects_are_the_same_everywhere() {
-    let mut fixture = Fixture::default();
-    fixture.run("SET gone v PX 1");
+    let mut fixture = Fixture::after(&["SET gone v PX 1"]);
     fixture.now_ms += 10;
-    for (line, propagated, events) in [
-        ("SET k v", vec!["SET k v"], vec!["new 0 k", "set 0 k"]),
-        ("SET k v EX 10 NX", vec![], vec![]),
-        ("SET k v EX 10", vec!["SET k v PXAT 1700000010010"], vec!["set 0 k", "expire 0 k"]),
-        ("SET k v PXAT 1700000010010", vec!["SET k v PXAT 1700000010010"], vec!["set 0 k", "expire 0 k"]),
-        ("SET k v GET pxat 1700000010010", vec!["SET k v PXAT 1700000010010"], vec!["set 0 k", "expire 0 k"]),
-        ("SET k v get XX", vec!["SET k v"], vec!["set 0 k"]),
-        ("SET k ifeq IFEQ v", vec!["SET k ifeq"], vec!["set 0 k"]),
-        ("SET k v IFEQ ifeq GET KEEPTTL", vec!["SET k v KEEPTTL"], vec!["set 0 k"]),
-        ("SET k v PX 10 IFEQ v", vec!["SET k v PXAT 1700000000020"], vec!["set 0 k", "expire 0 k"]),
-        ("SET k w IFEQ x", vec![], vec![]),
-        ("SETEX k 1 v", vec!["SET k v PXAT 1700000001010"], vec!["set 0 k", "expire 0 k"]),
-        ("GETEX k PX 50", vec!["PEXPIREAT k 1700000000060"], vec!["expire 0 k"]),
-        ("GETEX k PERSIST", vec!["PERSIST k"], vec!["persist 0 k"]),
-        ("GETEX k PERSIST", vec![], vec![]),
-        ("GETEX k PXAT 5", vec!["DEL k"], vec!["del 0 k"]),
-        ("GETSET k w", vec!["SET k w"], vec!["keymiss 0 k", "new 0 k", "set 0 k"]),
-        ("INCRBYFLOAT f 1.5", vec!["SET f 1.5 KEEPTTL"], vec!["new 0 f", "incrbyfloat 0 f"]),
-        ("INCR n", vec!["INCR n"], vec!["new 0 n", "incrby 0 n"]),
-        ("GETDEL k", vec!["DEL k"], vec!["del 0 k"]),
-        ("GET gone", vec!["DEL gone"], vec!["expired 0 gone", "keymiss 0 gone"]),
-        ("MSET a 1 b 2", vec!["MSET a 1 b 2"], vec!["new 0 a", "set 0 a", "new 0 b", "set 0 b"]),
-        ("MSETEX 2 a 1 b 2 XX", vec!["MSETEX 2 a 1 b 2"], vec!["set 0 a", "set 0 b"]),
-        ("MSETEX 1 a 1 KEEPTTL", vec!["MSETEX 1 a 1 KEEPTTL"], vec!["set 0 a"]),
+    fixture.check_effects(&[
+        ("SET k v", &["SET k v"], &["new 0 k", "set 0 k"]),
+        ("SET k v EX 10 NX", &[], &[]),
+        ("SET k v EX 10", &["SET k v PXAT 1700000010010"], &["set 0 k", "expire 0 k"]),
+        ("SET k v PXAT 1700000010010", &["SET k v PXAT 1700000010010"], &["set 0 k", "expire 0 k"]),
+        ("SET k v GET pxat 1700000010010", &["SET k v PXAT 1700000010010"], &["set 0 k", "expire 0 k"]),
+        ("SET k v get XX", &["SET k v"], &["set 0 k"]),
+        ("SET k ifeq IFEQ v", &["SET k ifeq"], &["set 0 k"]),
+        ("SET k v IFEQ ifeq GET KEEPTTL", &["SET k v KEEPTTL"], &["set 0 k"]),
+        ("SET k v PX 10 IFEQ v", &["SET k v PXAT 1700000000020"], &["set 0 k", "expire 0 k"]),
+        ("SET k w IFEQ x", &[], &[]),
+        ("SETEX k 1 v", &["SET k v PXAT 1700000001010"], &["set 0 k", "expire 0 k"]),
+        ("GETEX k PX 50", &["PEXPIREAT k 1700000000060"], &["expire 0 k"]),
+        ("GETEX k PERSIST", &["PERSIST k"], &["persist 0 k"]),
+        ("GETEX k PERSIST", &[], &[]),
+        ("GETEX k PXAT 5", &["DEL k"], &["del 0 k"]),
+        ("GETSET k w", &["SET k w"], &["keymiss 0 k", "new 0 k", "set 0 k"]),
+        ("INCRBYFLOAT f 1.5", &["SET f 1.5 KEEPTTL"], &["new 0 f", "incrbyfloat 0 f"]),
+        ("INCR n", &["INCR n"], &["new 0 n", "incrby 0 n"]),
+        ("GETDEL k", &["DEL k"], &["del 0 k"]),
+        ("GET gone", &["DEL gone"], &["expired 0 gone", "keymiss 0 gone"]),
+        ("MSET a 1 b 2", &["MSET a 1 b 2"], &["new 0 a", "set 0 a", "new 0 b", "set 0 b"]),
+        ("MSETEX 2 a 1 b 2 XX", &["MSETEX 2 a 1 b 2"], &["set 0 a", "set 0 b"]),
+        ("MSETEX 1 a 1 KEEPTTL", &["MSETEX 1 a 1 KEEPTTL"], &["set 0 a"]),
         (
             "MSETEX 2 a 1 b 2 PX 50",
-            vec!["MSETEX 2 a 1 b 2 PXAT 1700000000060"],
-            vec!["set 0 a", "expire 0 a", "set 0 b", "expire 0 b"],
+            &["MSETEX 2 a 1 b 2 PXAT 1700000000060"],
+            &["set 0 a", "expire 0 a", "set 0 b", "expire 0 b"],
         ),
-        ("MSETEX 2 a 1 b 2 NX", vec![], vec![]),
-        ("DELIFEQ b 3", vec![], vec![]),
-        ("DELIFEQ b 2", vec!["DEL b"], vec!["del 0 b"]),
-        ("APPEND a 1", vec!["APPEND a 1"], vec!["append 0 a"]),
-        ("SETRANGE a 1 x", vec!["SETRANGE a 1 x"], vec!["setrange 0 a"]),
-    ] {
-        fixture.run(line);
-        assert_eq!(fixture.propagated(line), propagated, "{line}");
-        assert_eq!(fixture.events(), events, "{line}");
-    }
+        ("MSETEX 2 a 1 b 2 NX", &[], &[]),
+        ("DELIFEQ b 3", &[], &[]),
+        ("DELIFEQ b 2", &["DEL b"], &["del 0 b"]),
+        ("APPEND a 1", &["APPEND a 1"], &["append 0 a"]),
+        ("SETRANGE a 1 x", &["SETRANGE a 1 x"], &["setrange 0 a"]),
+    ]);
 }
 
 #[test]
 fn strings_are_compared_before_a_change() {
-    let mut fixture = Fixture::default();
-    fixture.check_all(&[
+    Fixture::default().check_all(&[
         ("SET k 1", "+OK"),
         ("SET k 2 IFEQ 1", "+OK"),
         ("SET k 3 IFEQ 1", "nil"),
@@ -294,8 +288,8 @@ fn strings_are_compared_before_a_change() {
         ("SET k 5 IFEQ 3 IFEQ 3", "-ERR syntax error"),
         ("SET k 5 IFEQ", "-ERR syntax error"),
         ("RPUSH l 1", ":1"),
-        ("SET l 1 IFEQ 1", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
-        ("DELIFEQ l 1", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+        ("SET l 1 IFEQ 1", WRONG_TYPE),
+        ("DELIFEQ l 1", WRONG_TYPE),
         ("DELIFEQ k 4", ":0"),
         ("DELIFEQ k 3", ":1"),
         ("DELIFEQ k 3", ":0"),
@@ -306,8 +300,7 @@ fn strings_are_compared_before_a_change() {
 #[test]
 fn many_strings_with_an_expiry() {
     const COUNT: &str = "-ERR invalid numkeys value or out of range";
-    let mut fixture = Fixture::default();
-    fixture.check_all(&[
+    Fixture::default().check_all(&[
         ("MSETEX 2 a 1 b 2 EX 10", ":1"),
         ("MGET a b", "[\"1\" \"2\"]"),
         ("TTL a", ":10"),

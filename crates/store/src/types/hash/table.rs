@@ -49,13 +49,9 @@ impl Fields {
 
     pub(super) fn remove(&mut self, name: &[u8], keep_size: bool) -> bool {
         let hash = self.hasher.hash(name);
-        match self.table.find(hash, name) {
-            Some(position) => {
-                drop(self.table.remove(&self.hasher, position, hash, keep_size));
-                true
-            }
-            None => false,
-        }
+        let Some(position) = self.table.find(hash, name) else { return false };
+        drop(self.table.remove(&self.hasher, position, hash, keep_size));
+        true
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {

@@ -13,6 +13,7 @@ use super::Hash;
 use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
 use crate::types::{Collection, Settings, SortedSet};
 use shoal_formats::listpack::Element;
+use shoal_state_machine::Rng;
 use std::ops::Range;
 
 /// The latest possible expiry of a field, in milliseconds since 1970. It is the limit of Redis 7.4, which stores expiries in
@@ -169,7 +170,7 @@ impl<'a> Live<'a> {
     }
 
     /// A random field with its value.
-    pub fn random(&self, rng: &mut shoal_state_machine::Rng) -> Option<(Element<'a>, Element<'a>)> {
+    pub fn random(&self, rng: &mut Rng) -> Option<(Element<'a>, Element<'a>)> {
         /// The number of random attempts. After that, the choice is made from a walk over the visible fields. This happens if
         /// most fields have expired.
         const TRIES: usize = 64;
@@ -186,12 +187,7 @@ impl<'a> Live<'a> {
     }
 
     /// Visits `count` random visible fields, see [`Hash::draw`].
-    pub fn draw(
-        &self,
-        count: u64,
-        rng: &mut shoal_state_machine::Rng,
-        mut visit: impl FnMut(Element<'_>, Element<'_>) -> bool,
-    ) {
+    pub fn draw(&self, count: u64, rng: &mut Rng, mut visit: impl FnMut(Element<'_>, Element<'_>) -> bool) {
         if self.expired.is_none() {
             return self.hash.draw(count, rng, visit);
         }
@@ -205,12 +201,7 @@ impl<'a> Live<'a> {
     }
 
     /// Visits `count` distinct random visible fields, see [`Hash::sample`].
-    pub fn sample(
-        &self,
-        count: usize,
-        rng: &mut shoal_state_machine::Rng,
-        mut visit: impl FnMut(Element<'_>, Element<'_>),
-    ) {
+    pub fn sample(&self, count: usize, rng: &mut Rng, mut visit: impl FnMut(Element<'_>, Element<'_>)) {
         if self.expired.is_none() {
             return self.hash.sample(count, rng, visit);
         }

@@ -258,10 +258,7 @@ impl Collection for List {
     }
 
     fn mix_into(&self, digest: &mut Digest) {
-        let _ = self.walk(0, End::Tail, |text| {
-            text.with_bytes(|bytes| digest.mix(bytes));
-            ControlFlow::Continue(())
-        });
+        self.visit_range(0, self.len(), End::Tail, |text| text.with_bytes(|bytes| digest.mix(bytes)));
     }
 
     fn free_effort(&self) -> usize {

@@ -92,26 +92,9 @@ pub(super) fn count_equal(listpack: &Listpack, needle: Needle<'_>) -> usize {
 
 /// Removes the elements that equal `needle`. Keeps the first `skip` matches and removes at most `limit`. Returns the number
 /// of removed elements.
-pub(super) fn remove_equal(
-    listpack: &mut Listpack,
-    needle: Needle<'_>,
-    mut skip: usize,
-    limit: usize,
-) -> usize {
-    let mut matches = Vec::new();
-    let mut here = listpack.first();
-    while let Some(at) = here
-        && matches.len() < limit
-    {
-        if needle.is(listpack.get(at).into()) {
-            if skip == 0 {
-                matches.push(at);
-            } else {
-                skip -= 1;
-            }
-        }
-        here = listpack.next(at);
-    }
+pub(super) fn remove_equal(listpack: &mut Listpack, needle: Needle<'_>, skip: usize, limit: usize) -> usize {
+    let equal = listpack.places().filter(|at| needle.is(listpack.get(*at).into()));
+    let matches: Vec<At> = equal.skip(skip).take(limit).collect();
     match matches.as_slice() {
         [] => {}
         [at] => {
@@ -121,12 +104,8 @@ pub(super) fn remove_equal(
         _ => {
             let mut kept = Listpack::new();
             let mut gone = matches.iter().peekable();
-            let mut elements = listpack.iter();
-            while let Some(at) = elements.at() {
-                let Some(element) = elements.next() else { break };
-                if gone.next_if_eq(&&at).is_none() {
-                    kept.push_element(element);
-                }
+            for at in listpack.places().filter(|at| gone.next_if_eq(&at).is_none()) {
+                kept.push_element(listpack.get(at));
             }
             *listpack = kept;
         }

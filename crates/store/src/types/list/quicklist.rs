@@ -88,8 +88,9 @@ impl Quicklist {
     pub fn size_bytes(&self, samples: usize) -> usize {
         let looked_at = if samples == 0 { self.nodes.len() } else { samples.min(self.nodes.len()) };
         let bytes: usize = self.nodes.iter().take(looked_at).map(Node::size_bytes).sum();
-        let all = bytes as u128 * self.nodes.len() as u128 / looked_at.max(1) as u128;
-        all as usize + size_of::<Self>() + self.nodes.capacity() * size_of::<Node>()
+        crate::types::scaled(bytes, looked_at, self.nodes.len())
+            + size_of::<Self>()
+            + self.nodes.capacity() * size_of::<Node>()
     }
 
     /// Appends a node of a file. Skips an empty node.

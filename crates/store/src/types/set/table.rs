@@ -43,13 +43,9 @@ impl Members {
 
     pub(super) fn remove(&mut self, member: &[u8], keep_size: bool) -> bool {
         let hash = self.hasher.hash(member);
-        match self.table.find(hash, member) {
-            Some(position) => {
-                drop(self.table.remove(&self.hasher, position, hash, keep_size));
-                true
-            }
-            None => false,
-        }
+        let Some(position) = self.table.find(hash, member) else { return false };
+        drop(self.table.remove(&self.hasher, position, hash, keep_size));
+        true
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {

@@ -3,7 +3,6 @@
 use super::bounds::Interval;
 use shoal_formats::listpack::{At, Element, Listpack};
 use shoal_protocol::number::{self, DoubleText};
-use std::cmp::Ordering;
 use std::ops::Range;
 
 /// An element in the listpack.
@@ -13,6 +12,12 @@ pub struct Pair<'a> {
     pub at: At,
     pub member: Element<'a>,
     pub score: f64,
+}
+
+impl Pair<'_> {
+    fn is_before(&self, member: &[u8], score: f64) -> bool {
+        self.score < score || self.score == score && self.member.with_text(|own| own < member)
+    }
 }
 
 /// The score in an element of a listpack, or `None` if the element is not a number.
@@ -61,11 +66,7 @@ pub fn insert(listpack: &mut Listpack, member: &[u8], score: f64) {
         _ => score_text.as_bytes(),
     };
     // New elements are often the last.
-    let is_before = |pair: &Pair<'_>| match pair.score.partial_cmp(&score) {
-        Some(Ordering::Less) => true,
-        Some(Ordering::Equal) => pair.member.with_text(|other| other < member),
-        _ => false,
-    };
+    let is_before = |pair: &Pair<'_>| pair.is_before(member, score);
     let behind = match pairs(listpack).next_back() {
         Some(last) if !is_before(&last) => pairs(listpack).find(|pair| !is_before(pair)),
         _ => None,
@@ -126,19 +127,10 @@ pub fn interval(
 /// Whether the listpack has pairs of members and scores in the right order. All scores must be numbers. Duplicate members
 /// are not detected.
 pub fn is_in_order(listpack: &Listpack) -> bool {
-    let mut before: Option<Pair<'_>> = None;
-    let in_order = pairs(listpack).all(|pair| {
-        let in_order = before.is_none_or(|before| match before.score.partial_cmp(&pair.score) {
-            Some(Ordering::Less) => true,
-            Some(Ordering::Equal) => {
-                before.member.with_text(|left| pair.member.with_text(|right| left < right))
-            }
-            _ => false,
-        });
-        before = Some(pair);
-        in_order
-    });
-    in_order && has_scores(listpack)
+    let ascends = |(left, right): (Pair<'_>, Pair<'_>)| {
+        right.member.with_text(|member| left.is_before(member, right.score))
+    };
+    pairs(listpack).zip(pairs(listpack).skip(1)).all(ascends) && has_scores(listpack)
 }
 
 /// Whether every second element is a score.
