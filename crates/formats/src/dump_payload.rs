@@ -73,12 +73,16 @@ impl PayloadWriter {
     }
 
     /// Appends version and checksum and returns the payload.
-    pub fn finish(mut self) -> Vec<u8> {
-        self.payload.extend_from_slice(&self.version.to_le_bytes());
-        let checksum = crc64(&self.payload);
-        self.payload.extend_from_slice(&checksum.to_le_bytes());
-        self.payload
+    pub fn finish(self) -> Vec<u8> {
+        seal(self.payload, self.version)
     }
+}
+
+/// Appends the version and the checksum to a payload.
+pub(crate) fn seal(mut payload: Vec<u8>, version: u16) -> Vec<u8> {
+    payload.extend_from_slice(&version.to_le_bytes());
+    payload.extend_from_slice(&crc64(&payload).to_le_bytes());
+    payload
 }
 
 /// Returns a reader for the value in a payload. The checksum is compared if `check_checksum` is set. Bytes after the value
@@ -188,9 +192,7 @@ mod tests {
         for bytes in [&b""[..], b"\x00", b"123456789"] {
             assert_eq!(read(bytes, true).err(), Some(WrongPayload));
         }
-        let mut newer = payload[..payload.len() - CHECKSUM_BYTES - VERSION_BYTES].to_vec();
-        newer.extend(15_u16.to_le_bytes());
-        newer.extend(crc64(&newer).to_le_bytes());
+        let newer = seal(payload[..payload.len() - CHECKSUM_BYTES - VERSION_BYTES].to_vec(), 15);
         assert_eq!(read(&newer, true).err(), Some(WrongPayload));
         for body in [&b"\x12\x01"[..], b"\x00\x05abc", b"\x02\x81\xff\xff\xff\xff\xff\xff\xff\xff\x01a", b""]
         {

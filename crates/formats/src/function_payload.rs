@@ -2,6 +2,7 @@
 //! checksum follow, as in the payload of DUMP.
 
 use crate::crc64::crc64;
+use crate::dump_payload::seal;
 use crate::rdb::string::write_string;
 use crate::rdb::{Cursor, Place, RdbString, opcode};
 use std::fmt;
@@ -43,10 +44,7 @@ pub fn write(codes: &[Vec<u8>]) -> Vec<u8> {
         payload.push(opcode::FUNCTION2);
         write_string(RdbString::Bytes(code), None, &mut payload);
     }
-    payload.extend_from_slice(&VERSION.to_le_bytes());
-    let checksum = crc64(&payload);
-    payload.extend_from_slice(&checksum.to_le_bytes());
-    payload
+    seal(payload, VERSION)
 }
 
 /// Returns the code of the libraries in a payload. The format is the same in all versions since Redis 7.0.
@@ -94,11 +92,7 @@ mod tests {
 
     #[test]
     fn other_payloads_are_refused() {
-        let sealed = |body: &[u8]| {
-            let mut payload = [body, &[10, 0]].concat();
-            payload.extend_from_slice(&crc64(&payload).to_le_bytes());
-            payload
-        };
+        let sealed = |body: &[u8]| seal(body.to_vec(), 10);
         assert_eq!(read(&sealed(&[0, 1, b'x'])), Err(WrongFunctions::Type));
         assert_eq!(read(&sealed(&[opcode::FUNCTION_PREVIEW])), Err(WrongFunctions::Preview));
         assert_eq!(read(&sealed(&[opcode::FUNCTION2, 9, b'x'])), Err(WrongFunctions::Text));

@@ -6,24 +6,13 @@
 //!
 //! Source of the format: files written by Redis 7.0.
 
+use crate::Malformed;
 use crate::thin_bytes::ThinBytes;
 use std::fmt;
 
 const HEADER_BYTES: usize = 8;
 /// The maximum size of an intset.
 pub const MAX_BYTES: usize = 1 << 30;
-
-/// The bytes are not a valid intset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("malformed intset")
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 /// A set of integers that owns its bytes, which are always well-formed.
 #[derive(Clone)]

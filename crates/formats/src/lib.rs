@@ -16,3 +16,7 @@ pub mod ziplist;
 pub mod zipmap;
 
 pub use replication_place::ReplicationPlace;
+
+/// The bytes are not a valid listpack, intset, ziplist, zipmap or compressed text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Malformed;

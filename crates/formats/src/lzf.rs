@@ -10,7 +10,7 @@
 //!
 //! The format is that of LibLZF 3 (Marc Lehmann), as Redis uses it.
 
-use std::fmt;
+use crate::Malformed;
 
 /// The maximum number of literal bytes in a piece.
 const LITERAL_MAX: usize = 32;
@@ -26,20 +26,8 @@ const MATCH_PIECE_BYTES: usize = 3;
 const HASH_BITS_MIN: u32 = 10;
 const HASH_BITS_MAX: u32 = 14;
 
-/// The compressed text is malformed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("malformed LZF data")
-    }
-}
-
-impl std::error::Error for Malformed {}
-
 /// Compresses texts. The compressor keeps its position table, so use one compressor for many texts.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Compressor {
     /// The last position plus one of three bytes with this hash. Positions are counted over all texts, see `base`.
     places: Vec<u32>,
@@ -48,12 +36,6 @@ pub struct Compressor {
     hash_bits: u32,
     /// A buffer for compressed text. It is kept for the next text.
     pub(crate) scratch: Vec<u8>,
-}
-
-impl Default for Compressor {
-    fn default() -> Self {
-        Self::new()
-    }
 }
 
 impl Compressor {

@@ -13,8 +13,8 @@
 //!
 //! Source of the format: files written by Redis 2.2 to 6.2.
 
+use crate::Malformed;
 use crate::listpack::Element;
-use std::fmt;
 
 const HEADER_BYTES: usize = 10;
 const END: u8 = 0xff;
@@ -22,18 +22,6 @@ const END: u8 = 0xff;
 const UNCOUNTED: u16 = u16::MAX;
 /// Marks a length of the previous element that follows in four bytes.
 const LONG_BEFORE: u8 = 0xfe;
-
-/// The bytes are not a valid ziplist.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("malformed ziplist")
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 /// A well-formed ziplist.
 #[derive(Clone, Copy, Debug)]

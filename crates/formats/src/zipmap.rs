@@ -7,24 +7,12 @@
 //!
 //! Source of the format: files written by Redis 2.0 to 2.4.
 
-use std::fmt;
+use crate::Malformed;
 
 const END: u8 = 0xff;
 const LONG: u8 = 0xfe;
 /// From this value on, the stored count does not give the number of fields.
 const UNCOUNTED: u8 = 254;
-
-/// The bytes are not a valid zipmap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("malformed zipmap")
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 /// A well-formed zipmap.
 #[derive(Clone, Copy, Debug)]

@@ -2,8 +2,8 @@
 //! with `#` are annotations.
 
 use crate::ReplicationPlace;
+use shoal_protocol::OwnedRequest;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{OwnedRequest, SharedBytes};
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -94,32 +94,21 @@ impl CommandReader {
     /// The bytes are not a command.
     #[allow(clippy::should_implement_trait, reason = "reading can fail, so this is not an iterator")]
     pub fn next(&mut self) -> Result<Option<OwnedRequest>, MalformedCommand> {
-        loop {
-            match self.missing {
-                None => {
-                    if !self.read_head()? {
-                        return Ok(None);
-                    }
-                }
-                Some(0) => {
-                    let request = self.request();
-                    self.missing = None;
-                    self.words.clear();
-                    self.place = self.place.filter(|_| self.is_place_stated);
-                    if let Some(place) = &mut self.place {
-                        place.offset = place.offset.saturating_add((self.position - self.start) as u64);
-                    }
-                    self.start = self.position;
-                    return Ok(Some(request));
-                }
-                Some(missing) => {
-                    if !self.read_word()? {
-                        return Ok(None);
-                    }
-                    self.missing = Some(missing - 1);
-                }
+        while self.missing != Some(0) {
+            let has_advanced = if self.missing.is_none() { self.read_head()? } else { self.read_word()? };
+            if !has_advanced {
+                return Ok(None);
             }
         }
+        let request = self.request();
+        self.missing = None;
+        self.words.clear();
+        self.place = self.place.filter(|_| self.is_place_stated);
+        if let Some(place) = &mut self.place {
+            place.offset = place.offset.saturating_add((self.position - self.start) as u64);
+        }
+        self.start = self.position;
+        Ok(Some(request))
     }
 
     fn malformed(&self) -> MalformedCommand {
@@ -183,6 +172,7 @@ impl CommandReader {
             return Err(self.malformed_at(end));
         }
         self.words.push(next..end);
+        self.missing = self.missing.map(|missing| missing - 1);
         self.position = end + END_BYTES;
         Ok(true)
     }
@@ -192,8 +182,7 @@ impl CommandReader {
         for word in &self.words {
             let word = &self.buffer[word.clone()];
             if word.len() >= SHARED_FROM_BYTES {
-                let shared: SharedBytes = Arc::new(word.to_vec());
-                request.push_shared(&shared);
+                request.push_shared(&Arc::new(word.to_vec()));
             } else {
                 request.push(word);
             }

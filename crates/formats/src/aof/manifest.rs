@@ -20,15 +20,6 @@ pub enum BaseForm {
     Commands,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FileKind {
-    Base,
-    /// Commands since the snapshot.
-    Increment,
-    /// A replaced file, to be deleted.
-    History,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManifestFile {
     pub name: String,

@@ -14,4 +14,4 @@ mod manifest;
 mod place;
 
 pub use commands::{CommandReader, MalformedCommand, fuzz_aof};
-pub use manifest::{BaseForm, FileKind, Manifest, ManifestError, ManifestFile};
+pub use manifest::{BaseForm, Manifest, ManifestError, ManifestFile};

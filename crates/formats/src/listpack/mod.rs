@@ -13,6 +13,7 @@ mod fuzz;
 
 pub use fuzz::fuzz_listpack;
 
+pub use crate::Malformed;
 use crate::thin_bytes::{Pack, ThinBytes};
 use encoding::{
     BACK_LENGTH_MAX, Encoded, back_length_bytes, read_back_length, size_of_entry, write_back_length,
@@ -72,18 +73,6 @@ impl<'a> Element<'a> {
 /// The position of an element, in bytes from the start of the listpack. It is valid until the listpack changes before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct At(u32);
-
-/// The bytes are not a valid listpack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("malformed listpack")
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 /// A listpack that owns its bytes, which are always well-formed.
 #[derive(Clone)]
@@ -506,26 +495,10 @@ impl<'a> FromIterator<&'a [u8]> for Listpack {
     }
 }
 
-impl<'a> IntoIterator for &'a Listpack {
-    type Item = Element<'a>;
-    type IntoIter = Iter<'a>;
-
-    fn into_iter(self) -> Iter<'a> {
-        self.iter()
-    }
-}
-
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
     listpack: &'a Listpack,
     at: Option<At>,
-}
-
-impl Iter<'_> {
-    /// The place of the element that comes next.
-    pub fn at(&self) -> Option<At> {
-        self.at
-    }
 }
 
 impl<'a> Iterator for Iter<'a> {
