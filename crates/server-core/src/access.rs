@@ -5,7 +5,7 @@ use crate::client_line::write_line;
 use crate::clients::Handle;
 use crate::session::{ClientKind, Close, Session};
 use crate::subscriptions::Channel;
-use shoal_acl::{DEFAULT_NAME, Denial, DenialReason, LogContext, Refusal, Selector, User, UserId, Users};
+use shoal_acl::{Denial, DenialReason, LogContext, Refusal, Selector, User, UserId, Users};
 use shoal_config::{AclPubsubDefault, Config};
 use shoal_protocol::command::Flags;
 use shoal_protocol::keys::KeyPosition;
@@ -40,11 +40,8 @@ impl ClientCore {
     /// The error for the client.
     #[inline]
     pub fn check_login(&self, session: &Session, flags: Flags) -> Outcome {
-        if self.is_admitted(session) || flags.contains(Flags::NO_AUTH) {
-            Ok(())
-        } else {
-            Err(errors::NO_AUTH)
-        }
+        let is_allowed = self.is_admitted(session) || flags.contains(Flags::NO_AUTH);
+        if is_allowed { Ok(()) } else { Err(errors::NO_AUTH) }
     }
 
     /// Logs a new client in as the first enabled user that its certificate names (`tls-auth-clients-user`).
@@ -300,9 +297,4 @@ pub(crate) fn keys_of(command: &Command, request: &Request<'_>) -> Vec<KeyPositi
         positions.clear();
     }
     positions
-}
-
-/// Whether a name is the one of the user that always exists.
-pub(crate) fn is_default(name: &[u8]) -> bool {
-    name == DEFAULT_NAME
 }

@@ -71,12 +71,5 @@ pub fn subcommand_syntax(command: &Command, word: &[u8]) -> ErrorReply {
 /// Replies with the help text of a command: a heading, the given lines, and the lines about HELP itself.
 pub fn reply_help(session: &mut Session, command: &Command, lines: &[&str]) {
     let container = command.parent.map_or(command.name, |parent| parent.row().name).to_uppercase();
-    let mut reply = session.reply();
-    reply.array(lines.len() + 3);
-    reply.simple(&format!("{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
-    for line in lines {
-        reply.simple(line);
-    }
-    reply.simple("HELP");
-    reply.simple("    Print this help.");
+    session.reply().help(&container, lines);
 }

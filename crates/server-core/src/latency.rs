@@ -49,9 +49,7 @@ impl LatencyMonitor {
 
     /// Forgets all events. Returns how many there were.
     pub fn clear(&mut self) -> usize {
-        let count = self.events.len();
-        self.events.clear();
-        count
+        std::mem::take(&mut self.events).len()
     }
 }
 

@@ -1,11 +1,13 @@
 //! ACL: lists and changes users, and shows refused requests. The subcommands that use files or random numbers belong to the
 //! program.
 
-use crate::access::{explain_command, is_default, keys_of};
+use crate::access::{explain_command, keys_of};
 use crate::context::{ConnectionContext, subcommand_syntax};
-use shoal_acl::{DenialReason, Selector, User, UserId, categories, category_named, is_name};
-use shoal_protocol::command::{COMMANDS, Categories};
-use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, Reply};
+use shoal_acl::{
+    DEFAULT_NAME, DenialReason, PasswordHash, Selector, User, UserId, categories, category_named, is_name,
+};
+use shoal_protocol::command::COMMANDS;
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, Reply, errors};
 
 /// The number of entries that ACL LOG shows without an argument.
 const LOG_ENTRIES_SHOWN: usize = 10;
@@ -13,9 +15,7 @@ const LOG_ENTRIES_SHOWN: usize = 10;
 pub(super) fn cat(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let Some(name) = arguments.take_optional() else {
         let names: Vec<&str> = categories().map(|(_, name)| &name[1..]).collect();
-        let mut reply = context.reply();
-        reply.array(names.len());
-        names.iter().for_each(|name| reply.bulk(name.as_bytes()));
+        context.reply().bulks(names);
         return Ok(());
     };
     if !arguments.is_empty() {
@@ -25,20 +25,17 @@ pub(super) fn cat(context: &mut ConnectionContext<'_>, mut arguments: Arguments<
         ErrorReply::with_words("ERR Unknown category '{}'", &[&name[..name.len().min(128)]])
     })?;
     let names = &context.core.names;
-    let is_member = |command: &&Command, category: Categories| {
+    let is_member = |command: &&Command| {
         command.categories.intersects(category)
             && (names.has_handler(command.id) || names.is_known_container(command.id))
     };
-    let members: Vec<&str> =
-        COMMANDS.iter().filter(|command| is_member(command, category)).map(|command| command.name).collect();
-    let mut reply = context.reply();
-    reply.array(members.len());
-    members.iter().for_each(|name| reply.bulk(name.as_bytes()));
+    let members: Vec<&str> = COMMANDS.iter().filter(is_member).map(|command| command.name).collect();
+    context.reply().bulks(members);
     Ok(())
 }
 
 pub(super) fn deluser(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    if arguments.rest().any(is_default) {
+    if arguments.rest().any(|name| name == DEFAULT_NAME) {
         return Err(ErrorReply::new("ERR The 'default' user cannot be removed"));
     }
     let removed: Vec<UserId> = arguments.rest().filter_map(|name| context.core.users.remove(name)).collect();
@@ -71,16 +68,12 @@ pub(super) fn getuser(context: &mut ConnectionContext<'_>, mut arguments: Argume
     };
     let mut reply = context.session.reply();
     reply.map(6);
-    reply.bulk(b"flags");
     let flags = user.flags();
-    reply.set(flags.len());
+    reply.field("flags").set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
-    reply.bulk(b"passwords");
-    reply.array(user.passwords().len());
-    user.passwords().iter().for_each(|password| reply.bulk(password.digits().as_bytes()));
+    reply.field("passwords").bulks(user.passwords().iter().map(PasswordHash::digits));
     describe_selector(&mut reply, user.root());
-    reply.bulk(b"selectors");
-    reply.array(user.further_selectors().len());
+    reply.field("selectors").array(user.further_selectors().len());
     for selector in user.further_selectors() {
         reply.map(3);
         describe_selector(&mut reply, selector);
@@ -90,30 +83,20 @@ pub(super) fn getuser(context: &mut ConnectionContext<'_>, mut arguments: Argume
 
 /// Writes three fields of a map.
 fn describe_selector(reply: &mut Reply<'_>, selector: &Selector) {
-    let fields: [(&[u8], Vec<Vec<u8>>); 3] = [
-        (b"commands", selector.commands.rules()),
-        (b"keys", selector.key_rules()),
-        (b"channels", selector.channel_rules()),
-    ];
-    for (name, rules) in fields {
-        reply.bulk(name);
-        reply.bulk(&rules.join(b" ".as_slice()));
-    }
+    reply.field("commands").bulk(&selector.commands.rules().join(&b' '));
+    reply.field("keys").bulk(&selector.key_rules().join(&b' '));
+    reply.field("channels").bulk(&selector.channel_rules().join(&b' '));
 }
 
 pub(super) fn list(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let lines: Vec<Vec<u8>> = context.core.users.lines().collect();
-    let mut reply = context.reply();
-    reply.array(lines.len());
-    lines.iter().for_each(|line| reply.bulk(line));
+    context.reply().bulks(lines);
     Ok(())
 }
 
 pub(super) fn users(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let names: Vec<&[u8]> = context.core.users.iter().map(|(name, _)| name).collect();
-    let mut reply = context.session.reply();
-    reply.array(names.len());
-    names.iter().for_each(|name| reply.bulk(name));
+    context.session.reply().bulks(names);
     Ok(())
 }
 
@@ -143,31 +126,16 @@ pub(super) fn log(context: &mut ConnectionContext<'_>, mut arguments: Arguments<
     reply.array(entries.len().min(count));
     for entry in entries.take(count) {
         reply.map(10);
-        let numbers = |value: u64| value.cast_signed();
-        reply.bulk(b"count");
-        reply.integer(numbers(entry.count));
-        let texts: [(&[u8], &[u8]); 4] = [
-            (b"reason", entry.refusal.reason.as_bytes()),
-            (b"context", entry.refusal.context.name().as_bytes()),
-            (b"object", &entry.refusal.object),
-            (b"username", &entry.refusal.user),
-        ];
-        for (name, text) in texts {
-            reply.bulk(name);
-            reply.bulk(text);
-        }
-        reply.bulk(b"age-seconds");
-        reply.double(now_ms.saturating_sub(entry.updated_unix_ms) as f64 / 1000.0);
-        reply.bulk(b"client-info");
-        reply.bulk(&entry.client);
-        for (name, value) in [
-            ("entry-id", entry.id),
-            ("timestamp-created", entry.created_unix_ms),
-            ("timestamp-last-updated", entry.updated_unix_ms),
-        ] {
-            reply.bulk(name.as_bytes());
-            reply.integer(numbers(value));
-        }
+        reply.field("count").integer(entry.count.cast_signed());
+        reply.field("reason").bulk(entry.refusal.reason.as_bytes());
+        reply.field("context").bulk(entry.refusal.context.name().as_bytes());
+        reply.field("object").bulk(&entry.refusal.object);
+        reply.field("username").bulk(&entry.refusal.user);
+        reply.field("age-seconds").double(now_ms.saturating_sub(entry.updated_unix_ms) as f64 / 1000.0);
+        reply.field("client-info").bulk(&entry.client);
+        reply.field("entry-id").integer(entry.id.cast_signed());
+        reply.field("timestamp-created").integer(entry.created_unix_ms.cast_signed());
+        reply.field("timestamp-last-updated").integer(entry.updated_unix_ms.cast_signed());
     }
     Ok(())
 }
@@ -176,13 +144,10 @@ pub(super) fn dryrun(context: &mut ConnectionContext<'_>, mut arguments: Argumen
     let name = arguments.take()?;
     let user = context.core.users.find(name).and_then(|id| context.core.users.user(id));
     let user = user.ok_or_else(|| ErrorReply::with_words("ERR User '{}' not found", &[name]))?;
-    let words: Vec<&[u8]> = arguments.rest().collect();
-    let owned = OwnedRequest::new(words);
+    let owned = OwnedRequest::new(arguments.rest());
     let request = owned.as_request();
     let command = context.core.names.find(&request).map_err(|(command, _)| match command {
-        Some(command) => {
-            ErrorReply::from(format!("ERR wrong number of arguments for '{}' command", command.name))
-        }
+        Some(command) => errors::wrong_arity(command.name),
         None => ErrorReply::with_words("ERR Command '{}' not found", &[request.argument(0)]),
     })?;
     let refusal = user.check(command, &request, &keys_of(command, &request)).err().map(|denial| {

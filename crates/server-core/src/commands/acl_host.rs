@@ -53,11 +53,8 @@ fn genpass<H: AclHost + ?Sized>(
 
 fn load<H: AclHost + ?Sized>(context: &mut ConnectionContext<'_>, host: &mut H) -> Outcome {
     let path = file_path(context)?;
-    let content = match host.read_file(&path) {
-        Ok(Some(content)) => Ok(content),
-        Ok(None) => Err("No such file or directory".to_owned()),
-        Err(error) => Err(error),
-    };
+    let content =
+        host.read_file(&path).and_then(|content| content.ok_or("No such file or directory".to_owned()));
     let content = content.map_err(|error| {
         ErrorReply::from(format!("ERR Error loading ACLs, opening file '{path}': {error}"))
     })?;
@@ -74,11 +71,7 @@ fn load<H: AclHost + ?Sized>(context: &mut ConnectionContext<'_>, host: &mut H) 
 
 fn save<H: AclHost + ?Sized>(context: &mut ConnectionContext<'_>, host: &mut H) -> Outcome {
     let path = file_path(context)?;
-    let mut text = Vec::new();
-    for line in context.core.users.lines() {
-        text.extend_from_slice(&line);
-        text.push(b'\n');
-    }
+    let text: Vec<u8> = context.core.users.lines().flat_map(|line| line.into_iter().chain([b'\n'])).collect();
     if let Err(error) = host.replace_file(&path, &text) {
         host.log(LogLevel::Warning, &format!("The ACL file was not saved: {error}"));
         return Err(ErrorReply::new(

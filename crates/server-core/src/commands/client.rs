@@ -5,7 +5,7 @@ use super::connection::check_name;
 use crate::client_line::write_line;
 use crate::context::ConnectionContext;
 use crate::{Close, Handle, ReplyMode, Session};
-use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, errors};
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply, errors};
 
 const INVALID_ID: ErrorReply = ErrorReply::new("ERR Invalid client ID");
 
@@ -18,12 +18,8 @@ pub(super) fn id(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outco
 }
 
 pub(super) fn getname(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
-    let name = context.session.name.clone();
-    if name.is_empty() {
-        context.reply().null();
-    } else {
-        context.reply().bulk(&name);
-    }
+    let name = Some(context.session.name.clone()).filter(|name| !name.is_empty());
+    context.reply().or_null(name.as_deref(), Reply::bulk);
     Ok(())
 }
 
@@ -87,7 +83,7 @@ pub(super) fn kill(context: &mut ConnectionContext<'_>, mut arguments: Arguments
     } else {
         Filters::parse(arguments, &ID_NOT_POSITIVE, &errors::SYNTAX, context.core)?
     };
-    if filters.ids().any(|id| id <= 0) {
+    if filters.has_invalid_id() {
         return Err(ID_NOT_POSITIVE);
     }
     let own = context.handle;
@@ -118,11 +114,7 @@ pub(super) fn kill(context: &mut ConnectionContext<'_>, mut arguments: Arguments
 }
 
 fn take_switch(arguments: &mut Arguments<'_>) -> Result<bool, ErrorReply> {
-    match arguments.take()?.to_ascii_lowercase().as_slice() {
-        b"on" => Ok(true),
-        b"off" => Ok(false),
-        _ => Err(errors::SYNTAX),
-    }
+    arguments.take_choice([("ON", true), ("OFF", false)]).ok_or(errors::SYNTAX)
 }
 
 pub(super) fn no_evict(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -145,11 +137,8 @@ pub(super) fn reply(context: &mut ConnectionContext<'_>, mut arguments: Argument
             context.reply().ok();
         }
         b"off" => context.session.reply_mode = ReplyMode::Off,
-        b"skip" => {
-            if context.session.reply_mode != ReplyMode::Off {
-                context.session.reply_mode = ReplyMode::SkipNext;
-            }
-        }
+        b"skip" if context.session.reply_mode == ReplyMode::Off => {}
+        b"skip" => context.session.reply_mode = ReplyMode::SkipNext,
         _ => return Err(errors::SYNTAX),
     }
     Ok(())

@@ -158,11 +158,8 @@ impl Filters {
             }
             let option = option.to_ascii_lowercase();
             if option == b"skipme" {
-                filters.skip_me = Some(match arguments.take()?.to_ascii_lowercase().as_slice() {
-                    b"yes" => true,
-                    b"no" => false,
-                    _ => return Err(errors::SYNTAX),
-                });
+                filters.skip_me =
+                    Some(arguments.take_choice([("YES", true), ("NO", false)]).ok_or(errors::SYNTAX)?);
                 continue;
             }
             let (name, is_wanted) = match option.strip_prefix(b"not-") {
@@ -181,15 +178,11 @@ impl Filters {
         Self { properties: vec![(Property::Address(address.to_vec()), true)], skip_me: Some(false) }
     }
 
-    /// The ids that a client can have, if there is such a filter.
-    pub fn ids(&self) -> impl Iterator<Item = i64> + '_ {
+    /// Whether a filter has an id that is not positive.
+    pub fn has_invalid_id(&self) -> bool {
         self.properties
             .iter()
-            .flat_map(|(property, _)| match property {
-                Property::Ids(ids) => ids.as_slice(),
-                _ => &[],
-            })
-            .copied()
+            .any(|(property, _)| matches!(property, Property::Ids(ids) if ids.iter().any(|id| *id <= 0)))
     }
 
     pub fn fit(&self, session: &Session, now: Now) -> bool {

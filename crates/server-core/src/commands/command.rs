@@ -1,10 +1,11 @@
 //! COMMAND: describes commands. It shows only commands that a client can call.
 
 use crate::Names;
+use crate::access::keys_of;
 use crate::context::ConnectionContext;
 use shoal_protocol::command::{Argument, ArgumentKind, BeginSearch, FindKeys, Flags, KeyFlags, KeySpec};
 use shoal_protocol::glob::{self, Case};
-use shoal_protocol::keys::{self, KeyPosition};
+use shoal_protocol::keys::KeyPosition;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, Reply, errors};
 
 pub(super) fn all(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -67,10 +68,7 @@ pub(super) fn info(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>
     let mut reply = context.session.reply();
     reply.array(commands.len());
     for command in commands {
-        match command {
-            Some(command) => write_info(&mut reply, names, command),
-            None => reply.null(),
-        }
+        reply.or_null(command, |reply, command| write_info(reply, names, command));
     }
     Ok(())
 }
@@ -106,36 +104,27 @@ fn write_info(reply: &mut Reply<'_>, names: &Names, command: &Command) {
 fn write_key_spec(reply: &mut Reply<'_>, spec: &KeySpec) {
     let numbers = |reply: &mut Reply<'_>, kind: &str, pairs: &[(&str, i32)]| {
         reply.map(2);
-        reply.bulk(b"type");
-        reply.bulk(kind.as_bytes());
-        reply.bulk(b"spec");
-        reply.map(pairs.len());
+        reply.field("type").bulk(kind.as_bytes());
+        reply.field("spec").map(pairs.len());
         for (name, value) in pairs {
-            reply.bulk(name.as_bytes());
-            reply.integer(i64::from(*value));
+            reply.field(name).integer(i64::from(*value));
         }
     };
     reply.map(if spec.notes.is_empty() { 3 } else { 4 });
     if !spec.notes.is_empty() {
-        reply.bulk(b"notes");
-        reply.bulk(spec.notes.as_bytes());
+        reply.field("notes").bulk(spec.notes.as_bytes());
     }
-    reply.bulk(b"flags");
-    write_names(reply, spec.flags.names());
+    write_names(reply.field("flags"), spec.flags.names());
     reply.bulk(b"begin_search");
     match spec.begin {
         BeginSearch::Index(index) => numbers(reply, "index", &[("index", index)]),
         BeginSearch::Unknown => numbers(reply, "unknown", &[]),
         BeginSearch::Keyword { keyword, start_from } => {
             reply.map(2);
-            reply.bulk(b"type");
-            reply.bulk(b"keyword");
-            reply.bulk(b"spec");
-            reply.map(2);
-            reply.bulk(b"keyword");
-            reply.bulk(keyword.as_bytes());
-            reply.bulk(b"startfrom");
-            reply.integer(i64::from(start_from));
+            reply.field("type").bulk(b"keyword");
+            reply.field("spec").map(2);
+            reply.field("keyword").bulk(keyword.as_bytes());
+            reply.field("startfrom").integer(i64::from(start_from));
         }
     }
     reply.bulk(b"find_keys");
@@ -161,8 +150,7 @@ pub(super) fn docs(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>
     let mut reply = context.session.reply();
     reply.map(wanted.len());
     for command in wanted {
-        reply.bulk(command.name.as_bytes());
-        write_docs(&mut reply, names, command);
+        write_docs(reply.field(command.name), names, command);
     }
     Ok(())
 }
@@ -184,27 +172,22 @@ fn write_docs(reply: &mut Reply<'_>, names: &Names, command: &Command) {
         + usize::from(!subcommands.is_empty());
     let write_texts = |reply: &mut Reply<'_>, texts: &[(&str, &str)]| {
         for (name, text) in texts.iter().filter(|(_, text)| !text.is_empty()) {
-            reply.bulk(name.as_bytes());
-            reply.bulk(text.as_bytes());
+            reply.field(name).bulk(text.as_bytes());
         }
     };
     reply.map(count);
     write_texts(reply, &texts);
     if !command.doc_flags.is_empty() {
-        reply.bulk(b"doc_flags");
-        write_names(reply, command.doc_flags.iter().copied());
+        write_names(reply.field("doc_flags"), command.doc_flags.iter().copied());
     }
     write_texts(reply, &later);
     if !command.arguments.is_empty() {
-        reply.bulk(b"arguments");
-        write_arguments(reply, command.arguments);
+        write_arguments(reply.field("arguments"), command.arguments);
     }
     if !subcommands.is_empty() {
-        reply.bulk(b"subcommands");
-        reply.map(subcommands.len());
+        reply.field("subcommands").map(subcommands.len());
         for subcommand in subcommands {
-            reply.bulk(subcommand.name.as_bytes());
-            write_docs(reply, names, subcommand);
+            write_docs(reply.field(subcommand.name), names, subcommand);
         }
     }
 }
@@ -235,32 +218,25 @@ fn write_argument(reply: &mut Reply<'_>, argument: &Argument) {
         + usize::from(!flags.is_empty())
         + usize::from(!argument.arguments.is_empty());
     reply.map(count);
-    let text = |reply: &mut Reply<'_>, name: &str, text: &str| {
-        reply.bulk(name.as_bytes());
-        reply.bulk(text.as_bytes());
-    };
-    text(reply, "name", argument.name);
-    text(reply, "type", argument.kind.name());
+    reply.field("name").bulk(argument.name.as_bytes());
+    reply.field("type").bulk(argument.kind.name().as_bytes());
     if has_display_text {
-        text(reply, "display_text", argument.display_text);
+        reply.field("display_text").bulk(argument.display_text.as_bytes());
     }
     if let Some(index) = argument.key_spec_index {
-        reply.bulk(b"key_spec_index");
-        reply.integer(i64::from(index));
+        reply.field("key_spec_index").integer(i64::from(index));
     }
     if let Some(token) = argument.token {
-        text(reply, "token", token);
+        reply.field("token").bulk(token.as_bytes());
     }
     for (name, version) in versions.iter().filter(|(_, version)| !version.is_empty()) {
-        text(reply, name, version);
+        reply.field(name).bulk(version.as_bytes());
     }
     if !flags.is_empty() {
-        reply.bulk(b"flags");
-        write_names(reply, flags.into_iter());
+        write_names(reply.field("flags"), flags.into_iter());
     }
     if !argument.arguments.is_empty() {
-        reply.bulk(b"arguments");
-        write_arguments(reply, argument.arguments);
+        write_arguments(reply.field("arguments"), argument.arguments);
     }
 }
 
@@ -300,9 +276,7 @@ pub(super) fn list(context: &mut ConnectionContext<'_>, mut arguments: Arguments
     let commands =
         commands.flat_map(|command| std::iter::once(command).chain(known_subcommands(names, command)));
     let commands: Vec<&Command> = commands.filter(is_wanted).collect();
-    let mut reply = context.reply();
-    reply.array(commands.len());
-    commands.iter().for_each(|command| reply.bulk(command.name.as_bytes()));
+    context.reply().bulks(commands.iter().map(|command| command.name));
     Ok(())
 }
 
@@ -322,21 +296,16 @@ fn find_keys(
     if !command.arity_fits(request.len()) {
         return Err(ErrorReply::new("ERR Invalid number of arguments specified for command"));
     }
-    let mut positions = Vec::new();
-    if !keys::find(command, &request, &mut positions) || positions.is_empty() {
-        positions.clear();
-        if !command.flags.contains(Flags::NO_MANDATORY_KEYS) {
-            return Err(ErrorReply::new("ERR Invalid arguments specified for command"));
-        }
+    let positions = keys_of(command, &request);
+    if positions.is_empty() && !command.flags.contains(Flags::NO_MANDATORY_KEYS) {
+        return Err(ErrorReply::new("ERR Invalid arguments specified for command"));
     }
     Ok((owned, positions))
 }
 
 pub(super) fn getkeys(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let (owned, positions) = find_keys(&context.core.names, &arguments)?;
-    let mut reply = context.reply();
-    reply.array(positions.len());
-    positions.iter().for_each(|position| reply.bulk(owned.as_request().argument(position.index)));
+    context.reply().bulks(positions.iter().map(|position| owned.as_request().argument(position.index)));
     Ok(())
 }
 

@@ -14,15 +14,10 @@ pub(super) fn ping(context: &mut ConnectionContext<'_>, mut arguments: Arguments
     }
     let is_subscriber = context.session.is_subscriber_only();
     let mut reply = context.reply();
-    if is_subscriber {
-        reply.array(2);
-        reply.bulk(b"pong");
-        reply.bulk(text.unwrap_or_default());
-    } else {
-        match text {
-            Some(text) => reply.bulk(text),
-            None => reply.simple("PONG"),
-        }
+    match text {
+        _ if is_subscriber => reply.bulks([b"pong", text.unwrap_or_default()]),
+        Some(text) => reply.bulk(text),
+        None => reply.simple("PONG"),
     }
     Ok(())
 }
@@ -116,22 +111,15 @@ fn reply_greeting(context: &mut ConnectionContext<'_>) {
     let id = context.session.id.cast_signed();
     let mut reply = context.reply();
     reply.map(6 + usize::from(role.is_some()));
-    reply.bulk(b"server");
-    reply.bulk(b"redis");
-    reply.bulk(b"version");
-    reply.bulk(REDIS_VERSION.as_bytes());
-    reply.bulk(b"proto");
-    reply.integer(protocol);
-    reply.bulk(b"id");
-    reply.integer(id);
-    reply.bulk(b"mode");
-    reply.bulk(mode.as_bytes());
+    reply.field("server").bulk(b"redis");
+    reply.field("version").bulk(REDIS_VERSION.as_bytes());
+    reply.field("proto").integer(protocol);
+    reply.field("id").integer(id);
+    reply.field("mode").bulk(mode.as_bytes());
     if let Some(role) = role {
-        reply.bulk(b"role");
-        reply.bulk(role.as_bytes());
+        reply.field("role").bulk(role.as_bytes());
     }
-    reply.bulk(b"modules");
-    reply.array(0);
+    reply.field("modules").array(0);
 }
 
 /// Checks that the name of a client has no spaces or other special characters.
@@ -150,10 +138,7 @@ pub(super) fn quit(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Out
 
 pub(super) fn time(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let now = context.now;
-    let mut reply = context.reply();
-    reply.array(2);
-    reply.bulk(now.unix_s().to_string().as_bytes());
-    reply.bulk((now.unix_us % 1_000_000).to_string().as_bytes());
+    context.reply().bulks([now.unix_s().to_string(), (now.unix_us % 1_000_000).to_string()]);
     Ok(())
 }
 

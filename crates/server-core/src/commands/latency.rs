@@ -74,13 +74,8 @@ fn draw(name: &str, event: &LatencyEvent, now_s: u64) -> String {
         for delay_ms in delays() {
             let level = level(delay_ms);
             text.push(match level / 2 {
-                own if own == row => {
-                    if level % 2 == 0 {
-                        '_'
-                    } else {
-                        'o'
-                    }
-                }
+                own if own == row && level % 2 == 0 => '_',
+                own if own == row => 'o',
                 own if own > row => '|',
                 _ => ' ',
             });
@@ -170,10 +165,8 @@ fn by_full_name(name: &[u8]) -> Option<&'static Command> {
 
 fn write_histogram(reply: &mut Reply<'_>, total: u64, steps: &[(u64, u64)]) {
     reply.map(2);
-    reply.bulk(b"calls");
-    reply.integer(total.cast_signed());
-    reply.bulk(b"histogram_usec");
-    reply.map(steps.len());
+    reply.field("calls").integer(total.cast_signed());
+    reply.field("histogram_usec").map(steps.len());
     for &(up_to_us, count) in steps {
         reply.integer(up_to_us.cast_signed());
         reply.integer(count.cast_signed());

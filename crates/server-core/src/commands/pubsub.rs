@@ -48,10 +48,7 @@ fn confirm(context: &mut ConnectionContext<'_>, kind: Channel, word: &[u8], name
     let mut reply = Reply::new(output, session.is_resp3);
     reply.push(3);
     reply.bulk(word);
-    match name {
-        Some(name) => reply.bulk(name),
-        None => reply.null(),
-    }
+    reply.or_null(name, Reply::bulk);
     reply.integer(count as i64);
 }
 
@@ -99,11 +96,7 @@ fn names(context: &mut ConnectionContext<'_>, kind: Channel, mut arguments: Argu
     let is_wanted =
         |name: &&[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, Case::Sensitive));
     let found: Vec<&[u8]> = core.subscribers.names(kind).filter(is_wanted).collect();
-    let mut reply = session.reply();
-    reply.array(found.len());
-    for name in found {
-        reply.bulk(name);
-    }
+    session.reply().bulks(found);
     Ok(())
 }
 

@@ -25,8 +25,7 @@ pub(super) fn get(context: &mut ConnectionContext<'_>, mut arguments: Arguments<
         reply.integer(entry.id.cast_signed());
         reply.integer(entry.at_s.cast_signed());
         reply.integer(entry.duration_us.cast_signed());
-        reply.array(entry.words.len());
-        entry.words.iter().for_each(|word| reply.bulk(word));
+        reply.bulks(&entry.words);
         reply.bulk(entry.address.as_bytes());
         reply.bulk(&entry.name);
     }
