@@ -1,7 +1,7 @@
 //! The directives whose value is one word of a fixed list.
 
 use crate::kind::Kind;
-use crate::value::{RewrittenLine, Source, Value, single};
+use crate::value::{Source, Value, single};
 
 macro_rules! choices {
     ($($(#[doc = $doc:literal])+ $name:ident {
@@ -45,10 +45,6 @@ macro_rules! choices {
 
             fn show(&self, _kind: &Kind) -> Vec<u8> {
                 self.name().as_bytes().to_vec()
-            }
-
-            fn rewrite(&self, name: &str, default: &Self, _kind: &Kind) -> Vec<RewrittenLine> {
-                vec![RewrittenLine { text: format!("{name} {}", self.name()), is_forced: self != default }]
             }
         }
     )+};

@@ -54,26 +54,18 @@ impl Invocation {
         let is_sentinel = name.windows(14).any(|part| part == b"redis-sentinel")
             || arguments.iter().any(|argument| argument == b"--sentinel");
         let mode = if is_sentinel { Mode::Sentinel } else { Mode::Server };
-        let Some(first) = arguments.first() else {
-            return Self::Run(RunOptions {
-                config_path: None,
-                reads_stdin: false,
-                options: Vec::new(),
-                mode,
-                has_arguments: false,
-            });
-        };
-        match first.as_slice() {
+        let first = arguments.first();
+        match first.map_or(&[][..], Vec::as_slice) {
             b"-v" | b"--version" => return Self::Version,
             b"-h" | b"--help" => return Self::Help,
             b"--check-system" => return Self::CheckSystem,
             b"--test-memory" => return Self::TestMemory(arguments.get(1).cloned()),
             _ => {}
         }
-        let config_path = (!first.starts_with(b"-")).then(|| first.clone());
+        let config_path = first.filter(|first| !first.starts_with(b"-")).cloned();
         let rest = arguments.get(usize::from(config_path.is_some())..).unwrap_or_default();
         let (options, reads_stdin) = options_of(rest, config_path.is_none());
-        Self::Run(RunOptions { config_path, reads_stdin, options, mode, has_arguments: true })
+        Self::Run(RunOptions { config_path, reads_stdin, options, mode, has_arguments: first.is_some() })
     }
 }
 

@@ -3,8 +3,9 @@
 use crate::choices::not_listed;
 use crate::directives::address;
 use crate::kind::Kind;
-use crate::number::{format_memory, parse_integer, parse_loose, parse_memory};
+use crate::number::{format_memory, parse_loose, parse_memory};
 use crate::value::{RewrittenLine, Source, Value, single};
+use shoal_protocol::number::parse_i64;
 use shoal_protocol::quoting::quote;
 
 /// The maximum number of addresses for `bind`.
@@ -68,7 +69,7 @@ impl Value for SavePoints {
         let mut lines = self.rewrite(name, included, kind);
         if !self.0.is_empty() {
             // The included save points would otherwise be added to these.
-            lines.insert(0, RewrittenLine { text: format!("{name} \"\""), is_forced: true });
+            lines.insert(0, RewrittenLine::new(name, "\"\"", true));
         }
         lines
     }
@@ -144,16 +145,10 @@ impl Value for OutputBufferLimits {
                 }
             };
             let seconds = parse_loose(seconds).and_then(|number| u64::try_from(number).ok());
-            *slot = match (parse_memory(hard), parse_memory(soft), seconds) {
-                (Some(hard_bytes), Some(soft_bytes), Some(soft_seconds)) => {
-                    OutputBufferLimit { hard_bytes, soft_bytes, soft_seconds }
-                }
-                _ => {
-                    return Err(kind.explain(
-                        "Error in hard, soft or soft_seconds setting in buffer limit configuration.",
-                    ));
-                }
-            };
+            let invalid =
+                || kind.explain("Error in hard, soft or soft_seconds setting in buffer limit configuration.");
+            let (hard_bytes, soft_bytes) = parse_memory(hard).zip(parse_memory(soft)).ok_or_else(invalid)?;
+            *slot = OutputBufferLimit { hard_bytes, soft_bytes, soft_seconds: seconds.ok_or_else(invalid)? };
         }
         *self = limits;
         Ok(())
@@ -211,7 +206,7 @@ impl Value for BindAddresses {
             return Vec::new();
         }
         let addresses = if self.0.is_empty() { "\"\"".into() } else { self.0.join(" ") };
-        vec![RewrittenLine { text: format!("{name} {addresses}"), is_forced: true }]
+        vec![RewrittenLine::new(name, addresses, true)]
     }
 }
 
@@ -237,7 +232,7 @@ impl Value for Directory {
         if self.0.is_empty() {
             return Vec::new();
         }
-        vec![RewrittenLine { text: format!("{name} {}", quote(self.0.as_bytes())), is_forced: true }]
+        vec![RewrittenLine::new(name, quote(self.0.as_bytes()), true)]
     }
 }
 
@@ -349,10 +344,7 @@ impl Value for KeyspaceEvents {
     }
 
     fn rewrite(&self, name: &str, default: &Self, kind: &Kind) -> Vec<RewrittenLine> {
-        vec![RewrittenLine {
-            text: format!("{name} {}", quote(&self.show(kind))),
-            is_forced: self != default,
-        }]
+        vec![RewrittenLine::new(name, quote(&self.show(kind)), self != default)]
     }
 }
 
@@ -385,7 +377,7 @@ impl Value for MemoryLimit {
             *self = Self::Bytes(bytes);
             return Ok(());
         }
-        let percent = argument.strip_suffix(b"%").and_then(parse_integer).filter(|percent| *percent >= 0);
+        let percent = argument.strip_suffix(b"%").and_then(parse_i64).filter(|percent| *percent >= 0);
         *self = match percent.map(u8::try_from) {
             None => return Err("argument must be a memory or percent value".into()),
             Some(Ok(0)) => Self::Bytes(0),
@@ -408,7 +400,7 @@ impl Value for MemoryLimit {
             Self::Bytes(bytes) => format_memory(*bytes),
             Self::Percent(percent) => format!("{percent}%"),
         };
-        vec![RewrittenLine { text: format!("{name} {shown}"), is_forced: self != default }]
+        vec![RewrittenLine::new(name, shown, self != default)]
     }
 }
 
@@ -467,21 +459,15 @@ impl Value for Percentiles {
     }
 
     fn show(&self, _kind: &Kind) -> Vec<u8> {
-        let shown: Vec<_> = self
-            .0
-            .iter()
-            .map(|number| {
-                let fixed = format!("{number:.6}");
-                fixed.trim_end_matches('0').trim_end_matches('.').to_string()
-            })
-            .collect();
+        let show = |number| format!("{number:.6}").trim_end_matches('0').trim_end_matches('.').to_string();
+        let shown: Vec<_> = self.0.iter().map(show).collect();
         shown.join(" ").into_bytes()
     }
 
     fn rewrite(&self, name: &str, _default: &Self, kind: &Kind) -> Vec<RewrittenLine> {
         let shown = self.show(kind);
         let shown = if shown.is_empty() { "\"\"".into() } else { String::from_utf8_lossy(&shown) };
-        vec![RewrittenLine { text: format!("{name} {shown}"), is_forced: true }]
+        vec![RewrittenLine::new(name, shown, true)]
     }
 }
 
@@ -511,16 +497,12 @@ impl Value for ReplicaOf {
     }
 
     fn rewrite(&self, name: &str, _default: &Self, _kind: &Kind) -> Vec<RewrittenLine> {
-        let line = |(host, port): &(String, u16)| RewrittenLine {
-            text: format!("{name} {host} {port}"),
-            is_forced: true,
-        };
-        self.0.iter().map(line).collect()
+        self.0.iter().map(|(host, port)| RewrittenLine::new(name, format!("{host} {port}"), true)).collect()
     }
 
     fn rewrite_after_include(&self, name: &str, included: &Self, kind: &Kind) -> Vec<RewrittenLine> {
         if self.0.is_none() {
-            return vec![RewrittenLine { text: format!("{name} no one"), is_forced: true }];
+            return vec![RewrittenLine::new(name, "no one", true)];
         }
         self.rewrite(name, included, kind)
     }

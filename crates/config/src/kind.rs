@@ -1,7 +1,5 @@
 //! The type and the properties of a directive, as in its row of the table.
 
-use std::ops::BitOr;
-
 /// The type of a directive's value, with its bounds.
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
@@ -102,13 +100,5 @@ impl Flags {
     /// Returns both sets of properties. Constants can use this function.
     pub(crate) const fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
-    }
-}
-
-impl BitOr for Flags {
-    type Output = Self;
-
-    fn bitor(self, other: Self) -> Self {
-        self.with(other)
     }
 }

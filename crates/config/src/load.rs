@@ -295,10 +295,8 @@ impl Loader<'_> {
             }
             (b"user", _) => Err("wrong number of arguments (expected: user NAME RULE...)".into()),
             (_, [_]) if DROPPED.iter().any(|dropped| dropped.as_bytes() == name) => {
-                self.config
-                    .file
-                    .warnings
-                    .push(format!("{} has no effect. It is outdated.", name.escape_ascii()));
+                let warning = format!("{} has no effect. It is outdated.", name.escape_ascii());
+                self.config.file.warnings.push(warning);
                 Ok(())
             }
             _ => Err("Bad directive or wrong number of arguments".into()),

@@ -1,19 +1,5 @@
 //! Parsers and formatters for the numbers in redis.conf.
 
-/// Parses a decimal number as `string2ll` of Redis does. The only allowed sign is `-`. Leading zeros and spaces are errors.
-pub(crate) fn parse_integer(text: &[u8]) -> Option<i64> {
-    let digits = text.strip_prefix(b"-").unwrap_or(text);
-    let is_canonical = match digits {
-        [b'0'] => text.len() == 1,
-        [b'1'..=b'9', rest @ ..] => rest.iter().all(u8::is_ascii_digit),
-        _ => false,
-    };
-    if !is_canonical {
-        return None;
-    }
-    std::str::from_utf8(text).ok()?.parse().ok()
-}
-
 /// Parses a decimal number as `strtoll` of C does, but requires that the whole text is a number. Leading white space, a sign
 /// and leading zeros are allowed. Unlike in Redis, the empty text is an error.
 pub(crate) fn parse_loose(text: &[u8]) -> Option<i64> {
@@ -52,6 +38,7 @@ pub fn format_memory(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_protocol::number::parse_i64;
 
     #[test]
     fn parses_integers_strictly() {
@@ -70,7 +57,7 @@ mod tests {
             ("9223372036854775808", None),
         ];
         for (text, expected) in cases {
-            assert_eq!(parse_integer(text.as_bytes()), *expected, "{text}");
+            assert_eq!(parse_i64(text.as_bytes()), *expected, "{text}");
         }
     }
 

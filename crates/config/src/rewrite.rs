@@ -141,6 +141,7 @@ impl Config {
 }
 
 /// The state of a rewrite.
+#[derive(Default)]
 struct State {
     lines: Vec<Vec<u8>>,
     /// The comments behind directives, with the positions of their lines.
@@ -157,14 +158,7 @@ struct State {
 
 impl State {
     fn read(old: &[u8]) -> Self {
-        let mut state = Self {
-            lines: Vec::new(),
-            comments: Vec::new(),
-            included_until: 0,
-            unused: BTreeMap::new(),
-            processed: BTreeSet::new(),
-            has_mark: false,
-        };
+        let mut state = Self::default();
         if old.is_empty() {
             return state;
         }
@@ -241,14 +235,10 @@ impl State {
     }
 
     fn finish(mut self) -> Vec<u8> {
-        for (name, indexes) in &self.unused {
-            if !self.processed.contains(name) {
-                continue;
-            }
-            for index in indexes {
-                if let Some(line) = self.lines.get_mut(*index) {
-                    line.clear();
-                }
+        let replaced = self.unused.iter().filter(|(name, _)| self.processed.contains(*name));
+        for index in replaced.flat_map(|(_, indexes)| indexes) {
+            if let Some(line) = self.lines.get_mut(*index) {
+                line.clear();
             }
         }
         for (index, comment) in &self.comments {
@@ -259,12 +249,7 @@ impl State {
         self.lines.dedup_by(|line, previous| line.is_empty() && previous.is_empty());
         // The end of the last line is not an empty line. Otherwise each rewrite would add one.
         self.lines.pop_if(|line| line.is_empty());
-        let mut text = Vec::with_capacity(self.lines.iter().map(|line| line.len() + 1).sum());
-        for line in &self.lines {
-            text.extend_from_slice(line);
-            text.push(b'\n');
-        }
-        text
+        self.lines.iter().flat_map(|line| line.iter().copied().chain([b'\n'])).collect()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Parsing, display and rewriting of simple values.
 
+use shoal_protocol::number::parse_i64;
 use shoal_protocol::quoting::quote;
 
 use crate::kind::Kind;
-use crate::number::{format_memory, parse_integer, parse_memory};
+use crate::number::{format_memory, parse_memory};
 
 /// The source of new arguments. Only `save` and `dir` treat the sources differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +24,12 @@ pub(crate) struct RewrittenLine {
     pub is_forced: bool,
 }
 
+impl RewrittenLine {
+    pub fn new(name: &str, value: impl std::fmt::Display, is_forced: bool) -> Self {
+        Self { text: format!("{name} {value}"), is_forced }
+    }
+}
+
 /// A value that a directive can have.
 pub(crate) trait Value: Clone + PartialEq {
     /// Sets the value from new arguments. On an error the value is unchanged, and the text is the reason.
@@ -33,10 +40,7 @@ pub(crate) trait Value: Clone + PartialEq {
 
     /// The lines that CONFIG REWRITE writes. An empty list removes the directive from the file.
     fn rewrite(&self, name: &str, default: &Self, kind: &Kind) -> Vec<RewrittenLine> {
-        vec![RewrittenLine {
-            text: format!("{name} {}", String::from_utf8_lossy(&self.show(kind))),
-            is_forced: self != default,
-        }]
+        vec![RewrittenLine::new(name, String::from_utf8_lossy(&self.show(kind)), self != default)]
     }
 
     /// The lines that CONFIG REWRITE writes after an `include` line, so that the value counts instead of `included`.
@@ -44,7 +48,7 @@ pub(crate) trait Value: Clone + PartialEq {
         let lines = self.rewrite(name, included, kind);
         if lines.is_empty() {
             // Without the included files, a missing line would mean the empty value.
-            return vec![RewrittenLine { text: format!("{name} \"\""), is_forced: true }];
+            return vec![RewrittenLine::new(name, "\"\"", true)];
         }
         lines
     }
@@ -91,7 +95,7 @@ impl Value for Vec<u8> {
         if self.is_empty() && matches!(kind, Kind::OptionalText(_)) {
             return Vec::new();
         }
-        vec![RewrittenLine { text: format!("{name} {}", quote(self)), is_forced: self != default }]
+        vec![RewrittenLine::new(name, quote(self), self != default)]
     }
 }
 
@@ -122,14 +126,14 @@ fn parse_number(kind: &Kind, argument: &[u8]) -> Result<i128, String> {
         // A few sizes can be -1.
         Kind::Memory { lower, .. } => parse_memory(argument)
             .map(i128::from)
-            .or_else(|| parse_integer(argument).map(i128::from).filter(|number| (*lower..0).contains(number)))
+            .or_else(|| parse_i64(argument).map(i128::from).filter(|number| (*lower..0).contains(number)))
             .ok_or("argument must be a memory value"),
         Kind::Octal { .. } => std::str::from_utf8(argument)
             .ok()
             .and_then(|text| i64::from_str_radix(text, 8).ok())
             .map(i128::from)
             .ok_or("argument couldn't be parsed as an octal number"),
-        _ => parse_integer(argument).map(i128::from).ok_or("argument couldn't be parsed into an integer"),
+        _ => parse_i64(argument).map(i128::from).ok_or("argument couldn't be parsed into an integer"),
     };
     let number = parsed?;
     match kind {
@@ -169,7 +173,7 @@ macro_rules! numbers {
                     (Kind::Octal { .. }, _) => format!("{self:o}"),
                     _ => self.to_string(),
                 };
-                vec![RewrittenLine { text: format!("{name} {shown}"), is_forced: self != default }]
+                vec![RewrittenLine::new(name, shown, self != default)]
             }
         }
     )*};

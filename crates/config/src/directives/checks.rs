@@ -91,14 +91,11 @@ pub(super) fn proc_title_template(template: &[u8]) -> Result<(), &'static str> {
             rest = tail;
             continue;
         }
-        let close = inside.iter().position(|byte| *byte == b'}');
-        let Some((variable, tail)) = close.and_then(|close| inside.split_at_checked(close)) else {
-            return Err(INVALID_TEMPLATE);
-        };
-        if !TITLE_VARIABLES.contains(&variable) {
+        let close = inside.iter().position(|byte| *byte == b'}').ok_or(INVALID_TEMPLATE)?;
+        if !TITLE_VARIABLES.contains(&&inside[..close]) {
             return Err(INVALID_TEMPLATE);
         }
-        rest = tail;
+        rest = &inside[close..];
     }
     Ok(())
 }
