@@ -1,7 +1,8 @@
 //! The table `redis` of scripts. It is also available as `server`.
 
 use crate::functions::register_function;
-use crate::lua::{Arguments, Environment, Fault, Kind, Native, REPLICATE_ALL, Stack};
+use crate::libraries::{Functions, add};
+use crate::lua::{Arguments, Environment, Fault, Kind, REPLICATE_ALL, Stack};
 use crate::reply::{read, with_code};
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::number::{DoubleText, whole};
@@ -19,7 +20,7 @@ const REPLICATION: [(&[u8], u8); 5] = [
 const REPLICATE_AOF: u8 = 1;
 const REPLICATE_REPLICAS: u8 = 2;
 
-const FUNCTIONS: [(&[u8], Native); 10] = [
+const FUNCTIONS: Functions = &[
     (b"call", call),
     (b"pcall", protected_call),
     (b"log", log),
@@ -30,33 +31,18 @@ const FUNCTIONS: [(&[u8], Native); 10] = [
     (b"set_repl", set_replication),
     (b"acl_check_cmd", may_run),
     // Effects are always replicated. Old scripts that call this function get `true`.
-    (b"replicate_commands", |_, stack| {
-        stack.push_boolean(true);
-        Ok(1)
-    }),
+    (b"replicate_commands", |_, stack| give(stack, true)),
 ];
 
 /// Functions for the script debugger, which is never active.
-const DEBUGGER: [(&[u8], Native); 2] = [
-    (b"breakpoint", |_, stack| {
-        stack.push_boolean(false);
-        Ok(1)
-    }),
-    (b"debug", |_, _| Ok(0)),
-];
+const DEBUGGER: Functions = &[(b"breakpoint", |_, stack| give(stack, false)), (b"debug", |_, _| Ok(0))];
 
 /// Adds the table to the globals.
 pub(crate) fn register(stack: &mut Stack, globals: i32, environment: Environment, version: &str) {
     stack.push_table(0, 32);
-    for (name, function) in FUNCTIONS {
-        stack.push_native(function, 0);
-        stack.raw_set_field(-2, name);
-    }
+    add(stack, FUNCTIONS);
     if environment == Environment::Scripts {
-        for (name, function) in DEBUGGER {
-            stack.push_native(function, 0);
-            stack.raw_set_field(-2, name);
-        }
+        add(stack, DEBUGGER);
     }
     for (name, value) in REPLICATION {
         stack.push_number(f64::from(value));
@@ -70,11 +56,7 @@ pub(crate) fn register(stack: &mut Stack, globals: i32, environment: Environment
 pub(crate) fn push_library_globals(stack: &mut Stack, version: &str) {
     stack.push_table(0, 2);
     stack.push_table(0, 8);
-    let functions: [(&[u8], Native); 2] = [(b"register_function", register_function), (b"log", log)];
-    for (name, function) in functions {
-        stack.push_native(function, 0);
-        stack.raw_set_field(-2, name);
-    }
+    add(stack, &[(b"register_function", register_function), (b"log", log)]);
     add_constants(stack, version);
     stack.raw_set_field(-2, b"redis");
 }
@@ -101,13 +83,11 @@ fn call(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize, Fault> {
 
 fn protected_call(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize, Fault> {
     match run(arguments, stack) {
-        Ok(_) => Ok(1),
-        Err(Fault::Table(text)) => {
-            push_text_table(stack, b"err", &text);
-            Ok(1)
-        }
-        Err(fault) => Err(fault),
+        Ok(_) => {}
+        Err(Fault::Table(text)) => push_text_table(stack, b"err", &text),
+        Err(fault) => return Err(fault),
     }
+    Ok(1)
 }
 
 /// Runs a command and pushes its reply. Returns whether the reply is an error.
@@ -156,7 +136,7 @@ fn push_number(request: &mut OwnedRequest, value: f64) {
     }
 }
 
-fn error(text: &str) -> Fault {
+pub(crate) fn error(text: &str) -> Fault {
     Fault::Table(format!("ERR {text}").into_bytes())
 }
 
@@ -238,11 +218,11 @@ fn set_replication(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize,
 fn may_run(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize, Fault> {
     let mut request = OwnedRequest::default();
     read_words(arguments, &mut request)?;
-    match stack.context().with_server(|server| server.may_run(&request.as_request()))? {
-        Some(is_allowed) => {
-            stack.push_boolean(is_allowed);
-            Ok(1)
-        }
-        None => Err(error("Invalid command passed to redis.acl_check_cmd()")),
-    }
+    let is_allowed = stack.context().with_server(|server| server.may_run(&request.as_request()))?;
+    give(stack, is_allowed.ok_or_else(|| error("Invalid command passed to redis.acl_check_cmd()"))?)
+}
+
+fn give(stack: &mut Stack, value: bool) -> Result<usize, Fault> {
+    stack.push_boolean(value);
+    Ok(1)
 }

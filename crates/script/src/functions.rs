@@ -1,5 +1,6 @@
 //! `redis.register_function`, which libraries call to register their functions.
 
+use crate::api::error;
 use crate::lua::{Arguments, Compiled, Fault, Kind, Stack};
 
 /// A function that a library has registered.
@@ -39,10 +40,6 @@ pub(crate) fn register_function(arguments: Arguments<'_>, stack: &mut Stack) -> 
     result
 }
 
-fn error(text: &str) -> Fault {
-    Fault::Table(format!("ERR {text}").into_bytes())
-}
-
 /// `redis.register_function(name, callback)`
 fn positional(arguments: Arguments<'_>, stack: &mut Stack) -> Result<Registration, Fault> {
     let Some(name) = arguments.optional_string(1) else {
@@ -70,17 +67,14 @@ fn named(stack: &mut Stack) -> Result<Registration, Fault> {
         let Some(key) = stack.text(-2) else {
             return Err(error("named argument key given to redis.register_function is not a string"));
         };
+        let mut text = |name| {
+            let refusal =
+                || error(&format!("{name} argument given to redis.register_function must be a string"));
+            stack.text(-1).ok_or_else(refusal)
+        };
         match key.to_ascii_lowercase().as_slice() {
-            b"function_name" => {
-                name = Some(stack.text(-1).ok_or_else(|| {
-                    error("function_name argument given to redis.register_function must be a string")
-                })?);
-            }
-            b"description" => {
-                description = Some(stack.text(-1).ok_or_else(|| {
-                    error("description argument given to redis.register_function must be a string")
-                })?);
-            }
+            b"function_name" => name = Some(text("function_name")?),
+            b"description" => description = Some(text("description")?),
             b"callback" if stack.kind(-1) != Kind::Function => {
                 return Err(error("callback argument given to redis.register_function must be a function"));
             }
@@ -93,8 +87,9 @@ fn named(stack: &mut Stack) -> Result<Registration, Fault> {
     let Some(name) = name else {
         return Err(error("redis.register_function must get a function name argument"));
     };
+    let no_callback = || error("redis.register_function must get a callback argument");
     if !has_callback {
-        return Err(error("redis.register_function must get a callback argument"));
+        return Err(no_callback());
     }
     check_name(&name)?;
     // The field name can have any case, so a second traversal finds the function.
@@ -105,9 +100,7 @@ fn named(stack: &mut Stack) -> Result<Registration, Fault> {
         }
         Ok(())
     })?;
-    let Some(function) = function else {
-        return Err(error("redis.register_function must get a callback argument"));
-    };
+    let function = function.ok_or_else(no_callback)?;
     Ok(Registration { name, description, flags, function })
 }
 

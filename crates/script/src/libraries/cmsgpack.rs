@@ -253,25 +253,13 @@ impl<'a> Reader<'a> {
             0xd0 => stack.push_number(f64::from(i8::from_be_bytes(self.take()?))),
             0xd1 => stack.push_number(f64::from(i16::from_be_bytes(self.take()?))),
             0xd2 => stack.push_number(f64::from(i32::from_be_bytes(self.take()?))),
-            0xd9 => {
-                let [length] = self.take()?;
-                self.string(stack, usize::from(length))?;
-            }
-            0xda => {
-                let length = self.short()?;
+            0xd9..=0xdb => {
+                let length = self.length(1 << (kind - 0xd9))?;
                 self.string(stack, length)?;
             }
-            0xdb => {
-                let length = self.long()?;
-                self.string(stack, length)?;
-            }
-            0xdc | 0xde => {
-                let count = self.short()?;
-                self.table(stack, count, kind == 0xde)?;
-            }
-            0xdd | 0xdf => {
-                let count = self.long()?;
-                self.table(stack, count, kind == 0xdf)?;
+            0xdc..=0xdf => {
+                let count = self.length(if matches!(kind, 0xdc | 0xde) { 2 } else { 4 })?;
+                self.table(stack, count, kind >= 0xde)?;
             }
             0xe0..=0xff => stack.push_number(f64::from(kind as i8)),
             _ => return Err(Fault::message("Bad data format in input.")),
@@ -298,18 +286,18 @@ impl<'a> Reader<'a> {
     }
 
     fn string(&mut self, stack: &mut Stack, length: usize) -> Result<(), Fault> {
-        let (text, rest) = self.rest.split_at_checked(length).ok_or_else(missing)?;
-        self.rest = rest;
-        stack.push_bytes(text);
+        stack.push_bytes(self.rest.split_off(..length).ok_or_else(missing)?);
         Ok(())
     }
 
-    fn short(&mut self) -> Result<usize, Fault> {
-        Ok(usize::from(u16::from_be_bytes(self.take()?)))
-    }
-
-    fn long(&mut self) -> Result<usize, Fault> {
-        Ok(u32::from_be_bytes(self.take()?) as usize)
+    /// Reads a big-endian length of `size` bytes.
+    fn length(&mut self, size: usize) -> Result<usize, Fault> {
+        Ok(self
+            .rest
+            .split_off(..size)
+            .ok_or_else(missing)?
+            .iter()
+            .fold(0, |length, byte| length << 8 | usize::from(*byte)))
     }
 
     fn take<const SIZE: usize>(&mut self) -> Result<[u8; SIZE], Fault> {

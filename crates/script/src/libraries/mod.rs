@@ -9,7 +9,7 @@ mod structs;
 use crate::lua::{Fault, Native, Stack};
 use std::ffi::CStr;
 
-type Functions = &'static [(&'static [u8], Native)];
+pub(crate) type Functions = &'static [(&'static [u8], Native)];
 
 /// The maximum length of the texts from `cjson.encode` and `cmsgpack.pack`. A table can contain the same table many times,
 /// so its text can be much longer than its memory. Commands do not accept longer texts either.
@@ -25,7 +25,7 @@ pub(crate) fn register(stack: &mut Stack, globals: i32) {
 }
 
 /// Adds functions to the table on the top.
-fn add(stack: &mut Stack, functions: Functions) {
+pub(crate) fn add(stack: &mut Stack, functions: Functions) {
     for (name, function) in functions {
         stack.push_native(*function, 0);
         stack.raw_set_field(-2, name);

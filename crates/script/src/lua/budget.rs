@@ -25,6 +25,7 @@ impl MemoryLimit {
     pub const NONE: Self = Self { bytes: usize::MAX, is_strict: false };
 }
 
+#[derive(Default)]
 #[repr(C)]
 pub(super) struct Budget {
     /// Lua calls this function, if there is one, and raises `not enough memory` if it returns 1. Lua finds it at the address of the
@@ -46,17 +47,7 @@ pub(super) struct Budget {
 
 impl Budget {
     pub fn new() -> Self {
-        Self {
-            check: Cell::new(None),
-            used_bytes: Cell::new(0),
-            held_bytes: Cell::new(0),
-            live_bytes: Cell::new(0),
-            resting_bytes: Cell::new(0),
-            cache_bytes: Cell::new(0),
-            has_cache_changed: Cell::new(false),
-            limit_bytes: Cell::new(usize::MAX),
-            is_strict: Cell::new(false),
-        }
+        Self { limit_bytes: Cell::new(usize::MAX), ..Self::default() }
     }
 
     pub fn set_limit(&self, limit: MemoryLimit) {

@@ -198,13 +198,6 @@ impl Interpreter {
         }
     }
 
-    /// Frees all memory that no script can reach.
-    pub fn collect_garbage(&mut self) {
-        let _scope = NativeScope::enter(&self.context);
-        // SAFETY: no script is running, and no value has a finaliser.
-        unsafe { self.context.budget.collect(self.state) };
-    }
-
     /// Prepares a script for [`Interpreter::run`].
     ///
     /// # Panics
