@@ -2,14 +2,14 @@
 
 use crate::authorities::{Authorities, Authority};
 use crate::certificate::CertificateFacts;
-use crate::trust::{ClientVerifier, ServerCheck, ServerVerifier};
+use crate::trust::{ClientVerifier, ServerVerifier};
 use crate::{TlsStream, ciphers, files, key_wear, tickets};
-use rustls::client::{ResolvesClientCert, Resumption, UnbufferedClientConnection};
+use rustls::client::{Resumption, UnbufferedClientConnection};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{ServerName, UnixTime};
-use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, UnbufferedServerConnection};
-use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, ServerConfig, SignatureScheme};
+use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, ServerConfig};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
@@ -77,26 +77,6 @@ pub struct Tls {
     pub authority: Option<CertificateFacts>,
     /// What will not have the wanted effect.
     pub warnings: Vec<String>,
-}
-
-/// Shows the same certificate to everyone.
-#[derive(Debug)]
-struct OneCertificate(Arc<CertifiedKey>);
-
-impl ResolvesServerCert for OneCertificate {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.0))
-    }
-}
-
-impl ResolvesClientCert for OneCertificate {
-    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.0))
-    }
-
-    fn has_certs(&self) -> bool {
-        true
-    }
 }
 
 impl Tls {
@@ -195,11 +175,10 @@ fn client_config(
     authorities: &Arc<Authorities>,
     warnings: &mut Vec<String>,
 ) -> Result<ClientConfig, String> {
-    let check = match &settings.trust {
-        Trust::Anyone => ServerCheck::None,
-        trust => {
-            ServerCheck::Signed { authorities: Arc::clone(authorities), has_name: *trust == Trust::System }
-        }
+    let verifier = ServerVerifier {
+        authorities: (settings.trust != Trust::Anyone).then(|| Arc::clone(authorities)),
+        has_name: settings.trust == Trust::System,
+        algorithms: provider.signature_verification_algorithms,
     };
     let mut preferred = CryptoProvider::clone(provider);
     if settings.ciphers.is_empty() {
@@ -211,9 +190,9 @@ fn client_config(
         .with_protocol_versions(&versions)
         .map_err(no_cipher)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(check, provider)));
+        .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match key {
-        Some(key) => builder.with_client_cert_resolver(Arc::new(OneCertificate(Arc::new(key)))),
+        Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
         None => builder.with_no_client_auth(),
     };
     config.enable_sni = settings.sends_name;
@@ -244,7 +223,7 @@ fn server_config(
             algorithms: provider.signature_verification_algorithms,
         }))
     };
-    let mut config = builder.with_cert_resolver(Arc::new(OneCertificate(Arc::new(key))));
+    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
     config.ignore_client_order = settings.prefers_server_ciphers;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     match settings.ticket_lifetime_s {

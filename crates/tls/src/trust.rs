@@ -4,7 +4,7 @@ use crate::authorities::Authorities;
 use crate::certificate::{self, Purpose};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
     verify_tls13_signature_with_raw_key,
 };
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
@@ -13,26 +13,14 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 
-/// How the certificate of a server is checked.
-#[derive(Debug)]
-pub(crate) enum ServerCheck {
-    /// It can be any one.
-    None,
-    /// One of these authorities has signed it. `has_name` also compares the host name.
-    Signed { authorities: Arc<Authorities>, has_name: bool },
-}
-
 /// Checks servers that this program connects to.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
-    pub check: ServerCheck,
+    /// One of these must have signed the certificate. `None` accepts any certificate.
+    pub authorities: Option<Arc<Authorities>>,
+    /// Whether the host name is compared too.
+    pub has_name: bool,
     pub algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerVerifier {
-    pub fn new(check: ServerCheck, provider: &CryptoProvider) -> Self {
-        Self { check, algorithms: provider.signature_verification_algorithms }
-    }
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -44,11 +32,9 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let ServerCheck::Signed { authorities, has_name } = &self.check else {
-            return Ok(ServerCertVerified::assertion());
-        };
+        let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
         authorities.verify(end_entity, intermediates, Purpose::Server, now)?;
-        if *has_name {
+        if self.has_name {
             rustls::client::verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
