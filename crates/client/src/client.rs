@@ -2,8 +2,9 @@
 
 use crate::address::{Address, Timeouts};
 use crate::error::ClientError;
-use crate::stream::Stream;
+use crate::stream;
 use shoal_protocol::value::{Decoder, Value, encode_request};
+use socket2::Socket;
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -15,7 +16,7 @@ const READ_LENGTH: usize = 64 * 1024;
 /// A connection to a server, with its buffers.
 #[derive(Debug)]
 pub struct Client {
-    stream: Stream,
+    stream: Socket,
     decoder: Decoder,
     /// The requests that have not been sent yet.
     pending: Vec<u8>,
@@ -28,7 +29,7 @@ impl Client {
     /// # Errors
     /// No address accepts the connection within its time limit.
     pub fn connect(address: &Address, timeouts: Timeouts) -> io::Result<Self> {
-        let stream = Stream::connect(address, timeouts)?;
+        let stream = stream::connect(address, timeouts)?;
         Ok(Self { stream, decoder: Decoder::new(), pending: Vec::new(), chunk: vec![0; READ_LENGTH] })
     }
 
@@ -165,7 +166,7 @@ impl Client {
     /// # Errors
     /// The limit is zero.
     pub fn set_reply_timeout(&self, limit: Option<Duration>) -> io::Result<()> {
-        self.stream.set_read_timeout(limit)
+        stream::set_read_timeout(&self.stream, limit)
     }
 
     /// Returns a second handle of the same socket, for another thread.
@@ -181,7 +182,7 @@ impl Client {
 impl Drop for Client {
     fn drop(&mut self) {
         // An error means that the server has closed the connection.
-        let _ = socket2::SockRef::from(&*self).shutdown(Shutdown::Both);
+        let _ = self.stream.shutdown(Shutdown::Both);
     }
 }
 

@@ -3,9 +3,8 @@
 use crate::address::{Address, Timeouts};
 use crate::tls::{relay, secure};
 use socket2::{Domain, Protocol, Socket, Type};
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
-use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -48,78 +47,29 @@ pub fn sort_addresses(addresses: &mut [SocketAddr]) {
     addresses.sort_by_key(|address| address.is_ipv6() != prefers_ipv6);
 }
 
-/// The socket of a client.
-#[derive(Debug)]
-pub enum Stream {
-    Tcp(TcpStream),
-    /// A connection through the file system, or to the thread that encrypts.
-    Unix(UnixStream),
-}
-
-impl Stream {
-    /// Connects. Tries all addresses of a host name, IPv4 first.
-    pub fn connect(address: &Address, timeouts: Timeouts) -> io::Result<Self> {
-        let stream = match address {
-            Address::Unix(path) => Self::Unix(UnixStream::connect(path)?),
-            Address::Tcp { host, port } => {
-                let stream = connect_tcp(host, *port, timeouts.connect)?;
-                stream.set_read_timeout(timeouts.connect.or(timeouts.reply))?;
-                match secure(stream, host)? {
-                    Err(stream) => Self::Tcp(stream),
-                    Ok(stream) => Self::Unix(relay(stream)?),
-                }
+/// Connects. Tries all addresses of a host name, IPv4 first. With TLS, the socket leads to the thread that encrypts.
+pub fn connect(address: &Address, timeouts: Timeouts) -> io::Result<Socket> {
+    let socket = match address {
+        Address::Unix(path) => UnixStream::connect(path)?.into(),
+        Address::Tcp { host, port } => {
+            let stream = connect_tcp(host, *port, timeouts.connect)?;
+            stream.set_read_timeout(timeouts.connect.or(timeouts.reply))?;
+            match secure(stream, host)? {
+                Err(stream) => stream.into(),
+                Ok(stream) => relay(stream)?.into(),
             }
-        };
-        stream.set_read_timeout(timeouts.reply)?;
-        Ok(stream)
-    }
-
-    /// Sets the time limit for each read. `None` means no limit.
-    pub fn set_read_timeout(&self, limit: Option<Duration>) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.set_read_timeout(limit),
-            Self::Unix(stream) => stream.set_read_timeout(limit),
         }
-    }
-
-    /// Returns a second handle of the same socket.
-    pub fn try_clone(&self) -> io::Result<Self> {
-        Ok(match self {
-            Self::Tcp(stream) => Self::Tcp(stream.try_clone()?),
-            Self::Unix(stream) => Self::Unix(stream.try_clone()?),
-        })
-    }
+    };
+    set_read_timeout(&socket, timeouts.reply)?;
+    Ok(socket)
 }
 
-impl Read for Stream {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.read(buffer),
-            Self::Unix(stream) => stream.read(buffer),
-        }
+/// Sets the time limit for each read. `None` means no limit. The system would take less than a microsecond for no limit.
+pub fn set_read_timeout(socket: &Socket, limit: Option<Duration>) -> io::Result<()> {
+    if limit == Some(Duration::ZERO) {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "cannot set a 0 duration timeout"));
     }
-}
-
-impl Write for Stream {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.write(bytes),
-            Self::Unix(stream) => stream.write(bytes),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl AsFd for Stream {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        match self {
-            Self::Tcp(stream) => stream.as_fd(),
-            Self::Unix(stream) => stream.as_fd(),
-        }
-    }
+    socket.set_read_timeout(limit.map(|limit| limit.max(Duration::from_micros(1))))
 }
 
 fn connect_tcp(host: &str, port: i64, limit: Option<Duration>) -> io::Result<TcpStream> {

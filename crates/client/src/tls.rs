@@ -49,8 +49,9 @@ pub(crate) fn relay(mut stream: TlsStream<TcpStream>) -> io::Result<UnixStream> 
     stream.socket().set_nonblocking(true)?;
     let (own, local) = UnixStream::pair()?;
     local.set_nonblocking(true)?;
+    let relay = Relay { stream, local, to_server: Pending::default(), to_local: Pending::default() };
     // The thread ends with the connection.
-    std::thread::Builder::new().name("tls".to_owned()).spawn(move || Relay::new(stream, local).run())?;
+    std::thread::Builder::new().name("tls".to_owned()).spawn(move || relay.run())?;
     Ok(own)
 }
 
@@ -102,10 +103,6 @@ impl Pending {
 }
 
 impl Relay {
-    fn new(stream: TlsStream<TcpStream>, local: UnixStream) -> Self {
-        Self { stream, local, to_server: Pending::default(), to_local: Pending::default() }
-    }
-
     fn run(mut self) {
         let mut local = &self.local;
         // Replies can follow the end of the requests, so only the end of the connection ends this.
