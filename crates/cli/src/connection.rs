@@ -66,10 +66,7 @@ impl ConnectionOptions {
             Setting::Password => self.password = Some(value.to_vec()),
             Setting::Database => self.database = option_integer(name, value)?,
             Setting::Uri => {
-                let server = match uri::parse(value) {
-                    Ok(server) => server,
-                    Err(error) => fail!("{error}"),
-                };
+                let server = uri::parse(value).or_else(|error| fail!("{error}"))?;
                 self.tls.is_on |= server.tls;
                 self.user = server.user.or(self.user.take());
                 self.password = server.password.or(self.password.take());

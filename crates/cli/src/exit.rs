@@ -1,5 +1,8 @@
 //! Ends the program early with an exit code.
 
+use shoal_client::io_error_text;
+use std::{fmt, io};
+
 /// A request to end the program with this exit code. All messages have been printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit(pub i32);
@@ -15,3 +18,15 @@ macro_rules! fail {
     }};
 }
 pub(crate) use fail;
+
+/// Ends the program after an I/O error.
+pub(crate) trait OrFail<T> {
+    /// Like [`fail`], with the text `what: error`.
+    fn or_fail(self, what: impl fmt::Display) -> Step<T>;
+}
+
+impl<T> OrFail<T> for io::Result<T> {
+    fn or_fail(self, what: impl fmt::Display) -> Step<T> {
+        self.or_else(|error| fail!("{what}: {}", io_error_text(&error)))
+    }
+}

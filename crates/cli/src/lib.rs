@@ -30,10 +30,10 @@ mod tls;
 mod uri;
 
 use crate::console::out;
-use crate::exit::{Exit, Step, fail};
+use crate::exit::OrFail;
+use crate::exit::{Exit, Step};
 use crate::options::Options;
 use crate::session::{Complaints, Session};
-use shoal_client::io_error_text;
 use std::ffi::OsString;
 
 const REDIS_VERSION: &str = "7.2.4";
@@ -91,8 +91,7 @@ fn run(arguments: &[Vec<u8>]) -> Step<i32> {
     run_command(options, command)
 }
 
-fn run_command(options: Options, command: Vec<Vec<u8>>) -> Step<i32> {
-    let mut words = command;
+fn run_command(options: Options, mut words: Vec<Vec<u8>>) -> Step<i32> {
     if options.quoted_input {
         let unquoted: Option<Vec<_>> = words.iter().map(|word| options::unquote(word)).collect();
         let Some(unquoted) = unquoted else {
@@ -110,23 +109,20 @@ fn run_command(options: Options, command: Vec<Vec<u8>>) -> Step<i32> {
 }
 
 /// Runs the script file of `--eval`. A comma separates its keys from its other arguments.
-fn evaluate(options: Options, arguments: Vec<Vec<u8>>) -> Step<i32> {
+fn evaluate(options: Options, mut arguments: Vec<Vec<u8>>) -> Step<i32> {
     let Some(path) = options.eval.clone() else { return Ok(1) };
     let repeat = options.repeat;
     let mut session = Session::new(options);
     if session.connect(Complaints::Print).is_err() {
         return Ok(1);
     }
-    let script = match std::fs::read(&path) {
-        Ok(script) => script,
-        Err(error) => fail!("Can't open file '{}': {}", path.display(), io_error_text(&error)),
-    };
+    let script = std::fs::read(&path).or_fail(format_args!("Can't open file '{}'", path.display()))?;
     let comma = arguments.iter().position(|argument| argument == b",");
     let keys = comma.unwrap_or(arguments.len());
-    let mut words = vec![b"EVAL".to_vec(), script, keys.to_string().into_bytes()];
-    words.extend(
-        arguments.into_iter().enumerate().filter(|(index, _)| Some(*index) != comma).map(|(_, word)| word),
-    );
+    if let Some(comma) = comma {
+        arguments.remove(comma);
+    }
+    let mut words = [vec![b"EVAL".to_vec(), script, keys.to_string().into_bytes()], arguments].concat();
     options::insert_standard_input(&session.options.standard_input, &mut words)?;
     Ok(i32::from(session.issue(&words, repeat)?.is_err()))
 }

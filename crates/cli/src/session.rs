@@ -48,6 +48,7 @@ pub(crate) enum Complaints {
     Keep,
 }
 
+#[derive(Default)]
 pub(crate) struct Session {
     pub options: Options,
     pub connection: Option<Client>,
@@ -94,27 +95,7 @@ enum Read {
 impl Session {
     /// Creates a session without a connection.
     pub(crate) fn new(options: Options) -> Self {
-        Self {
-            options,
-            connection: None,
-            database: 0,
-            has_reached_server: false,
-            hints: Hints::default(),
-            interactive: false,
-            is_piped: false,
-            failures: 0,
-            interrupted: Arc::default(),
-            interrupt_ends: Arc::new(AtomicBool::new(true)),
-            transaction: None,
-            is_watching: false,
-            reads_from_replicas: false,
-            is_database_refused: false,
-            redirected: false,
-            send_asking: false,
-            shutting_down: false,
-            left: 0,
-            replies: Replies::All,
-        }
+        Self { options, interrupt_ends: Arc::new(AtomicBool::new(true)), ..Self::default() }
     }
 
     pub(crate) fn is_in_transaction(&self) -> bool {
@@ -220,18 +201,18 @@ impl Session {
     }
 
     fn authenticate(&mut self) -> Result<(), Failed> {
-        let Some(password) = self.options.server.password.clone() else { return Ok(()) };
-        let reply = match self.options.server.user.clone() {
-            Some(user) => self.ask(&[b"AUTH", &user, &password])?,
-            None => self.ask(&[b"AUTH", &password])?,
-        };
-        match reply.as_error() {
-            Some(error) => {
-                err!("AUTH failed: {error}");
-                Err(Failed)
-            }
-            None => Ok(()),
+        let server = self.options.server.clone();
+        let Some(words) = server.login().request() else { return Ok(()) };
+        self.require("AUTH", &words)
+    }
+
+    /// Sends a command that must succeed. `name` is the command in the text of an error.
+    fn require(&mut self, name: &str, words: &[&[u8]]) -> Result<(), Failed> {
+        if let Some(error) = self.ask(words)?.as_error() {
+            err!("{name} failed: {error}");
+            return Err(Failed);
         }
+        Ok(())
     }
 
     fn select_database(&mut self) -> Result<(), Failed> {
@@ -323,10 +304,7 @@ impl Session {
     fn prepare_redirected(&mut self, moves_transaction: bool) -> Result<(), Failed> {
         let commands = [("ASKING", std::mem::take(&mut self.send_asking)), ("MULTI", moves_transaction)];
         for (name, _) in commands.into_iter().filter(|(_, is_needed)| *is_needed) {
-            if let Some(error) = self.ask(&[name.as_bytes()])?.as_error() {
-                err!("{name} failed: {error}");
-                return Err(Failed);
-            }
+            self.require(name, &[name.as_bytes()])?;
         }
         if moves_transaction {
             self.transaction = Some(Transaction::default());
@@ -395,7 +373,7 @@ impl Session {
                 }
                 _ => {}
             }
-            match self.read_reply(verbatim)? {
+            match self.read(verbatim, false)? {
                 Ok(Read::Printed(reply)) => self.record_effect(words, &reply),
                 Ok(_) => return Ok(Ok(())),
                 Err(Failed) => return Ok(Err(Failed)),
@@ -435,10 +413,6 @@ impl Session {
     pub(crate) fn print_until_lost(&mut self) -> Step {
         while self.read(false, true)?.is_ok() {}
         Ok(())
-    }
-
-    fn read_reply(&mut self, verbatim: bool) -> Step<Result<Read, Failed>> {
-        self.read(verbatim, false)
     }
 
     /// Reads one reply and prints it, and before it any pushes.
@@ -596,9 +570,7 @@ mod tests {
 
     #[test]
     fn some_replies_are_texts() {
-        let raw = |line: &str| {
-            is_shown_raw(&line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>())
-        };
+        let raw = |line: &str| is_shown_raw(&crate::text::words(line));
         assert!(raw("INFO") && raw("info server") && raw("Cluster Nodes") && raw("client list type normal"));
         assert!(!raw("get info") && !raw("cluster info x") && !raw("latency graph") && !raw("client id"));
     }

@@ -1,8 +1,9 @@
 //! Parses numbers like C. Text that is not a number gives 0, and text after a number is ignored.
 
 use crate::console::err;
-use crate::exit::{Exit, Step, fail};
-use shoal_client::io_error_text;
+use crate::exit::OrFail;
+use crate::exit::{Step, fail};
+use shoal_protocol::Command;
 use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
@@ -60,13 +61,19 @@ pub(crate) fn lossy(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
 /// Reads all of standard input, for `-x` and `-X`.
 pub(crate) fn read_standard_input() -> Step<Vec<u8>> {
     let mut bytes = Vec::new();
-    match std::io::stdin().lock().read_to_end(&mut bytes) {
-        Ok(_) => Ok(bytes),
-        Err(error) => {
-            err!("Reading from standard input: {}", io_error_text(&error));
-            Err(Exit(1))
-        }
-    }
+    std::io::stdin().lock().read_to_end(&mut bytes).or_fail("Reading from standard input")?;
+    Ok(bytes)
+}
+
+/// The command or subcommand that these words call.
+pub(crate) fn command_of(words: &[Vec<u8>]) -> Option<&'static Command> {
+    let command = Command::lookup(words.first()?)?;
+    Some(words.get(1).and_then(|name| command.subcommand(name)).unwrap_or(command))
+}
+
+#[cfg(test)]
+pub(crate) fn words(line: &str) -> Vec<Vec<u8>> {
+    line.split(' ').map(Vec::from).collect()
 }
 
 #[cfg(test)]

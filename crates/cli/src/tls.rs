@@ -82,15 +82,11 @@ impl TlsOptions {
             sends_name: self.name.is_some(),
             ..Settings::default()
         };
-        match Tls::load(&settings) {
-            Ok(tls) => {
-                for warning in &tls.warnings {
-                    crate::console::err!("WARNING: {warning}");
-                }
-                shoal_client::use_tls(Arc::new(tls), self.name.clone());
-                Ok(())
-            }
-            Err(error) => fail!("Invalid SSL configuration: {error}"),
+        let tls = Tls::load(&settings).or_else(|error| fail!("Invalid SSL configuration: {error}"))?;
+        for warning in &tls.warnings {
+            crate::console::err!("WARNING: {warning}");
         }
+        shoal_client::use_tls(Arc::new(tls), self.name.clone());
+        Ok(())
     }
 }

@@ -37,12 +37,10 @@ impl fmt::Display for UriError {
 
 pub(crate) fn parse(uri: &[u8]) -> Result<ServerUri, UriError> {
     let mut server = ServerUri::default();
-    let mut rest = if let Some(rest) = strip_scheme(uri, b"rediss://").or(strip_scheme(uri, b"valkeys://")) {
-        server.tls = true;
-        rest
-    } else {
-        strip_scheme(uri, b"redis://").or(strip_scheme(uri, b"valkey://")).ok_or(UriError::Scheme)?
-    };
+    let encrypted = strip_scheme(uri, b"rediss://").or(strip_scheme(uri, b"valkeys://"));
+    let plain = strip_scheme(uri, b"redis://").or(strip_scheme(uri, b"valkey://"));
+    let mut rest = encrypted.or(plain).ok_or(UriError::Scheme)?;
+    server.tls = encrypted.is_some();
     if let Some(end) = find(rest, b'@') {
         let mut userinfo = &rest[..end];
         if let Some(colon) = find(userinfo, b':') {
@@ -128,20 +126,11 @@ mod tests {
         ];
         for (uri, expected) in cases {
             let server = parse(uri.as_bytes()).unwrap();
-            let text = |bytes: &Option<Vec<u8>>| {
-                bytes.as_ref().map(|bytes| String::from_utf8(bytes.clone()).unwrap())
-            };
-            assert_eq!(
-                (
-                    text(&server.user).as_deref(),
-                    text(&server.password).as_deref(),
-                    server.host.as_deref(),
-                    server.port,
-                    server.database
-                ),
-                *expected,
-                "{uri}"
-            );
+            let texts = [server.user, server.password].map(|bytes| bytes.map(String::from_utf8));
+            let [user, password] =
+                texts.each_ref().map(|text| text.as_ref().map(|text| text.as_deref().unwrap()));
+            let parts = (user, password, server.host.as_deref(), server.port, server.database);
+            assert_eq!(parts, *expected, "{uri}");
         }
         assert!(parse(b"rediss://h").unwrap().tls);
     }

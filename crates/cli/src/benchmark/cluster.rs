@@ -6,8 +6,9 @@ use crate::cluster::node::{Node, parse_nodes};
 use crate::console::{err, out};
 use crate::exit::{Step, fail};
 use shoal_client::Address;
+use shoal_client::ClientError;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use std::sync::{OnceLock, RwLock};
+use std::sync::{LazyLock, RwLock};
 
 /// A primary that owns slots, or one of its replicas.
 pub(super) struct Member {
@@ -45,16 +46,16 @@ pub(super) fn discover(options: &Options) -> Step<Vec<Member>> {
         let host = if node.host.is_empty() { options.server.host.clone() } else { node.host.clone() };
         let address = Address::Tcp { host, port: node.port };
         let owner = node.primary_id.as_ref().unwrap_or(&node.id);
-        let slots = nodes.iter().find(|other| other.id == *owner).map(|owner| owner.slots.clone());
-        let slots = slots.filter(|slots| !slots.is_empty());
-        let Some(slots) = slots else {
+        let Some(primary) =
+            nodes.iter().find(|other| other.id == *owner).filter(|owner| !owner.slots.is_empty())
+        else {
             err!("WARNING: {} node {address} has no slots, skipping...", role(&node.id, owner));
             continue;
         };
         members.push(Member {
             address,
             configuration: None,
-            slots: RwLock::new(slots),
+            slots: RwLock::new(primary.slots.clone()),
             id: node.id.clone(),
             owner: owner.clone(),
         });
@@ -104,15 +105,13 @@ fn known_nodes(address: &Address, options: &Options) -> Step<Vec<Node>> {
     let Some(mut connection) = open(address, options)? else {
         fail!("Failed to fetch cluster configuration from {address}");
     };
-    match connection.call(&["CLUSTER", "NODES"]) {
-        Ok(reply) if !reply.is_error() => {
+    match connection.run(&["CLUSTER", "NODES"]) {
+        Ok(reply) => {
             if let Some(nodes) = parse_nodes(&reply.as_text().unwrap_or_default()) {
                 return Ok(nodes);
             }
         }
-        Ok(reply) => {
-            err!("Cluster node {address} replied with error:\n{}", reply.as_error().unwrap_or_default());
-        }
+        Err(ClientError::Refused(error)) => err!("Cluster node {address} replied with error:\n{error}"),
         Err(error) => err!("Error: {error}"),
     }
     fail!("Failed to fetch cluster configuration from {address}");
@@ -120,8 +119,7 @@ fn known_nodes(address: &Address, options: &Options) -> Step<Vec<Node>> {
 
 /// Three bytes for each slot that hash to it.
 fn tags() -> &'static [[u8; 3]] {
-    static TAGS: OnceLock<Vec<[u8; 3]>> = OnceLock::new();
-    TAGS.get_or_init(|| {
+    static TAGS: LazyLock<Vec<[u8; 3]>> = LazyLock::new(|| {
         const LETTERS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_";
         let mut tags = vec![[0; 3]; usize::from(SLOT_COUNT)];
         let mut missing = tags.len();
@@ -141,7 +139,8 @@ fn tags() -> &'static [[u8; 3]] {
             }
         }
         tags
-    })
+    });
+    &TAGS
 }
 
 #[cfg(test)]

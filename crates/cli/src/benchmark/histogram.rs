@@ -85,15 +85,10 @@ impl Histogram {
             cumulative_count += step.count_at_value();
             let reached = 100.0 * cumulative_count as f64 / self.total() as f64;
             let value_us = self.0.highest_equivalent(step.value_iterated_to());
-            let mut first = true;
-            while percentile <= reached {
-                if first {
-                    lines.push(Line { percentile, value_us, cumulative_count });
-                    first = false;
-                }
-                if cumulative_count == self.total() {
-                    break;
-                }
+            if percentile <= reached {
+                lines.push(Line { percentile, value_us, cumulative_count });
+            }
+            while percentile <= reached && cumulative_count != self.total() {
                 let halvings = (100.0 / (100.0 - percentile)).log2().floor() as i32 + 1;
                 percentile += 100.0 / 2f64.powi(halvings);
             }

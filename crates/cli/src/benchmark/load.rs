@@ -12,11 +12,11 @@ use super::follower::Follower;
 use super::histogram::Histogram;
 use super::pace::{Pace, Pause};
 use super::request::{RANDOM_PLACEHOLDERS, Template};
-use super::scanner::{Reply, Scanner};
+use super::scanner::Scanner;
 use crate::text::lossy;
 use mio::event::{Event, Source};
 use mio::net::{TcpStream, UnixStream};
-use mio::{Events, Interest, Poll, Registry, Token};
+use mio::{Events, Interest, Poll, Token};
 use shoal_client::{Address, io_error_text};
 use shoal_tls::TlsStream;
 use std::io::{self, Read, Write};
@@ -304,11 +304,7 @@ impl<'a> Worker<'a> {
             let (mut replies, mut error) = (0u32, None);
             let result = client.scanner.feed(&self.chunk[..count], |reply| {
                 replies += 1;
-                if let Reply::Error(text) = reply
-                    && error.is_none()
-                {
-                    error = Some(lossy(text).into_owned());
-                }
+                error = error.take().or_else(|| reply.map(|text| lossy(text).into_owned()));
             });
             if result.is_err() {
                 return Err(LoadError::new("Error: the server does not speak RESP"));
@@ -448,8 +444,12 @@ impl Client {
 }
 
 impl Stream {
-    fn source(&mut self) -> SourceOf<'_> {
-        SourceOf(self)
+    fn source(&mut self) -> &mut dyn Source {
+        match self {
+            Self::Tls(stream) => stream.socket_mut(),
+            Self::Tcp(stream) => stream,
+            Self::Unix(stream) => stream,
+        }
     }
 
     /// Whether input may be left that no event will report.
@@ -470,27 +470,6 @@ impl Stream {
             Self::Tls(stream) => stream.write(buffer),
             Self::Tcp(stream) => stream.write(buffer),
             Self::Unix(stream) => stream.write(buffer),
-        }
-    }
-}
-
-/// Registers any kind of stream with the poll.
-struct SourceOf<'a>(&'a mut Stream);
-
-impl SourceOf<'_> {
-    fn register(&mut self, registry: &Registry, token: Token, interest: Interest) -> io::Result<()> {
-        match self.0 {
-            Stream::Tcp(stream) => stream.register(registry, token, interest),
-            Stream::Tls(stream) => stream.socket_mut().register(registry, token, interest),
-            Stream::Unix(stream) => stream.register(registry, token, interest),
-        }
-    }
-
-    fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
-        match self.0 {
-            Stream::Tcp(stream) => stream.deregister(registry),
-            Stream::Tls(stream) => stream.socket_mut().deregister(registry),
-            Stream::Unix(stream) => stream.deregister(registry),
         }
     }
 }

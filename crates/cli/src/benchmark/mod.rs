@@ -17,6 +17,7 @@ mod sequence;
 mod server;
 
 use crate::console::{self, err, out};
+use crate::exit::OrFail;
 use crate::exit::{Step, fail};
 use crate::text::{lossy, read_standard_input};
 use cluster::Member;
@@ -28,7 +29,7 @@ use pace::Pause;
 use report::Outcome;
 use request::{SUITE, Template, check_tests};
 use server::ServerConfiguration;
-use shoal_client::{Address, io_error_text};
+use shoal_client::Address;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Barrier, Mutex, OnceLock, mpsc};
 use std::time::{Duration, Instant};
@@ -43,10 +44,8 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step {
         check_tests(names)?;
     }
     if options.server.group.is_used() {
-        match options.server.group.primary(&options.server.login()) {
-            Ok((host, port)) => (options.server.host, options.server.port) = (host, port),
-            Err(reason) => fail!("{reason}"),
-        }
+        let found = options.server.group.primary(&options.server.login());
+        (options.server.host, options.server.port) = found.or_else(|reason| fail!("{reason}"))?;
     }
     let (mut members, mut configuration) = (Vec::new(), None);
     if options.cluster {
@@ -157,16 +156,10 @@ impl Benchmark {
     }
 
     fn targets(&self) -> Step<Vec<Target>> {
-        let mut targets = Vec::new();
-        for address in &self.addresses() {
-            match Target::resolve(address) {
-                Ok(target) => targets.push(target),
-                Err(error) => {
-                    fail!("Could not connect to Redis at {address}: {}", io_error_text(&error));
-                }
-            }
-        }
-        Ok(targets)
+        let resolve = |address| {
+            Target::resolve(address).or_fail(format_args!("Could not connect to Redis at {address}"))
+        };
+        self.addresses().iter().map(resolve).collect()
     }
 
     /// Measures a request, which consists of `count` commands.
@@ -206,11 +199,9 @@ impl Benchmark {
             refresh: &refresh,
             follower: options.server.group.is_used().then_some(&follower),
         };
-        let mut progress = Progress::new(title, options);
-        let (histogram, elapsed) = match drive(&shared, options, &mut progress) {
-            Ok(result) => result,
-            Err(error) => fail!("{}", error.text),
-        };
+        let mut progress = Progress { title, options, printed: 0, last: Snapshot::default() };
+        let (histogram, elapsed) =
+            drive(&shared, options, &mut progress).or_else(|error| fail!("{}", error.text))?;
         let requests = shared.finished.load(Ordering::Relaxed);
         let outcome = Outcome { title, requests, elapsed, histogram, data_length };
         outcome.print(options, &self.members, self.configuration.as_ref(), progress.printed);
@@ -275,11 +266,7 @@ struct Snapshot {
     latency_sum_us: u64,
 }
 
-impl<'a> Progress<'a> {
-    fn new(title: &'a str, options: &'a Options) -> Self {
-        Self { title, options, printed: 0, last: Snapshot::default() }
-    }
-
+impl Progress<'_> {
     fn print(&mut self, shared: &Shared<'_>, elapsed: Duration) {
         if matches!(self.options.output, Output::Csv | Output::Json) {
             return;

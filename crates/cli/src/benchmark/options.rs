@@ -412,7 +412,7 @@ mod tests {
     use super::*;
 
     fn parsed(line: &str) -> Step<(Options, Vec<Vec<u8>>)> {
-        parse(&line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>())
+        parse(&crate::text::words(line))
     }
 
     #[test]

@@ -37,17 +37,12 @@ impl Outcome<'_> {
     ) {
         let (rate, summary) = (self.requests_per_second(), self.histogram.summary());
         let title = self.title;
+        let figures =
+            [summary.average, summary.minimum, summary.p50, summary.p95, summary.p99, summary.maximum];
         match options.output {
             Output::Csv => {
-                out!(
-                    "\"{title}\",\"{rate:.2}\",\"{:.3}\",\"{:.3}\",\"{:.3}\",\"{:.3}\",\"{:.3}\",\"{:.3}\"\n",
-                    summary.average,
-                    summary.minimum,
-                    summary.p50,
-                    summary.p95,
-                    summary.p99,
-                    summary.maximum
-                );
+                let figures = figures.map(|figure| format!("\"{figure:.3}\""));
+                out!("\"{title}\",\"{rate:.2}\",{}\n", figures.join(","));
             }
             Output::Json => {
                 let result = json!({
@@ -82,15 +77,7 @@ impl Outcome<'_> {
                     "Summary:\n  throughput summary: {rate:.2} requests per second\n  latency summary (msec):\n"
                 );
                 out!("    {:>9} {:>9} {:>9} {:>9} {:>9} {:>9}\n", "avg", "min", "p50", "p95", "p99", "max");
-                out!(
-                    "    {:9.3} {:9.3} {:9.3} {:9.3} {:9.3} {:9.3}\n",
-                    summary.average,
-                    summary.minimum,
-                    summary.p50,
-                    summary.p95,
-                    summary.p99,
-                    summary.maximum
-                );
+                out!("    {}\n", figures.map(|figure| format!("{figure:9.3}")).join(" "));
             }
         }
         crate::console::flush();

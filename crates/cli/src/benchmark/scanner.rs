@@ -2,13 +2,6 @@
 
 use shoal_protocol::scanner::{NotAReply, ReplyScanner};
 
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Reply<'a> {
-    /// Any reply except an error.
-    Good,
-    Error(&'a [u8]),
-}
-
 /// The parse state between two reads.
 #[derive(Debug, Default)]
 pub(super) struct Scanner {
@@ -20,11 +13,11 @@ pub(super) struct Scanner {
 }
 
 impl Scanner {
-    /// Parses received bytes. Calls `on_reply` for each reply that ends in them.
+    /// Parses received bytes. Calls `on_reply` for each reply that ends in them, with its text if it is an error.
     pub(super) fn feed(
         &mut self,
         bytes: &[u8],
-        mut on_reply: impl FnMut(Reply<'_>),
+        mut on_reply: impl FnMut(Option<&[u8]>),
     ) -> Result<(), NotAReply> {
         let mut joined = std::mem::take(&mut self.line);
         let mut rest = bytes;
@@ -41,8 +34,8 @@ impl Scanner {
             match kind {
                 // A push message does not answer a request.
                 b'>' => {}
-                b'-' => on_reply(Reply::Error(&rest[1..length - 2])),
-                _ => on_reply(Reply::Good),
+                b'-' => on_reply(Some(&rest[1..length - 2])),
+                _ => on_reply(None),
             }
             (self.kind, rest) = (None, &rest[length..]);
         }
@@ -62,14 +55,8 @@ mod tests {
         let mut scanner = Scanner::default();
         let mut replies = Vec::new();
         for chunk in chunks {
-            scanner
-                .feed(chunk, |reply| {
-                    replies.push(match reply {
-                        Reply::Good => None,
-                        Reply::Error(text) => Some(String::from_utf8_lossy(text).into_owned()),
-                    });
-                })
-                .unwrap();
+            let text = |error: &[u8]| String::from_utf8_lossy(error).into_owned();
+            scanner.feed(chunk, |error| replies.push(error.map(text))).unwrap();
         }
         replies
     }

@@ -3,6 +3,7 @@
 use super::options::Options;
 use crate::console::err;
 use crate::exit::{Exit, Step};
+use shoal_client::ClientError;
 use shoal_client::{Address, Client, Timeouts, io_error_text};
 use shoal_protocol::value::Value;
 
@@ -23,8 +24,7 @@ impl ServerConfiguration {
         let mut setting = |name: &str| -> Step<Option<String>> {
             let Ok(reply) = connection.call(&["CONFIG", "GET", name]) else { return Ok(None) };
             if let Some(error) = reply.as_error().filter(|error| error.starts_with("NOAUTH")) {
-                complain(address, &error);
-                return Err(Exit(1));
+                return Err(complain(address, &error));
             }
             Ok(reply.field(name).and_then(Value::as_text).map(|text| text.into_owned()))
         };
@@ -45,26 +45,20 @@ pub(super) fn open(address: &Address, options: &Options) -> Step<Option<Client>>
             return Ok(None);
         }
     };
-    if let Some(words) = options.server.login().request() {
-        match connection.call(&words) {
-            Ok(reply) => {
-                if let Some(error) = reply.as_error() {
-                    complain(address, &error);
-                    return Err(Exit(1));
-                }
-            }
-            Err(_) => {
-                err!("ERROR: failed to fetch reply from {address}");
-                return Ok(None);
-            }
+    match options.server.login().request().map(|words| connection.run(&words)) {
+        None | Some(Ok(_)) => Ok(Some(connection)),
+        Some(Err(ClientError::Refused(error))) => Err(complain(address, &error)),
+        Some(Err(_)) => {
+            err!("ERROR: failed to fetch reply from {address}");
+            Ok(None)
         }
     }
-    Ok(Some(connection))
 }
 
-fn complain(address: &Address, error: &str) {
+fn complain(address: &Address, error: &str) -> Exit {
     err!("Node {address} replied with error:\n{error}");
     if error.starts_with("NOAUTH") {
         err!("Hint: Give the password with -a; with ACLs also --user.");
     }
+    Exit(1)
 }

@@ -7,15 +7,15 @@
 //! ```
 
 use super::client::{CallError, Cluster};
-use super::log::{Level, log};
+use super::log::abort;
 use super::moving::MoveOptions;
 use super::node::ranges;
 use super::plan::slots::Transfer;
 use super::plan::step;
 use super::progress::Progress;
 use super::timeouts::Deadline;
-use crate::console::{self, out};
-use crate::exit::{Exit, Step};
+use crate::console::out;
+use crate::exit::Step;
 use crate::options::Options;
 use shoal_protocol::value::Value;
 use std::sync::Arc;
@@ -105,11 +105,8 @@ fn run(
     while stages.iter().any(|stage| !matches!(stage, Stage::Done)) {
         if interrupted.load(Ordering::Relaxed) {
             cancel(cluster, batches, &stages);
-            log(Level::Error, "*** Interrupted: the running migrations were cancelled.\n");
-            return Err(Exit(1));
+            abort!("*** Interrupted: the running migrations were cancelled.\n");
         }
-        let is_any_running =
-            |stages: &[Stage]| stages.iter().any(|stage| matches!(stage, Stage::Running { .. }));
         for (batch, stage) in batches.iter().zip(&mut stages) {
             if !matches!(stage, Stage::Waiting) {
                 continue;
@@ -133,7 +130,7 @@ fn run(
                 }
             }
         }
-        if is_any_running(&stages) {
+        if stages.iter().any(|stage| matches!(stage, Stage::Running { .. })) {
             std::thread::sleep(POLL_INTERVAL);
         }
         for index in 0..batches.len() {
@@ -187,9 +184,8 @@ fn start(cluster: &mut Cluster, batch: &Transfer) -> Step<Started> {
             && text(job, "target_node") == target
             && text(job, "operation") == "EXPORT"
     };
-    let name = jobs.iter().find(is_ours).map(|job| text(job, "name"));
-    match name {
-        Some(name) => Ok(Started::Yes(name)),
+    match jobs.iter().find(is_ours) {
+        Some(job) => Ok(Started::Yes(text(job, "name"))),
         None => complain(cluster, batch.source, "the migration is not shown by CLUSTER GETSLOTMIGRATIONS"),
     }
 }
@@ -222,11 +218,8 @@ fn look(
     let Stage::Running { name, sign_of_life, since, reached } = stage else { return Ok(Outcome::Goes) };
     let jobs = jobs_of(cluster, batch.source)?;
     let Some(job) = jobs.iter().find(|job| text(job, "name") == *name) else {
-        return complain(
-            cluster,
-            batch.source,
-            "the node has forgotten the migration; it may have been restarted",
-        );
+        let reason = "the node has forgotten the migration; it may have been restarted";
+        return complain(cluster, batch.source, reason);
     };
     let message = text(job, "message");
     match text(job, "state").as_str() {
@@ -320,43 +313,42 @@ fn cancel(cluster: &mut Cluster, batches: &[Transfer], stages: &[Stage]) {
 fn wait_for_agreement(cluster: &mut Cluster, batches: &[Transfer], options: &Options) -> Step {
     let deadline = Deadline::of_wait(options);
     for index in 0..cluster.members.len() {
-        loop {
+        let has_agreed = deadline.wait(|| {
             let known = cluster.members[index].known_nodes()?;
-            let agrees = |batch: &Transfer| {
-                let id = &cluster.members[batch.target].node.id;
-                let target = known.iter().find(|node| node.id == *id);
+            Ok(batches.iter().all(|batch| {
+                let target = known.iter().find(|node| node.id == cluster.node(batch.target).id);
                 target
                     .is_some_and(|node| batch.slots.iter().all(|slot| node.slots.binary_search(slot).is_ok()))
-            };
-            if batches.iter().all(agrees) {
-                break;
-            }
-            if !deadline.allows_another_look() {
-                let address = cluster.members[index].node.address();
-                let missing = format!("node {address} does not know the new owners of all slots.");
-                let advice =
-                    "The slots are moved. `--cluster check` shows whether that node reaches the others.";
-                return Err(deadline.complain(&missing, advice));
-            }
+            }))
+        })?;
+        if !has_agreed {
+            let missing =
+                format!("node {} does not know the new owners of all slots.", cluster.address(index));
+            let advice = "The slots are moved. `--cluster check` shows whether that node reaches the others.";
+            return Err(deadline.complain(&missing, advice));
         }
     }
     Ok(())
 }
 
-/// A line per slot, as for slots that were moved one by one.
-pub(super) fn print_moved(cluster: &Cluster, transfer: &Transfer) {
-    let address = |index: usize| cluster.members[index].node.address();
-    let (from, to) = (address(transfer.source), address(transfer.target));
-    for slot in &transfer.slots {
-        out!("Moving slot {slot} from {from} to {to}: \n");
-    }
-    console::flush();
+/// Moves all batches. If `verbose`, prints a line per slot, also for slots that move at once.
+pub(super) fn move_all(
+    cluster: &mut Cluster,
+    batches: &[Transfer],
+    verbose: bool,
+    options: &Options,
+) -> Step {
+    let moving = MoveOptions { verbose, ..MoveOptions::default() };
+    carry_out(cluster, batches, moving, options, &mut |cluster, batch, is_at_once| {
+        if is_at_once && verbose {
+            let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
+            batch.slots.iter().for_each(|slot| out!("Moving slot {slot} from {from} to {to}: \n"));
+        }
+    })
 }
 
 fn complain<T>(cluster: &Cluster, at: usize, reason: &str) -> Step<T> {
-    let address = cluster.members[at].node.address();
-    log(Level::Error, &format!("*** Slots cannot be moved. Node {address}: {reason}\n"));
-    Err(Exit(1))
+    abort!("*** Slots cannot be moved. Node {}: {reason}\n", cluster.address(at))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The command `--cluster backup`. It saves a snapshot of every primary and a file that describes the cluster.
 
 use super::check::{self, Findings};
-use super::log::{Level, log};
+use super::log::{abort, log};
 use super::node::{Node, ranges};
 use super::progress::Progress;
 use super::report;
@@ -12,7 +12,6 @@ use crate::options::Options;
 use crate::options::table::path;
 use serde_json::{Value as Json, json};
 use shoal_client::io_error_text;
-use std::path::Path;
 
 /// The file that describes the cluster.
 pub(super) const NODES_FILE: &str = "nodes.json";
@@ -22,17 +21,14 @@ pub(super) const SNAPSHOT: &str = "rdb";
 pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let directory = path(arguments.get(1).map_or(b".", |word| word));
     if let Err(error) = std::fs::create_dir_all(&directory) {
-        let text =
-            format!("[ERR] Cannot use directory '{}': {}\n", directory.display(), io_error_text(&error));
-        log(Level::Error, &text);
-        return Ok(1);
+        abort!("[ERR] Cannot use directory '{}': {}\n", directory.display(), io_error_text(&error));
     }
     let mut cluster = super::load(&arguments[..1], options)?;
     let findings = check::check(&mut cluster, false)?;
     let nodes = cluster.nodes();
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
         let address = member.node.address();
-        log(Level::Information, &format!(">>> Node {address} -> Saving RDB...\n"));
+        log!(Information, ">>> Node {address} -> Saving RDB...\n");
         console::flush();
         let mut progress = None;
         rdb::fetch(&mut member.connection, &directory.join(file_name(&member.node)), &mut |done, all| {
@@ -42,44 +38,29 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         })?;
     }
     let file = directory.join(NODES_FILE);
-    log(Level::Information, &format!("Saving cluster configuration to: {}\n", file.display()));
-    if !save(&file, &nodes, &findings) {
-        log(Level::Error, "[ERR] Failed to back cluster!\n");
-        return Ok(1);
+    log!(Information, "Saving cluster configuration to: {}\n", file.display());
+    let described = nodes.iter().map(|node| describe(node, &findings)).collect();
+    if let Err(error) = std::fs::write(&file, format!("{:#}\n", Json::Array(described))) {
+        log!(Error, "Could not save nodes to: {}: {}\n", file.display(), io_error_text(&error));
+        abort!("[ERR] Failed to back cluster!\n");
     }
     if !findings.is_clean() {
-        log(
-            Level::Warning,
-            "*** Cluster seems to have some problems, please be aware of it if you're going to restore this backup.\n",
+        log!(
+            Warning,
+            "*** Cluster seems to have some problems, please be aware of it if you're going to restore this backup.\n"
         );
     }
     report::record("directory", json!(directory));
     if let Some(node) = cluster.unreachable.iter().find(|node| !node.slots.is_empty()) {
-        log(
-            Level::Error,
-            &format!("[ERR] The backup lacks the keys of {}, which cannot be reached.\n", node.address()),
-        );
-        return Ok(1);
+        abort!("[ERR] The backup lacks the keys of {}, which cannot be reached.\n", node.address());
     }
-    log(Level::Success, &format!("[OK] Backup created into: {}\n", directory.display()));
+    log!(Success, "[OK] Backup created into: {}\n", directory.display());
     Ok(0)
 }
 
 /// The file name of a primary's snapshot. The colons of an IPv6 address are replaced.
 fn file_name(node: &Node) -> String {
     format!("redis-node-{}-{}-{}.{SNAPSHOT}", node.host.replace(':', "_"), node.port, node.id)
-}
-
-fn save(file: &Path, nodes: &[Node], findings: &Findings) -> bool {
-    let nodes: Vec<Json> = nodes.iter().map(|node| describe(node, findings)).collect();
-    match std::fs::write(file, format!("{:#}\n", Json::Array(nodes))) {
-        Ok(()) => true,
-        Err(error) => {
-            let text = format!("Could not save nodes to: {}: {}\n", file.display(), io_error_text(&error));
-            log(Level::Error, &text);
-            false
-        }
-    }
 }
 
 /// A node with the fields that redis-cli writes.

@@ -1,10 +1,11 @@
 //! The command `--cluster call`. It sends one command to all nodes.
 
 use super::client::Cluster;
-use super::log::{Level, log};
+use super::log::log;
 use crate::console::{self, out};
 use crate::exit::Step;
-use crate::format::{json, raw};
+use crate::format::format_reply;
+use crate::format::raw;
 use crate::options::Options;
 use shoal_protocol::value::Value;
 
@@ -13,7 +14,7 @@ use shoal_protocol::value::Value;
 pub(super) fn run(cluster: &mut Cluster, words: &[Vec<u8>], options: &Options) -> Step<i32> {
     let is_json = options.format.is_json();
     if !is_json {
-        log(Level::Information, ">>> Calling");
+        log!(Information, ">>> Calling");
         words.iter().for_each(|word| out!(" {}", crate::text::lossy(word)));
         out!("\n");
     }
@@ -43,10 +44,7 @@ pub(super) fn run(cluster: &mut Cluster, words: &[Vec<u8>], options: &Options) -
         }
     }
     if is_json {
-        let mut text = Vec::new();
-        json::write(&Value::Map(pairs), json::Strings::of(options.format), &mut text);
-        text.push(b'\n');
-        console::write_out_bytes(&text);
+        console::write_out_bytes(&format_reply(&Value::Map(pairs), options.format, &options.delimiters));
     }
     Ok(i32::from(has_failed && options.error_code))
 }

@@ -1,17 +1,18 @@
 //! Checks whether a cluster is complete and consistent. The findings are values, and text and JSON are made from them.
 
 use super::client::{Cluster, Member};
-use super::log::{Level, log};
+use super::costs::count_keys;
+use super::log::log;
 use super::node::{Node, OpenSlots, describe, ranges, signature};
 use super::{equipment, links};
+use crate::console;
 use crate::console::out;
 use crate::exit::Step;
+use crate::exit::fail;
+use crate::options::Options;
 use serde_json::{Value as Json, json};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::BTreeSet;
-
-/// COUNTKEYSINSLOT commands in flight.
-const PIPELINE_LENGTH: usize = 1024;
 
 /// The results of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -100,9 +101,7 @@ pub(super) fn diagnose(nodes: &[Node], views: &[Option<Vec<Node>>]) -> Findings 
         migrating: open(|node| &node.migrating),
         importing: open(|node| &node.importing),
         uncovered: (0..SLOT_COUNT).filter(|slot| !covered.contains(slot)).collect(),
-        multiple_owners: None,
-        replica_faults: Vec::new(),
-        gaps: Vec::new(),
+        ..Findings::default()
     }
 }
 
@@ -131,6 +130,16 @@ pub(super) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Step
     check_configuration(cluster, search_multiple_owners)
 }
 
+/// Checks a cluster, without output for JSON. Ends the command if there is a problem. `doing` names the command.
+pub(super) fn require_clean(cluster: &mut Cluster, doing: &str, options: &Options) -> Step {
+    let check = if super::wants_json(options) { check_quietly } else { check };
+    if !check(cluster, false)?.is_clean() {
+        console::flush();
+        fail!("*** Please fix your cluster problems before {doing}");
+    }
+    Ok(())
+}
+
 /// Like [`check`], but does not print the list of nodes.
 pub(super) fn check_without_nodes(cluster: &mut Cluster) -> Step<Findings> {
     print_headline(cluster);
@@ -141,7 +150,7 @@ pub(super) fn check_without_nodes(cluster: &mut Cluster) -> Step<Findings> {
 pub(super) fn print_headline(cluster: &Cluster) {
     if let Some(first) = cluster.members.first() {
         let address = first.node.address();
-        log(Level::Information, &format!(">>> Performing Cluster Check (using node {address})\n"));
+        log!(Information, ">>> Performing Cluster Check (using node {address})\n");
     }
 }
 
@@ -154,13 +163,11 @@ fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> S
     print_coverage(&findings);
     findings.replica_faults = replica_faults(cluster);
     findings.gaps = equipment::gaps(&mut cluster.members);
-    findings
-        .replica_faults
-        .iter()
-        .chain(&findings.gaps)
-        .for_each(|fault| log(Level::Warning, &format!("[WARNING] {fault}\n")));
+    for fault in findings.replica_faults.iter().chain(&findings.gaps) {
+        log!(Warning, "[WARNING] {fault}\n");
+    }
     if search_multiple_owners {
-        log(Level::Information, ">>> Check for multiple slot owners...\n");
+        log!(Information, ">>> Check for multiple slot owners...\n");
         findings.multiple_owners = Some(find_multiple_owners(cluster)?);
         print_multiple_owners(&findings);
     }
@@ -182,47 +189,46 @@ pub(super) fn check_quietly(cluster: &mut Cluster, search_multiple_owners: bool)
 /// Prints whether all nodes agree.
 pub(super) fn print_agreement(findings: &Findings) {
     if findings.consistent {
-        log(Level::Success, "[OK] All nodes agree about slots configuration.\n");
+        log!(Success, "[OK] All nodes agree about slots configuration.\n");
     } else {
-        log(Level::Error, "[ERR] Nodes don't agree about configuration!\n");
+        log!(Error, "[ERR] Nodes don't agree about configuration!\n");
     }
 }
 
 pub(super) fn print_open_slots(findings: &Findings) {
-    log(Level::Information, ">>> Check for open slots...\n");
+    log!(Information, ">>> Check for open slots...\n");
     let list = |slots: &[u16]| slots.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
     let mut open = BTreeSet::new();
     for (state, nodes) in [("migrating", &findings.migrating), ("importing", &findings.importing)] {
         for (address, slots) in nodes {
             open.extend(slots.iter().copied());
-            let message = format!("[WARNING] Node {address} has slots in {state} state {}.\n", list(slots));
-            log(Level::Error, &message);
+            log!(Error, "[WARNING] Node {address} has slots in {state} state {}.\n", list(slots));
         }
     }
     if !open.is_empty() {
         let open: Vec<_> = open.into_iter().collect();
-        log(Level::Error, &format!("[WARNING] The following slots are open: {}.\n", list(&open)));
+        log!(Error, "[WARNING] The following slots are open: {}.\n", list(&open));
     }
 }
 
 /// Prints whether every slot has an owner.
 pub(super) fn print_coverage(findings: &Findings) {
-    log(Level::Information, ">>> Check slots coverage...\n");
+    log!(Information, ">>> Check slots coverage...\n");
     if findings.uncovered.is_empty() {
-        log(Level::Success, &format!("[OK] All {SLOT_COUNT} slots covered.\n"));
+        log!(Success, "[OK] All {SLOT_COUNT} slots covered.\n");
     } else {
-        log(Level::Error, &format!("[ERR] Not all {SLOT_COUNT} slots are covered by nodes.\n\n"));
+        log!(Error, "[ERR] Not all {SLOT_COUNT} slots are covered by nodes.\n\n");
     }
 }
 
 fn print_multiple_owners(findings: &Findings) {
     let owners = findings.multiple_owners.as_deref().unwrap_or_default();
     for (slot, nodes) in owners {
-        log(Level::Error, &format!("[WARNING] Slot {slot} has {} owners:\n", nodes.len()));
-        nodes.iter().for_each(|node| log(Level::Error, &format!("    {node}\n")));
+        log!(Error, "[WARNING] Slot {slot} has {} owners:\n", nodes.len());
+        nodes.iter().for_each(|node| log!(Error, "    {node}\n"));
     }
     if owners.is_empty() {
-        log(Level::Success, "[OK] No multiple owners found.\n");
+        log!(Success, "[OK] No multiple owners found.\n");
     }
 }
 
@@ -234,19 +240,8 @@ pub(super) fn find_multiple_owners(cluster: &mut Cluster) -> Step<Vec<(u16, Vec<
         let owned: BTreeSet<u16> = member.node.slots.iter().copied().collect();
         owned.iter().for_each(|slot| owners[usize::from(*slot)].push(address.clone()));
         let others: Vec<u16> = (0..SLOT_COUNT).filter(|slot| !owned.contains(slot)).collect();
-        for slots in others.chunks(PIPELINE_LENGTH) {
-            for slot in slots {
-                member.connection.queue(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
-            }
-            for slot in slots {
-                match member.receive() {
-                    Ok(reply) if reply.as_integer().unwrap_or(0) > 0 => {
-                        owners[usize::from(*slot)].push(address.clone());
-                    }
-                    Ok(_) => {}
-                    Err(error) => crate::exit::fail!("Node {address}: {error}"),
-                }
-            }
+        for (slot, _) in others.iter().zip(count_keys(member, &others)?).filter(|(_, keys)| *keys > 0) {
+            owners[usize::from(*slot)].push(address.clone());
         }
     }
     let several = (0..SLOT_COUNT).zip(owners).filter(|(_, nodes)| nodes.len() > 1);

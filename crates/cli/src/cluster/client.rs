@@ -1,14 +1,14 @@
 //! The connections of the manager to the nodes of a cluster.
 
 use super::hints::{Login, give_hint_on};
-use super::log::{Level, hint, log};
+use super::log::{hint, log};
 use super::node::{Node, parse_nodes};
 use super::timeouts::{Deadline, milliseconds, reply_limit, shown};
-use crate::console::err;
+use crate::exit::OrFail;
 use crate::exit::{Exit, Step, fail};
 use crate::modes::statistics::info_number;
 use crate::options::{ManagerStyle, Options};
-use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
+use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_protocol::value::Value;
 use std::time::Duration;
 
@@ -71,13 +71,8 @@ impl Member {
         let address = Address::Tcp { host: node.host.clone(), port: node.port };
         let timeouts =
             Timeouts { connect: Some(milliseconds(options.cluster.connect_timeout_ms)), reply: None };
-        let connection = match Client::connect(&address, timeouts) {
-            Ok(connection) => connection,
-            Err(error) => {
-                err!("Could not connect to Redis at {address}: {}", io_error_text(&error));
-                return Err(Exit(1));
-            }
-        };
+        let connection = Client::connect(&address, timeouts)
+            .or_fail(format_args!("Could not connect to Redis at {address}"))?;
         let limits = (reply_limit(None, options), reply_limit(Some(b"MIGRATE"), options));
         let mut member = Self { node, connection, limits, is_late: false, login };
         member.limit_waiting(limits.0);
@@ -109,11 +104,7 @@ impl Member {
         if self.is_late {
             return Err(CallError::Late(limit));
         }
-        match self.connection.call(words) {
-            Ok(Value::Error(text)) => Err(CallError::Refused(crate::text::lossy(&text).into_owned())),
-            Ok(value) => Ok(value),
-            Err(error) => Err(self.failure(error, limit)),
-        }
+        self.connection.run(words).map_err(|error| self.failure(error, limit))
     }
 
     /// Returns the reply to the next queued command.
@@ -126,11 +117,11 @@ impl Member {
     }
 
     fn failure(&mut self, error: ClientError, limit: Duration) -> CallError {
-        if error.is_timeout() {
-            self.is_late = true;
-            CallError::Late(limit)
-        } else {
-            CallError::Connection(error)
+        self.is_late |= error.is_timeout();
+        match error {
+            ClientError::Refused(text) => CallError::Refused(text),
+            error if error.is_timeout() => CallError::Late(limit),
+            error => CallError::Connection(error),
         }
     }
 
@@ -155,7 +146,7 @@ impl Member {
 
     pub(super) fn complain(&self, error: &CallError) -> Exit {
         let text = error.to_string();
-        log(Level::Error, &format!("Node {} replied with error:\n{text}\n", self.node.address()));
+        log!(Error, "Node {} replied with error:\n{text}\n", self.node.address());
         give_hint_on(&text, self.login);
         Exit(1)
     }
@@ -168,10 +159,25 @@ impl Member {
 
     pub(super) fn known_nodes(&mut self) -> Step<Vec<Node>> {
         let text = self.text(&["CLUSTER", "NODES"])?;
-        parse_nodes(&text).ok_or_else(|| {
-            err!("Error: invalid CLUSTER NODES reply");
-            Exit(1)
-        })
+        let Some(nodes) = parse_nodes(&text) else { fail!("Error: invalid CLUSTER NODES reply") };
+        Ok(nodes)
+    }
+
+    /// Whether the slot has an owner in the view of this node.
+    pub(super) fn knows_owner_of(&mut self, slot: u16) -> Step<bool> {
+        Ok(self.known_nodes()?.iter().any(|node| node.slots.binary_search(&slot).is_ok()))
+    }
+
+    /// The number of keys in the current database.
+    pub(super) fn size(&mut self) -> Step<i64> {
+        Ok(self.call_or_complain(&["DBSIZE"])?.as_integer().unwrap_or(0))
+    }
+
+    /// Records that the node owns a slot.
+    pub(super) fn add_slot(&mut self, slot: u16) {
+        if let Err(place) = self.node.slots.binary_search(&slot) {
+            self.node.slots.insert(place, slot);
+        }
     }
 
     /// Makes sure that the node is in cluster mode.
@@ -183,7 +189,7 @@ impl Member {
             Ok(_) => "is not configured as a cluster node.".to_owned(),
             Err(error) => error.to_string(),
         };
-        log(Level::Error, &format!("[ERR] Node {} {complaint}\n", self.node.address()));
+        log!(Error, "[ERR] Node {} {complaint}\n", self.node.address());
         give_hint_on(&complaint, self.login);
         Err(Exit(1))
     }
@@ -209,12 +215,10 @@ impl Member {
             return Ok(());
         }
         let address = self.node.address();
-        log(
-            Level::Error,
-            &format!(
-                "[ERR] Node {address} is not empty. Either the node already knows other nodes (check with CLUSTER NODES) or \
+        log!(
+            Error,
+            "[ERR] Node {address} is not empty. Either the node already knows other nodes (check with CLUSTER NODES) or \
                  contains some key in database 0.\n"
-            ),
         );
         hint(&format!("FLUSHALL and CLUSTER RESET at {address} empty it. {remark}"));
         Err(Exit(1))
@@ -242,7 +246,7 @@ impl Member {
         }
         let mut member = Self::connect(node.clone(), &options).ok()?;
         if member.load().is_err() {
-            log(Level::Error, &format!("[ERR] Unable to load info for node {}\n", node.address()));
+            log!(Error, "[ERR] Unable to load info for node {}\n", node.address());
             return None;
         }
         member.limits = self.limits;
@@ -271,6 +275,24 @@ impl Member {
 }
 
 impl Cluster {
+    pub(super) fn node(&self, index: usize) -> &Node {
+        &self.members[index].node
+    }
+
+    pub(super) fn address(&self, index: usize) -> String {
+        self.node(index).address()
+    }
+
+    /// The indexes of the primaries.
+    pub(super) fn primaries(&self) -> Vec<usize> {
+        (0..self.members.len()).filter(|&index| !self.node(index).is_replica()).collect()
+    }
+
+    /// The indexes of all primaries but one.
+    pub(super) fn other_primaries(&self, but: usize) -> Vec<usize> {
+        self.primaries().into_iter().filter(|index| *index != but).collect()
+    }
+
     /// The members whose index is chosen.
     pub(super) fn members_at(
         &mut self,
@@ -279,8 +301,7 @@ impl Cluster {
         self.members
             .iter_mut()
             .enumerate()
-            .filter(move |(index, _)| is_chosen(*index))
-            .map(|(_, member)| member)
+            .filter_map(move |(index, member)| is_chosen(index).then_some(member))
     }
 
     /// Loads the cluster of the node at this address. Leaves out nodes that cannot be reached, and prints a message about each.
@@ -331,11 +352,11 @@ impl Cluster {
             match self.members.iter_mut().find(|member| member.node.id == primary_id) {
                 Some(primary) => primary.node.replica_count += 1,
                 None => {
-                    let address = self.members[index].node.address();
-                    let message = format!(
+                    let address = self.address(index);
+                    log!(
+                        Warning,
                         "*** WARNING: {address} claims to be slave of unknown node ID {primary_id}.\n"
                     );
-                    log(Level::Warning, &message);
                 }
             }
         }

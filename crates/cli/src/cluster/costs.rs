@@ -7,7 +7,6 @@ use super::client::{Cluster, Member};
 use super::node::ranges;
 use crate::exit::{Step, fail};
 use crate::modes::statistics::info_number;
-use shoal_protocol::value::Value;
 
 /// COUNTKEYSINSLOT commands in flight.
 const PIPELINE_LENGTH: usize = 1024;
@@ -62,25 +61,20 @@ pub(super) fn measure(cluster: &mut Cluster, at: usize, slots: &[u16], measure: 
     let keys = count_keys(member, slots)?;
     let info = member.text(&["INFO", "memory"])?;
     let bytes = u64::try_from(info_number(&info, "used_memory_dataset")).unwrap_or(0);
-    let all = member.call_or_complain(&["DBSIZE"])?.as_integer().and_then(|keys| u64::try_from(keys).ok());
-    let per_key = bytes / all.unwrap_or(0).max(1);
+    let per_key = bytes / member.size()?.max(1).unsigned_abs();
     Ok(keys.into_iter().map(|keys| keys * per_key).collect())
 }
 
-fn count_keys(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
+/// The number of keys that a member holds of each slot.
+pub(super) fn count_keys(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
     let mut counts = Vec::with_capacity(slots.len());
     for slots in slots.chunks(PIPELINE_LENGTH) {
         for slot in slots {
             member.connection.queue(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
         }
         for _ in slots {
-            match member.receive() {
-                Ok(reply) => {
-                    let keys = reply.as_integer().and_then(|keys| u64::try_from(keys).ok());
-                    counts.push(keys.unwrap_or(0));
-                }
-                Err(error) => fail!("Node {}: {error}", member.node.address()),
-            }
+            let reply = member.receive().or_else(|error| fail!("Node {}: {error}", member.node.address()))?;
+            counts.push(reply.as_integer().and_then(|keys| u64::try_from(keys).ok()).unwrap_or(0));
         }
     }
     Ok(counts)
@@ -94,22 +88,8 @@ fn from_statistics(member: &mut Member, slots: &[u16], measure: Measure) -> Opti
         let reply = member.call(&words).ok()?;
         for slot in reply.as_elements()? {
             let [_, figures] = slot.as_elements()? else { return None };
-            costs.push(u64::try_from(field(figures, measure.field())?).ok()?);
+            costs.push(u64::try_from(figures.field(measure.field())?.as_integer()?).ok()?);
         }
     }
     (costs.len() == slots.len()).then_some(costs)
-}
-
-/// A field of a map, which is a list of names and values in RESP2.
-fn field(figures: &Value, name: &str) -> Option<i64> {
-    match figures {
-        Value::Map(pairs) => {
-            pairs.iter().find(|(key, _)| key.as_text().as_deref() == Some(name))?.1.as_integer()
-        }
-        _ => {
-            let words = figures.as_elements()?;
-            let at = words.iter().step_by(2).position(|key| key.as_text().as_deref() == Some(name))?;
-            words.get(2 * at + 1)?.as_integer()
-        }
-    }
 }

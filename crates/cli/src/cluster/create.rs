@@ -5,13 +5,13 @@ use super::check;
 use super::client::{Cluster, Member};
 use super::joining::{meet_words, wait_for_join};
 use super::links;
-use super::log::{Level, log};
+use super::log::{abort, log};
 use super::node::{Node, format_slots, parse_address};
 use super::plan::create::{Affinity, CreatePlan, PRIMARIES_MIN, PlannedPrimary, plan_create};
 use super::plan::step::{Cost, PlannedStep, Risk};
 use super::{report, serving};
 use crate::console::out;
-use crate::exit::{Exit, Step, fail};
+use crate::exit::{Step, fail};
 use crate::options::{ManagerStyle, Options};
 use serde_json::json;
 
@@ -29,17 +29,17 @@ enum Standing {
 /// Creates a cluster of the nodes at these addresses.
 pub(super) fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
     if options.cluster.style == ManagerStyle::Trib {
-        log(Level::Information, ">>> Creating cluster\n");
+        log!(Information, ">>> Creating cluster\n");
     }
     let (mut members, standing) = gather(addresses, options)?;
     report::record("nodes", json!(members.iter().map(|member| &member.node.id).collect::<Vec<_>>()));
     let plan = plan(&members, standing, options)?;
     if standing == Standing::Whole {
-        log(Level::Success, "[OK] These nodes are a cluster already.\n");
+        log!(Success, "[OK] These nodes are a cluster already.\n");
         return Ok(0);
     }
     if standing == Standing::Begun {
-        log(Level::Warning, "*** These nodes have begun to become a cluster: going on where that stopped.\n");
+        log!(Warning, "*** These nodes have begun to become a cluster: going on where that stopped.\n");
     }
     print_plan(&members, &plan, options.cluster.style);
     if !super::confirm("Can I set the above configuration?", options) {
@@ -47,13 +47,13 @@ pub(super) fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
         return Ok(i32::from(super::wants_json(options)));
     }
     assign_slots(&mut members, &plan)?;
-    log(Level::Information, ">>> Nodes configuration updated\n");
-    log(Level::Information, ">>> Assign a different config epoch to each node\n");
+    log!(Information, ">>> Nodes configuration updated\n");
+    log!(Information, ">>> Assign a different config epoch to each node\n");
     for (index, member) in members.iter_mut().enumerate() {
         // A node that already has an epoch refuses the command. The nodes then resolve equal epochs among themselves.
         let _ = member.call(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
     }
-    log(Level::Information, ">>> Sending CLUSTER MEET messages to join the cluster\n");
+    log!(Information, ">>> Sending CLUSTER MEET messages to join the cluster\n");
     meet(&mut members)?;
     wait_for_join(&mut members, options)?;
     let followers = followers(&members, &plan);
@@ -87,14 +87,12 @@ pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
         let text = format!("give slots {first} to {last} to {}", node.address());
         let why = "they have no owner and no keys";
         let cost = Cost { slots: slots.len(), ..Cost::default() };
-        let step = PlannedStep::new("assign-slots", text, Risk::Low, why);
-        steps.push(PlannedStep { to: Some(node.id.clone()), slots, cost, ..step });
+        steps.push(PlannedStep::new("assign-slots", text, Risk::Low, why).to(node).with(slots, cost));
     }
     steps.retain(|step| !step.slots.is_empty());
     for member in members.iter().skip(1) {
         let text = format!("introduce {} to {}", member.node.address(), members[0].node.address());
-        let step = PlannedStep::new("meet", text, Risk::Low, "it is empty");
-        steps.push(PlannedStep { to: Some(member.node.id.clone()), ..step });
+        steps.push(PlannedStep::new("meet", text, Risk::Low, "it is empty").to(&member.node));
     }
     for (replica, primary) in followers(&members, &plan) {
         let (replica, primary) = (&members[replica].node, &members[primary].node);
@@ -104,8 +102,7 @@ pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
         } else {
             (Risk::Low, "there is nothing to copy")
         };
-        let step = PlannedStep::new("replicate", text, risk, why);
-        steps.push(PlannedStep { from: Some(primary.id.clone()), to: Some(replica.id.clone()), ..step });
+        steps.push(PlannedStep::new("replicate", text, risk, why).from(primary).to(replica));
     }
     Ok(steps)
 }
@@ -114,13 +111,8 @@ pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
 fn plan(members: &[Member], standing: Standing, options: &Options) -> Step<CreatePlan> {
     let replicas = usize::try_from(options.cluster.replicas).unwrap_or(0);
     let hosts: Vec<_> = members.iter().map(|member| member.node.host.as_str()).collect();
-    let mut plan = match plan_create(&hosts, replicas, &mut fastrand::Rng::new()) {
-        Ok(plan) => plan,
-        Err(needed) => {
-            log(Level::Error, &too_few_nodes(hosts.len(), replicas, needed));
-            return Err(Exit(1));
-        }
-    };
+    let mut plan = plan_create(&hosts, replicas, &mut fastrand::Rng::new())
+        .or_else(|needed| abort!("{}", too_few_nodes(hosts.len(), replicas, needed)))?;
     let nodes: Vec<&Node> = members.iter().map(|member| &member.node).collect();
     match standing {
         Standing::Fresh => {}
@@ -142,27 +134,25 @@ fn plan(members: &[Member], standing: Standing, options: &Options) -> Step<Creat
 /// Adapts a plan to the results of an earlier run. That run had the same plan, except for the placement of replicas.
 fn keep_what_is_done(plan: &mut CreatePlan, nodes: &[&Node]) -> Step {
     let refused = |node: &Node, what: &str| {
-        let text = format!(
+        abort!(
             "[ERR] Node {} {what}, which does not fit the rest of what was asked for. CLUSTER RESET at each node undoes what \
              was begun.\n",
             node.address()
-        );
-        log(Level::Error, &text);
-        Exit(1)
+        )
     };
     for (index, node) in nodes.iter().enumerate() {
         let planned = plan.primaries.iter().find(|primary| primary.node == index);
         let is_in_range =
             |slot: &u16| planned.is_some_and(|own| (own.first_slot..=own.last_slot).contains(slot));
         if !node.slots.iter().all(is_in_range) {
-            return Err(refused(node, "has other slots than it would get"));
+            return refused(node, "has other slots than it would get");
         }
         if let Some(id) = &node.primary_id {
             let primary = nodes.iter().position(|other| other.id == *id);
             let is_planned = |primary: &usize| plan.primaries.iter().any(|own| own.node == *primary);
             match primary.filter(is_planned) {
                 Some(primary) if planned.is_none() => plan.primary_of[index] = Some(primary),
-                _ => return Err(refused(node, "is a replica already")),
+                _ => return refused(node, "is a replica already"),
             }
         }
     }
@@ -250,7 +240,7 @@ fn standing(members: &mut [Member], known: &[Node]) -> Step<Option<Standing>> {
 }
 
 fn print_plan(members: &[Member], plan: &CreatePlan, style: ManagerStyle) {
-    log(Level::Information, &format!(">>> Performing hash slots allocation on {} nodes...\n", members.len()));
+    log!(Information, ">>> Performing hash slots allocation on {} nodes...\n", members.len());
     if style == ManagerStyle::Trib {
         out!("Using {} masters:\n", plan.primaries.len());
     }
@@ -269,16 +259,16 @@ fn print_plan(members: &[Member], plan: &CreatePlan, style: ManagerStyle) {
         out!("Adding replica {} to {}\n", members[*replica].node.address(), members[*primary].node.address());
     }
     if plan.affinity != Affinity::Unchanged {
-        log(Level::Information, ">>> Trying to optimize slaves allocation for anti-affinity\n");
+        log!(Information, ">>> Trying to optimize slaves allocation for anti-affinity\n");
     }
     match plan.affinity {
         Affinity::Unchanged => {}
-        Affinity::Perfect => log(Level::Success, "[OK] Perfect anti-affinity obtained!\n"),
+        Affinity::Perfect => log!(Success, "[OK] Perfect anti-affinity obtained!\n"),
         Affinity::WithPrimary => {
-            log(Level::Warning, "[WARNING] Some slaves are in the same host as their master\n");
+            log!(Warning, "[WARNING] Some slaves are in the same host as their master\n");
         }
         Affinity::WithSibling => {
-            log(Level::Warning, "[WARNING] Some slaves of the same master are in the same host\n");
+            log!(Warning, "[WARNING] Some slaves of the same master are in the same host\n");
         }
     }
     for (index, member) in members.iter().enumerate() {
@@ -349,7 +339,7 @@ mod tests {
             plan.primaries.iter().map(|primary| missing_slots(&own[primary.node], primary).len()).collect();
         assert_eq!(missing, [0, 10_922 - 6000, 5461]);
         for wrong in [nodes(["0-5461", "", ""], 'a'), nodes(["", "", ""], 'e')] {
-            assert_eq!(three(&wrong).1, Err(Exit(1)));
+            assert_eq!(three(&wrong).1, Err(crate::Exit(1)));
         }
         assert!(console::end_capture().contains("CLUSTER RESET"));
     }

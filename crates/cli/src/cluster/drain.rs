@@ -4,13 +4,12 @@
 use super::atomic_moves;
 use super::check;
 use super::client::Cluster;
-use super::log::{Level, log};
+use super::log::log;
 use super::membership;
-use super::moving::MoveOptions;
 use super::names::ADVICE;
 use super::node::ranges;
 use super::plan::slots::{Transfer, level};
-use crate::console::{self, out};
+use crate::console::out;
 use crate::exit::{Step, fail};
 use crate::options::Options;
 use crate::text::lossy;
@@ -22,16 +21,11 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let id = lossy(id).into_owned();
     let mut cluster = super::load(std::slice::from_ref(address), options)?;
     let is_json = super::wants_json(options);
-    let findings =
-        if is_json { check::check_quietly(&mut cluster, false)? } else { check::check(&mut cluster, false)? };
-    if !findings.is_clean() {
-        console::flush();
-        fail!("*** Please fix your cluster problems before draining a node");
-    }
+    check::require_clean(&mut cluster, "draining a node", options)?;
     let (source, transfers) = transfers(&cluster, &id)?;
     let slots = cluster.members[source].node.slots.clone();
     if options.cluster.simulate || !is_json {
-        show(&mut cluster, &transfers, source, is_json, options)?;
+        show(&mut cluster, &transfers, source, options)?;
     }
     if options.cluster.simulate {
         return Ok(0);
@@ -42,17 +36,14 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     if !slots.is_empty() && !super::confirm("Do you want to move these slots?", options) {
         return Ok(1);
     }
-    carry_out(&mut cluster, &transfers, is_json, options)?;
+    atomic_moves::move_all(&mut cluster, &transfers, !is_json, options)?;
     let is_deleted = options.cluster.delete && {
         // After the loss of its last slot, the node and its replicas may follow another primary. So the cluster is loaded
         // again.
-        let (id, asked) = (
-            cluster.members[source].node.id.clone(),
-            &cluster.members[transfers.first().map_or(other_than(source), |transfer| transfer.target)].node,
-        );
-        let (host, port) = (asked.host.clone(), asked.port);
-        let mut cluster = Cluster::load(&host, port, options)?;
-        let removed = cluster.members.iter().position(|member| member.node.id == id);
+        let id = &cluster.node(source).id;
+        let asked = cluster.node(transfers.first().map_or(other_than(source), |transfer| transfer.target));
+        let mut cluster = Cluster::load(&asked.host, asked.port, options)?;
+        let removed = cluster.members.iter().position(|member| member.node.id == *id);
         removed.map_or(Ok(0), |removed| membership::remove(&mut cluster, removed, is_json))? == 0
     };
     if is_json {
@@ -61,8 +52,8 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             json!({"ok": true, "simulated": false, "transfers": described(&cluster, &transfers), "deleted": is_deleted})
         );
     } else {
-        let address = cluster.members[source].node.address();
-        log(Level::Success, &format!("[OK] Node {address} has no slots any more.\n"));
+        let address = cluster.address(source);
+        log!(Success, "[OK] Node {address} has no slots any more.\n");
     }
     Ok(i32::from(options.cluster.delete && !is_deleted))
 }
@@ -73,10 +64,8 @@ pub(super) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfe
     let Some(source) = found.filter(|&index| !cluster.members[index].node.is_replica()) else {
         fail!("*** The specified node ({id}) is not known or not a master. {ADVICE}");
     };
-    let others: Vec<(usize, usize)> = (0..cluster.members.len())
-        .filter(|&index| index != source && !cluster.members[index].node.is_replica())
-        .map(|index| (index, cluster.members[index].node.slots.len()))
-        .collect();
+    let others = cluster.other_primaries(source).into_iter();
+    let others: Vec<_> = others.map(|index| (index, cluster.node(index).slots.len())).collect();
     if others.is_empty() {
         fail!("*** No other master can take the slots of this one.");
     }
@@ -84,19 +73,13 @@ pub(super) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfe
 }
 
 /// The steps, with the keys that they move.
-fn show(
-    cluster: &mut Cluster,
-    transfers: &[Transfer],
-    source: usize,
-    is_json: bool,
-    options: &Options,
-) -> Step {
+fn show(cluster: &mut Cluster, transfers: &[Transfer], source: usize, options: &Options) -> Step {
     let mut keys = Vec::new();
     for transfer in transfers {
         let counts = transfer.slots.iter().map(|&slot| cluster.count_keys(source, slot));
         keys.push(counts.sum::<Step<i64>>()?);
     }
-    if is_json {
+    if super::wants_json(options) {
         let mut shown = described(cluster, transfers);
         for (step, keys) in shown.iter_mut().zip(&keys) {
             step["keys"] = json!(keys);
@@ -107,10 +90,10 @@ fn show(
         );
         return Ok(());
     }
-    let from = cluster.members[source].node.address();
-    log(Level::Information, &format!(">>> Draining node {from}\n"));
+    let from = cluster.address(source);
+    log!(Information, ">>> Draining node {from}\n");
     for (transfer, keys) in transfers.iter().zip(&keys) {
-        let to = cluster.members[transfer.target].node.address();
+        let to = cluster.address(transfer.target);
         out!("Moving {} slots with {keys} keys from {from} to {to}\n", transfer.slots.len());
     }
     Ok(())
@@ -119,15 +102,6 @@ fn show(
 /// A member that is not this one.
 fn other_than(index: usize) -> usize {
     usize::from(index == 0)
-}
-
-fn carry_out(cluster: &mut Cluster, transfers: &[Transfer], is_quiet: bool, options: &Options) -> Step {
-    let moving = MoveOptions { verbose: !is_quiet, ..MoveOptions::default() };
-    atomic_moves::carry_out(cluster, transfers, moving, options, &mut |cluster, transfer, is_at_once| {
-        if is_at_once && !is_quiet {
-            atomic_moves::print_moved(cluster, transfer);
-        }
-    })
 }
 
 fn described(cluster: &Cluster, transfers: &[Transfer]) -> Vec<serde_json::Value> {

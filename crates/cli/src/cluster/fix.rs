@@ -6,7 +6,7 @@ use super::check::{self, Findings};
 use super::client::Cluster;
 use super::fix_ambiguous::{self, Verdict};
 use super::info::KeyCounts;
-use super::log::{Level, log};
+use super::log::{abort, log};
 use super::moving::MoveOptions;
 use super::node::{describe, format_slots};
 use super::serving;
@@ -72,13 +72,13 @@ fn require_reachable(cluster: &Cluster, what: &str, options: &Options) -> Step {
     if count == 0 || options.cluster.fix_with_unreachable_primaries {
         return Ok(());
     }
-    let text = format!(
+    log!(
+        Warning,
         "*** Fixing {what} with {count} unreachable masters is dangerous: redis-cli will assume that slots about masters that \
          are not reachable are not covered, and will try to reassign them to the reachable nodes. This can cause data loss \
          and is rarely what you want to do. If you really want to proceed use the --cluster-fix-with-unreachable-masters \
          option.\n"
     );
-    log(Level::Warning, &text);
     Err(Exit(1))
 }
 
@@ -93,7 +93,7 @@ struct Parties {
 
 /// Repairs a slot that is migrating or importing at some node. Returns false if that is impossible.
 fn fix_open_slot(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<bool> {
-    log(Level::Information, &format!(">>> Fixing open slot {slot}\n"));
+    log!(Information, ">>> Fixing open slot {slot}\n");
     let mut parties = find_parties(cluster, slot)?;
     let single = if let [owner] = parties.owners[..] { Some(owner) } else { None };
     find_states(cluster, slot, single, &mut parties)?;
@@ -104,13 +104,8 @@ fn fix_open_slot(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<bo
     if !shown.1.is_empty() {
         out!("Set as importing in: {}\n", shown.1);
     }
-    let owner = match single {
-        Some(owner) => owner,
-        None => match choose_owner(cluster, slot, &mut parties, options)? {
-            Some(owner) => owner,
-            None => return Ok(false),
-        },
-    };
+    let owner = if single.is_some() { single } else { choose_owner(cluster, slot, &mut parties, options)? };
+    let Some(owner) = owner else { return Ok(false) };
     if parties.owners.len() > 1 {
         depose_others(cluster, slot, owner, &mut parties)?;
     }
@@ -120,51 +115,47 @@ fn fix_open_slot(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<bo
     }
     match (&parties.migrating[..], &parties.importing[..]) {
         (&[source], &[target]) => {
-            let (from, to) = (address(cluster, source), address(cluster, target));
-            log(Level::Information, &format!(">>> Case 1: Moving slot {slot} from {from} to {to}\n"));
+            let (from, to) = (cluster.address(source), cluster.address(target));
+            log!(Information, ">>> Case 1: Moving slot {slot} from {from} to {to}\n");
             cluster.move_slot(slot, source, target, WARM, options)?;
-            Ok(true)
         }
-        ([], importing) if !importing.is_empty() => {
-            let importing = importing.to_vec();
-            bring_keys_home(cluster, slot, owner, &importing, options)?;
-            Ok(true)
-        }
-        (&[source], importing) if importing.len() > 1 => {
-            let importing = importing.to_vec();
-            finish_or_close(cluster, slot, source, &importing, owner, &shown, options)
+        ([], importing @ [_, ..]) => bring_keys_home(cluster, slot, owner, importing, options)?,
+        (&[source], importing @ [_, _, ..]) => {
+            for &index in importing {
+                if cluster.count_keys(index, slot)? > 0 {
+                    return Ok(cannot_fix(cluster, owner, &shown));
+                }
+            }
+            finish_or_close(cluster, slot, source, importing, options)?;
         }
         (&[source], []) if source == owner || cluster.count_keys(source, slot)? == 0 => {
-            let text = format!(">>> Case 4: Closing slot {slot} on {}\n", address(cluster, source));
-            log(Level::Information, &text);
+            log!(Information, ">>> Case 4: Closing slot {slot} on {}\n", cluster.address(source));
             cluster.set_stable(source, slot)?;
-            Ok(true)
         }
-        _ => Ok(cannot_fix(cluster, owner, &shown)),
+        _ => return Ok(cannot_fix(cluster, owner, &shown)),
     }
+    Ok(true)
 }
 
 fn cannot_fix(cluster: &Cluster, owner: usize, shown: &(String, String)) -> bool {
-    let text = format!(
+    log!(
+        Error,
         "[ERR] Sorry, redis-cli can't fix this slot yet (work in progress). Slot is set as migrating in {}, as importing in \
          {}, owner is {}\n",
         shown.0,
         shown.1,
-        address(cluster, owner)
+        cluster.address(owner)
     );
-    log(Level::Error, &text);
     false
 }
 
 fn find_parties(cluster: &mut Cluster, slot: u16) -> Step<Parties> {
     let mut parties = Parties::default();
-    for index in primaries(cluster) {
+    for index in cluster.primaries() {
         if cluster.members[index].node.slots.binary_search(&slot).is_ok() {
             parties.owners.push(index);
         } else if cluster.count_keys(index, slot)? > 0 {
-            let text =
-                format!("*** Found keys about slot {slot} in non-owner node {}!\n", address(cluster, index));
-            log(Level::Warning, &text);
+            log!(Warning, "*** Found keys about slot {slot} in non-owner node {}!\n", cluster.address(index));
             parties.owners.push(index);
         }
     }
@@ -173,15 +164,14 @@ fn find_parties(cluster: &mut Cluster, slot: u16) -> Step<Parties> {
 
 /// Finds the nodes that are migrating or importing the slot. A node that only has keys of the slot counts as importing.
 fn find_states(cluster: &mut Cluster, slot: u16, owner: Option<usize>, parties: &mut Parties) -> Step {
-    for index in primaries(cluster) {
+    for index in cluster.primaries() {
         let node = &cluster.members[index].node;
         if node.migrating.contains_key(&slot) {
             parties.migrating.push(index);
         } else if node.importing.contains_key(&slot) {
             parties.importing.push(index);
         } else if Some(index) != owner && cluster.count_keys(index, slot)? > 0 {
-            let text = format!("*** Found keys about slot {slot} in node {}!\n", address(cluster, index));
-            log(Level::Warning, &text);
+            log!(Warning, "*** Found keys about slot {slot} in node {}!\n", cluster.address(index));
             parties.importing.push(index);
         }
     }
@@ -201,18 +191,17 @@ fn choose_owner(
         Verdict::Refused => return Ok(None),
         Verdict::Told(owner) => Some(owner),
         Verdict::Clear => {
-            let text = ">>> No single clear owner for the slot, selecting an owner by # of keys...\n";
-            log(Level::Information, text);
-            let all = primaries(cluster);
+            log!(Information, ">>> No single clear owner for the slot, selecting an owner by # of keys...\n");
+            let all = cluster.primaries();
             with_most_keys(cluster, &all, slot)?
         }
     };
     let Some(owner) = owner else {
-        log(Level::Error, "[ERR] Can't select a slot owner. Impossible to fix.\n");
+        log!(Error, "[ERR] Can't select a slot owner. Impossible to fix.\n");
         return Ok(None);
     };
     let owner = able_owner(cluster, slot, owner, &parties.owners)?;
-    log(Level::Warning, &format!("*** Configuring {} as the slot owner\n", address(cluster, owner)));
+    log!(Warning, "*** Configuring {} as the slot owner\n", cluster.address(owner));
     cluster.set_stable(owner, slot)?;
     set_owner(cluster, owner, slot, false)?;
     parties.migrating.retain(|index| *index != owner);
@@ -241,15 +230,17 @@ fn bring_keys_home(
     importing: &[usize],
     options: &Options,
 ) -> Step {
-    let text =
-        format!(">>> Case 2: Moving all the {slot} slot keys to its owner {}\n", address(cluster, owner));
-    log(Level::Information, &text);
+    log!(
+        Information,
+        ">>> Case 2: Moving all the {slot} slot keys to its owner {}\n",
+        cluster.address(owner)
+    );
     for &index in importing.iter().filter(|index| **index != owner) {
         cluster.move_slot(slot, index, owner, COLD, options)?;
-        log(Level::Information, &format!(">>> Setting {slot} as STABLE in {}\n", address(cluster, index)));
+        log!(Information, ">>> Setting {slot} as STABLE in {}\n", cluster.address(index));
         cluster.set_stable(index, slot)?;
     }
-    for index in primaries(cluster).into_iter().filter(|index| *index != owner) {
+    for index in cluster.other_primaries(owner) {
         cluster.set_slot(index, slot, "NODE", owner)?;
     }
     Ok(())
@@ -262,43 +253,32 @@ fn finish_or_close(
     slot: u16,
     source: usize,
     importing: &[usize],
-    owner: usize,
-    shown: &(String, String),
     options: &Options,
-) -> Step<bool> {
+) -> Step {
     let target_id = cluster.members[source].node.migrating.get(&slot).cloned().unwrap_or_default();
-    for &index in importing {
-        if cluster.count_keys(index, slot)? > 0 {
-            return Ok(cannot_fix(cluster, owner, shown));
-        }
-    }
     let target = importing.iter().copied().find(|&index| cluster.members[index].node.id == target_id);
     let Some(target) = target else {
-        let text = format!(">>> Case 3: Closing slot {slot} on both migrating and importing nodes.\n");
-        log(Level::Information, &text);
+        log!(Information, ">>> Case 3: Closing slot {slot} on both migrating and importing nodes.\n");
         cluster.set_stable(source, slot)?;
-        importing.iter().try_for_each(|&index| cluster.set_stable(index, slot))?;
-        return Ok(true);
+        return importing.iter().try_for_each(|&index| cluster.set_stable(index, slot));
     };
-    let text = format!(
+    log!(
+        Information,
         ">>> Case 3: Moving slot {slot} from {} to {} and closing it on all the other importing nodes.\n",
-        address(cluster, source),
-        address(cluster, target)
+        cluster.address(source),
+        cluster.address(target)
     );
-    log(Level::Information, &text);
     cluster.move_slot(slot, source, target, WARM, options)?;
-    let others = importing.iter().filter(|index| **index != target);
-    others.into_iter().try_for_each(|&index| cluster.set_stable(index, slot))?;
-    Ok(true)
+    importing.iter().filter(|index| **index != target).try_for_each(|&index| cluster.set_stable(index, slot))
 }
 
 /// Gives uncovered slots to primaries, after asking. Returns how many.
 fn cover(cluster: &mut Cluster, uncovered: &[u16], options: &Options) -> Step<usize> {
-    log(Level::Information, ">>> Fixing slots coverage...\n");
+    log!(Information, ">>> Fixing slots coverage...\n");
     let mut holders: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
     for &slot in uncovered {
         let mut nodes = Vec::new();
-        for index in primaries(cluster) {
+        for index in cluster.primaries() {
             if cluster.count_keys(index, slot)? > 0 {
                 nodes.push(index);
             }
@@ -311,37 +291,27 @@ fn cover(cluster: &mut Cluster, uncovered: &[u16], options: &Options) -> Step<us
     let (none, single, several) =
         (with(|count| count == 0), with(|count| count == 1), with(|count| count > 1));
     let mut fixed = 0;
-    if ask(
-        cluster,
+    let no_keys = (
         "The following uncovered slots have no keys across the cluster:",
-        &none,
         "Fix these slots by covering with a random node?",
-        options,
-    ) {
-        let candidates = primaries(cluster);
-        for slot in none {
-            let Some(&owner) = fastrand::choice(&candidates) else { break };
-            log(Level::Information, &format!(">>> Covering slot {slot} with {}\n", address(cluster, owner)));
-            set_owner(cluster, owner, slot, false)?;
-            fixed += 1;
-        }
-    }
-    if ask(
-        cluster,
+    );
+    let one_node = (
         "The following uncovered slots have keys in just one node:",
-        &single,
         "Fix these slots by covering with those nodes?",
-        options,
-    ) {
-        for slot in single {
-            let owner = holders[&slot][0];
-            log(Level::Information, &format!(">>> Covering slot {slot} with {}\n", address(cluster, owner)));
+    );
+    for (slots, (headline, question)) in [(none, no_keys), (single, one_node)] {
+        if !ask(cluster, headline, &slots, question, options) {
+            continue;
+        }
+        let primaries = cluster.primaries();
+        for slot in slots {
+            let Some(&owner) = holders[&slot].first().or_else(|| fastrand::choice(&primaries)) else { break };
+            log!(Information, ">>> Covering slot {slot} with {}\n", cluster.address(owner));
             set_owner(cluster, owner, slot, false)?;
             fixed += 1;
         }
     }
-    fixed += gather_in_one_place(cluster, several, &holders, options)?;
-    Ok(fixed)
+    Ok(fixed + gather_in_one_place(cluster, several, &holders, options)?)
 }
 
 /// Covers uncovered slots of which several nodes have keys. Needs a chosen owner for the slot and the consent of the user.
@@ -386,8 +356,7 @@ fn gather_keys(
     holders: &[usize],
     options: &Options,
 ) -> Step {
-    let text = format!(">>> Covering slot {slot} moving keys to {}\n", address(cluster, target));
-    log(Level::Information, &text);
+    log!(Information, ">>> Covering slot {slot} moving keys to {}\n", cluster.address(target));
     for &source in holders.iter().filter(|index| **index != target) {
         // MIGRATE is not redirected while the slot is importing. So it finds the keys.
         cluster.set_slot(source, slot, "IMPORTING", target)?;
@@ -399,16 +368,14 @@ fn gather_keys(
 
 /// Leaves one owner for every slot. Returns false if a slot could not be repaired.
 fn fix_multiple_owners(cluster: &mut Cluster, options: &Options) -> Step<bool> {
-    log(Level::Information, ">>> Check for multiple slot owners...\n");
+    log!(Information, ">>> Check for multiple slot owners...\n");
     let several = check::find_multiple_owners(cluster)?;
     for (slot, owners) in &several {
-        log(Level::Error, &format!("[WARNING] Slot {slot} has {} owners:\n", owners.len()));
-        owners.iter().for_each(|node| log(Level::Error, &format!("    {node}\n")));
-        log(Level::Information, &format!(">>> Fixing multiple owners for slot {slot}...\n"));
-        let candidates: Vec<usize> = primaries(cluster)
-            .into_iter()
-            .filter(|&index| owners.contains(&address(cluster, index)))
-            .collect();
+        log!(Error, "[WARNING] Slot {slot} has {} owners:\n", owners.len());
+        owners.iter().for_each(|node| log!(Error, "    {node}\n"));
+        log!(Information, ">>> Fixing multiple owners for slot {slot}...\n");
+        let mut candidates = cluster.primaries();
+        candidates.retain(|&index| owners.contains(&cluster.address(index)));
         let owner = match fix_ambiguous::judge(cluster, *slot, options)? {
             Verdict::Refused => return Ok(false),
             Verdict::Told(owner) => Some(owner),
@@ -416,10 +383,9 @@ fn fix_multiple_owners(cluster: &mut Cluster, options: &Options) -> Step<bool> {
         };
         let Some(owner) = owner else { return Ok(false) };
         let owner = able_owner(cluster, *slot, owner, &candidates)?;
-        let text = format!(">>> Setting slot {slot} owner: {}\n", address(cluster, owner));
-        log(Level::Information, &text);
+        log!(Information, ">>> Setting slot {slot} owner: {}\n", cluster.address(owner));
         set_owner(cluster, owner, *slot, false)?;
-        for index in primaries(cluster).into_iter().filter(|index| *index != owner) {
+        for index in cluster.other_primaries(owner) {
             let keys = cluster.count_keys(index, *slot)?;
             delete_slot(cluster, index, *slot)?;
             cluster.set_slot(index, *slot, "node", owner)?;
@@ -428,7 +394,7 @@ fn fix_multiple_owners(cluster: &mut Cluster, options: &Options) -> Step<bool> {
             }
         }
     }
-    log(Level::Success, "[OK] No multiple owners found.\n");
+    log!(Success, "[OK] No multiple owners found.\n");
     Ok(true)
 }
 
@@ -448,13 +414,9 @@ fn set_owner(cluster: &mut Cluster, owner: usize, slot: u16, close: bool) -> Ste
     const ADDSLOTS_INDEX: usize = 1;
     let added = reply.as_elements().and_then(|replies| replies.get(ADDSLOTS_INDEX));
     if let Some(error) = added.and_then(|reply| reply.as_error()) {
-        let address = member.node.address();
-        log(Level::Error, &format!("Node {address} replied with error:\n{error}\n"));
-        return Err(Exit(1));
+        abort!("Node {} replied with error:\n{error}\n", member.node.address());
     }
-    if let Err(place) = member.node.slots.binary_search(&slot) {
-        member.node.slots.insert(place, slot);
-    }
+    member.add_slot(slot);
     Ok(())
 }
 
@@ -462,11 +424,9 @@ fn set_owner(cluster: &mut Cluster, owner: usize, slot: u16, close: bool) -> Ste
 fn delete_slot(cluster: &mut Cluster, at: usize, slot: u16) -> Step {
     let member = &mut cluster.members[at];
     if let Err(error) = member.call(&["CLUSTER", "DELSLOTS", &slot.to_string()])
-        && member.known_nodes()?.iter().any(|node| node.slots.binary_search(&slot).is_ok())
+        && member.knows_owner_of(slot)?
     {
-        let address = member.node.address();
-        log(Level::Error, &format!("Node {address} replied with error:\n{error}\n"));
-        return Err(Exit(1));
+        abort!("Node {} replied with error:\n{error}\n", member.node.address());
     }
     member.node.slots.retain(|other| *other != slot);
     Ok(())
@@ -483,16 +443,8 @@ fn with_most_keys(cluster: &mut Cluster, candidates: &[usize], slot: u16) -> Ste
     Ok(best.map(|(index, _)| index))
 }
 
-fn primaries(cluster: &Cluster) -> Vec<usize> {
-    (0..cluster.members.len()).filter(|&index| !cluster.members[index].node.is_replica()).collect()
-}
-
-fn address(cluster: &Cluster, index: usize) -> String {
-    cluster.members[index].node.address()
-}
-
 fn addresses(cluster: &Cluster, indexes: &[usize]) -> String {
-    indexes.iter().map(|&index| address(cluster, index)).collect::<Vec<_>>().join(",")
+    indexes.iter().map(|&index| cluster.address(index)).collect::<Vec<_>>().join(",")
 }
 
 /// Shows slots and asks whether to repair them. `--cluster-yes` answers this question only with JSON output.

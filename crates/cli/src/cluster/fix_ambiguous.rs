@@ -2,7 +2,7 @@
 //! `fix` only reports these slots, unless `--cluster-fix-owner` says how to choose.
 
 use super::client::Cluster;
-use super::log::{Level, log};
+use super::log::log;
 use super::names::ADVICE;
 use super::plan::fix::{SlotState, look_at};
 use crate::console::out;
@@ -37,7 +37,8 @@ pub(super) fn judge(cluster: &mut Cluster, slot: u16, options: &Options) -> Step
     let Some(state) = states.first().filter(|state| is_guess(state)) else { return Ok(Verdict::Clear) };
     show(slot, state);
     let Some(rule) = rule(cluster, options)? else {
-        let text = format!(
+        log!(
+            Error,
             "[ERR] Slot {slot} is left alone: several nodes have keys of it, and {} it.\n*** Say whose it is: \
              --cluster-fix-owner most-keys, highest-epoch, or the id of a node. The others' keys then move there.\n",
             match state.owners.len() {
@@ -45,7 +46,6 @@ pub(super) fn judge(cluster: &mut Cluster, slot: u16, options: &Options) -> Step
                 count => format!("{count} own"),
             }
         );
-        log(Level::Error, &text);
         return Ok(Verdict::Refused);
     };
     let epoch = |index: usize| cluster.members[index].node.epoch;
@@ -58,7 +58,7 @@ fn is_guess(state: &SlotState) -> bool {
 }
 
 fn show(slot: u16, state: &SlotState) {
-    log(Level::Warning, &format!("*** Who has what of slot {slot}:\n"));
+    log!(Warning, "*** Who has what of slot {slot}:\n");
     let nodes = state.evidence["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     for node in nodes {
         let word = |name: &str| node[name].as_str().unwrap_or_default().to_owned();
@@ -103,7 +103,6 @@ fn choice(rule: &Rule, holders: &[(usize, u64)], epoch: &dyn Fn(usize) -> u64) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn ambiguous_owners_are_detected() {
@@ -117,13 +116,7 @@ mod tests {
             (&[3, 4], &[(0, 1), (2, 2)], true),
         ] {
             let (owners, holders) = (owners.to_vec(), holders.to_vec());
-            let state = SlotState {
-                owners,
-                holders,
-                migrating: Vec::new(),
-                importing: Vec::new(),
-                evidence: json!(null),
-            };
+            let state = SlotState { owners, holders, ..SlotState::default() };
             assert_eq!(is_guess(&state), expected, "{:?} {:?}", state.owners, state.holders);
         }
     }

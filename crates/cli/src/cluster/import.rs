@@ -2,7 +2,7 @@
 
 use super::client::{Cluster, Member};
 use super::hints::{Login, give_hint_on};
-use super::log::{Level, log};
+use super::log::{abort, log};
 use super::moving::authentication;
 use super::node::{Node, parse_address};
 use super::plan::step::{self, PlannedStep};
@@ -24,7 +24,7 @@ const SCAN_COUNT: &str = "1000";
 pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let (host, port) = source_address(options)?;
     let address = arguments.first().map(|address| lossy(address).into_owned()).unwrap_or_default();
-    log(Level::Information, &format!(">>> Importing data from {host}:{port} to cluster {address}\n"));
+    log!(Information, ">>> Importing data from {host}:{port} to cluster {address}\n");
     let mut cluster = super::load(arguments, options)?;
     if !check::check(&mut cluster, false)?.is_clean() {
         return Ok(1);
@@ -32,15 +32,14 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut source = connect(&host, port, options)?;
     let info = source.text(&["INFO"])?;
     if info_number(&info, "cluster_enabled") != 0 {
-        log(Level::Error, "[ERR] The source node should not be a cluster node.\n");
-        return Ok(1);
+        abort!("[ERR] The source node should not be a cluster node.\n");
     }
-    let size = source.call_or_complain(&["DBSIZE"])?.as_integer().unwrap_or(0);
-    log(Level::Warning, &format!("*** Importing {size} keys from DB 0\n"));
+    let size = source.size()?;
+    log!(Warning, "*** Importing {size} keys from DB 0\n");
     let left_out = other_databases(&info);
     if !left_out.is_empty() {
         let list = left_out.join(" and database ");
-        log(Level::Warning, &format!("*** The keys in database {list} of the source are left out\n"));
+        log!(Warning, "*** The keys in database {list} of the source are left out\n");
     }
     let owners = owners(&cluster)?;
     prepare(&mut cluster, &mut source)?;
@@ -52,7 +51,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
                 out!("Migrating {} to {}: ", lossy(key), owner.address());
                 console::flush();
                 migrate(source, owner, key, options)?;
-                log(Level::Success, "OK\n");
+                log!(Success, "OK\n");
                 Ok(())
             })?;
             progress.advance(1);
@@ -93,7 +92,7 @@ pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
     if info_number(&info, "cluster_enabled") != 0 {
         fail!("[ERR] The source node should not be a cluster node.");
     }
-    let size = source.call_or_complain(&["DBSIZE"])?.as_integer().unwrap_or(0);
+    let size = source.size()?;
     let bytes_per_key = info_number(&info, "used_memory_dataset") / size.max(1);
     let bytes_per_key = u64::try_from(bytes_per_key).unwrap_or(0);
     let owners = owners(cluster)?;
@@ -107,14 +106,12 @@ pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
         }
         for (at, count) in asked.into_iter().enumerate() {
             for _ in 0..count {
-                match cluster.members[at].receive() {
-                    Ok(found) => {
-                        let (keys, present) = &mut seen[at];
-                        *keys += 1;
-                        *present += u64::from(found.as_integer() == Some(1));
-                    }
-                    Err(error) => fail!("Node {}: {error}", cluster.members[at].node.address()),
-                }
+                let found = cluster.members[at]
+                    .receive()
+                    .or_else(|error| fail!("Node {}: {error}", cluster.address(at)))?;
+                let (keys, present) = &mut seen[at];
+                *keys += 1;
+                *present += u64::from(found.as_integer() == Some(1));
             }
         }
         Ok(())
@@ -176,9 +173,8 @@ fn connect(host: &str, port: i64, options: &Options) -> Step<Member> {
 /// The primary of every slot.
 fn owners(cluster: &Cluster) -> Step<Vec<usize>> {
     let mut owners = vec![None; usize::from(SLOT_COUNT)];
-    for (index, member) in cluster.members.iter().enumerate().filter(|(_, member)| !member.node.is_replica())
-    {
-        member.node.slots.iter().for_each(|slot| owners[usize::from(*slot)] = Some(index));
+    for index in cluster.primaries() {
+        cluster.node(index).slots.iter().for_each(|slot| owners[usize::from(*slot)] = Some(index));
     }
     owners.into_iter().collect::<Option<Vec<_>>>().ok_or(Exit(1))
 }
@@ -196,7 +192,7 @@ fn migrate(source: &mut Member, owner: &Node, key: &[u8], options: &Options) -> 
     }
     source.call(&words).map(drop).map_err(|error| {
         let address = source.node.address();
-        log(Level::Error, &format!("Source {address} replied with error:\n{error}\n"));
+        log!(Error, "Source {address} replied with error:\n{error}\n");
         give_hint_on(&error.to_string(), Login::Cluster);
         Exit(1)
     })

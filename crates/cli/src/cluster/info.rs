@@ -2,7 +2,7 @@
 
 use super::check::node_json;
 use super::client::Cluster;
-use super::log::{Level, log};
+use super::log::log;
 use crate::console::out;
 use crate::exit::Step;
 use serde_json::{Value as Json, json};
@@ -17,13 +17,8 @@ pub(super) struct KeyCounts(Vec<(usize, i64)>);
 impl KeyCounts {
     /// Asks every primary.
     pub(super) fn collect(cluster: &mut Cluster) -> Step<Self> {
-        let mut counts = Vec::new();
-        for (index, member) in cluster.members.iter_mut().enumerate() {
-            if !member.node.is_replica() {
-                counts.push((index, member.call_or_complain(&["DBSIZE"])?.as_integer().unwrap_or(0)));
-            }
-        }
-        Ok(Self(counts))
+        let counts = cluster.primaries().into_iter().map(|index| Ok((index, cluster.members[index].size()?)));
+        counts.collect::<Step<_>>().map(Self)
     }
 
     fn total(&self) -> i64 {
@@ -46,21 +41,18 @@ impl KeyCounts {
                 node.replica_count
             );
         }
-        log(Level::Success, &format!("[OK] {} keys in {} masters.\n", self.total(), self.0.len()));
+        log!(Success, "[OK] {} keys in {} masters.\n", self.total(), self.0.len());
         out!("{:.2} keys per slot on average.\n", self.per_slot());
     }
 
     /// The same figures as JSON.
     pub(super) fn to_json(&self, cluster: &Cluster) -> Json {
-        let primaries: Vec<_> = self
-            .0
-            .iter()
-            .map(|(index, keys)| {
-                let mut primary = node_json(&cluster.members[*index].node);
-                primary["keys"] = json!(keys);
-                primary
-            })
-            .collect();
+        let describe = |(index, keys): &(usize, i64)| {
+            let mut primary = node_json(cluster.node(*index));
+            primary["keys"] = json!(keys);
+            primary
+        };
+        let primaries: Vec<_> = self.0.iter().map(describe).collect();
         json!({"primaries": primaries, "keys": self.total(), "keys_per_slot": self.per_slot()})
     }
 }

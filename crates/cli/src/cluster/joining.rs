@@ -2,14 +2,15 @@
 
 use super::check;
 use super::client::Member;
-use super::log::{Level, log};
+use super::log::log;
 use super::node::{Node, signature};
 use super::timeouts::Deadline;
-use crate::console::{self, err, out};
-use crate::exit::{Exit, Step};
+use crate::console::{self, out};
+use crate::exit::Step;
+use crate::exit::fail;
 use crate::options::{ManagerStyle, Options};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::ToSocketAddrs;
 use std::time::{Duration, Instant};
 
 /// Time between two dots.
@@ -28,19 +29,11 @@ const ADVICE: &str = "Let every node reach the bus port (port + 10000, or cluste
 pub(super) fn meet_words(node: &Node) -> Step<Vec<String>> {
     let Node { host, port, bus_port, .. } = node;
     // CLUSTER MEET needs an IP address, not a host name.
-    let address = match host.parse::<IpAddr>() {
-        Ok(address) => address,
-        Err(_) => {
-            match (host.as_str(), 0).to_socket_addrs().ok().and_then(|mut addresses| addresses.next()) {
-                Some(address) => address.ip(),
-                None => {
-                    err!("Invalid IP address or hostname specified: {host}");
-                    return Err(Exit(1));
-                }
-            }
-        }
+    let Some(address) = (host.as_str(), 0).to_socket_addrs().ok().and_then(|mut addresses| addresses.next())
+    else {
+        fail!("Invalid IP address or hostname specified: {host}");
     };
-    let mut words = vec!["CLUSTER".to_owned(), "MEET".to_owned(), address.to_string(), port.to_string()];
+    let mut words = vec!["CLUSTER".to_owned(), "MEET".to_owned(), address.ip().to_string(), port.to_string()];
     // Old servers do not accept the bus port as an argument. So it is sent only if it is unusual.
     if *bus_port != 0 && *bus_port != port + BUS_PORT_OFFSET {
         words.push(bus_port.to_string());
@@ -140,18 +133,18 @@ fn complain_of_links(addresses: &[String], views: &[Option<Vec<Node>>]) {
         return;
     }
     out!("\n");
-    log(Level::Error, &format!("Warning: {} node(s) may be unreachable\n", unreachable.len()));
+    log!(Error, "Warning: {} node(s) may be unreachable\n", unreachable.len());
     for ((host, port, bus_port), from) in unreachable {
         let what = if bus_port != 0 {
             format!("The port {bus_port} of node {host}")
         } else {
             format!("Node {host}:{port}")
         };
-        log(Level::Error, &format!(" - {what} may be unreachable from:\n"));
-        from.iter().for_each(|address| log(Level::Error, &format!("   {address}\n")));
-        log(
-            Level::Error,
-            "Every node must be able to reach the bus port of every other node;\nit is not the port of the clients.\n",
+        log!(Error, " - {what} may be unreachable from:\n");
+        from.iter().for_each(|address| log!(Error, "   {address}\n"));
+        log!(
+            Error,
+            "Every node must be able to reach the bus port of every other node;\nit is not the port of the clients.\n"
         );
     }
 }

@@ -1,8 +1,9 @@
 //! Checks that replicas receive the data of their primaries.
 
 use super::client::Member;
-use super::log::{Level, log};
+use super::log::log;
 use super::timeouts::{Deadline, milliseconds};
+use crate::exit::{Exit, Step};
 use crate::modes::statistics::{info_field, info_number};
 use crate::options::Options;
 use std::time::Duration;
@@ -67,10 +68,15 @@ pub(super) fn wait<'a>(replicas: impl Iterator<Item = &'a mut Member>, options: 
             }
             let address = replica.node.address();
             let fault = fault(replica).unwrap_or_else(|| format!("Node {address} has not become a replica."));
-            log(Level::Error, &format!("[ERR] {fault}\n"));
+            log!(Error, "[ERR] {fault}\n");
             are_linked = false;
             break;
         }
     }
     are_linked
+}
+
+/// Waits until a replica receives data, or ends the command.
+pub(super) fn require(replica: &mut Member, options: &Options) -> Step {
+    if wait(std::iter::once(replica), options) { Ok(()) } else { Err(Exit(1)) }
 }

@@ -12,8 +12,24 @@ pub(super) enum Level {
     Success,
 }
 
-/// Prints a message without adding a line end.
-pub(super) fn log(level: Level, message: &str) {
+/// Prints a message of a [`Level`], formatted as by `format!`. Does not add a line end.
+macro_rules! log {
+    ($level:ident, $($argument:tt)*) => {
+        $crate::cluster::log::write($crate::cluster::log::Level::$level, format_args!($($argument)*))
+    };
+}
+
+/// Prints an error to standard output, as `redis-cli` does, and ends the program with code 1.
+macro_rules! abort {
+    ($($argument:tt)*) => {{
+        $crate::cluster::log::log!(Error, $($argument)*);
+        return Err($crate::exit::Exit(1))
+    }};
+}
+
+pub(super) use {abort, log};
+
+pub(super) fn write(level: Level, message: std::fmt::Arguments<'_>) {
     if !has_colors() {
         out!("{message}");
         return;

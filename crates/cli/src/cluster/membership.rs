@@ -5,7 +5,7 @@ use super::check;
 use super::client::{CallError, Cluster, Member};
 use super::joining::{meet_words, wait_for_join, wait_quietly};
 use super::links;
-use super::log::{Level, hint, log};
+use super::log::{abort, hint, log};
 use super::names::ADVICE;
 use super::node::{Node, parse_address};
 use super::report;
@@ -26,15 +26,14 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let [new, existing] = arguments else { return Err(Exit(1)) };
     let (new, existing) = (lossy(new), lossy(existing));
     let Some((host, port, _)) = parse_address(&new) else { fail!("Invalid address format: {new}") };
-    log(Level::Information, &format!(">>> Adding node {new} to cluster {existing}\n"));
+    log!(Information, ">>> Adding node {new} to cluster {existing}\n");
     let mut cluster = super::load(&arguments[1..], options)?;
     if !check::check(&mut cluster, false)?.is_clean() {
         return Ok(1);
     }
     let primary = if options.cluster.as_replica { Some(primary_for(&cluster, options)?) } else { None };
     let Ok(mut member) = Member::connect(Node::at(&host, port), options) else {
-        log(Level::Error, &format!("[ERR] Sorry, can't connect to node {host}:{port}\n"));
-        return Ok(1);
+        abort!("[ERR] Sorry, can't connect to node {host}:{port}\n");
     };
     member.require_cluster_mode()?;
     let known = member.load()?;
@@ -42,10 +41,10 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     require_own_id(&mut cluster, &mut member)?;
     let place = place_of(&cluster, &mut member, &known, primary, options)?;
     if place == Place::Done {
-        if primary.is_some() && !links::wait(std::iter::once(&mut member), options) {
-            return Ok(1);
+        if primary.is_some() {
+            links::require(&mut member, options)?;
         }
-        log(Level::Success, "[OK] The node belongs to the cluster already.\n");
+        log!(Success, "[OK] The node belongs to the cluster already.\n");
         return Ok(0);
     }
     if place == Place::Outside {
@@ -53,10 +52,7 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             copy_functions(&mut cluster.members[0], &mut member)?;
         }
         let address = member.node.address();
-        log(
-            Level::Information,
-            &format!(">>> Send CLUSTER MEET to node {address} to make it join the cluster.\n"),
-        );
+        log!(Information, ">>> Send CLUSTER MEET to node {address} to make it join the cluster.\n");
         let words = meet_words(&cluster.members[0].node)?;
         member.call_or_complain(&words)?;
     }
@@ -67,24 +63,21 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             cluster.members.push(member);
         }
         wait_for_join(&mut cluster.members, options)?;
-        let text = format!(">>> Configure node as replica of {}.\n", node.address());
-        log(Level::Information, &text);
+        log!(Information, ">>> Configure node as replica of {}.\n", node.address());
         let new =
             cluster.members.iter_mut().rfind(|member| member.node.host == host && member.node.port == port);
         if let Some(member) = new {
             member.call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
-            if !links::wait(std::iter::once(member), options) {
-                return Ok(1);
-            }
+            links::require(member, options)?;
         }
     } else {
         cluster.members.push(member);
         wait_quietly(&mut cluster.members, options)?;
     }
     for gap in super::equipment::gaps(&mut cluster.members) {
-        log(Level::Warning, &format!("[WARNING] {gap}\n"));
+        log!(Warning, "[WARNING] {gap}\n");
     }
-    log(Level::Success, "[OK] New node added correctly.\n");
+    log!(Success, "[OK] New node added correctly.\n");
     Ok(0)
 }
 
@@ -164,52 +157,46 @@ pub(super) fn primary_for(cluster: &Cluster, options: &Options) -> Step<usize> {
     if let Some(id) = &options.cluster.primary_id {
         let found = cluster.find_member(id)?.filter(|&index| !cluster.members[index].node.is_replica());
         return found.ok_or_else(|| {
-            log(Level::Error, &format!("[ERR] No such master ID {id}\n"));
+            log!(Error, "[ERR] No such master ID {id}\n");
             hint(ADVICE);
             Exit(1)
         });
     }
     let Some(index) = with_fewest_replicas(cluster, None) else { return Err(Exit(1)) };
-    out!("Automatically selected master {}\n", cluster.members[index].node.address());
+    out!("Automatically selected master {}\n", cluster.address(index));
     Ok(index)
 }
 
 /// A primary with the fewest replicas. `but` is excluded.
 fn with_fewest_replicas(cluster: &Cluster, but: Option<usize>) -> Option<usize> {
-    let primaries = cluster.members.iter().enumerate().filter(|(_, member)| !member.node.is_replica());
-    primaries
-        .filter(|(index, _)| Some(*index) != but)
-        .min_by_key(|(_, member)| member.node.replica_count)
-        .map(|(index, _)| index)
+    let primaries = cluster.primaries().into_iter().filter(|index| Some(*index) != but);
+    primaries.min_by_key(|index| cluster.node(*index).replica_count)
 }
 
 /// Copies the functions of the cluster to a new primary. Skips this step if the cluster does not support functions.
 fn copy_functions(existing: &mut Member, new: &mut Member) -> Step {
-    log(Level::Information, ">>> Getting functions from cluster\n");
+    log!(Information, ">>> Getting functions from cluster\n");
     let dump = match existing.call(&["FUNCTION", "DUMP"]) {
         Ok(dump) => dump,
         Err(error) => {
-            let text = format!(
+            log!(
+                Information,
                 ">>> Failed retrieving Functions from the cluster, skip this step as Redis version do not support function \
                  command (error = '{error}')\n"
             );
-            log(Level::Information, &text);
             return Ok(());
         }
     };
     let address = new.node.address();
-    let text = format!(">>> Send FUNCTION LIST to {address} to verify there is no functions in it\n");
-    log(Level::Information, &text);
+    log!(Information, ">>> Send FUNCTION LIST to {address} to verify there is no functions in it\n");
     let listed = new.call_or_complain(&["FUNCTION", "LIST"])?;
     if listed.as_elements().is_some_and(|functions| !functions.is_empty()) {
-        log(
-            Level::Error,
+        abort!(
             ">>> New node already contains functions and can not be added to the cluster. Use FUNCTION FLUSH and try \
-             again.\n",
+             again.\n"
         );
-        return Err(Exit(1));
     }
-    log(Level::Information, &format!(">>> Send FUNCTION RESTORE to {address}\n"));
+    log!(Information, ">>> Send FUNCTION RESTORE to {address}\n");
     let payload = dump.as_bytes().unwrap_or_default();
     new.call_or_complain(&[b"FUNCTION".as_slice(), b"RESTORE", payload])?;
     Ok(())
@@ -218,13 +205,13 @@ fn copy_functions(existing: &mut Member, new: &mut Member) -> Step {
 /// Waits until a new node knows its future primary.
 fn wait_until_known(member: &mut Member, primary: &Node, options: &Options) -> Step {
     let deadline = Deadline::of_wait(options);
-    while !member.known_nodes()?.iter().any(|node| node.id == primary.id && !node.has_flag("handshake")) {
-        if !deadline.allows_another_look() {
-            let (address, primary) = (member.node.address(), primary.address());
-            let missing = format!("node {address} does not know its master {primary}.");
-            let advice = "Let it reach the bus ports of all nodes, and give the command again with --cluster-if-needed.";
-            return Err(deadline.complain(&missing, advice));
-        }
+    let is_known = |node: &Node| node.id == primary.id && !node.has_flag("handshake");
+    if !deadline.wait(|| Ok(member.known_nodes()?.iter().any(is_known)))? {
+        let (address, primary) = (member.node.address(), primary.address());
+        let missing = format!("node {address} does not know its master {primary}.");
+        let advice =
+            "Let it reach the bus ports of all nodes, and give the command again with --cluster-if-needed.";
+        return Err(deadline.complain(&missing, advice));
     }
     Ok(())
 }
@@ -238,30 +225,24 @@ pub(super) fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     report::record("node", json!(id));
     report::record("primary", json!(node.id));
     if cluster.members[replica].node.primary_id.as_ref() == Some(&node.id) {
-        if !links::wait(std::iter::once(&mut cluster.members[replica]), options) {
-            return Ok(1);
-        }
-        log(Level::Success, "[OK] The node is a replica of that master already.\n");
+        links::require(&mut cluster.members[replica], options)?;
+        log!(Success, "[OK] The node is a replica of that master already.\n");
         return Ok(0);
     }
-    let address = cluster.members[replica].node.address();
-    log(Level::Information, &format!(">>> Configure node {address} as replica of {}.\n", node.address()));
+    let address = cluster.address(replica);
+    log!(Information, ">>> Configure node {address} as replica of {}.\n", node.address());
     cluster.members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
     let deadline = Deadline::of_wait(options);
     let follows = |known: &Node| known.id == id && known.primary_id.as_ref() == Some(&node.id);
-    while !cluster.members[0].known_nodes()?.iter().any(follows) {
-        if !deadline.allows_another_look() {
-            let asked = cluster.members[0].node.address();
-            let missing = format!("node {asked} does not see that {address} follows {}.", node.address());
-            return Err(
-                deadline.complain(&missing, "`--cluster check` shows whether the nodes reach each other.")
-            );
-        }
+    if !deadline.wait(|| Ok(cluster.members[0].known_nodes()?.iter().any(follows)))? {
+        let asked = cluster.address(0);
+        let missing = format!("node {asked} does not see that {address} follows {}.", node.address());
+        return Err(
+            deadline.complain(&missing, "`--cluster check` shows whether the nodes reach each other.")
+        );
     }
-    if !links::wait(std::iter::once(&mut cluster.members[replica]), options) {
-        return Ok(1);
-    }
-    log(Level::Success, "[OK] The node is a replica now.\n");
+    links::require(&mut cluster.members[replica], options)?;
+    log!(Success, "[OK] The node is a replica now.\n");
     Ok(0)
 }
 
@@ -286,7 +267,7 @@ pub(super) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usi
 pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let [address, id] = arguments else { return Err(Exit(1)) };
     let id = lossy(id).into_owned();
-    log(Level::Information, &format!(">>> Removing node {id} from cluster {}\n", lossy(address)));
+    log!(Information, ">>> Removing node {id} from cluster {}\n", lossy(address));
     let mut cluster = super::load(&arguments[..1], options)?;
     let id = cluster.id_of(&id)?;
     let found = cluster.members.iter().position(|member| member.node.id == id);
@@ -297,18 +278,16 @@ pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         }
         if options.cluster.if_needed {
             cluster.refuse_near_name(&id)?;
-            log(Level::Success, "[OK] The cluster does not know the node.\n");
+            log!(Success, "[OK] The cluster does not know the node.\n");
             return Ok(0);
         }
-        log(Level::Error, &format!("[ERR] No such node ID {id}\n"));
+        log!(Error, "[ERR] No such node ID {id}\n");
         hint(&format!("{ADVICE} With --cluster-if-needed, an unknown node is not an error."));
         return Ok(1);
     };
     let node = &cluster.members[removed].node;
     if !node.slots.is_empty() {
-        let text = format!("[ERR] Node {} is not empty! Reshard data away and try again.\n", node.address());
-        log(Level::Error, &text);
-        return Ok(1);
+        abort!("[ERR] Node {} is not empty! Reshard data away and try again.\n", node.address());
     }
     remove(&mut cluster, removed, false)
 }
@@ -316,22 +295,19 @@ pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 /// Takes a node out that cannot be reached.
 fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Step<i32> {
     let address = node.address();
-    log(Level::Warning, &format!("*** Node {address} cannot be reached\n"));
+    log!(Warning, "*** Node {address} cannot be reached\n");
     if !node.slots.is_empty() {
         let count = node.slots.len();
-        log(Level::Error, &format!("[ERR] It has {count} slots. They need another master first.\n"));
+        log!(Error, "[ERR] It has {count} slots. They need another master first.\n");
         hint(
             "CLUSTER FAILOVER TAKEOVER at one of its replicas takes them over. Without a replica, `--cluster fix` with \
               --cluster-fix-with-unreachable-masters gives them to others, and their keys are lost.",
         );
         return Ok(1);
     }
-    forget(cluster, &node.id, None, &|text| log(Level::Information, text))?;
+    forget(cluster, &node.id, None, &|text| log!(Information, "{text}"))?;
     let who = if cluster.unreachable.len() > 1 { "No running node" } else { "No node" };
-    log(
-        Level::Success,
-        &format!("[OK] {who} knows {address} any more. If it comes back, give it CLUSTER RESET.\n"),
-    );
+    log!(Success, "[OK] {who} knows {address} any more. If it comes back, give it CLUSTER RESET.\n");
     Ok(0)
 }
 
@@ -362,7 +338,7 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, say: &dyn Fn(&str
 pub(super) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> Step<i32> {
     let say = |text: &str| {
         if !is_quiet {
-            log(Level::Information, text);
+            log!(Information, "{text}");
         }
     };
     let id = cluster.members[removed].node.id.clone();
@@ -376,7 +352,7 @@ pub(super) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> S
             say(">>> SHUTDOWN the node.\n");
             // A successful SHUTDOWN closes the connection without a reply. An error reply means that the node refused.
             if let Err(CallError::Refused(error)) = cluster.members[removed].call(&["SHUTDOWN"]) {
-                log(Level::Error, &format!("[ERR] The node does not shut down: {error}\n"));
+                log!(Error, "[ERR] The node does not shut down: {error}\n");
                 return Ok(1);
             }
         }
@@ -392,10 +368,10 @@ fn find_other_primary(
     say: &dyn Fn(&str),
 ) -> Step {
     let Some(primary) = with_fewest_replicas(cluster, removed) else {
-        fail!("[ERR] Node {} has no other master to follow.", cluster.members[replica].node.address());
+        fail!("[ERR] Node {} has no other master to follow.", cluster.address(replica));
     };
     let node = cluster.members[primary].node.clone();
-    let (address, new) = (cluster.members[replica].node.address(), node.address());
+    let (address, new) = (cluster.address(replica), node.address());
     say(&format!(">>> {address} as replica of {new}\n"));
     cluster.members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
     cluster.members[primary].node.replica_count += 1;
@@ -410,13 +386,10 @@ pub(super) fn set_timeout(arguments: &[Vec<u8>], options: &Options) -> Step<i32>
         fail!("Setting a node timeout of less than {TIMEOUT_MIN_MS} milliseconds is a bad idea.");
     }
     let mut cluster = super::load(&arguments[..1], options)?;
-    log(Level::Information, ">>> Reconfiguring node timeout in every cluster node...\n");
+    log!(Information, ">>> Reconfiguring node timeout in every cluster node...\n");
     let (mut done, mut failed) = (0, cluster.unreachable.len());
     for node in &cluster.unreachable {
-        log(
-            Level::Error,
-            &format!("ERR setting node-timeout for {}: it cannot be reached\n", node.address()),
-        );
+        log!(Error, "ERR setting node-timeout for {}: it cannot be reached\n", node.address());
     }
     for member in &mut cluster.members {
         let set = ["CONFIG", "SET", "cluster-node-timeout", &timeout_ms.to_string()];
@@ -424,17 +397,17 @@ pub(super) fn set_timeout(arguments: &[Vec<u8>], options: &Options) -> Step<i32>
         let address = member.node.address();
         match outcome {
             Ok(_) => {
-                log(Level::Warning, &format!("*** New timeout set for {address}\n"));
+                log!(Warning, "*** New timeout set for {address}\n");
                 done += 1;
             }
             Err(error) => {
-                log(Level::Error, &format!("ERR setting node-timeout for {address}: {error}\n"));
+                log!(Error, "ERR setting node-timeout for {address}: {error}\n");
                 failed += 1;
             }
         }
     }
     report::record("done", json!(done));
     report::record("failed", json!(failed));
-    log(Level::Information, &format!(">>> New node timeout set. {done} OK, {failed} ERR.\n"));
+    log!(Information, ">>> New node timeout set. {done} OK, {failed} ERR.\n");
     Ok(i32::from(failed > 0))
 }

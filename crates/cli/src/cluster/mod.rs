@@ -39,7 +39,7 @@ pub(crate) mod trib;
 mod value_types;
 
 use crate::console::{self, err, out};
-use crate::exit::{Exit, Step, fail};
+use crate::exit::{Step, fail};
 use crate::options::{ManagerStyle, Options, insert_standard_input};
 use crate::text::{leading_integer, lossy};
 use client::Cluster;
@@ -282,13 +282,10 @@ fn load(arguments: &[Vec<u8>], options: &Options) -> Step<Cluster> {
     };
     match address {
         Some((host, port)) if !host.is_empty() && port != 0 => Cluster::load(&host, port, options),
-        _ => {
-            err!(
-                "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space \
-                 separated IP and port (ie. 120.0.0.1 7000)"
-            );
-            Err(Exit(1))
-        }
+        _ => fail!(
+            "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space \
+             separated IP and port (ie. 120.0.0.1 7000)"
+        ),
     }
 }
 

@@ -1,12 +1,11 @@
 //! Moves a slot from one primary to another. The steps are to open the slot, to MIGRATE its keys and to close it.
 
 use super::client::{CallError, Cluster, Member};
-use super::hints::{Login, give_hint_on};
-use super::log::{Level, log};
+use super::log::{abort, log};
 use super::plan::slots::Transfer;
 use super::{equipment, saved_keys, value_types};
 use crate::console::{self, out};
-use crate::exit::{Exit, Step, fail};
+use crate::exit::{Step, fail};
 use crate::options::Options;
 use crate::text::lossy;
 use shoal_protocol::value::Value;
@@ -106,7 +105,7 @@ impl Cluster {
             self.copy_libraries(source, target);
         }
         if moving.verbose {
-            let (from, to) = (self.members[source].node.address(), self.members[target].node.address());
+            let (from, to) = (self.address(source), self.address(target));
             out!("Moving slot {slot} from {from} to {to}: ");
             console::flush();
         }
@@ -127,10 +126,7 @@ impl Cluster {
             self.close_slot(slot, source, target)?;
         }
         self.members[source].node.slots.retain(|other| *other != slot);
-        let slots = &mut self.members[target].node.slots;
-        if let Err(place) = slots.binary_search(&slot) {
-            slots.insert(place, slot);
-        }
+        self.members[target].add_slot(slot);
         Ok(())
     }
 
@@ -140,18 +136,13 @@ impl Cluster {
         self.set_slot(target, slot, "node", target)?;
         let id = self.members[target].node.id.clone();
         let words = ["CLUSTER", "SETSLOT", &slot.to_string(), "node", &id];
-        if let Err(error) = self.members[source].call(&words) {
-            let text = error.to_string();
-            if !text.starts_with(SOURCE_IS_A_REPLICA) {
-                let address = self.members[source].node.address();
-                log(Level::Error, &format!("Node {address} replied with error:\n{text}\n"));
-                return Err(Exit(1));
-            }
+        if let Err(error) = self.members[source].call(&words)
+            && !error.to_string().starts_with(SOURCE_IS_A_REPLICA)
+        {
+            abort!("Node {} replied with error:\n{error}\n", self.address(source));
         }
-        for other in 0..self.members.len() {
-            if other != source && other != target && !self.members[other].node.is_replica() {
-                self.set_slot(other, slot, "node", target)?;
-            }
+        for other in self.other_primaries(source).into_iter().filter(|other| *other != target) {
+            self.set_slot(other, slot, "node", target)?;
         }
         Ok(())
     }
@@ -168,19 +159,14 @@ impl Cluster {
         loop {
             let reply =
                 self.members[source].call_or_complain(&["CLUSTER", "GETKEYSINSLOT", &number, &count])?;
-            let keys: Vec<Vec<u8>> = reply
-                .as_elements()
-                .unwrap_or_default()
-                .iter()
-                .filter_map(Value::as_bytes)
-                .map(<[u8]>::to_vec)
-                .collect();
+            let keys = reply.as_elements().unwrap_or_default().iter().filter_map(Value::as_bytes);
+            let keys: Vec<Vec<u8>> = keys.map(<[u8]>::to_vec).collect();
             if keys.is_empty() {
                 return Ok(());
             }
             let request = migrate_request(&self.members[target], &keys, false, options);
             if let Err(error) = self.members[source].call(&request) {
-                self.try_again(slot, (source, target), &keys, &error.to_string(), moving, options)?;
+                self.try_again(slot, (source, target), &keys, &error, moving, options)?;
             }
             if moving.verbose {
                 out!("{}", ".".repeat(keys.len()));
@@ -195,49 +181,38 @@ impl Cluster {
         slot: u16,
         (source, target): (usize, usize),
         keys: &[Vec<u8>],
-        error: &str,
+        error: &CallError,
         moving: MoveOptions,
         options: &Options,
     ) -> Step {
-        let exists = error.contains("BUSYKEY");
-        let is_served = exists
-            || self.members[source].known_nodes()?.iter().any(|node| node.slots.binary_search(&slot).is_ok());
+        let exists = error.to_string().contains("BUSYKEY");
+        let is_served = exists || self.members[source].knows_owner_of(slot)?;
         if !exists && is_served {
-            return self.complain(source, error);
+            return Err(self.members[source].complain(error));
         }
         if !is_served && moving.fix {
-            let address = self.members[target].node.address();
-            log(Level::Warning, &format!("*** Slot was not served, setting owner to node {address}.\n"));
+            let address = self.address(target);
+            log!(Warning, "*** Slot was not served, setting owner to node {address}.\n");
             self.set_slot(source, slot, "node", target)?;
         }
         if exists {
-            log(Level::Warning, "\n*** Target key exists\n");
+            log!(Warning, "\n*** Target key exists\n");
             if !options.cluster.replace {
                 self.require_equal_values(source, target, keys)?;
             }
             saved_keys::save(self, target, slot, keys, options)?;
-            log(Level::Warning, "*** Replacing target keys...\n");
+            log!(Warning, "*** Replacing target keys...\n");
         }
         let request = migrate_request(&self.members[target], keys, exists, options);
-        match self.members[source].call(&request) {
-            Ok(_) => Ok(()),
-            Err(error) => {
-                out!("\n");
-                self.complain(source, &error.to_string())
-            }
-        }
-    }
-
-    fn complain(&self, at: usize, error: &str) -> Step {
-        let address = self.members[at].node.address();
-        log(Level::Error, &format!("Node {address} replied with error:\n{error}\n"));
-        give_hint_on(error, Login::Cluster);
-        Err(Exit(1))
+        self.members[source].call(&request).map(drop).map_err(|error| {
+            out!("\n");
+            self.members[source].complain(&error)
+        })
     }
 
     /// Checks that keys on both nodes have equal values. Only then may they be replaced.
     fn require_equal_values(&mut self, source: usize, target: usize, keys: &[Vec<u8>]) -> Step {
-        log(Level::Warning, "*** Checking key values on both nodes...\n");
+        log!(Warning, "*** Checking key values on both nodes...\n");
         let digests = [source, target].map(|at| self.members[at].digests(keys));
         let [at_source, at_target] = match digests {
             [Ok(at_source), Ok(at_target)] => [at_source, at_target],
@@ -253,7 +228,7 @@ impl Cluster {
         if different.is_empty() {
             return Ok(());
         }
-        let (from, to) = (self.members[source].node.address(), self.members[target].node.address());
+        let (from, to) = (self.address(source), self.address(target));
         let mut text = format!(
             "*** Found {} key(s) in both source node and target node having different values.\n    Source node: {from}\n    \
              Target node: {to}\n    Keys(s):\n",
@@ -264,8 +239,7 @@ impl Cluster {
         }
         text += "Please fix the above key(s) manually and try again or relaunch the command \nwith --cluster-replace \
                  option to force key overriding.\n";
-        log(Level::Error, &text);
-        Err(Exit(1))
+        abort!("{text}");
     }
 }
 
@@ -285,7 +259,7 @@ impl Member {
     fn dumps(&mut self, keys: &[Vec<u8>]) -> Step<Vec<Fingerprint>> {
         let dump = |key: &Vec<u8>| {
             let reply = self.read_held(b"DUMP", key).inspect_err(|_| {
-                log(Level::Error, "*** Value check failed!\n");
+                log!(Error, "*** Value check failed!\n");
             })?;
             Ok(reply.as_bytes().map(super::fingerprint::of_payload))
         };

@@ -4,7 +4,7 @@ use super::atomic_moves;
 use super::check;
 use super::client::{Cluster, Member};
 use super::costs::{self, Measure};
-use super::log::{Level, hint, log};
+use super::log::{abort, hint, log};
 use super::moving::MoveOptions;
 use super::names::ADVICE;
 use super::plan::costs::{CostShare, balance_costs};
@@ -25,8 +25,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         check::check_without_nodes(&mut cluster)?
     };
     if !findings.is_clean() {
-        log(Level::Error, "*** Please fix your cluster problems before rebalancing\n");
-        return Ok(1);
+        abort!("*** Please fix your cluster problems before rebalancing\n");
     }
     let (count, total_weight) = (shares.len(), shares.iter().map(|share| share.weight).sum::<f32>());
     let plan = planned(&mut cluster, shares, options)?;
@@ -36,25 +35,20 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let Some(plan) = plan else {
         let threshold = options.cluster.threshold;
         let threshold = shown(threshold, threshold.fract() == 0.0, options);
-        let text = format!("*** No rebalancing needed! All nodes are within the {threshold}% threshold.\n");
-        log(Level::Warning, &text);
+        log!(Warning, "*** No rebalancing needed! All nodes are within the {threshold}% threshold.\n");
         name_empty_primaries(&cluster, options);
         return Ok(0);
     };
     let total_weight = shown(total_weight, options.cluster.weights.is_empty(), options);
-    let text = format!(">>> Rebalancing across {count} nodes. Total weight = {total_weight}\n");
-    log(Level::Information, &text);
+    log!(Information, ">>> Rebalancing across {count} nodes. Total weight = {total_weight}\n");
     name_empty_primaries(&cluster, options);
     if options.verbose {
         for (node, balance) in &plan.balances {
-            out!("{} balance is {balance} slots\n", cluster.members[*node].node.address());
+            out!("{} balance is {balance} slots\n", cluster.address(*node));
         }
     }
     let show = |cluster: &Cluster, transfer: &Transfer| {
-        let (from, to) = (
-            cluster.members[transfer.source].node.address(),
-            cluster.members[transfer.target].node.address(),
-        );
+        let (from, to) = (cluster.address(transfer.source), cluster.address(transfer.target));
         let count = transfer.slots.len();
         out!("Moving {count} slots from {from} to {to}\n{}\n", "#".repeat(count));
         console::flush();
@@ -94,14 +88,9 @@ fn name_empty_primaries(cluster: &Cluster, options: &Options) {
 /// The primaries that take part.
 fn shares(cluster: &Cluster, options: &Options) -> Step<Vec<Share>> {
     let weights = weights(cluster, &options.cluster.weights)?;
-    let shares = cluster
-        .members
-        .iter()
-        .enumerate()
-        .filter(|(_, member)| !member.node.is_replica())
-        .filter(|(_, member)| options.cluster.use_empty_primaries || !member.node.slots.is_empty())
-        .map(|(node, member)| Share { node, slots: member.node.slots.clone(), weight: weights[node] });
-    let shares: Vec<Share> = shares.collect();
+    let share = |node| Share { node, slots: cluster.node(node).slots.clone(), weight: weights[node] };
+    let takes_part = |share: &Share| options.cluster.use_empty_primaries || !share.slots.is_empty();
+    let shares: Vec<Share> = cluster.primaries().into_iter().map(share).filter(takes_part).collect();
     if !shares.is_empty() && shares.iter().all(|share| share.weight == 0.0) {
         fail!("*** At least one master needs a weight above 0.");
     }
@@ -141,15 +130,14 @@ fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
     let mut weights = vec![None; cluster.members.len()];
     for word in given {
         let Some((name, weight)) = word.split_once('=') else {
-            log(Level::Error, &format!("*** invalid input {word}\n"));
-            return Err(Exit(1));
+            abort!("*** invalid input {word}\n");
         };
         let name = if name.contains(':') { cluster.id_of(name)? } else { name.to_ascii_lowercase() };
         let is_named = |id: &str| id.to_ascii_lowercase().starts_with(&name);
         // A weight for a replica is accepted and has no effect. So scripts do not need to know the roles.
         let found = cluster.members.iter().position(|member| is_named(&member.node.id));
         let Some(index) = found else {
-            log(Level::Error, &format!("*** No such master node {name}\n"));
+            log!(Error, "*** No such master node {name}\n");
             hint(ADVICE);
             return Err(Exit(1));
         };
@@ -171,14 +159,11 @@ fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
 fn carry_out_quietly(cluster: &mut Cluster, plan: Option<Balance>, options: &Options) -> Step<i32> {
     let transfers = plan.map_or_else(Vec::new, |plan| plan.transfers);
     if !options.cluster.simulate {
-        atomic_moves::carry_out(cluster, &transfers, MoveOptions::default(), options, &mut |_, _, _| ())?;
+        atomic_moves::move_all(cluster, &transfers, false, options)?;
     }
-    let id = |cluster: &Cluster, index: usize| cluster.members[index].node.id.clone();
-    let mut shown = Vec::new();
-    for transfer in transfers {
-        let (from, to) = (id(cluster, transfer.source), id(cluster, transfer.target));
-        shown.push(json!({"from": from, "to": to, "slots": transfer.slots}));
-    }
+    let id = |index: usize| &cluster.node(index).id;
+    let describe = |one: &Transfer| json!({"from": id(one.source), "to": id(one.target), "slots": one.slots});
+    let shown: Vec<_> = transfers.iter().map(describe).collect();
     out!("{}\n", json!({"ok": true, "simulated": options.cluster.simulate, "transfers": shown}));
     Ok(0)
 }

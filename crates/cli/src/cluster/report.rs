@@ -22,30 +22,19 @@ pub(super) fn as_json(command: &str, body: impl FnOnce() -> Step<i32>) -> Step<i
     console::capture();
     let result = body();
     let printed = console::end_capture();
-    let code = match result {
-        Ok(code) | Err(Exit(code)) => code,
-    };
+    let (Ok(code) | Err(Exit(code))) = result;
     let notes = NOTES.take();
     // Some commands print their own JSON object.
     let own = printed.lines().last().and_then(|line| serde_json::from_str::<Json>(line).ok());
-    let object = match own {
-        Some(Json::Object(own)) => own,
-        _ => enveloped(command, code, &printed, notes),
-    };
-    console::write_out(format_args!("{}\n", Json::Object(object)));
+    let object = own.filter(Json::is_object).unwrap_or_else(|| enveloped(command, code, &printed, notes));
+    console::write_out(format_args!("{object}\n"));
     Ok(code)
 }
 
-fn enveloped(command: &str, code: i32, printed: &str, notes: Map<String, Json>) -> Map<String, Json> {
+fn enveloped(command: &str, code: i32, printed: &str, notes: Map<String, Json>) -> Json {
     let lines = printed.lines().map(without_colours);
     let messages: Vec<String> = lines.filter(|line| !line.trim().is_empty()).collect();
-    let mut object = Map::new();
-    object.insert("command".to_owned(), json!(command));
-    object.insert("ok".to_owned(), json!(code == 0));
-    object.insert("exit_code".to_owned(), json!(code));
-    object.insert("messages".to_owned(), json!(messages));
-    object.insert("result".to_owned(), Json::Object(notes));
-    object
+    json!({"command": command, "ok": code == 0, "exit_code": code, "messages": messages, "result": notes})
 }
 
 fn without_colours(line: &str) -> String {

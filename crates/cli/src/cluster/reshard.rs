@@ -3,11 +3,10 @@
 use super::atomic_moves;
 use super::check;
 use super::client::Cluster;
-use super::log::{Level, hint, log};
-use super::moving::MoveOptions;
+use super::log::{hint, log};
 use super::names::ADVICE;
 use super::plan::slots::{Move, Transfer, share_out};
-use crate::console::{self, err, out};
+use crate::console::{self, out};
 use crate::exit::{Exit, Step, fail};
 use crate::options::Options;
 use crate::text::leading_integer;
@@ -17,13 +16,7 @@ use shoal_protocol::slot::SLOT_COUNT;
 /// Loads, checks, asks what is not given as an option, shows the plan and carries it out.
 pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut cluster = super::load(arguments, options)?;
-    let is_json = super::wants_json(options);
-    let findings =
-        if is_json { check::check_quietly(&mut cluster, false)? } else { check::check(&mut cluster, false)? };
-    if !findings.is_clean() {
-        console::flush();
-        fail!("*** Please fix your cluster problems before resharding");
-    }
+    check::require_clean(&mut cluster, "resharding", options)?;
     let count = match options.cluster.slots {
         0 => ask_count()?,
         count => usize::try_from(count).unwrap_or(0),
@@ -40,11 +33,18 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     if sources.is_empty() {
         fail!("*** No source nodes given, operation aborted.");
     }
-    let slots: Vec<(usize, &[u16])> =
-        sources.iter().map(|&source| (source, &cluster.members[source].node.slots[..])).collect();
-    let moves = share_out(&slots, count);
-    if is_json {
-        return carry_out_quietly(&mut cluster, &moves, target, options);
+    let moves = moves_from(&cluster, &sources, count);
+    let transfers = atomic_moves::group(moves.iter().map(|one| (one.source, target, one.slot)));
+    if super::wants_json(options) {
+        if !options.cluster.yes {
+            fail!("--json asks no questions: say --cluster-yes, too.");
+        }
+        atomic_moves::move_all(&mut cluster, &transfers, false, options)?;
+        let id = |index: usize| &cluster.node(index).id;
+        let moved =
+            moves.iter().map(|one| json!({"slot": one.slot, "from": id(one.source), "to": id(target)}));
+        out!("{}\n", json!({"ok": true, "moved": moved.collect::<Vec<_>>()}));
+        return Ok(0);
     }
     show(&cluster, count, &sources, target, &moves);
     if !options.cluster.yes
@@ -53,19 +53,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     {
         return Ok(1);
     }
-    let moving = MoveOptions { verbose: true, ..MoveOptions::default() };
-    let transfers = atomic_moves::group(moves.iter().map(|one| (one.source, target, one.slot)));
-    atomic_moves::carry_out(
-        &mut cluster,
-        &transfers,
-        moving,
-        options,
-        &mut |cluster, transfer, is_at_once| {
-            if is_at_once {
-                atomic_moves::print_moved(cluster, transfer);
-            }
-        },
-    )?;
+    atomic_moves::move_all(&mut cluster, &transfers, true, options)?;
     Ok(0)
 }
 
@@ -78,9 +66,7 @@ pub(super) fn transfers_of_options(cluster: &Cluster, options: &Options) -> Step
     };
     let target = primary_with_id(cluster, to)?;
     let sources = sources_of(cluster, from.split(','), target)?;
-    let slots: Vec<(usize, &[u16])> =
-        sources.iter().map(|&source| (source, &cluster.members[source].node.slots[..])).collect();
-    let moves = share_out(&slots, count);
+    let moves = moves_from(cluster, &sources, count);
     let of_source = |source: usize| {
         let slots = moves.iter().filter(|one| one.source == source).map(|one| one.slot).collect();
         Transfer { source, target, slots }
@@ -88,18 +74,9 @@ pub(super) fn transfers_of_options(cluster: &Cluster, options: &Options) -> Step
     Ok(sources.into_iter().map(of_source).filter(|transfer| !transfer.slots.is_empty()).collect())
 }
 
-/// Moves the slots without questions and prints one JSON object.
-fn carry_out_quietly(cluster: &mut Cluster, moves: &[Move], target: usize, options: &Options) -> Step<i32> {
-    if !options.cluster.yes {
-        fail!("--json asks no questions: say --cluster-yes, too.");
-    }
-    let transfers = atomic_moves::group(moves.iter().map(|one| (one.source, target, one.slot)));
-    atomic_moves::carry_out(cluster, &transfers, MoveOptions::default(), options, &mut |_, _, _| ())?;
-    let id = |index: usize| cluster.members[index].node.id.clone();
-    let moved: Vec<_> =
-        moves.iter().map(|one| json!({"slot": one.slot, "from": id(one.source), "to": id(target)})).collect();
-    out!("{}\n", json!({"ok": true, "moved": moved}));
-    Ok(0)
+fn moves_from(cluster: &Cluster, sources: &[usize], count: usize) -> Vec<Move> {
+    let slots: Vec<_> = sources.iter().map(|&source| (source, &cluster.node(source).slots[..])).collect();
+    share_out(&slots, count)
 }
 
 fn show(cluster: &Cluster, count: usize, sources: &[usize], target: usize, moves: &[Move]) {
@@ -118,8 +95,7 @@ fn show(cluster: &Cluster, count: usize, sources: &[usize], target: usize, moves
 /// Finds the primary with this name. Prints an error if there is none.
 fn primary_with_id(cluster: &Cluster, id: &str) -> Step<usize> {
     cluster.find_primary(id)?.ok_or_else(|| {
-        let text = format!("*** The specified node ({id}) is not known or not a master, please retry.\n");
-        log(Level::Error, &text);
+        log!(Error, "*** The specified node ({id}) is not known or not a master, please retry.\n");
         hint(ADVICE);
         Exit(1)
     })
@@ -129,23 +105,17 @@ fn primary_with_id(cluster: &Cluster, id: &str) -> Step<usize> {
 fn source_with_id(cluster: &Cluster, id: &str, target: usize) -> Step<Option<usize>> {
     let source = primary_with_id(cluster, id)?;
     if source == target {
-        log(Level::Error, "*** It is not possible to use the target node as source node.\n");
+        log!(Error, "*** It is not possible to use the target node as source node.\n");
         return Ok(None);
     }
     Ok(Some(source))
-}
-
-fn all_but(cluster: &Cluster, target: usize) -> Vec<usize> {
-    (0..cluster.members.len())
-        .filter(|&index| index != target && !cluster.members[index].node.is_replica())
-        .collect()
 }
 
 fn sources_of<'a>(cluster: &Cluster, ids: impl Iterator<Item = &'a str>, target: usize) -> Step<Vec<usize>> {
     let mut sources = Vec::new();
     for id in ids.filter(|id| !id.is_empty()) {
         if id == "all" {
-            return Ok(all_but(cluster, target));
+            return Ok(cluster.other_primaries(target));
         }
         sources.extend(source_with_id(cluster, id, target)?);
     }
@@ -162,7 +132,7 @@ fn ask_sources(cluster: &Cluster, target: usize) -> Step<Vec<usize>> {
         let answer = ask(&format!("Source node #{}: ", sources.len() + 1))?;
         match answer.as_str() {
             "done" => return Ok(sources),
-            "all" => return Ok(all_but(cluster, target)),
+            "all" => return Ok(cluster.other_primaries(target)),
             id => sources.extend(source_with_id(cluster, id, target)?),
         }
     }
@@ -185,10 +155,7 @@ fn ask(question: &str) -> Step<String> {
         console::flush();
         let mut answer = String::new();
         match std::io::stdin().read_line(&mut answer) {
-            Ok(0) | Err(_) => {
-                err!("\n*** No answer: the input has ended.");
-                return Err(Exit(1));
-            }
+            Ok(0) | Err(_) => fail!("\n*** No answer: the input has ended."),
             Ok(_) if answer.trim().is_empty() => {}
             Ok(_) => return Ok(answer.trim().to_owned()),
         }

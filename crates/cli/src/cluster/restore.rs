@@ -6,17 +6,17 @@
 use super::backup::{NODES_FILE, SNAPSHOT};
 use super::check;
 use super::client::Cluster;
-use super::log::{Level, log};
+use super::log::log;
 use super::plan::step::{self, PlannedStep, Risk};
 use super::progress::Progress;
 use super::report;
 use super::restore_functions::restore_libraries;
+use crate::exit::OrFail;
 use crate::exit::{Step, fail};
 use crate::options::table::path;
 use crate::options::{ClusterOptions, Options};
 use crate::text::lossy;
 use serde_json::{Value as Json, json};
-use shoal_client::io_error_text;
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{
     EntryNotes, RdbEvent, RdbReader, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
@@ -51,7 +51,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     snapshots.iter().try_for_each(|name| require_restorable(&directory.join(name), options))?;
     let mut restoration = Restoration::new(&cluster, &options.cluster);
     for name in &snapshots {
-        log(Level::Information, &format!(">>> Restoring {name}\n"));
+        log!(Information, ">>> Restoring {name}\n");
         restoration.read_snapshot(&mut cluster, &directory.join(name), options)?;
     }
     for at in 0..cluster.members.len() {
@@ -66,10 +66,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     report::record("snapshots", json!(snapshots));
     let count = snapshots.len();
     let kept = if kept > 0 { format!("; {kept} were there already") } else { String::new() };
-    log(
-        Level::Success,
-        &format!("[OK] {keys} keys restored from {count} snapshots; {expired} had expired{kept}.\n"),
-    );
+    log!(Success, "[OK] {keys} keys restored from {count} snapshots; {expired} had expired{kept}.\n");
     Ok(0)
 }
 
@@ -123,10 +120,8 @@ fn read_events(
     options: &Options,
     mut take: impl FnMut(RdbEvent<'_>) -> Step,
 ) -> Step {
-    let mut file = match File::open(path) {
-        Ok(file) => file,
-        Err(error) => fail!("[ERR] Cannot read {}: {}", path.display(), io_error_text(&error)),
-    };
+    let unreadable = format!("[ERR] Cannot read {}", path.display());
+    let mut file = File::open(path).or_fail(&unreadable)?;
     let length = file.metadata().ok().map(|metadata| metadata.len());
     let progress = Progress::of_bytes(title, length, options);
     let mut reader = RdbReader::new(true).skipping_modules();
@@ -141,28 +136,22 @@ fn read_events(
             Ok(None) => {}
             Err(error) => fail!("[ERR] {}: {error}", path.display()),
         }
-        match file.read(&mut piece) {
-            Ok(0) => fail!("[ERR] {} ends too early.", path.display()),
-            Ok(count) => {
-                reader.feed(piece.get(..count).unwrap_or_default());
-                progress.advance(count as u64);
-            }
-            Err(error) => fail!("[ERR] Cannot read {}: {}", path.display(), io_error_text(&error)),
+        let count = file.read(&mut piece).or_fail(&unreadable)?;
+        if count == 0 {
+            fail!("[ERR] {} ends too early.", path.display());
         }
+        reader.feed(piece.get(..count).unwrap_or_default());
+        progress.advance(count as u64);
     }
 }
 
 /// The file names of all snapshots of a backup. A missing snapshot is an error.
 fn snapshots(directory: &Path) -> Step<Vec<String>> {
     let file = directory.join(NODES_FILE);
-    let text = match std::fs::read_to_string(&file) {
-        Ok(text) => text,
-        Err(error) => fail!("[ERR] Cannot read {}: {}", file.display(), io_error_text(&error)),
-    };
-    let nodes: Vec<Json> = match serde_json::from_str(&text) {
-        Ok(nodes) => nodes,
-        Err(error) => fail!("[ERR] {} is not a list of nodes: {error}", file.display()),
-    };
+    let text =
+        std::fs::read_to_string(&file).or_fail(format_args!("[ERR] Cannot read {}", file.display()))?;
+    let nodes: Vec<Json> = serde_json::from_str(&text)
+        .or_else(|error| fail!("[ERR] {} is not a list of nodes: {error}", file.display()))?;
     let mut names = Vec::new();
     for node in nodes.iter().filter(|node| node["replicate"].as_str().unwrap_or_default().is_empty()) {
         let id = node["name"].as_str().unwrap_or_default();
@@ -204,6 +193,7 @@ struct Seen {
     present: u64,
 }
 
+#[derive(Default)]
 struct Restoration {
     /// Nothing is restored. `seen` counts the contents of the snapshots.
     only_looks: bool,
@@ -233,21 +223,8 @@ impl Restoration {
         let now_ms = since.map_or(0, |since| since.as_millis() as u64);
         let in_flight = vec![InFlight::default(); cluster.members.len()];
         let (replaces, keeps) = (options.replace, options.if_needed && !options.replace);
-        let libraries = BTreeSet::new();
         let seen = vec![Seen::default(); cluster.members.len()];
-        Self {
-            only_looks: false,
-            seen,
-            owners,
-            in_flight,
-            replaces,
-            keeps,
-            keys: 0,
-            expired: 0,
-            kept: 0,
-            libraries,
-            now_ms,
-        }
+        Self { seen, owners, in_flight, replaces, keeps, now_ms, ..Self::default() }
     }
 
     fn read_snapshot(&mut self, cluster: &mut Cluster, path: &Path, options: &Options) -> Step {

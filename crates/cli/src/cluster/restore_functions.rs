@@ -2,7 +2,7 @@
 
 use super::client::{CallError, Cluster, Member};
 use super::equipment::{Library, libraries};
-use super::log::{Level, log};
+use super::log::log;
 use crate::exit::{Step, fail};
 use crate::options::Options;
 use crate::text::lossy;
@@ -24,12 +24,12 @@ pub(super) fn restore_libraries(
     }
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
         let Some(present) = libraries_of(member)? else {
-            let text = format!(
+            log!(
+                Warning,
                 "*** Node {} does not know FUNCTION: {} function libraries of the backup are not restored there.\n",
                 member.node.address(),
                 libraries.len()
             );
-            log(Level::Warning, &text);
             continue;
         };
         for code in libraries {
@@ -49,7 +49,7 @@ pub(super) fn restore_libraries(
             loaded += 1;
         }
     }
-    log(Level::Information, &format!(">>> {} function libraries, {loaded} loads\n", libraries.len()));
+    log!(Information, ">>> {} function libraries, {loaded} loads\n", libraries.len());
     Ok(loaded)
 }
 

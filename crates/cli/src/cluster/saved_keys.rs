@@ -2,18 +2,21 @@
 //! key, time to live and DUMP payload. Keys and payloads are in hexadecimal digits.
 
 use super::client::Cluster;
-use super::log::{Level, log};
-use crate::exit::{Step, fail};
+use super::log::log;
+use crate::exit::OrFail;
+use crate::exit::Step;
 use crate::options::Options;
 use serde_json::json;
-use shoal_client::io_error_text;
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
 
 /// Appends the values of these keys at a member to the file of this run, and syncs the file. Skips missing keys.
 pub(super) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>], options: &Options) -> Step {
-    let (mut file, path) = open(options)?;
+    let directory = options.cluster.save_directory.clone().unwrap_or_else(|| PathBuf::from("."));
+    let path = directory.join(format!("replaced-keys-{}.jsonl", std::process::id()));
+    let unwritable = format!("[ERR] Nothing is replaced: cannot write {}", path.display());
+    let mut file = OpenOptions::new().create(true).append(true).open(&path).or_fail(&unwritable)?;
     let mut text = String::new();
     let mut count = 0;
     for key in keys {
@@ -29,23 +32,9 @@ pub(super) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>]
     if count == 0 {
         return Ok(());
     }
-    if let Err(error) = file.write_all(text.as_bytes()).and_then(|()| file.sync_all()) {
-        fail!("[ERR] Nothing is replaced: cannot write {}: {}", path.display(), io_error_text(&error));
-    }
-    let text = format!("*** {count} keys are saved to {} before they are replaced.\n", path.display());
-    log(Level::Warning, &text);
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).or_fail(&unwritable)?;
+    log!(Warning, "*** {count} keys are saved to {} before they are replaced.\n", path.display());
     Ok(())
-}
-
-fn open(options: &Options) -> Step<(File, PathBuf)> {
-    let directory = options.cluster.save_directory.clone().unwrap_or_else(|| PathBuf::from("."));
-    let path = directory.join(format!("replaced-keys-{}.jsonl", std::process::id()));
-    match OpenOptions::new().create(true).append(true).open(&path) {
-        Ok(file) => Ok((file, path)),
-        Err(error) => {
-            fail!("[ERR] Nothing is replaced: cannot write {}: {}", path.display(), io_error_text(&error))
-        }
-    }
 }
 
 fn hexadecimal(bytes: &[u8]) -> String {

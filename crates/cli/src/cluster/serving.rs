@@ -9,12 +9,11 @@ use crate::options::Options;
 pub(super) fn wait<'a>(nodes: impl Iterator<Item = &'a mut Member>, options: &Options) -> Step {
     let deadline = Deadline::of_wait(options);
     for node in nodes {
-        while !node.text(&["CLUSTER", "INFO"])?.contains("cluster_state:ok") {
-            if !deadline.allows_another_look() {
-                let missing = format!("node {} still says that the cluster is down.", node.node.address());
-                let advice = "It serves keys when no slot is uncovered: `--cluster fix`, and say yes to all that it asks.";
-                return Err(deadline.complain(&missing, advice));
-            }
+        if !deadline.wait(|| Ok(node.text(&["CLUSTER", "INFO"])?.contains("cluster_state:ok")))? {
+            let missing = format!("node {} still says that the cluster is down.", node.node.address());
+            let advice =
+                "It serves keys when no slot is uncovered: `--cluster fix`, and say yes to all that it asks.";
+            return Err(deadline.complain(&missing, advice));
         }
     }
     Ok(())

@@ -7,8 +7,9 @@
 //! | `--cluster-wait-timeout` | agreement between nodes, for example while they join |
 //! | `--cluster-timeout` | one MIGRATE, and a migration with CLUSTER MIGRATESLOTS that makes no progress |
 
-use super::log::{Level, log};
+use super::log::log;
 use crate::exit::Exit;
+use crate::exit::Step;
 use crate::options::Options;
 use std::time::{Duration, Instant};
 
@@ -47,7 +48,7 @@ impl Deadline {
 
     /// Creates a deadline for an agreement between nodes. The time starts now.
     pub(super) fn of_wait(options: &Options) -> Self {
-        Self { began: Instant::now(), limit: milliseconds(options.cluster.wait_timeout_ms) }
+        Self::of_answer(milliseconds(options.cluster.wait_timeout_ms))
     }
 
     /// Whether the time limit has passed.
@@ -64,11 +65,20 @@ impl Deadline {
         true
     }
 
+    /// Asks until `is_done` returns true. Returns false if the time limit passes before.
+    pub(super) fn wait(&self, mut is_done: impl FnMut() -> Step<bool>) -> Step<bool> {
+        while !is_done()? {
+            if !self.allows_another_look() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Prints what is missing after the time limit, with advice.
     pub(super) fn complain(&self, missing: &str, advice: &str) -> Exit {
         let limit = shown(self.limit);
-        let text = format!("[ERR] After {limit} (--cluster-wait-timeout) {missing}\n      {advice}\n");
-        log(Level::Error, &text);
+        log!(Error, "[ERR] After {limit} (--cluster-wait-timeout) {missing}\n      {advice}\n");
         Exit(1)
     }
 }

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     fn parsed(line: &str) -> Step<Options> {
-        let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
+        let words = crate::text::words(line);
         let (name, rest) = words.split_first().unwrap();
         let command = COMMANDS.iter().find(|command| command.name.as_bytes() == name).unwrap();
         parse(command, rest)

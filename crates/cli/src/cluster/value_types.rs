@@ -2,7 +2,7 @@
 
 use super::client::{Cluster, Member};
 use super::import::scan;
-use super::log::{Level, log};
+use super::log::log;
 use crate::exit::{Step, fail};
 use crate::modes::statistics::{info_field, info_number};
 use shoal_protocol::quoting::quote;
@@ -56,7 +56,7 @@ pub(super) fn able_owner(cluster: &mut Cluster, slot: u16, chosen: usize, holder
     if has_shoal(cluster, chosen) {
         for &holder in holders.iter().filter(|holder| **holder != chosen) {
             if let Some(text) = find_unheld(&mut cluster.members[holder], &[slot].into())? {
-                log(Level::Warning, &format!("*** {text} Slot {slot} stays at this node.\n"));
+                log!(Warning, "*** {text} Slot {slot} stays at this node.\n");
                 return Ok(holder);
             }
         }

@@ -1,11 +1,11 @@
 //! Comma-separated values, one line per reply.
 
+use super::write_separated;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
 
 /// Appends `value`. Maps become flat lists.
 pub(crate) fn write(value: &Value, out: &mut Vec<u8>) {
-    let mut separate = Separator { first: true };
     match value {
         Value::Error(text) => {
             out.extend_from_slice(b"ERROR,");
@@ -19,31 +19,13 @@ pub(crate) fn write(value: &Value, out: &mut Vec<u8>) {
         Value::Null(_) => out.extend_from_slice(b"NULL"),
         Value::Boolean(truth) => out.extend_from_slice(if *truth { b"true" } else { b"false" }),
         Value::Array(elements) | Value::Set(elements) | Value::Push(elements) => {
-            for element in elements {
-                separate.before_next(out);
-                write(element, out);
-            }
+            write_separated(elements, b",", out, write);
         }
-        Value::Map(pairs) => {
-            for (key, value) in pairs {
-                separate.before_next(out);
-                write(key, out);
-                separate.before_next(out);
-                write(value, out);
-            }
-        }
-    }
-}
-
-struct Separator {
-    first: bool,
-}
-
-impl Separator {
-    fn before_next(&mut self, out: &mut Vec<u8>) {
-        if !std::mem::replace(&mut self.first, false) {
+        Value::Map(pairs) => write_separated(pairs, b",", out, |(key, value), out| {
+            write(key, out);
             out.push(b',');
-        }
+            write(value, out);
+        }),
     }
 }
 

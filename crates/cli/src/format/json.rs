@@ -1,6 +1,7 @@
 //! JSON output. Each reply becomes valid JSON: an error is `{"error":"…"}`, and infinite numbers are strings.
 
 use super::OutputFormat;
+use super::write_separated;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
 
@@ -39,24 +40,16 @@ pub(crate) fn write(value: &Value, strings: Strings, out: &mut Vec<u8>) {
         Value::Boolean(truth) => out.extend_from_slice(if *truth { b"true" } else { b"false" }),
         Value::Array(elements) | Value::Set(elements) | Value::Push(elements) => {
             out.push(b'[');
-            for (index, element) in elements.iter().enumerate() {
-                if index > 0 {
-                    out.push(b',');
-                }
-                write(element, strings, out);
-            }
+            write_separated(elements, b",", out, |element, out| write(element, strings, out));
             out.push(b']');
         }
         Value::Map(pairs) => {
             out.push(b'{');
-            for (index, (key, value)) in pairs.iter().enumerate() {
-                if index > 0 {
-                    out.push(b',');
-                }
+            write_separated(pairs, b",", out, |(key, value), out| {
                 write_key(key, strings, out);
                 out.push(b':');
                 write(value, strings, out);
-            }
+            });
             out.push(b'}');
         }
     }

@@ -44,6 +44,16 @@ impl Default for Delimiters {
     }
 }
 
+/// Appends each item with `write`, and `separator` between two of them.
+fn write_separated<T>(items: &[T], separator: &[u8], out: &mut Vec<u8>, write: impl Fn(&T, &mut Vec<u8>)) {
+    for (index, item) in items.iter().enumerate() {
+        if index > 0 {
+            out.extend_from_slice(separator);
+        }
+        write(item, out);
+    }
+}
+
 /// Formats a reply, including its line end or delimiter.
 pub(crate) fn format_reply(value: &Value, format: OutputFormat, delimiters: &Delimiters) -> Vec<u8> {
     let mut out = Vec::new();

@@ -1,5 +1,6 @@
 //! Raw output, for pipes and scripts.
 
+use super::write_separated;
 use shoal_protocol::value::Value;
 
 /// Appends `value` without quotes or numbers. Elements are separated by `delimiter`.
@@ -15,23 +16,13 @@ pub(crate) fn write(value: &Value, delimiter: &[u8], out: &mut Vec<u8>) {
         Value::Integer(number) => out.extend_from_slice(number.to_string().as_bytes()),
         Value::Double(text) | Value::BigNumber(text) => out.extend_from_slice(text.as_bytes()),
         Value::Array(elements) | Value::Set(elements) | Value::Push(elements) => {
-            for (index, element) in elements.iter().enumerate() {
-                if index > 0 {
-                    out.extend_from_slice(delimiter);
-                }
-                write(element, delimiter, out);
-            }
+            write_separated(elements, delimiter, out, |element, out| write(element, delimiter, out));
         }
-        Value::Map(pairs) => {
-            for (index, (key, value)) in pairs.iter().enumerate() {
-                if index > 0 {
-                    out.extend_from_slice(delimiter);
-                }
-                write(key, delimiter, out);
-                out.push(b' ');
-                write(value, delimiter, out);
-            }
-        }
+        Value::Map(pairs) => write_separated(pairs, delimiter, out, |(key, value), out| {
+            write(key, delimiter, out);
+            out.push(b' ');
+            write(value, delimiter, out);
+        }),
     }
 }
 

@@ -32,14 +32,9 @@ pub(crate) fn write(value: &Value, prefix: &str, out: &mut Vec<u8>) {
 /// The messages of client-side caching, in one line.
 pub(crate) fn write_invalidation(keys: &[Value], out: &mut Vec<u8>) {
     out.extend_from_slice(b"-> invalidate: ");
-    for (index, key) in keys.iter().enumerate() {
-        if index > 0 {
-            out.extend_from_slice(b", ");
-        }
-        out.push(b'\'');
-        out.extend_from_slice(key.as_bytes().unwrap_or_default());
-        out.push(b'\'');
-    }
+    super::write_separated(keys, b", ", out, |key, out| {
+        out.extend([b"'", key.as_bytes().unwrap_or_default(), b"'"].concat());
+    });
     out.push(b'\n');
 }
 

@@ -24,15 +24,12 @@ impl Hottest {
         }
         // A key with an equal counter ranks below the earlier ones.
         let place = self.keys.iter().take_while(|(other, _)| counter > *other).count();
-        if self.keys.len() < self.limit {
-            self.keys.insert(place, (counter, quote(key)));
-            return true;
-        }
-        if place == 0 {
+        let is_full = self.keys.len() >= self.limit;
+        if is_full && place == 0 {
             return false;
         }
         self.keys.insert(place, (counter, quote(key)));
-        self.keys.remove(0);
+        self.keys.drain(..usize::from(is_full));
         true
     }
 }

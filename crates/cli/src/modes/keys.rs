@@ -29,6 +29,7 @@ const TYPES: &[(&str, &str, &str)] = &[
 ];
 
 /// The figures of one type.
+#[derive(Default)]
 struct Found {
     name: String,
     /// The command for the length. Module types have none.
@@ -42,15 +43,7 @@ struct Found {
 
 impl Found {
     fn new(name: &str, length_command: Option<&'static str>, unit: &'static str) -> Self {
-        Self {
-            name: name.to_owned(),
-            length_command,
-            unit,
-            count: 0,
-            total: 0,
-            biggest: 0,
-            biggest_key: None,
-        }
+        Self { name: name.to_owned(), length_command, unit, ..Self::default() }
     }
 }
 
@@ -147,13 +140,7 @@ fn sizes_of(
             }
             (Some(_), Measure::Memory { samples }) => {
                 let samples = samples.to_string();
-                connection.queue(&[
-                    b"MEMORY".as_slice(),
-                    b"USAGE".as_slice(),
-                    key,
-                    b"SAMPLES",
-                    samples.as_bytes(),
-                ]);
+                connection.queue(&[b"MEMORY".as_slice(), b"USAGE", key, b"SAMPLES", samples.as_bytes()]);
             }
         }
         asked.push(command);

@@ -25,8 +25,6 @@ struct Samples {
 
 /// Measures until interrupted if the output goes to a terminal or `--latency-history` is given. Otherwise prints one result and ends.
 pub(super) fn run(session: &mut Session) -> Step {
-    let interval = session.options.interval;
-    let or = |default: Duration| if interval.is_zero() { default } else { interval };
     let (history, format) = (session.options.latency_history, session.options.format);
     let is_live = format == OutputFormat::Tty && console::is_output_terminal();
     let mut samples = Samples::default();
@@ -39,14 +37,14 @@ pub(super) fn run(session: &mut Session) -> Step {
             out!("\x1b[0G\x1b[2K");
             samples.print(format);
             console::flush();
-        } else if !history && start.elapsed() > or(SINGLE_INTERVAL_DEFAULT) {
+        } else if !history && start.elapsed() > session.options.interval_or(SINGLE_INTERVAL_DEFAULT) {
             samples.print(format);
             if format == OutputFormat::Tty {
                 out!("\n");
             }
             return Ok(());
         }
-        if history && start.elapsed() > or(HISTORY_INTERVAL_DEFAULT) {
+        if history && start.elapsed() > session.options.interval_or(HISTORY_INTERVAL_DEFAULT) {
             // Programs get one line for each period.
             if !is_live {
                 samples.print(format);

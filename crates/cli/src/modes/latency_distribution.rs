@@ -55,8 +55,7 @@ const BUCKETS: &[(u128, char)] = &[
 /// Measures until interrupted.
 pub(super) fn run(session: &mut Session) -> Step {
     let palette = if session.options.monochrome { GREYS } else { COLORS };
-    let interval =
-        if session.options.interval.is_zero() { INTERVAL_DEFAULT } else { session.options.interval };
+    let interval = session.options.interval_or(INTERVAL_DEFAULT);
     let mut counts = [0u64; BUCKETS.len()];
     let mut lines = 0;
     let mut start = Instant::now();

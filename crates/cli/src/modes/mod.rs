@@ -32,9 +32,7 @@ pub(crate) fn run(mode: Mode, options: Options) -> Step {
         return intrinsic_latency::run(&options);
     }
     let mut session = Session::new(options);
-    if session.connect(Complaints::Print).is_err() {
-        return Err(Exit(1));
-    }
+    session.connect(Complaints::Print).or(Err(Exit(1)))?;
     let result = run_connected(mode, &mut session);
     session.hints.print();
     result
@@ -78,13 +76,9 @@ fn connection(session: &mut Session) -> Step<&mut Client> {
 
 /// Sends a command and returns its reply. A broken connection ends the program.
 fn call(session: &mut Session, words: &[&[u8]]) -> Step<Value> {
-    match connection(session)?.call(words) {
-        Ok(value) => {
-            session.hints.note(&value);
-            Ok(value)
-        }
-        Err(_) => fail!("\nI/O error"),
-    }
+    let Ok(value) = connection(session)?.call(words) else { fail!("\nI/O error") };
+    session.hints.note(&value);
+    Ok(value)
 }
 
 /// Sends a command and returns its reply. Reconnects until this succeeds.

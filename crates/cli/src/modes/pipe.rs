@@ -6,10 +6,10 @@
 mod cluster;
 
 use crate::console::{self, err, out};
+use crate::exit::OrFail;
 use crate::exit::{Exit, Step, fail};
 use crate::session::Session;
 use crate::text::lossy;
-use shoal_client::io_error_text;
 use shoal_protocol::value::{Value, encode_request};
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -35,13 +35,8 @@ pub(super) fn run(session: &mut Session) -> Step {
     let connection = session.connection.as_mut().ok_or(Exit(1))?;
     let magic: Vec<u8> = std::iter::repeat_with(|| fastrand::u8(..)).take(MAGIC_LENGTH).collect();
     let finished = Arc::new(AtomicBool::new(false));
-    let writer = match connection.clone_stream().and_then(|writer| {
-        connection.set_reply_timeout(Some(CHECK_INTERVAL))?;
-        Ok(writer)
-    }) {
-        Ok(writer) => writer,
-        Err(error) => fail!("Error: {}", io_error_text(&error)),
-    };
+    let writer = connection.clone_stream().or_fail("Error")?;
+    connection.set_reply_timeout(Some(CHECK_INTERVAL)).or_fail("Error")?;
     let copier = {
         let (magic, finished) = (magic.clone(), finished.clone());
         std::thread::spawn(move || copy_input(writer, &magic, &finished))
@@ -86,22 +81,15 @@ pub(super) fn run(session: &mut Session) -> Step {
 
 /// Copies standard input and then sends the ECHO. Sets `finished` when all input has been sent. If that fails, the error has
 /// been printed.
-fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) {
+fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) -> Step {
     let mut chunk = vec![0; CHUNK_LENGTH];
     let mut input = std::io::stdin().lock();
     loop {
-        let count = match input.read(&mut chunk) {
-            Ok(0) => break,
-            Ok(count) => count,
-            Err(error) => {
-                err!("Error reading from stdin: {}", io_error_text(&error));
-                return;
-            }
-        };
-        if let Err(error) = writer.write_all(&chunk[..count]) {
-            err!("Error writing to the server: {}", io_error_text(&error));
-            return;
+        let count = input.read(&mut chunk).or_fail("Error reading from stdin")?;
+        if count == 0 {
+            break;
         }
+        writer.write_all(&chunk[..count]).or_fail("Error writing to the server")?;
     }
     out!("All data transferred. Waiting for the last reply...\n");
     console::flush();
@@ -109,8 +97,6 @@ fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) {
     let mut request = b"\r\n".to_vec();
     encode_request(&[b"ECHO".as_slice(), magic], &mut request);
     finished.store(true, Ordering::SeqCst);
-    if let Err(error) = writer.write_all(&request) {
-        finished.store(false, Ordering::SeqCst);
-        err!("Error writing to the server: {}", io_error_text(&error));
-    }
+    let written = writer.write_all(&request).inspect_err(|_| finished.store(false, Ordering::SeqCst));
+    written.or_fail("Error writing to the server")
 }

@@ -36,8 +36,5 @@ pub(super) fn go_to(session: &mut Session, node: &Node) -> Step {
     session.options.server.socket = None;
     session.options.server.host.clone_from(&node.host);
     session.options.server.port = node.port;
-    match session.connect(Complaints::Print) {
-        Ok(()) => Ok(()),
-        Err(_) => fail!("Error: the keys of {}:{} are missing", node.host, node.port),
-    }
+    session.connect(Complaints::Print).or_else(|_| fail!("Error: the keys of {} are missing", node.address()))
 }

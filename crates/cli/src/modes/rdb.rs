@@ -4,9 +4,10 @@ mod merge;
 
 use super::{connection, primaries, sync};
 use crate::console::{self, err};
+use crate::exit::OrFail;
 use crate::exit::{Exit, Step, fail};
 use crate::session::Session;
-use shoal_client::{Client, io_error_text};
+use shoal_client::Client;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
@@ -21,10 +22,8 @@ pub(super) fn run(session: &mut Session) -> Step {
 fn fetch_cluster(session: &mut Session, path: &Path) -> Step {
     let to_output = path == Path::new("-");
     let beside = path.parent().filter(|_| !to_output && (path.is_file() || !path.exists()));
-    let directory = match beside.map_or_else(tempfile::tempdir, tempfile::tempdir_in) {
-        Ok(directory) => directory,
-        Err(error) => fail!("Error opening '{}': {}", path.display(), io_error_text(&error)),
-    };
+    let directory = beside.map_or_else(tempfile::tempdir, tempfile::tempdir_in);
+    let directory = directory.or_fail(format_args!("Error opening '{}'", path.display()))?;
     let nodes = primaries::find(session)?;
     let mut parts = Vec::new();
     for node in &nodes {
@@ -49,9 +48,7 @@ fn fetch_cluster(session: &mut Session, path: &Path) -> Step {
     } else {
         File::create(path).and_then(|file| merge::merge(&parts, &file).and_then(|()| file.sync_all()))
     };
-    if let Err(error) = merged {
-        fail!("Error writing '{}': {}", path.display(), io_error_text(&error));
-    }
+    merged.or_fail(format_args!("Error writing '{}'", path.display()))?;
     err!("'{}' has the data of all {} primaries.", path.display(), nodes.len());
     Ok(())
 }
@@ -78,14 +75,8 @@ pub(crate) fn fetch(connection: &mut Client, path: &Path, watch: &mut dyn FnMut(
             err!("SYNC sent to master, writing bytes of bulk transfer until EOF marker to '{name}'");
         }
     }
-    let to_output = path == Path::new("-");
-    let mut file = None;
-    if !to_output {
-        match File::create(path) {
-            Ok(created) => file = Some(created),
-            Err(error) => fail!("Error opening '{name}': {}", io_error_text(&error)),
-        }
-    }
+    let file = (path != Path::new("-")).then(|| File::create(path));
+    let mut file = file.transpose().or_fail(format_args!("Error opening '{name}'"))?;
     let length = if let sync::Payload::Length(length) = payload { Some(length) } else { None };
     let mut arrived = 0;
     let count = sync::transfer(connection, payload, |bytes| {
@@ -93,11 +84,7 @@ pub(crate) fn fetch(connection: &mut Client, path: &Path, watch: &mut dyn FnMut(
         watch(arrived, length);
         match &mut file {
             None => console::write_out_bytes(bytes),
-            Some(file) => {
-                if let Err(error) = file.write_all(bytes) {
-                    fail!("Error writing data to file: {}", io_error_text(&error));
-                }
-            }
+            Some(file) => file.write_all(bytes).or_fail("Error writing data to file")?,
         }
         Ok(())
     })?;
@@ -106,8 +93,5 @@ pub(crate) fn fetch(connection: &mut Client, path: &Path, watch: &mut dyn FnMut(
         sync::Payload::Mark(_) => err!("Transfer finished with success after {count} bytes"),
     }
     console::flush();
-    if let Some(Err(error)) = file.map(|file| file.sync_all()) {
-        fail!("Fail to fsync '{name}': {}", io_error_text(&error));
-    }
-    Ok(())
+    file.map_or(Ok(()), |file| file.sync_all()).or_fail(format_args!("Fail to fsync '{name}'"))
 }

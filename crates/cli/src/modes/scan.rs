@@ -33,7 +33,6 @@ pub(super) fn run(session: &mut Session) -> Step {
         }
         std::thread::sleep(session.options.interval);
     }
-    out!("");
     Ok(())
 }
 

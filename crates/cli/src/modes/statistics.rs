@@ -14,8 +14,7 @@ const HEADING_EVERY: u64 = 20;
 
 /// Prints until interrupted.
 pub(super) fn run(session: &mut Session) -> Step {
-    let interval =
-        if session.options.interval.is_zero() { INTERVAL_DEFAULT } else { session.options.interval };
+    let interval = session.options.interval_or(INTERVAL_DEFAULT);
     let (mut lines, mut requests_before) = (0, 0);
     loop {
         let reply = call_reconnecting(session, &["INFO"])?;
@@ -56,14 +55,10 @@ fn line(info: &str, requests_before: i64) -> String {
         .sum();
     let requests = info_number(info, "total_commands_processed");
     let new_requests = if requests_before == 0 { 0 } else { requests - requests_before };
-    let mut children = Vec::new();
-    for (field, name) in
-        [("rdb_bgsave_in_progress", "SAVE"), ("aof_rewrite_in_progress", "AOF"), ("loading", "LOAD")]
-    {
-        if info_number(info, field) != 0 {
-            children.push(name);
-        }
-    }
+    let children =
+        [("rdb_bgsave_in_progress", "SAVE"), ("aof_rewrite_in_progress", "AOF"), ("loading", "LOAD")];
+    let running = children.into_iter().filter(|(field, _)| info_number(info, field) != 0);
+    let children: Vec<&str> = running.map(|(_, name)| name).collect();
     format!(
         "{keys:<11}{:<8} {:<8}{:<8}{:<19} {:<12}{}",
         human_bytes(info_number(info, "used_memory")),

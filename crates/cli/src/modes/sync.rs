@@ -53,9 +53,7 @@ pub(super) fn start(connection: &mut Client) -> Step<Payload> {
             byte => line.push(byte),
         }
     }
-    if line.ends_with(b"\r") {
-        line.pop();
-    }
+    line.pop_if(|last| *last == b'\r');
     if line.starts_with(b"-") {
         fail!("SYNC with master failed: {}", lossy(&line));
     }
@@ -85,10 +83,8 @@ pub(super) fn transfer(
             Payload::Length(length) => (length - count).min(CHUNK_LENGTH as u64) as usize,
             Payload::Mark(_) => CHUNK_LENGTH,
         };
-        let read = match connection.receive_raw(&mut chunk[..wanted]) {
-            Ok(0) => fail!("Error reading RDB payload while SYNCing"),
-            Ok(read) => read,
-            Err(_) => fail!("Error reading RDB payload while SYNCing"),
+        let Ok(read @ 1..) = connection.receive_raw(&mut chunk[..wanted]) else {
+            fail!("Error reading RDB payload while SYNCing");
         };
         match payload {
             Payload::Length(_) => {

@@ -265,6 +265,11 @@ impl Options {
         Ok(())
     }
 
+    /// The interval of `-i`, or else this one.
+    pub(crate) fn interval_or(&self, default: Duration) -> Duration {
+        if self.interval.is_zero() { default } else { self.interval }
+    }
+
     /// The time limits of a connection of the user.
     pub(crate) fn timeouts(&self) -> Timeouts {
         Timeouts { connect: self.connect_timeout, reply: None }
@@ -335,7 +340,12 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
 fn check_repetition<'a>(row: &Row, rest: &'a [Vec<u8>], given: &mut Given<'a>) -> Step {
     let has_value = matches!(
         row.action,
-        Action::Text(_) | Action::Connection(_) | Action::Value(_) | Action::Integer(_) | Action::Number(_)
+        Action::Text(_)
+            | Action::Name(_)
+            | Action::Connection(_)
+            | Action::Value(_)
+            | Action::Integer(_)
+            | Action::Number(_)
     );
     let name = match row.name() {
         "--pass" => "-a",
@@ -367,44 +377,43 @@ fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Step<usize> {
     match row.action {
         Action::Flag(apply) => {
             apply(options);
-            Ok(0)
+            return Ok(0);
+        }
+        Action::Choose(mode) => {
+            options.modes.push(mode);
+            return Ok(0);
         }
         // `-h` without a host prints the help.
-        Action::Connection(Setting::Host) if rest.is_empty() => Err(show_help(options)),
-        Action::Connection(setting) => options.server.set(setting, row.name(), value()?).map(|()| 1),
-        Action::Text(apply) => value().map(|value| apply(options, value)).map(|()| 1),
-        Action::Value(apply) => apply(options, value()?).map(|()| 1),
-        Action::Integer(apply) => {
-            apply(options, option_integer(row.name(), value()?)?);
-            Ok(1)
-        }
-        Action::Number(apply) => {
-            apply(options, option_number(row.name(), value()?)?);
-            Ok(1)
-        }
+        Action::Connection(Setting::Host) if rest.is_empty() => return Err(show_help(options)),
+        Action::Connection(setting) => options.server.set(setting, row.name(), value()?)?,
+        Action::Text(apply) => apply(options, value()?),
+        Action::Name(apply) => apply(&mut options.cluster, lossy(value()?).into_owned()),
+        Action::Value(apply) => apply(options, value()?)?,
+        Action::Integer(apply) => apply(options, option_integer(row.name(), value()?)?),
+        Action::Number(apply) => apply(options, option_number(row.name(), value()?)?),
         Action::Refused(reason) => fail!("{reason}"),
-        Action::Help => Err(show_help(options)),
+        Action::Help => return Err(show_help(options)),
         Action::Version => {
             out!("redis-cli {}\n", version());
-            Err(Exit(0))
+            return Err(Exit(0));
         }
         Action::ClusterCommand => {
-            let Some(command) = rest.first() else { fail!("{}", help_text()) };
-            if options.cluster.command.is_some() {
-                fail!("{}", help_text());
-            }
+            let (Some(command), None) = (rest.first(), &options.cluster.command) else {
+                fail!("{}", help_text())
+            };
             let count = rest[1..].iter().take_while(|word| !word.starts_with(b"-")).count();
             options.cluster.command = Some(command.clone());
             options.cluster.arguments = rest[1..1 + count].to_vec();
-            Ok(1 + count)
+            return Ok(1 + count);
         }
         Action::Weights => {
             let weights = rest.iter().take_while(|word| !word.starts_with(b"--") && word.contains(&b'='));
             let before = options.cluster.weights.len();
             options.cluster.weights.extend(weights.map(|word| lossy(word).into_owned()));
-            Ok(options.cluster.weights.len() - before)
+            return Ok(options.cluster.weights.len() - before);
         }
     }
+    Ok(1)
 }
 
 fn unrecognized(argument: &[u8]) -> Exit {
@@ -442,27 +451,22 @@ fn help_text() -> String {
 /// Inserts standard input into the words of a command, at the position that `-x` or `-X` selects.
 pub(crate) fn insert_standard_input(source: &StandardInput, words: &mut Vec<Vec<u8>>) -> Step {
     match source {
-        StandardInput::Unused => Ok(()),
-        StandardInput::LastArgument => {
-            words.push(read_standard_input()?);
-            Ok(())
-        }
+        StandardInput::Unused => {}
+        StandardInput::LastArgument => words.push(read_standard_input()?),
         StandardInput::Tag(tag) => {
             let Some(place) = words.iter_mut().find(|word| *word == tag) else {
                 fail!("Using -X option but stdin tag not match.");
             };
             *place = read_standard_input()?;
-            Ok(())
         }
     }
+    Ok(())
 }
 
 /// Reads one argument that is quoted as in the interactive prompt.
 pub(crate) fn unquote(text: &[u8]) -> Option<Vec<u8>> {
-    match <[Vec<u8>; 1]>::try_from(split_arguments(text).ok()?) {
-        Ok([word]) => Some(word),
-        Err(_) => None,
-    }
+    let [word] = split_arguments(text).ok()?.try_into().ok()?;
+    Some(word)
 }
 
 /// A time given in seconds, perhaps with a fraction.
@@ -508,17 +512,12 @@ fn set_tag(options: &mut Options, value: &[u8]) {
     options.standard_input = StandardInput::Tag(value.to_vec());
 }
 
-fn set_last_argument(options: &mut Options) {
-    options.standard_input = StandardInput::LastArgument;
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn parsed(line: &str) -> (Options, Vec<Vec<u8>>) {
-        let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        parse(&words).unwrap()
+        parse(&crate::text::words(line)).unwrap()
     }
 
     #[test]
@@ -575,8 +574,7 @@ mod tests {
             "-u redis://h/cache",
             "--ldb",
         ] {
-            let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-            assert_eq!(parse(&words).unwrap_err(), Exit(1), "{line}");
+            assert_eq!(parse(&crate::text::words(line)).unwrap_err(), Exit(1), "{line}");
         }
     }
 

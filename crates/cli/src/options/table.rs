@@ -1,10 +1,10 @@
 //! The table of options, with one row for each.
 
+use super::ClusterOptions;
 use super::{Mode, Options, OutputFormat, ProtocolChoice};
-use super::{seconds, set_json, set_last_argument, set_quoted_pattern, set_rdb, set_show_pushes, set_tag};
+use super::{StandardInput, seconds, set_json, set_quoted_pattern, set_rdb, set_show_pushes, set_tag};
 use crate::connection::Setting;
 use crate::exit::Step;
-use crate::text::lossy;
 use crate::tls::TlsOptions;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -14,8 +14,12 @@ use std::path::PathBuf;
 pub(crate) enum Action {
     /// The option has no value.
     Flag(fn(&mut Options)),
+    /// The option has no value, and chooses a mode.
+    Choose(Mode),
     /// The next argument is the value.
     Text(fn(&mut Options, &[u8])),
+    /// The next argument is a name or a keyword for the manager.
+    Name(fn(&mut ClusterOptions, String)),
     Connection(Setting),
     /// The next argument is a value that can be wrong.
     Value(fn(&mut Options, &[u8]) -> Step),
@@ -90,7 +94,7 @@ pub(crate) fn path(value: &[u8]) -> PathBuf {
     PathBuf::from(std::ffi::OsString::from_vec(value.to_vec()))
 }
 
-use Action::{Connection, Flag, Integer, Number, Text, Value};
+use Action::{Choose, Connection, Flag, Integer, Name, Number, Text, Value};
 
 /// All options, in the order of `--help`.
 pub(crate) const ROWS: &[Row] = &[
@@ -151,7 +155,11 @@ pub(crate) const ROWS: &[Row] = &[
     row("-n <db>", "Number of the database.", Connection(Setting::Database)),
     row("-2", "Speak RESP2.", Flag(|options| options.resp2 = true)),
     row("-3", "Speak RESP3.", Flag(|options| options.protocol = ProtocolChoice::Resp3)),
-    row("-x", "Take the last argument from standard input.", Flag(set_last_argument)),
+    row(
+        "-x",
+        "Take the last argument from standard input.",
+        Flag(|options| options.standard_input = StandardInput::LastArgument),
+    ),
     row("-X <tag>", "Take the argument <tag> from standard input.", Text(set_tag)),
     row(
         "-d <delimiter>",
@@ -190,20 +198,14 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--quoted-json",
         "The same in ASCII: other bytes become escapes.",
-        Flag(|options| {
-            set_json(options, OutputFormat::QuotedJson);
-        }),
+        Flag(|options| set_json(options, OutputFormat::QuotedJson)),
     ),
     row("--show-pushes <yn>", "Print RESP3 pushes (default: yes on a terminal).", Text(set_show_pushes)),
-    row(
-        "--stat",
-        "Figures of the server, line after line.",
-        Flag(|options| options.modes.push(Mode::Statistics)),
-    ),
+    row("--stat", "Figures of the server, line after line.", Choose(Mode::Statistics)),
     row(
         "--latency",
         "Measure the time of PING. On a terminal for ever; with --raw,\n--csv, --json or into a pipe for a second (or -i), one result.",
-        Flag(|options| options.modes.push(Mode::Latency)),
+        Choose(Mode::Latency),
     ),
     row(
         "--latency-history",
@@ -216,7 +218,7 @@ pub(crate) const ROWS: &[Row] = &[
     row(
         "--latency-dist",
         "The same as a spectrum of 256 colors, every second (or -i);\n--mono draws it in shades of grey.",
-        Flag(|options| options.modes.push(Mode::LatencyDistribution)),
+        Choose(Mode::LatencyDistribution),
     ),
     hidden("--mono", Flag(|options| options.monochrome = true)),
     row(
@@ -227,12 +229,8 @@ pub(crate) const ROWS: &[Row] = &[
             options.lru_keys = number;
         }),
     ),
-    row(
-        "--replica",
-        "Play a replica: print the commands of the primary.",
-        Flag(|options| options.modes.push(Mode::Replica)),
-    ),
-    hidden("--slave", Flag(|options| options.modes.push(Mode::Replica))),
+    row("--replica", "Play a replica: print the commands of the primary.", Choose(Mode::Replica)),
+    hidden("--slave", Choose(Mode::Replica)),
     row(
         "--rdb <filename>",
         "Fetch an RDB file; \"-\" is standard output.",
@@ -243,22 +241,14 @@ pub(crate) const ROWS: &[Row] = &[
         "The same with the functions only.",
         Value(|options, value| set_rdb(options, value, true)),
     ),
-    row(
-        "--pipe",
-        "Send raw protocol from standard input to the server.",
-        Flag(|options| options.modes.push(Mode::Pipe)),
-    ),
+    row("--pipe", "Send raw protocol from standard input to the server.", Choose(Mode::Pipe)),
     row(
         "--pipe-timeout <n>",
         "With --pipe: give up after this many seconds without a reply\n(default: 30; 0: never).",
         Integer(|options, number| options.pipe_timeout_s = number),
     ),
-    row("--bigkeys", "Look for keys with many elements.", Flag(|options| options.modes.push(Mode::BigKeys))),
-    row(
-        "--memkeys",
-        "Look for keys that take much memory.",
-        Flag(|options| options.modes.push(Mode::MemoryKeys)),
-    ),
+    row("--bigkeys", "Look for keys with many elements.", Choose(Mode::BigKeys)),
+    row("--memkeys", "Look for keys that take much memory.", Choose(Mode::MemoryKeys)),
     row(
         "--memkeys-samples <n>",
         "The same, with this number of sampled elements per key.",
@@ -267,11 +257,7 @@ pub(crate) const ROWS: &[Row] = &[
             options.memory_samples = number;
         }),
     ),
-    row(
-        "--hotkeys",
-        "Look for keys in frequent use (needs maxmemory-policy *lfu).",
-        Flag(|options| options.modes.push(Mode::HotKeys)),
-    ),
+    row("--hotkeys", "Look for keys in frequent use (needs maxmemory-policy *lfu).", Choose(Mode::HotKeys)),
     row(
         "--hotkeys-count <n>",
         "The same, and list this number of keys (default: 16).",
@@ -280,7 +266,7 @@ pub(crate) const ROWS: &[Row] = &[
             options.modes.push(Mode::HotKeys);
         }),
     ),
-    row("--scan", "List the keys by SCAN.", Flag(|options| options.modes.push(Mode::Scan))),
+    row("--scan", "List the keys by SCAN.", Choose(Mode::Scan)),
     row(
         "--pattern <pat>",
         "Only keys like this, for --scan, --bigkeys, --hotkeys.",
@@ -323,25 +309,15 @@ pub(crate) const ROWS: &[Row] = &[
     hidden("--cluster-only-primaries", Flag(|options| options.cluster.only_primaries = true)),
     hidden("--cluster-only-replicas", Flag(|options| options.cluster.only_replicas = true)),
     hidden("--cluster-search-multiple-owners", Flag(|options| options.cluster.search_multiple_owners = true)),
-    hidden(
-        "--cluster-master-id <id>",
-        Text(|options, value| options.cluster.primary_id = Some(lossy(value).into_owned())),
-    ),
-    hidden(
-        "--cluster-primaries-id <id>",
-        Text(|options, value| options.cluster.primary_id = Some(lossy(value).into_owned())),
-    ),
+    hidden("--cluster-master-id <id>", Name(|cluster, id| cluster.primary_id = Some(id))),
+    hidden("--cluster-primaries-id <id>", Name(|cluster, id| cluster.primary_id = Some(id))),
     hidden(
         "--cluster-from <nodes>",
-        Text(|options, value| {
-            let nodes = options.cluster.from.take().map_or_else(String::new, |nodes| nodes + ",");
-            options.cluster.from = Some(nodes + &lossy(value));
+        Name(|cluster, nodes| {
+            cluster.from = Some(cluster.from.take().map_or_else(String::new, |all| all + ",") + &nodes);
         }),
     ),
-    hidden(
-        "--cluster-to <node>",
-        Text(|options, value| options.cluster.to = Some(lossy(value).into_owned())),
-    ),
+    hidden("--cluster-to <node>", Name(|cluster, id| cluster.to = Some(id))),
     hidden(
         "--cluster-from-user <user>",
         Text(|options, value| options.cluster.from_user = Some(value.to_vec())),
@@ -368,7 +344,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     hidden(
         "--cluster-fix-owner <most-keys|highest-epoch|node id>",
-        Text(|options, value| options.cluster.fix_owner = Some(lossy(value).into_owned())),
+        Name(|cluster, rule| cluster.fix_owner = Some(rule)),
     ),
     hidden("--cluster-pipeline <n>", Integer(|options, number| options.cluster.pipeline = number.max(1))),
     hidden(
@@ -377,10 +353,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     hidden("--cluster-simulate", Flag(|options| options.cluster.simulate = true)),
     hidden("--cluster-if-needed", Flag(|options| options.cluster.if_needed = true)),
-    hidden(
-        "--cluster-by <slots|keys|bytes|load>",
-        Text(|options, value| options.cluster.by = Some(lossy(value).into_owned())),
-    ),
+    hidden("--cluster-by <slots|keys|bytes|load>", Name(|cluster, cost| cluster.by = Some(cost))),
     hidden(
         "--cluster-save-dir <directory>",
         Text(|options, value| options.cluster.save_directory = Some(path(value))),

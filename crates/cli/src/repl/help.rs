@@ -6,7 +6,7 @@ use crate::text::lossy;
 use shoal_client::Client;
 use shoal_protocol::command::{Argument, ArgumentKind, COMMANDS, Command};
 use shoal_protocol::value::Value;
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 
 /// A topic of `help`, which is a command or a subcommand.
 pub(crate) struct Topic {
@@ -17,8 +17,7 @@ pub(crate) struct Topic {
 }
 
 pub(crate) fn topics() -> &'static [Topic] {
-    static TOPICS: OnceLock<Vec<Topic>> = OnceLock::new();
-    TOPICS.get_or_init(|| {
+    static TOPICS: LazyLock<Vec<Topic>> = LazyLock::new(|| {
         let mut topics: Vec<_> = COMMANDS
             .iter()
             .map(|command| Topic {
@@ -29,7 +28,8 @@ pub(crate) fn topics() -> &'static [Topic] {
             .collect();
         topics.sort_by(|left, right| left.name.cmp(&right.name));
         topics
-    })
+    });
+    &TOPICS
 }
 
 pub(crate) fn groups() -> Vec<&'static str> {
@@ -174,8 +174,8 @@ mod tests {
 
     #[test]
     fn the_longest_name_is_found() {
-        let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
-        let found = |line| find(&words(line)).map(|(topic, length)| (topic.name.as_str(), length));
+        let found =
+            |line| find(&crate::text::words(line)).map(|(topic, length)| (topic.name.as_str(), length));
         assert_eq!(found("config get x"), Some(("CONFIG GET", 2)));
         assert_eq!(found("config nosuch"), Some(("CONFIG", 1)));
         assert_eq!(found("nosuch"), None);

@@ -1,7 +1,7 @@
 //! The history file. It has one line per input line, like the file of `redis-cli`.
 
+use crate::text::command_of;
 use rustyline::history::{History, MemHistory, SearchDirection};
-use shoal_protocol::Command;
 use shoal_protocol::secrets::secret_words;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -55,10 +55,8 @@ pub(crate) fn dot_file(variable: &str, name: &str) -> Option<PathBuf> {
 
 /// Whether a command holds a password, so that it must not be remembered.
 pub(crate) fn is_sensitive(words: &[Vec<u8>]) -> bool {
-    let container = words.first().and_then(|name| Command::lookup(name));
-    let command = container
-        .map(|container| words.get(1).and_then(|name| container.subcommand(name)).unwrap_or(container));
-    command.is_some_and(|command| !secret_words(command, words.iter().map(Vec::as_slice)).is_empty())
+    command_of(words)
+        .is_some_and(|command| !secret_words(command, words.iter().map(Vec::as_slice)).is_empty())
 }
 
 #[cfg(test)]
@@ -67,9 +65,7 @@ mod tests {
 
     #[test]
     fn passwords_are_not_remembered() {
-        let sensitive = |line: &str| {
-            is_sensitive(&line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>())
-        };
+        let sensitive = |line: &str| is_sensitive(&crate::text::words(line));
         for line in ["AUTH secret", "acl setuser joe >secret", "sentinel set a auth-pass secret"] {
             assert!(sensitive(line), "{line}");
         }

@@ -107,15 +107,9 @@ pub(crate) fn ask_password(prompt: &str) -> Step<Vec<u8>> {
 
 fn read_plain_line() -> Option<Vec<u8>> {
     let mut line = Vec::new();
-    match std::io::stdin().lock().read_until(b'\n', &mut line) {
-        Ok(0) | Err(_) => None,
-        Ok(_) => {
-            if line.ends_with(b"\n") {
-                line.pop();
-            }
-            Some(line)
-        }
-    }
+    std::io::stdin().lock().read_until(b'\n', &mut line).ok().filter(|count| *count > 0)?;
+    line.pop_if(|last| *last == b'\n');
+    Some(line)
 }
 
 /// Makes Ctrl-C end the program, except while messages are being read.
@@ -131,10 +125,8 @@ impl Lines {
         if !console::is_input_terminal() {
             return Ok(Self::Pipe);
         }
-        let editor = new_editor(Assistant { hints: true, masked: false }).map_err(|error| {
-            console::err!("Error: {error}");
-            Exit(1)
-        })?;
+        let editor =
+            new_editor(Assistant { hints: true, masked: false }).or_else(|error| fail!("Error: {error}"))?;
         let mut lines = Self::Terminal { editor: Box::new(editor), file: HistoryFile::find() };
         if let Self::Terminal { editor, file: Some(file) } = &mut lines {
             file.load(editor.history_mut());
@@ -150,10 +142,7 @@ impl Lines {
             Self::Terminal { editor, .. } => match editor.readline(prompt) {
                 Ok(line) => Ok(Some(line.into_bytes())),
                 Err(ReadlineError::Eof | ReadlineError::Interrupted) => Ok(None),
-                Err(error) => {
-                    console::err!("Error: {error}");
-                    Err(Exit(1))
-                }
+                Err(error) => fail!("Error: {error}"),
             },
         }
     }

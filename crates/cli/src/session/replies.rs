@@ -47,9 +47,7 @@ mod tests {
 
     #[test]
     fn only_valid_modes_count() {
-        let wanted = |line: &str| {
-            Replies::wanted_by(&line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>())
-        };
+        let wanted = |line: &str| Replies::wanted_by(&crate::text::words(line));
         assert_eq!(wanted("CLIENT reply Off"), Some(Replies::None));
         assert_eq!(wanted("client reply skip"), Some(Replies::SkipNext));
         for other in ["client reply", "client reply maybe", "client reply on 1", "get reply on"] {

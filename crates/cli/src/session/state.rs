@@ -6,10 +6,11 @@
 use super::Session;
 use crate::exit::{Step, fail};
 use crate::options::ProtocolChoice;
+use crate::text::command_of;
 use crate::text::leading_integer;
+use shoal_protocol::CommandId;
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::value::Value;
-use shoal_protocol::{Command, CommandId};
 
 /// The commands since MULTI. The limit of the server for transactions also bounds them.
 #[derive(Debug, Default)]
@@ -133,11 +134,6 @@ impl Session {
         // The server may have refused the database before the login. Another refusal has been printed.
         let _ = self.select_database();
     }
-}
-
-fn command_of(words: &[Vec<u8>]) -> Option<&'static Command> {
-    let command = Command::lookup(words.first()?)?;
-    Some(words.get(1).and_then(|name| command.subcommand(name)).unwrap_or(command))
 }
 
 fn id_of(words: &[Vec<u8>]) -> Option<CommandId> {

@@ -1,6 +1,7 @@
 //! Plans moves that spread the cost of slots (keys, bytes or load) evenly. This module does no I/O.
 
 use super::slots::Transfer;
+use crate::cluster::atomic_moves::group;
 
 /// A primary and what each of its slots costs.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,14 +39,14 @@ pub(in crate::cluster) fn balance_costs(shares: &[CostShare], threshold: f64) ->
             slots
         })
         .collect();
-    let mut transfers: Vec<Transfer> = Vec::new();
+    let mut moves = Vec::new();
     let surplus = |held: &[f64], index: usize| held[index] - expected[index];
     loop {
         let by_surplus = |one: &usize, other: &usize| surplus(&held, *one).total_cmp(&surplus(&held, *other));
         let (Some(rich), Some(poor)) =
             ((0..shares.len()).max_by(by_surplus), (0..shares.len()).min_by(by_surplus))
         else {
-            return transfers;
+            return group(moves);
         };
         let most = surplus(&held, rich).min(-surplus(&held, poor)).max(0.0);
         // Take the most expensive slot that leaves no deficit at the source and no surplus at the target. Otherwise take the
@@ -54,17 +55,12 @@ pub(in crate::cluster) fn balance_costs(shares: &[CostShare], threshold: f64) ->
         let place = match fits.checked_sub(1) {
             Some(place) => place,
             None if left[rich].first().is_some_and(|(cost, _)| (*cost as f64) < 2.0 * most) => 0,
-            None => return transfers,
+            None => return group(moves),
         };
         let (cost, slot) = left[rich].remove(place);
         held[rich] -= cost as f64;
         held[poor] += cost as f64;
-        let (source, target) = (shares[rich].node, shares[poor].node);
-        let same = |transfer: &&mut Transfer| transfer.source == source && transfer.target == target;
-        match transfers.iter_mut().find(same) {
-            Some(transfer) => transfer.slots.push(slot),
-            None => transfers.push(Transfer { source, target, slots: vec![slot] }),
-        }
+        moves.push((shares[rich].node, shares[poor].node, slot));
     }
 }
 

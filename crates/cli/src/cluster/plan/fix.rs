@@ -2,14 +2,16 @@
 
 use super::step::{Cost, PlannedStep, Risk};
 use crate::cluster::client::Cluster;
+use crate::cluster::client::Member;
 use crate::cluster::costs::{Measure, measure};
-use crate::cluster::node::{Node, OpenSlots};
 use crate::exit::Step;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 /// The known facts about a slot. `evidence` has the ownership, epoch and keys for every primary that is involved.
+#[derive(Default)]
 pub(in crate::cluster) struct SlotState {
     pub owners: Vec<usize>,
     pub holders: Vec<(usize, u64)>,
@@ -20,13 +22,10 @@ pub(in crate::cluster) struct SlotState {
 
 /// The repairs that `fix` would do. Open slots have one step each. Uncovered slots go to a node that has keys of them.
 pub(in crate::cluster) fn repairs(cluster: &mut Cluster, uncovered: &[u16]) -> Step<Vec<PlannedStep>> {
-    let open_of = |node: &Node| -> Vec<u16> {
-        let keys = |slots: &OpenSlots| slots.keys().copied().collect::<Vec<_>>();
-        [keys(&node.migrating), keys(&node.importing)].concat()
+    let open_of = |member: &Member| {
+        member.node.migrating.keys().chain(member.node.importing.keys()).copied().collect::<Vec<_>>()
     };
-    let mut open: Vec<u16> = cluster.members.iter().flat_map(|member| open_of(&member.node)).collect();
-    open.sort_unstable();
-    open.dedup();
+    let open = Vec::from_iter(cluster.members.iter().flat_map(open_of).collect::<BTreeSet<u16>>());
     let mut steps = Vec::new();
     let states = look_at(cluster, &open)?;
     for (slot, state) in open.iter().zip(states) {
@@ -54,8 +53,7 @@ pub(in crate::cluster) fn repairs(cluster: &mut Cluster, uncovered: &[u16]) -> S
 
 /// Asks all primaries about slots.
 pub(in crate::cluster) fn look_at(cluster: &mut Cluster, slots: &[u16]) -> Step<Vec<SlotState>> {
-    let primaries: Vec<usize> =
-        (0..cluster.members.len()).filter(|&index| !cluster.members[index].node.is_replica()).collect();
+    let primaries = cluster.primaries();
     let mut keys: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
     for &index in &primaries {
         keys.insert(index, measure(cluster, index, slots, Measure::Keys)?);
@@ -102,78 +100,59 @@ pub(in crate::cluster) fn in_words(evidence: &Json) -> String {
 }
 
 fn repair_of_open_slot(cluster: &Cluster, slot: u16, state: SlotState) -> PlannedStep {
-    let id = |index: usize| cluster.members[index].node.id.clone();
-    let address = |index: usize| cluster.members[index].node.address();
+    let address = |index: usize| cluster.address(index);
     let claims =
         state.owners.len() + state.holders.iter().filter(|(node, _)| !state.owners.contains(node)).count();
     let known = in_words(&state.evidence);
-    let keys = state.holders.iter().map(|(_, keys)| keys).sum();
-    let mut step = match (&state.owners[..], &state.migrating[..], &state.importing[..]) {
+    let step = match (&state.owners[..], &state.migrating[..], &state.importing[..]) {
         (&[_], &[source], &[target]) => {
             let text = format!(
                 "finish moving slot {slot} from {} to {} ({known})",
                 address(source),
                 address(target)
             );
-            PlannedStep {
-                from: Some(id(source)),
-                to: Some(id(target)),
-                ..PlannedStep::new("finish-move", text, Risk::Low, "both nodes say that it is moving there")
-            }
+            let step =
+                PlannedStep::new("finish-move", text, Risk::Low, "both nodes say that it is moving there");
+            step.from(cluster.node(source)).to(cluster.node(target))
         }
         (&[owner], ..) if claims == 1 => {
             let text = format!("close slot {slot}, which stays at {} ({known})", address(owner));
-            PlannedStep {
-                to: Some(id(owner)),
-                ..PlannedStep::new(
-                    "close",
-                    text,
-                    Risk::Low,
-                    "it has one owner, and no other node has keys of it",
-                )
-            }
+            let why = "it has one owner, and no other node has keys of it";
+            PlannedStep::new("close", text, Risk::Low, why).to(cluster.node(owner))
         }
         (&[owner], ..) => {
             let text = format!("move the keys of slot {slot} home to {} ({known})", address(owner));
             let why =
                 "keys that are on both sides are compared; they are replaced only if told, and saved before";
-            PlannedStep { to: Some(id(owner)), ..PlannedStep::new("move-keys", text, Risk::Medium, why) }
+            PlannedStep::new("move-keys", text, Risk::Medium, why).to(cluster.node(owner))
         }
         _ => {
             let text = format!("give slot {slot} to the node with the most keys of it ({known})");
             PlannedStep::new("choose-owner", text, Risk::High, "it has no single owner: this is a guess")
         }
     };
-    step.slots = vec![slot];
-    step.cost = Cost { slots: 1, keys, bytes: 0 };
-    step.evidence = state.evidence;
-    step
+    for_slot(step, slot, state)
+}
+
+/// Adds the slot, its keys and the known facts to a step.
+fn for_slot(step: PlannedStep, slot: u16, state: SlotState) -> PlannedStep {
+    let cost = Cost { slots: 1, keys: state.holders.iter().map(|(_, keys)| keys).sum(), bytes: 0 };
+    PlannedStep { evidence: state.evidence, ..step.with(vec![slot], cost) }
 }
 
 fn repair_of_uncovered_slot(cluster: &Cluster, slot: u16, state: SlotState) -> PlannedStep {
     let known = in_words(&state.evidence);
-    let keys = state.holders.iter().map(|(_, keys)| keys).sum();
     let most = state.holders.iter().max_by_key(|(_, keys)| *keys).map(|(node, _)| *node);
     let (to, target) = most.map_or_else(Default::default, |node| {
-        (Some(cluster.members[node].node.id.clone()), cluster.members[node].node.address())
+        (Some(cluster.members[node].node.id.clone()), cluster.address(node))
     });
     let step = if state.holders.len() == 1 {
         let text = format!("give slot {slot} to {target} ({known})");
         PlannedStep::new("cover", text, Risk::Medium, "it has no owner, and only this node has keys of it")
     } else {
         let text = format!("give slot {slot} to {target} and move the others' keys there ({known})");
-        PlannedStep::new(
-            "gather-keys",
-            text,
-            Risk::High,
-            "several nodes have keys of it: which are newer is a guess",
-        )
+        let why = "several nodes have keys of it: which are newer is a guess";
+        PlannedStep::new("gather-keys", text, Risk::High, why)
     };
-    PlannedStep {
-        to,
-        slots: vec![slot],
-        cost: Cost { slots: 1, keys, bytes: 0 },
-        evidence: state.evidence,
-        ..step
-    }
+    for_slot(PlannedStep { to, ..step }, slot, state)
 }

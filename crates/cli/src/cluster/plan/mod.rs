@@ -13,7 +13,7 @@ use super::names::ADVICE;
 use crate::cluster::check;
 use crate::cluster::client::{Cluster, Member};
 use crate::cluster::costs::{Measure, measure};
-use crate::cluster::log::{Level, log};
+use crate::cluster::log::log;
 use crate::cluster::membership::Place;
 use crate::cluster::node::{Node, parse_address};
 use crate::cluster::{drain, import, membership, rebalance, reshard, restore};
@@ -32,16 +32,16 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         show(&kind, &crate::cluster::create::planned(rest, options)?, options);
         return Ok(0);
     }
-    let at = usize::from(kind == "add-node");
-    let Some(address) = rest.get(at) else {
-        fail!("[ERR] Wrong number of arguments for plan {kind}");
+    let word = |index: usize| match rest.get(index) {
+        Some(word) => Ok(word),
+        None => fail!("[ERR] Wrong number of arguments for plan {kind}"),
     };
-    let mut cluster = super::load(std::slice::from_ref(address), options)?;
+    let argument = |index: usize| word(index).map(|word| lossy(word));
+    let mut cluster = super::load(std::slice::from_ref(word(usize::from(kind == "add-node"))?), options)?;
     let findings = check::check_quietly(&mut cluster, false)?;
     if !matches!(kind.as_str(), "fix" | "del-node" | "replicate") && !findings.is_clean() {
         fail!("*** Please fix your cluster problems first: `plan fix` shows what there is to do.");
     }
-    let argument = |index: usize| rest.get(index).map(|word| lossy(word).into_owned());
     let steps = match kind.as_str() {
         "reshard" => {
             let transfers = reshard::transfers_of_options(&cluster, options)?;
@@ -52,18 +52,16 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             moves(&mut cluster, &transfers)?
         }
         "drain" => {
-            let Some(id) = argument(1) else { fail!("[ERR] Wrong number of arguments for plan drain") };
-            let (source, transfers) = drain::transfers(&cluster, &id)?;
+            let (source, transfers) = drain::transfers(&cluster, &argument(1)?)?;
             let mut steps = moves(&mut cluster, &transfers)?;
             if options.cluster.delete {
                 steps.extend(removal(&cluster, &cluster.members[source].node));
             }
             steps
         }
-        "add-node" => addition(&mut cluster, &argument(0).unwrap_or_default(), options)?,
+        "add-node" => addition(&mut cluster, &argument(0)?, options)?,
         "del-node" => {
-            let Some(id) = argument(1) else { fail!("[ERR] Wrong number of arguments for plan del-node") };
-            let id = cluster.id_of(&id)?;
+            let id = cluster.id_of(&argument(1)?)?;
             let mut nodes = cluster.members.iter().map(|member| &member.node).chain(&cluster.unreachable);
             match nodes.find(|node| node.id == id) {
                 Some(removed) if !removed.slots.is_empty() => {
@@ -75,18 +73,10 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             }
         }
         "replicate" => {
-            let (Some(replica), Some(primary)) = (argument(1), argument(2)) else {
-                fail!("[ERR] Wrong number of arguments for plan replicate");
-            };
-            let (replica, primary) = membership::pair(&cluster, &replica, &primary)?;
+            let (replica, primary) = membership::pair(&cluster, &argument(1)?, &argument(2)?)?;
             replication(&mut cluster, replica, primary)?
         }
-        "restore" => {
-            let Some(directory) = rest.get(1) else {
-                fail!("[ERR] Wrong number of arguments for plan restore")
-            };
-            restore::planned(&mut cluster, directory, options)?
-        }
+        "restore" => restore::planned(&mut cluster, word(1)?, options)?,
         "import" => import::planned(&mut cluster, options)?,
         "fix" => fix::repairs(&mut cluster, &findings.uncovered)?,
         _ => fail!("[ERR] Unknown plan '{kind}'."),
@@ -107,7 +97,7 @@ fn show(kind: &str, steps: &[PlannedStep], options: &Options) {
         );
         return;
     }
-    log(Level::Information, &format!(">>> Plan of {kind}: {} steps. Nothing is changed.\n", steps.len()));
+    log!(Information, ">>> Plan of {kind}: {} steps. Nothing is changed.\n", steps.len());
     for (index, step) in steps.iter().enumerate() {
         let mut line = format!("{:>3}. {}", index + 1, step.text);
         if step.cost.slots > 0 || step.cost.keys > 0 {
@@ -129,11 +119,7 @@ fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>
     for transfer in transfers {
         let mut slots = transfer.slots.clone();
         slots.sort_unstable();
-        let cost = Cost {
-            slots: slots.len(),
-            keys: measure(cluster, transfer.source, &slots, Measure::Keys)?.iter().sum(),
-            bytes: measure(cluster, transfer.source, &slots, Measure::Bytes)?.iter().sum(),
-        };
+        let cost = Cost { slots: slots.len(), ..data_of(cluster, transfer.source, &slots)? };
         let (from, to) = (&cluster.members[transfer.source].node, &cluster.members[transfer.target].node);
         let (risk, why) = if cost.bytes > LARGE_BYTES {
             (Risk::Medium, "much data moves: it takes long, and the target needs the memory")
@@ -141,15 +127,15 @@ fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>
             (Risk::Low, "clients are redirected while slots move; it can be stopped between slots")
         };
         let text = format!("move slots from {} to {}", from.address(), to.address());
-        steps.push(PlannedStep {
-            from: Some(from.id.clone()),
-            to: Some(to.id.clone()),
-            slots,
-            cost,
-            ..PlannedStep::new("move-slots", text, risk, why)
-        });
+        steps.push(PlannedStep::new("move-slots", text, risk, why).from(from).to(to).with(slots, cost));
     }
     Ok(steps)
+}
+
+/// The keys and bytes that a member holds of these slots.
+fn data_of(cluster: &mut Cluster, at: usize, slots: &[u16]) -> Step<Cost> {
+    let mut total = |kind| measure(cluster, at, slots, kind).map(|costs| costs.iter().sum());
+    Ok(Cost { slots: 0, keys: total(Measure::Keys)?, bytes: total(Measure::Bytes)? })
 }
 
 /// The steps that remove a node without slots.
@@ -159,10 +145,7 @@ fn removal(cluster: &Cluster, node: &Node) -> Vec<PlannedStep> {
     for follower in followers {
         let text = format!("let {} follow the primary with the fewest replicas", follower.node.address());
         let why = "it copies the data of that primary again";
-        steps.push(PlannedStep {
-            from: Some(follower.node.id.clone()),
-            ..PlannedStep::new("replicate", text, Risk::Medium, why)
-        });
+        steps.push(PlannedStep::new("replicate", text, Risk::Medium, why).from(&follower.node));
     }
     let why = if node.is_replica() {
         (Risk::Medium, "its primary has a replica less")
@@ -172,7 +155,7 @@ fn removal(cluster: &Cluster, node: &Node) -> Vec<PlannedStep> {
     let rest =
         if cluster.find_unreachable(&node.id).is_some() { "which cannot be reached" } else { "and reset it" };
     let text = format!("let all nodes forget {}, {rest}", node.address());
-    steps.push(PlannedStep { from: Some(node.id.clone()), ..PlannedStep::new("forget", text, why.0, why.1) });
+    steps.push(PlannedStep::new("forget", text, why.0, why.1).from(node));
     steps
 }
 
@@ -188,10 +171,8 @@ fn addition(cluster: &mut Cluster, new: &str, options: &Options) -> Step<Vec<Pla
     let mut steps = Vec::new();
     if matches!(place, Place::Outside) {
         let text = format!("introduce {new} to the cluster");
-        steps.push(PlannedStep {
-            to: Some(member.node.id.clone()),
-            ..PlannedStep::new("meet", text, Risk::Low, "it is empty and has no slots")
-        });
+        steps
+            .push(PlannedStep::new("meet", text, Risk::Low, "it is empty and has no slots").to(&member.node));
     }
     if let Some(primary) = primary.filter(|_| !matches!(place, Place::Done)) {
         steps.push(following(cluster, &member.node, primary)?);
@@ -210,17 +191,12 @@ fn replication(cluster: &mut Cluster, replica: usize, primary: usize) -> Step<Ve
 
 fn following(cluster: &mut Cluster, replica: &Node, primary: usize) -> Step<PlannedStep> {
     let node = cluster.members[primary].node.clone();
-    let cost = Cost {
-        slots: 0,
-        keys: measure(cluster, primary, &node.slots, Measure::Keys)?.iter().sum(),
-        bytes: measure(cluster, primary, &node.slots, Measure::Bytes)?.iter().sum(),
-    };
+    let cost = data_of(cluster, primary, &node.slots)?;
     let (risk, why) = if replica.is_replica() {
         (Risk::Medium, "its primary has a replica less, and the new one sends a snapshot of its data")
     } else {
         (Risk::Low, "the primary sends a snapshot of its data")
     };
     let text = format!("let {} follow {}", replica.address(), node.address());
-    let step = PlannedStep::new("replicate", text, risk, why);
-    Ok(PlannedStep { from: Some(node.id.clone()), to: Some(replica.id.clone()), cost, ..step })
+    Ok(PlannedStep { cost, ..PlannedStep::new("replicate", text, risk, why).from(&node).to(replica) })
 }

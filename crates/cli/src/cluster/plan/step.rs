@@ -12,9 +12,10 @@ pub(in crate::cluster) const RESTORE_KEYS: &str = "restore-keys";
 pub(in crate::cluster) const IMPORT_KEYS: &str = "import-keys";
 
 /// How dangerous a step is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::cluster) enum Risk {
     /// The step has no effect except that clients may be redirected.
+    #[default]
     Low,
     /// The step takes long, or a node has less redundancy during the step.
     Medium,
@@ -52,7 +53,7 @@ impl Cost {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::cluster) struct PlannedStep {
     pub action: &'static str,
     pub text: String,
@@ -71,18 +72,19 @@ pub(in crate::cluster) struct PlannedStep {
 impl PlannedStep {
     /// Creates a step without slots and costs.
     pub(in crate::cluster) fn new(action: &'static str, text: String, risk: Risk, why: &'static str) -> Self {
-        Self {
-            action,
-            text,
-            from: None,
-            to: None,
-            slots: Vec::new(),
-            cost: Cost::default(),
-            present: None,
-            risk,
-            why,
-            evidence: Json::Null,
-        }
+        Self { action, text, risk, why, ..Self::default() }
+    }
+
+    pub(in crate::cluster) fn from(self, node: &Node) -> Self {
+        Self { from: Some(node.id.clone()), ..self }
+    }
+
+    pub(in crate::cluster) fn to(self, node: &Node) -> Self {
+        Self { to: Some(node.id.clone()), ..self }
+    }
+
+    pub(in crate::cluster) fn with(self, slots: Vec<u16>, cost: Cost) -> Self {
+        Self { slots, cost, ..self }
     }
 
     pub(in crate::cluster) fn to_json(&self) -> Json {
@@ -126,12 +128,8 @@ pub(in crate::cluster) fn arrival(
     } else {
         (Risk::Low, "keys are added, and nothing else changes")
     };
-    PlannedStep {
-        to: Some(to.id.clone()),
-        cost: Cost { slots: 0, keys, bytes },
-        present: Some(present),
-        ..PlannedStep::new(action, text, risk, why)
-    }
+    let cost = Cost { slots: 0, keys, bytes };
+    PlannedStep { cost, present: Some(present), ..PlannedStep::new(action, text, risk, why).to(to) }
 }
 
 pub(in crate::cluster) fn shown_bytes(bytes: u64) -> String {

@@ -9,16 +9,18 @@
 use super::super::primaries;
 use crate::cluster::node::Node;
 use crate::console::{self, err, out};
+use crate::exit::OrFail;
 use crate::exit::{Exit, Step, fail};
 use crate::session::{Complaints, Session};
+use crate::text::command_of;
 use crate::text::lossy;
-use shoal_client::{Client, io_error_text};
+use shoal_client::Client;
+use shoal_protocol::CommandId;
 use shoal_protocol::keys;
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::request::{Limits, Request, RequestReader};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
-use shoal_protocol::{Command, CommandId};
 use std::io::Read;
 use std::time::{Duration, Instant};
 
@@ -67,10 +69,7 @@ pub(super) fn run(session: &mut Session) -> Step {
     let (mut batch, mut open, mut bytes) = (Vec::new(), None, 0);
     let mut input = std::io::stdin().lock();
     loop {
-        let count = match input.read(reader.space()) {
-            Ok(count) => count,
-            Err(error) => fail!("Error reading from stdin: {}", io_error_text(&error)),
-        };
+        let count = input.read(reader.space()).or_fail("Error reading from stdin")?;
         if count == 0 {
             // The line end completes an unfinished line of the input.
             reader.feed(b"\r\n");
@@ -122,9 +121,7 @@ fn add(
 ) -> Result<(), String> {
     let words: Words = request.iter().map(<[u8]>::to_vec).collect();
     let Some(name) = words.first() else { return Ok(()) };
-    let container = Command::lookup(name);
-    let command =
-        container.map(|command| words.get(1).and_then(|name| command.subcommand(name)).unwrap_or(command));
+    let command = command_of(&words);
     match command.map(|command| command.id) {
         // Every reply is counted.
         Some(CommandId::ClientReply) => return Ok(()),
@@ -187,9 +184,7 @@ impl Nodes {
                 places.push(self.send(unit, session)?);
             }
             for (_, connection) in &mut self.all {
-                if let Err(error) = connection.flush() {
-                    fail!("Error writing to the server: {error}");
-                }
+                connection.flush().or_else(|error| fail!("Error writing to the server: {error}"))?;
             }
             let mut again = Vec::new();
             for (mut unit, place) in units.into_iter().zip(places) {
@@ -243,9 +238,8 @@ impl Nodes {
     /// The replies to a unit.
     fn receive(&mut self, unit: &Unit, place: usize) -> Step<Vec<Value>> {
         let count = self.all.len();
-        let mut next = |place: usize| match self.all[place].1.receive() {
-            Ok(reply) => Ok(reply),
-            Err(error) => fail!("Error reading replies from server: {error}"),
+        let mut next = |place: usize| {
+            self.all[place].1.receive().or_else(|error| fail!("Error reading replies from server: {error}"))
         };
         if unit.is_for_all {
             let replies = (0..count).map(next).collect::<Step<Vec<_>>>()?;
@@ -279,9 +273,7 @@ fn connect(session: &Session, host: &str, port: i64) -> Step<Client> {
     let mut options = session.options.clone();
     (options.server.socket, options.server.host, options.server.port) = (None, host.to_owned(), port);
     let mut own = Session::new(options);
-    if own.connect(Complaints::Print).is_err() {
-        return Err(Exit(1));
-    }
+    own.connect(Complaints::Print).or(Err(Exit(1)))?;
     own.connection.take().ok_or(Exit(1))
 }
 
