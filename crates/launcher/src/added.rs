@@ -51,10 +51,7 @@ pub(super) fn complete(
 ) -> Vec<NodeReport> {
     reports.retain(|report| report.added_host.is_none());
     for node in find(directory, plan) {
-        let answer = node.connect().and_then(|client| {
-            if plan.is_cluster() { survey::ask(client) } else { group::ask(client, node.is_sentinel) }
-        });
-        let answer = answer.map_err(|error| error.to_string());
+        let answer = survey::ask_node(node.connect(), plan, node.is_sentinel);
         // An own node can announce another address.
         let mut known = reports.iter().flat_map(|report| &report.answer);
         if !answer.as_ref().is_ok_and(|answer| known.any(|other| other.id == answer.id)) {

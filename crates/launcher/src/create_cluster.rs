@@ -75,10 +75,7 @@ pub fn script(directory: &Path) -> String {
 pub fn create_cluster_main(arguments: Vec<OsString>) -> i32 {
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let settings = Settings::read(&|name| std::env::var(name));
-    run("create-cluster", Ok((settings, words)), |(settings, words)| {
-        let settings = settings.as_ref().map_err(|text| Failure::new(text.clone()))?;
-        carry_out(settings, words)
-    })
+    run("create-cluster", Ok((settings, words)), |(settings, words)| carry_out(settings.as_ref()?, words))
 }
 
 /// The settings at the beginning of the script.
@@ -138,7 +135,7 @@ impl Settings {
         if !self.server.is_empty() {
             return Ok(Command::new(&self.server));
         }
-        let binary = std::env::current_exe().map_err(|error| Failure::new(error.to_string()))?;
+        let binary = std::env::current_exe().map_err(|error| error.to_string())?;
         let mut command = Command::new(binary);
         command.arg("server");
         Ok(command)
@@ -187,9 +184,9 @@ fn start(settings: &Settings) -> Result<i32, Failure> {
     for port in settings.ports() {
         say(&format!("Starting {port}\n"));
         if connect(port).is_ok() {
-            return Err(Failure::new(format!(
+            return Err(format!(
                 "something listens on port {port} already. `create-cluster stop` ends nodes that were started before."
-            )));
+            ));
         }
         let mut command = settings.server_command()?;
         command.args(["--port", &port.to_string(), "--protected-mode", &settings.protected_mode]);
@@ -205,11 +202,11 @@ fn start(settings: &Settings) -> Result<i32, Failure> {
             command.args(["--cluster-port", &spare.to_string()]);
         }
         command.args(["--daemonize", "yes"]).args(&settings.additional_options).stdin(Stdio::null());
-        let status = command.status().map_err(|error| {
-            Failure::new(format!("{} cannot be started: {error}", command.get_program().display()))
-        })?;
+        let status = command
+            .status()
+            .map_err(|error| format!("{} cannot be started: {error}", command.get_program().display()))?;
         if !status.success() {
-            return Err(Failure::new(format!("node {port} did not start: look at {port}.log.")));
+            return Err(format!("node {port} did not start: look at {port}.log."));
         }
     }
     wait(settings, "do not answer: look at their logs", |port| settings.text(port, &["PING"]).is_ok())
@@ -226,7 +223,7 @@ fn wait(settings: &Settings, complaint: &str, holds: impl Fn(u16) -> bool) -> Re
         }
         if Instant::now() > deadline {
             let ports: Vec<String> = rest.iter().map(u16::to_string).collect();
-            return Err(Failure::new(format!("nodes {} {complaint}.", ports.join(", "))));
+            return Err(format!("nodes {} {complaint}.", ports.join(", ")));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -258,7 +255,7 @@ fn stop(settings: &Settings) -> Result<i32, Failure> {
         // A node that does not answer has already ended. A node that stops closes the connection.
         let stopped = settings.connect(port).and_then(|mut client| client.run(&["SHUTDOWN", "NOSAVE"]));
         if let Err(ClientError::Refused(error)) = stopped {
-            return Err(Failure::new(format!("node {port} does not stop: {error}")));
+            return Err(format!("node {port} does not stop: {error}"));
         }
     }
     wait(settings, "have not ended", |port| connect(port).is_err())
@@ -268,7 +265,7 @@ fn watch(settings: &Settings) -> Result<i32, Failure> {
     let first = settings.port + 1;
     loop {
         let nodes = settings.text(first, &["CLUSTER", "NODES"]);
-        let nodes = nodes.map_err(|error| Failure::new(format!("node {first}: {error}")))?;
+        let nodes = nodes.map_err(|error| format!("node {first}: {error}"))?;
         let lines: Vec<&str> = nodes.lines().take(WATCH_LINES).collect();
         say(&format!("\x1b[H\x1b[2J{}\n", lines.join("\n")));
         std::thread::sleep(WATCH_INTERVAL);
@@ -278,17 +275,14 @@ fn watch(settings: &Settings) -> Result<i32, Failure> {
 fn tail(settings: &Settings, id: &str) -> Result<i32, Failure> {
     match id.parse::<u16>().ok().filter(|id| (1..=settings.nodes).contains(id)) {
         Some(id) => Err(follow(settings.port + id..=settings.port + id)),
-        None => Err(Failure::new(format!(
-            "node {id} does not exist. The nodes have the numbers 1 to {}.",
-            settings.nodes
-        ))),
+        None => Err(format!("node {id} does not exist. The nodes have the numbers 1 to {}.", settings.nodes)),
     }
 }
 
 /// Replaces this process with `tail -f`. Returns only if that fails.
 fn follow(ports: std::ops::RangeInclusive<u16>) -> Failure {
     let error = Command::new("tail").arg("-f").args(ports.map(|port| format!("{port}.log"))).exec();
-    Failure::new(format!("tail: {error}"))
+    format!("tail: {error}")
 }
 
 /// Sends a command to all nodes and returns the highest exit code.
@@ -308,9 +302,9 @@ fn clean(settings: &Settings, beginnings: &[&str]) -> Result<i32, Failure> {
     for port in settings.ports() {
         let takes_data = beginnings.len() > 1;
         if takes_data && connect(port).is_ok() {
-            return Err(Failure::new(format!(
+            return Err(format!(
                 "node {port} is running: `create-cluster stop` first. Nothing was deleted of it."
-            )));
+            ));
         }
         for beginning in beginnings {
             let end = match *beginning {
@@ -323,11 +317,10 @@ fn clean(settings: &Settings, beginnings: &[&str]) -> Result<i32, Failure> {
             let path = Path::new(&name);
             let removed =
                 if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
-            match removed {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    return Err(Failure::new(format!("cannot delete {name}: {error}")));
-                }
-                _ => {}
+            if let Err(error) = removed
+                && error.kind() != std::io::ErrorKind::NotFound
+            {
+                return Err(format!("cannot delete {name}: {error}"));
             }
         }
     }

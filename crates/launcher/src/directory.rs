@@ -56,11 +56,10 @@ impl State {
     pub(super) fn plan(&self) -> Result<Plan, Failure> {
         let number = |value: u64| u16::try_from(value).unwrap_or(0);
         let port = number(self.port);
-        let plan = match self.has_sentinels {
+        match self.has_sentinels {
             true => Plan::with_sentinels(port),
             false => Plan::new(port, number(self.nodes), number(self.replicas)),
-        };
-        plan.map_err(Failure::new)
+        }
     }
 
     fn encode(&self) -> String {
@@ -92,7 +91,7 @@ impl State {
 impl DataDirectory {
     pub(super) fn new(path: &Path) -> Result<Self, Failure> {
         let absolute = std::path::absolute(path)
-            .map_err(|error| Failure::new(format!("cannot use {} as --dir: {error}", path.display())))?;
+            .map_err(|error| format!("cannot use {} as --dir: {error}", path.display()))?;
         // The launcher identifies processes by their working directory, so symbolic links in the path must be resolved.
         let root = absolute.canonicalize().unwrap_or(absolute);
         Ok(Self { shown: path.into(), root })
@@ -135,17 +134,14 @@ impl DataDirectory {
             File::create(self.root.join(LOCK_FILE))
         };
         let file = open().map_err(|error| {
-            Failure::new(format!(
-                "cannot write to {}: {error}. Choose another directory with --dir.",
-                self.shown()
-            ))
+            format!("cannot write to {}: {error}. Choose another directory with --dir.", self.shown())
         })?;
         match file.try_lock() {
             Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
-            Err(TryLockError::WouldBlock) => Err(Failure::new(format!(
+            Err(TryLockError::WouldBlock) => Err(format!(
                 "another `shoal up` is at work in {}. Wait for it, or choose another directory with --dir.",
                 self.shown()
-            ))),
+            )),
         }
     }
 
@@ -153,22 +149,22 @@ impl DataDirectory {
     pub(super) fn load(&self) -> Result<Option<State>, Failure> {
         match fs::read_to_string(self.root.join(STATE_FILE)) {
             Ok(text) => State::decode(&text).map(Some).ok_or_else(|| {
-                Failure::new(format!(
+                format!(
                     "{}/{STATE_FILE} cannot be read (another version?). Run `shoal up --fresh{}` to erase the \
                      cluster, or choose another directory with --dir.",
                     self.shown(),
                     self.option()
-                ))
+                )
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Failure::new(format!("cannot read {}/{STATE_FILE}: {error}", self.shown()))),
+            Err(error) => Err(format!("cannot read {}/{STATE_FILE}: {error}", self.shown())),
         }
     }
 
     /// Loads the state of the cluster. Returns an error if there is none.
     pub(super) fn existing(&self) -> Result<State, Failure> {
         self.load()?.ok_or_else(|| {
-            Failure::new(format!("{} has no cluster. `shoal up{}` creates one.", self.shown(), self.option()))
+            format!("{} has no cluster. `shoal up{}` creates one.", self.shown(), self.option())
         })
     }
 
@@ -181,7 +177,7 @@ impl DataDirectory {
             file.sync_all()?;
             fs::rename(&temporary, &path)
         };
-        write().map_err(|error| Failure::new(format!("cannot write {}/{STATE_FILE}: {error}", self.shown())))
+        write().map_err(|error| format!("cannot write {}/{STATE_FILE}: {error}", self.shown()))
     }
 
     /// Returns an error if the directory contains files. Called when it has no state file.
@@ -191,18 +187,18 @@ impl DataDirectory {
             return Ok(());
         }
         if names.iter().any(|name| self.is_node(name)) {
-            return Err(Failure::new(format!(
+            return Err(format!(
                 "{} is half made: it holds nodes but no {STATE_FILE}. Run `shoal up --fresh{}` to erase them and \
                  begin again, or choose another directory with --dir.",
                 self.shown(),
                 self.option()
-            )));
+            ));
         }
-        Err(Failure::new(format!(
+        Err(format!(
             "{} holds files that are not shoal's ({}). Choose another directory with --dir.",
             self.shown(),
             names.join(", ")
-        )))
+        ))
     }
 
     /// Gives the nodes of a formed cluster what their start needs. A deleted directory is created again, and its node joins the
@@ -224,12 +220,12 @@ impl DataDirectory {
                 .map(|port| format!("{port}/redis.conf"))
         };
         if let Some(gone) = gone {
-            return Err(Failure::new(format!(
+            return Err(format!(
                 "in {}, {gone} is missing, so the data cannot be used. Restore the files from a copy, or run \
                  `shoal up --fresh{}` to erase everything and begin again.",
                 self.shown(),
                 self.option()
-            )));
+            ));
         }
         missing.into_iter().try_for_each(|port| self.prepare_node(plan, port, role(port)))?;
         plan.ports().try_for_each(|port| self.relocate(port))
@@ -258,7 +254,7 @@ impl DataDirectory {
             };
             fs::write(&path, text.replace(&shown(old), &shown(&self.root)))
         };
-        correct().map_err(|error| Failure::new(format!("cannot change {}: {error}", path.display())))
+        correct().map_err(|error| format!("cannot change {}: {error}", path.display()))
     }
 
     /// Creates the directories and configurations of all nodes, and the state file of a cluster that is not formed yet.
@@ -271,7 +267,7 @@ impl DataDirectory {
         let path = self.config_path(port);
         let written =
             File::options().append(true).open(&path).and_then(|mut file| file.write_all(lines.as_bytes()));
-        written.map_err(|error| Failure::new(format!("cannot change {}: {error}", path.display())))
+        written.map_err(|error| format!("cannot change {}: {error}", path.display()))
     }
 
     fn prepare_node(&self, plan: &Plan, port: u16, role: Option<String>) -> Result<(), Failure> {
@@ -279,7 +275,7 @@ impl DataDirectory {
             fs::create_dir_all(self.node_path(port))?;
             fs::write(self.config_path(port), self.config_text(plan, port, role))
         };
-        write().map_err(|error| Failure::new(format!("cannot make {}/{port}: {error}", self.shown())))
+        write().map_err(|error| format!("cannot make {}/{port}: {error}", self.shown()))
     }
 
     /// Makes certificates for the nodes of a new cluster and for its clients.
@@ -288,8 +284,7 @@ impl DataDirectory {
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let made = fs::create_dir_all(&directory)
             .and_then(|()| shoal_tls::make_certificates(&directory, "shoal", &hosts));
-        made.map(drop)
-            .map_err(|error| Failure::new(format!("cannot make certificates in {}: {error}", self.shown())))
+        made.map(drop).map_err(|error| format!("cannot make certificates in {}: {error}", self.shown()))
     }
 
     /// The certificates of a cluster with TLS.
@@ -308,7 +303,7 @@ impl DataDirectory {
         let Some(files) = self.certificates() else { return Ok(()) };
         let file = files.authority.to_string_lossy().into_owned();
         let trust = Trust::Files { file, directory: String::new() };
-        let tls = Tls::load(&Settings { trust, ..Settings::default() }).map_err(Failure::new)?;
+        let tls = Tls::load(&Settings { trust, ..Settings::default() })?;
         shoal_client::use_tls(Arc::new(tls), None);
         Ok(())
     }
@@ -319,7 +314,7 @@ impl DataDirectory {
             if self.is_node(&name) {
                 let path = self.root.join(&name);
                 fs::remove_dir_all(&path)
-                    .map_err(|error| Failure::new(format!("cannot erase {}: {error}", path.display())))?;
+                    .map_err(|error| format!("cannot erase {}: {error}", path.display()))?;
             }
         }
         let _ = fs::remove_dir_all(self.root.join(TLS_DIRECTORY));
@@ -428,14 +423,14 @@ mod tests {
         directory.must_be_unused().unwrap();
         directory.prepare(&PLAN).unwrap();
         assert!(!directory.load().unwrap().unwrap().is_formed);
-        assert!(directory.restore(&PLAN).unwrap_err().0.contains("nodes.conf of every node is missing"));
+        assert!(directory.restore(&PLAN).unwrap_err().contains("nodes.conf of every node is missing"));
         fs::remove_file(scratch.path().join(STATE_FILE)).unwrap();
-        assert!(directory.must_be_unused().unwrap_err().0.contains("half made"));
+        assert!(directory.must_be_unused().unwrap_err().contains("half made"));
         fs::create_dir(scratch.path().join("7000")).unwrap();
         fs::write(scratch.path().join("notes"), "mine").unwrap();
         directory.erase().unwrap();
         assert_eq!(directory.entries(), ["7000", "notes"]);
-        assert!(directory.must_be_unused().unwrap_err().0.contains("not shoal's (7000, notes)"));
+        assert!(directory.must_be_unused().unwrap_err().contains("not shoal's (7000, notes)"));
     }
 
     #[test]
@@ -443,7 +438,7 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let directory = DataDirectory::new(scratch.path()).unwrap();
         let lock = directory.lock().unwrap();
-        assert!(directory.lock().unwrap_err().0.contains("another `shoal up`"));
+        assert!(directory.lock().unwrap_err().contains("another `shoal up`"));
         drop(lock);
         directory.lock().unwrap();
     }

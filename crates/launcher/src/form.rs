@@ -42,13 +42,13 @@ pub(super) fn form(plan: &Plan, progress: &mut Progress, interrupt: &mut Interru
         let met = usize::from(plan.nodes) - strangers.len();
         progress.show(phase, &format!("{met} of {} nodes know all others", plan.nodes));
         if start.elapsed() > MEET_TIMEOUT {
-            return Err(Failure::new(format!(
+            return Err(format!(
                 "the nodes did not get to know each other within {} s: 127.0.0.1 must let through the ports {} to {}. \
                  Then run `shoal up --fresh`.",
                 MEET_TIMEOUT.as_secs(),
                 plan.port + super::plan::BUS_PORT_OFFSET,
                 plan.port + super::plan::BUS_PORT_OFFSET + plan.nodes - 1,
-            )));
+            ));
         }
         interrupt.pause(POLL_INTERVAL)?;
     }
@@ -88,15 +88,12 @@ fn call(port: u16, arguments: &[&str], interrupt: &mut Interrupt) -> Result<(), 
         let may_pass = matches!(&error, ClientError::Refused(text)
             if text.starts_with("CLUSTERDOWN") || text.starts_with("ERR Unknown node"));
         if !may_pass || start.elapsed() > RETRY_TIMEOUT {
-            return Err(Failure::new(format!(
-                "node 127.0.0.1:{port} refuses `{}`: {error}",
-                arguments.join(" ")
-            )));
+            return Err(format!("node 127.0.0.1:{port} refuses `{}`: {error}", arguments.join(" ")));
         }
         interrupt.pause(POLL_INTERVAL)?;
     }
 }
 
 fn refused(port: u16, error: &ClientError) -> Failure {
-    Failure::new(format!("node 127.0.0.1:{port} does not answer: {error}"))
+    format!("node 127.0.0.1:{port} does not answer: {error}")
 }

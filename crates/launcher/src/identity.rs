@@ -33,9 +33,8 @@ pub(super) fn set_aside_lost(
         .collect();
     let mut done = Vec::new();
     for &port in stopped.iter().filter(|port| !sound.contains_key(port) && is_replaceable(**port, &sound)) {
-        let moved = set_aside(&directory.node_path(port)).map_err(|error| {
-            Failure::new(format!("cannot move the files in {}/{port}: {error}", directory.shown()))
-        })?;
+        let moved = set_aside(&directory.node_path(port))
+            .map_err(|error| format!("cannot move the files in {}/{port}: {error}", directory.shown()))?;
         done.extend(moved.map(|place| {
             format!(
                 "127.0.0.1:{port} had no valid nodes.conf of its own. Its old files are in {}.",

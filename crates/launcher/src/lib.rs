@@ -26,13 +26,12 @@ mod report;
 mod survey;
 
 use std::ffi::OsString;
-use std::fmt;
 use std::io::{self, Write};
 use std::time::Duration;
 
 pub use create_cluster::{create_cluster_main, script as create_cluster_script};
 use directory::{DataDirectory, State};
-use nodes::{Nodes, stop_all};
+use nodes::Nodes;
 use options::{DirectoryOptions, UpOptions};
 use plan::Plan;
 use progress::{Interrupt, Progress};
@@ -45,20 +44,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The reason why a command failed and what to do about it, as text for the user.
-#[derive(Debug)]
-pub(crate) struct Failure(String);
-
-impl Failure {
-    fn new(message: impl Into<String>) -> Self {
-        Self(message.into())
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
+type Failure = String;
 
 /// Runs `shoal up` and returns the exit code.
 pub fn up_main(arguments: Vec<OsString>) -> i32 {
@@ -76,14 +62,13 @@ pub fn status_main(arguments: Vec<OsString>) -> i32 {
 }
 
 fn run<T>(command: &str, options: Result<T, i32>, body: fn(&T) -> Result<i32, Failure>) -> i32 {
-    let options = match options {
-        Ok(options) => options,
-        Err(code) => return code,
-    };
-    body(&options).unwrap_or_else(|failure| {
-        let _ = writeln!(io::stderr(), "shoal {command}: {failure}");
-        1
-    })
+    match options.map(|options| body(&options)) {
+        Ok(Ok(code)) | Err(code) => code,
+        Ok(Err(failure)) => {
+            let _ = writeln!(io::stderr(), "shoal {command}: {failure}");
+            1
+        }
+    }
 }
 
 fn connect(port: u16) -> Result<Client, ClientError> {
@@ -135,14 +120,10 @@ fn up(options: &UpOptions) -> Result<i32, Failure> {
         }
     }
     let started = bring_up(&directory, &plan, &mut nodes, is_formed, &mut progress, &mut interrupt);
-    let (reports, remarks, is_healthy) = match started {
-        Ok(started) => started,
-        Err(failure) => {
-            progress.end();
-            nodes.stop_started();
-            return Err(failure);
-        }
-    };
+    let (reports, remarks, is_healthy) = started.inspect_err(|_| {
+        progress.end();
+        nodes.stop_started();
+    })?;
     drop(lock);
     say(&report::table(&added::complete(&directory, &plan, reports)));
     say(&report::how_to_connect(&directory, &plan, options.detach));
@@ -189,7 +170,7 @@ fn bring_up(
         directory.save(&State::new(plan, true))?;
     }
     let is_complete = failures.is_empty();
-    remarks.extend(failures.into_iter().map(|failure| failure.0));
+    remarks.extend(failures);
     let (reports, problem) = if is_complete {
         survey::wait_until_healthy(directory, plan, nodes, progress, interrupt)?
     } else {
@@ -200,7 +181,7 @@ fn bring_up(
         let directory = directory.shown();
         let text = format!("the cluster is not healthy: {problem}. The logs are {directory}/PORT/log.");
         if !is_formed {
-            return Err(Failure::new(text));
+            return Err(text);
         }
         remarks.push(format!("{text} The nodes continue to run."));
     }
@@ -214,31 +195,31 @@ fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) 
     }
     let plan = state.plan()?;
     if !options.fits(&plan) {
-        return Err(Failure::new(format!(
+        return Err(format!(
             "{} holds {plan}. Run `shoal up{}` without --nodes, --replicas, --sentinel and --port to start it again, \
              `shoal up --fresh …` to erase it, or choose another directory with --dir.",
             directory.shown(),
             directory.option()
-        )));
+        ));
     }
     if options.tls && directory.certificates().is_none() {
-        return Err(Failure::new(format!(
+        return Err(format!(
             "the cluster in {} does not use TLS. `shoal up --tls --fresh{}` erases it and creates one that does.",
             directory.shown(),
             directory.option()
-        )));
+        ));
     }
     directory.restore(&plan)?;
     Ok(plan)
 }
 
 fn half_made(directory: &DataDirectory) -> Failure {
-    Failure::new(format!(
+    format!(
         "{} is half made: an earlier `shoal up` did not get as far as a cluster. There is nothing to lose: run \
          `shoal up --fresh{}` to begin again.",
         directory.shown(),
         directory.option()
-    ))
+    )
 }
 
 fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Failure> {
@@ -248,11 +229,11 @@ fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Fa
     if running.is_empty() {
         return Ok(());
     }
-    Err(Failure::new(format!(
+    Err(format!(
         "the cluster in {} is running. Stop it with `shoal down{}` before you erase it with --fresh.",
         directory.shown(),
         directory.option()
-    )))
+    ))
 }
 
 fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Result<i32, Failure> {
@@ -261,11 +242,11 @@ fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) 
         say(&format!("The cluster in {} was running already.\n", directory.shown()));
         return Ok(0);
     }
-    Err(Failure::new(format!(
+    Err(format!(
         "the cluster in {} is running already. `shoal status{option}` shows it, `shoal down{option}` stops it.",
         directory.shown(),
         option = directory.option()
-    )))
+    ))
 }
 
 /// Waits for Ctrl-C and then stops all nodes. Reports nodes that end earlier.
@@ -310,7 +291,7 @@ fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>) -> 
     let running = nodes::running(directory, plan);
     say(&format!("\nStopping {} nodes…\n", running.len()));
     let added = added::find(directory, plan);
-    let left = stop_all(directory, plan, nodes);
+    let left = nodes::stop(directory, plan, &plan.ports().collect::<Vec<_>>(), nodes);
     if left.is_empty() {
         let others = added::still_running(&added);
         let which = if others.is_empty() { "All nodes" } else { "The nodes of `shoal up`" };

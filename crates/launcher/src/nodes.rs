@@ -68,19 +68,11 @@ fn confirmed(directory: &DataDirectory, port: u16, process: i32) -> Option<i32> 
     (works_in == directory.node_path(port).canonicalize().ok()?).then_some(process)
 }
 
-/// Stops all running nodes and waits for their end. Returns the nodes that did not stop in time. `nodes` contains the child
-/// processes, whose exit status the launcher must collect.
-pub(super) fn stop_all(
-    directory: &DataDirectory,
-    plan: &Plan,
-    nodes: Option<&mut Nodes<'_>>,
-) -> Vec<(u16, i32)> {
-    let all: Vec<u16> = plan.ports().collect();
-    stop(directory, plan, &all, nodes)
-}
-
+/// Stops the nodes on these ports and waits for their end. Returns the nodes that did not stop in time. `nodes` contains the
+/// child processes, whose exit status the launcher must collect.
+///
 /// Stops Sentinels first, because they would replace a primary that stops.
-fn stop(
+pub(super) fn stop(
     directory: &DataDirectory,
     plan: &Plan,
     ports: &[u16],
@@ -155,11 +147,11 @@ impl<'a> Nodes<'a> {
         if taken.is_empty() {
             return Ok(());
         }
-        Err(Failure::new(format!(
+        Err(format!(
             "these ports of 127.0.0.1 are in use by other programs: {}. Stop those (`ss -atnp` shows them), or choose \
              other ports with --port (a cluster made for other ports needs --dir too).",
             taken.join(", ")
-        )))
+        ))
     }
 
     fn bus_port(&self, port: u16) -> Option<u16> {
@@ -188,7 +180,7 @@ impl<'a> Nodes<'a> {
             Some(path) => (path.clone(), None),
             None => {
                 let own = std::env::current_exe();
-                let own = own.map_err(|error| Failure::new(format!("cannot find this binary: {error}")))?;
+                let own = own.map_err(|error| format!("cannot find this binary: {error}"))?;
                 (own, Some(OsString::from("server")))
             }
         };
@@ -214,9 +206,8 @@ impl<'a> Nodes<'a> {
             .append(true)
             .open(self.directory.log_path(port))
             .and_then(|log| command.stdout(log.try_clone()?).stderr(log).spawn());
-        let child = child.map_err(|error| {
-            Failure::new(format!("cannot start {} as node {port}: {error}", program.display()))
-        })?;
+        let child =
+            child.map_err(|error| format!("cannot start {} as node {port}: {error}", program.display()))?;
         self.children.push((port, child));
         Ok(())
     }
@@ -301,13 +292,13 @@ impl<'a> Nodes<'a> {
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().collect();
         let tail = lines.get(lines.len().saturating_sub(LOG_TAIL_LINES)..).unwrap_or_default();
-        Failure::new(format!(
+        format!(
             "node 127.0.0.1:{port} {how}. The end of its log, {}:\n\n  {}\n\nAfter you have removed the cause, run `shoal up{}` \
              again (`--fresh` if this was its first start).",
             log.display(),
             tail.join("\n  "),
             self.directory.option()
-        ))
+        )
     }
 }
 
@@ -318,8 +309,7 @@ fn interrupt(process_id: i32) -> rustix::io::Result<()> {
 }
 
 fn answers(port: u16) -> bool {
-    let answer = connect(port).and_then(|mut client| client.run(&["PING"]));
-    match answer {
+    match connect(port).and_then(|mut client| client.run(&["PING"])) {
         Ok(_) => true,
         Err(ClientError::Refused(error)) => !error.starts_with("LOADING"),
         Err(_) => false,

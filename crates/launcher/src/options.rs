@@ -43,8 +43,7 @@ impl UpOptions {
         let port = self.port.unwrap_or(DEFAULT_PORT);
         let (nodes, replicas) =
             (self.nodes.unwrap_or(DEFAULT_NODES), self.replicas.unwrap_or(DEFAULT_REPLICAS));
-        let plan = if self.sentinel { Plan::with_sentinels(port) } else { Plan::new(port, nodes, replicas) };
-        plan.map_err(Failure::new)
+        if self.sentinel { Plan::with_sentinels(port) } else { Plan::new(port, nodes, replicas) }
     }
 
     /// Whether the explicitly given options match `plan`.

@@ -63,7 +63,7 @@ impl Interrupt {
                     wakes.set_nonblocking(false)?;
                     Ok(Self { signals, wakes })
                 });
-        installed.map_err(|error| Failure::new(format!("cannot take over the signals: {error}")))
+        installed.map_err(|error| format!("cannot take over the signals: {error}"))
     }
 
     /// Waits for this time or until a stop signal arrives. Returns whether a signal arrived.
@@ -83,6 +83,6 @@ impl Interrupt {
 
     /// Works like [`Self::wait`], but returns an error after a stop signal.
     pub(super) fn pause(&mut self, time: Duration) -> Result<(), Failure> {
-        if self.wait(time) { Err(Failure::new("interrupted; the nodes are being stopped.")) } else { Ok(()) }
+        if self.wait(time) { Err("interrupted; the nodes are being stopped.".into()) } else { Ok(()) }
     }
 }

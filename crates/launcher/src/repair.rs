@@ -13,7 +13,7 @@ use super::plan::{Plan, SLOT_COUNT};
 use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
 use super::{Failure, connect};
-use shoal_client::{Client, ClientError};
+use shoal_client::ClientError;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
 
 /// The time limit for each step of a repair.
@@ -148,13 +148,9 @@ fn replace_lost(plan: &Plan, done: &mut Vec<String>, interrupt: &mut Interrupt) 
             let Some(heir) = heir else { continue };
             // The lost node may have a vote that an election needs, so the replica takes over without votes.
             let _ = call(heir.port, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
-            let has_taken_over = || {
-                views(plan).iter().any(|view| {
-                    view.id == heir.id
-                        && !view.is_bare()
-                        && view.own().is_some_and(|own| own.has_flag("master"))
-                })
-            };
+            let is_heir =
+                |view: &View| view.id == heir.id && view.own().is_some_and(|own| own.has_flag("master"));
+            let has_taken_over = || views(plan).iter().any(|view| is_heir(view) && !view.is_bare());
             if !wait(interrupt, has_taken_over)? {
                 continue;
             }
@@ -223,22 +219,18 @@ fn make_replica(plan: &Plan, port: u16, interrupt: &mut Interrupt) -> Result<Opt
     };
     let Some(primary) = primaries.min_by_key(replicas_of) else { return Ok(None) };
     let mut answer = Ok(());
-    let is_accepted = wait(interrupt, || {
+    wait(interrupt, || {
         answer = call(port, &["CLUSTER", "REPLICATE", &primary.id]);
         answer.is_ok()
     })?;
     Ok(Some(match answer {
-        _ if is_accepted => {
-            format!("127.0.0.1:{port} was empty, and is a replica of 127.0.0.1:{} now.", primary.port)
-        }
+        Ok(()) => format!("127.0.0.1:{port} was empty, and is a replica of 127.0.0.1:{} now.", primary.port),
         Err(error) => format!("127.0.0.1:{port} has no slots, and cannot become a replica: {error}"),
-        Ok(()) => return Ok(None),
     }))
 }
 
 fn call(port: u16, words: &[&str]) -> Result<(), ClientError> {
-    let mut client: Client = connect(port)?;
-    client.run(words).map(drop)
+    connect(port)?.run(words).map(drop)
 }
 
 /// Repeats a check until it succeeds. Returns whether it did in time.

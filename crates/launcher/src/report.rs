@@ -104,22 +104,19 @@ pub(super) fn json(directory: &DataDirectory, reports: &[NodeReport], health: &R
 fn node(report: &NodeReport) -> Value {
     let mut node =
         json!({ "address": report.address(), "pid": report.process, "added": report.added_host.is_some() });
-    let Some(fields) = node.as_object_mut() else { return node };
     match &report.answer {
         Ok(answer) => {
-            fields.insert("id".into(), json!(answer.id));
-            fields.insert("role".into(), json!(answer.role.name()));
-            fields.insert("slots".into(), json!(answer.slots));
-            fields.insert("replica_of".into(), json!(answer.replica_of));
-            fields.insert("cluster_state".into(), json!(answer.cluster_state));
-            fields.insert("link_up".into(), json!(answer.is_link_up));
+            node["id"] = json!(answer.id);
+            node["role"] = json!(answer.role.name());
+            node["slots"] = json!(answer.slots);
+            node["replica_of"] = json!(answer.replica_of);
+            node["cluster_state"] = json!(answer.cluster_state);
+            node["link_up"] = json!(answer.is_link_up);
             if let Some(watched) = &answer.watched {
-                fields.insert("watches".into(), json!(watched.primary));
+                node["watches"] = json!(watched.primary);
             }
         }
-        Err(reason) => {
-            fields.insert("error".into(), json!(reason));
-        }
+        Err(reason) => node["error"] = json!(reason),
     }
     node
 }

@@ -117,22 +117,24 @@ impl NodeReport {
 
 /// Requests the status of all nodes.
 pub(super) fn survey(directory: &DataDirectory, plan: &Plan) -> Vec<NodeReport> {
-    let ports = plan.ports();
-    ports
-        .map(|port| {
-            let process = process_of(directory, port);
-            let answer = match process {
-                Some(_) if plan.is_cluster() => {
-                    connect(port).and_then(ask).map_err(|error| error.to_string())
-                }
-                Some(_) => connect(port)
-                    .and_then(|client| group::ask(client, plan.is_sentinel(port)))
-                    .map_err(|error| error.to_string()),
-                None => Err("not running".into()),
-            };
-            NodeReport { port, added_host: None, process, answer }
-        })
-        .collect()
+    let report = |port| {
+        let process = process_of(directory, port);
+        let answer = match process {
+            Some(_) => ask_node(connect(port), plan, plan.is_sentinel(port)),
+            None => Err("not running".into()),
+        };
+        NodeReport { port, added_host: None, process, answer }
+    };
+    plan.ports().map(report).collect()
+}
+
+/// Asks a node of a cluster or group about itself.
+pub(super) fn ask_node(
+    client: Result<Client, ClientError>,
+    plan: &Plan,
+    is_sentinel: bool,
+) -> Result<Answer, String> {
+    Ok(if plan.is_cluster() { ask(client?)? } else { group::ask(client?, is_sentinel)? })
 }
 
 /// Checks the health of the cluster or group. The error is the first problem found.
@@ -178,7 +180,9 @@ pub(super) fn wait_until_healthy(
             reports = super::added::complete(directory, plan, reports);
             reports.retain(|report| report.added_host.is_none() || report.answer.is_ok());
         }
-        let has_replicas_pending = plan.nodes > plan.primaries() && replicas(&reports) == 0;
+        let answers = || reports.iter().flat_map(|report| &report.answer);
+        let has_replicas_pending =
+            plan.nodes > plan.primaries() && answers().all(|answer| answer.role != Role::Replica);
         let reason = match health(plan, &reports) {
             Ok(()) if has_replicas_pending => "no node is a replica yet".into(),
             Ok(()) => return Ok((reports, None)),
@@ -192,7 +196,7 @@ pub(super) fn wait_until_healthy(
         if reason != last_reason {
             (last_reason, changed_at) = (reason, Instant::now());
         }
-        let is_stuck = changed_at.elapsed() > stuck_limit && !is_copying(&reports);
+        let is_stuck = changed_at.elapsed() > stuck_limit && !answers().any(|answer| answer.is_copying);
         if is_stuck || start.elapsed() > HEALTH_TIMEOUT {
             let cause = if plan.is_cluster() { repair::missing_slots(plan) } else { None };
             return Ok((reports, Some(cause.unwrap_or(last_reason))));
@@ -201,25 +205,12 @@ pub(super) fn wait_until_healthy(
     }
 }
 
-/// Whether a replica is copying the data of its primary.
-fn is_copying(reports: &[NodeReport]) -> bool {
-    let answers = reports.iter().filter_map(|report| report.answer.as_ref().ok());
-    answers.into_iter().any(|answer| answer.is_copying)
-}
-
 /// The value of a `name:value` line of INFO or CLUSTER INFO.
 pub(super) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.trim_end().strip_prefix(name)?.strip_prefix(':'))
 }
 
-fn replicas(reports: &[NodeReport]) -> usize {
-    reports
-        .iter()
-        .filter(|report| report.answer.as_ref().is_ok_and(|answer| answer.role == Role::Replica))
-        .count()
-}
-
-pub(super) fn ask(mut client: Client) -> Result<Answer, ClientError> {
+fn ask(mut client: Client) -> Result<Answer, ClientError> {
     let nodes = client.text(&["CLUSTER", "NODES"])?;
     let cluster = client.text(&["CLUSTER", "INFO"])?;
     let replication = client.text(&["INFO", "replication"])?;
@@ -234,12 +225,9 @@ fn read(nodes: &str, cluster: &str, replication: &str) -> Option<Answer> {
     let is_primary = myself.has_flag("master");
     let is_healthy =
         |node: &&Node| !node.flags.iter().any(|flag| flag == "disconnected" || flag.contains("fail"));
+    let healthy = nodes.iter().filter(is_healthy);
     Some(Answer {
-        peers: nodes
-            .iter()
-            .filter(is_healthy)
-            .map(|node| (node.id.clone(), node.slots.len() as u32))
-            .collect(),
+        peers: healthy.map(|node| (node.id.clone(), node.slots.len() as u32)).collect(),
         is_copying: info_field(replication, "master_sync_in_progress") == Some("1"),
         id: myself.id.clone(),
         role: if is_primary { Role::Primary } else { Role::Replica },
@@ -264,12 +252,7 @@ fn online_replica(line: &str) -> Option<u16> {
     let (name, fields) = line.trim_end().split_once(':')?;
     let number = name.strip_prefix("slave")?;
     number.parse::<u32>().ok()?;
-    let field = |wanted: &str| {
-        fields
-            .split(',')
-            .find_map(|field| field.split_once('=').filter(|(name, _)| *name == wanted))
-            .map(|(_, v)| v)
-    };
+    let field = |name: &str| fields.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
     (field("state")? == "online").then_some(())?;
     field("port")?.parse().ok()
 }
