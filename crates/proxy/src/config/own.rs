@@ -132,11 +132,8 @@ impl Lines {
     }
 
     fn of_entry(&self, key: &str, index: usize) -> Self {
-        self.keys
-            .get(key)
-            .and_then(|list| list.entries.get(index))
-            .cloned()
-            .unwrap_or_else(|| self.of_key(key))
+        let entry = self.keys.get(key).and_then(|list| list.entries.get(index));
+        entry.cloned().unwrap_or_else(|| self.of_key(key))
     }
 }
 
@@ -198,6 +195,18 @@ impl Keys {
     ) -> Result<Option<T>, ConfigError> {
         let Some(text) = self.text(key)? else { return Ok(None) };
         read(&text).map(Some).ok_or_else(|| self.wrong(key, &format!("is '{text}', which is not {expected}")))
+    }
+
+    /// The value that belongs to the word of this key.
+    fn choice<T: Copy>(
+        &mut self,
+        key: &str,
+        expected: &str,
+        words: &[(&str, T)],
+    ) -> Result<Option<T>, ConfigError> {
+        self.converted(key, expected, |text| {
+            words.iter().find(|(word, _)| *word == text).map(|(_, value)| *value)
+        })
     }
 
     fn number(&mut self, key: &str, allowed: RangeInclusive<u32>, default: u32) -> Result<u32, ConfigError> {
@@ -343,15 +352,12 @@ fn read_ring(keys: &mut Keys, servers: Value) -> Result<RingConfig, ConfigError>
         }
     }
     let hashes = format!("a valid hash: {}", KeyHash::names().collect::<Vec<_>>().join(", "));
+    let distributions = "a valid distribution: ketama, modula, random";
     Ok(RingConfig {
         hash: keys.converted("hash", &hashes, KeyHash::from_name)?.unwrap_or(KeyHash::Murmur),
         tag: Some(keys.tag()?),
         distribution: keys
-            .converted(
-                "distribution",
-                "a valid distribution: ketama, modula, random",
-                Distribution::from_name,
-            )?
+            .converted("distribution", distributions, Distribution::from_name)?
             .unwrap_or_default(),
         ejects: keys.boolean("eject")?,
         servers,

@@ -3,7 +3,6 @@
 use md5::{Digest, Md5};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{CommandId, Reply, Request};
-use std::fmt::Write;
 
 const LAST_SLOT: u16 = SLOT_COUNT - 1;
 /// The length of the id of a node.
@@ -11,11 +10,7 @@ const ID_LENGTH: usize = 40;
 
 /// All threads and all proxies with the same pool have this id.
 fn node_id(pool: &str) -> String {
-    let mut id = String::new();
-    for byte in Md5::digest(pool).iter().cycle().take(ID_LENGTH / 2) {
-        let _ = write!(id, "{byte:02x}");
-    }
-    id
+    Md5::digest(pool).iter().cycle().take(ID_LENGTH / 2).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Writes the reply to a command about the cluster. `address` is the one that the client has used. Returns `None` for other commands.

@@ -172,11 +172,8 @@ impl ProxyServer {
             (is_cause && bytes >= SMALL_CLIENT_BYTES).then_some((client, bytes))
         });
         if let Some((client, bytes)) = sizes.max_by_key(|&(_, bytes)| bytes) {
-            self.upstream.expel(
-                &mut self.core,
-                client,
-                &format!("needs {bytes} bytes, and the proxy has reached its memory limit"),
-            );
+            let reason = format!("needs {bytes} bytes, and the proxy has reached its memory limit");
+            self.upstream.expel(&mut self.core, client, &reason);
             self.memory.over_since = Some(now.monotonic);
         }
     }

@@ -180,32 +180,26 @@ fn sections(
         ("redis_version", REDIS_VERSION.to_owned()),
     ];
     add(if wanted == "server" { "server" } else { "proxy" }, "Proxy", proxy);
-    add(
-        "systemresource",
-        "SystemResource",
-        vec![
-            ("UsedMemory", process.used_memory.to_string()),
-            ("MaxMemory", config.memory_max_bytes.unwrap_or_default().to_string()),
-            ("MaxRSS", process.resident_bytes.to_string()),
-            ("UsedCpuSys", seconds(process.system_us)),
-            ("UsedCpuUser", seconds(process.user_us)),
-        ],
-    );
+    let resources = vec![
+        ("UsedMemory", process.used_memory.to_string()),
+        ("MaxMemory", config.memory_max_bytes.unwrap_or_default().to_string()),
+        ("MaxRSS", process.resident_bytes.to_string()),
+        ("UsedCpuSys", seconds(process.system_us)),
+        ("UsedCpuUser", seconds(process.user_us)),
+    ];
+    add("systemresource", "SystemResource", resources);
     let sum = |count: fn(&ServerReport) -> u64| report.servers.iter().map(count).sum::<u64>().to_string();
-    add(
-        "stats",
-        "Stats",
-        vec![
-            ("Accept", report.accepted.to_string()),
-            ("ClientConnections", report.clients.to_string()),
-            ("TotalRequests", report.requests.to_string()),
-            ("TotalResponses", report.responses.to_string()),
-            ("TotalRecvClientBytes", report.received_bytes.to_string()),
-            ("TotalSendServerBytes", sum(|server| server.request_bytes)),
-            ("TotalRecvServerBytes", sum(|server| server.response_bytes)),
-            ("TotalSendClientBytes", report.sent_bytes.to_string()),
-        ],
-    );
+    let stats = vec![
+        ("Accept", report.accepted.to_string()),
+        ("ClientConnections", report.clients.to_string()),
+        ("TotalRequests", report.requests.to_string()),
+        ("TotalResponses", report.responses.to_string()),
+        ("TotalRecvClientBytes", report.received_bytes.to_string()),
+        ("TotalSendServerBytes", sum(|server| server.request_bytes)),
+        ("TotalRecvServerBytes", sum(|server| server.response_bytes)),
+        ("TotalSendClientBytes", report.sent_bytes.to_string()),
+    ];
+    add("stats", "Stats", stats);
     if wanted == "all" || wanted == "servers" {
         let servers: Vec<String> = report.servers.iter().map(server_text).collect();
         sections.push(format!("# Servers\n{}", servers.join("\n")));

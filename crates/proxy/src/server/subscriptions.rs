@@ -101,11 +101,8 @@ impl ProxyServer {
             let Some(subscriber) = self.subscriber(client) else { continue };
             let is_due = subscriber.renew_at.is_some_and(|at| at <= now.monotonic);
             if subscriber.is_late(now.monotonic, limit_ms) {
-                self.cancel_subscription(
-                    now,
-                    client,
-                    &error("no server has confirmed the subscription in time"),
-                );
+                let error = error("no server has confirmed the subscription in time");
+                self.cancel_subscription(now, client, &error);
             }
             self.finish_subscription(now, client);
             if is_due {

@@ -84,6 +84,11 @@ impl Fixture {
         self.server.core.connect(self.clock.now, Identity::default()).unwrap()
     }
 
+    fn with_client(mut self) -> (Self, Handle) {
+        let client = self.connect();
+        (self, client)
+    }
+
     /// Sends a request, and opens the connections that it needs.
     fn ask(&mut self, client: Handle, line: &str) -> RequestStatus {
         let request = OwnedRequest::new(line.split(' '));
@@ -176,18 +181,11 @@ fn requests_share_connections_and_keep_their_order() {
 
 #[test]
 fn requests_with_several_keys_are_split() {
-    let mut fixture = Fixture::new("backlog: 1");
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::new("backlog: 1").with_client();
     fixture.ask(client, "MSET k1 a hello b {k1}x c");
-    assert_eq!(
-        (fixture.received(7001), fixture.received(7002)),
-        (vec!["MSET k1 a {k1}x c".to_owned()], vec!["MSET hello b".to_owned()])
-    );
+    assert_eq!([7001, 7002].map(|port| fixture.received(port)), [["MSET k1 a {k1}x c"], ["MSET hello b"]]);
     fixture.ask(client, "MGET hello k1 hello {k1}x");
-    assert_eq!(
-        (fixture.received(7001), fixture.received(7002)),
-        (vec!["MGET k1 {k1}x".to_owned()], vec!["MGET hello hello".to_owned()])
-    );
+    assert_eq!([7001, 7002].map(|port| fixture.received(port)), [["MGET k1 {k1}x"], ["MGET hello hello"]]);
     fixture.ask(client, "DEL k1 {k1}x");
     assert_eq!(fixture.received(7001), ["DEL k1 {k1}x"], "one server needs no split");
     fixture.ask(client, "MGET k1 {k1}x");
@@ -201,8 +199,7 @@ fn requests_with_several_keys_are_split() {
 
 #[test]
 fn refused_requests_do_not_end_the_connection() {
-    let mut fixture = Fixture::new("backlog: 1");
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::new("backlog: 1").with_client();
     for (line, expected) in [
         (
             "KEYS *",
@@ -224,8 +221,7 @@ fn refused_requests_do_not_end_the_connection() {
 
 #[test]
 fn clients_need_the_password_of_the_pool() {
-    let mut fixture = Fixture::new("redis_auth: secret");
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::new("redis_auth: secret").with_client();
     for (line, expected) in [
         ("PING", "-NOAUTH Authentication required\r\n"),
         ("AUTH bad", "-ERR invalid password\r\n"),
@@ -245,8 +241,7 @@ fn clients_need_the_password_of_the_pool() {
 
 #[test]
 fn late_and_broken_replies_become_errors() {
-    let mut fixture = Fixture::new("backlog: 1");
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::new("backlog: 1").with_client();
     let check = |fixture: &mut Fixture, fail: &dyn Fn(&mut Fixture), expected: &str| {
         fixture.ask(client, "GET k1");
         fixture.ask(client, "MGET k1 hello");
@@ -270,9 +265,9 @@ fn late_and_broken_replies_become_errors() {
 /// The recorded sessions of twemproxy have the same order of errors and replies.
 #[test]
 fn failed_servers_leave_the_ring_for_a_time() {
-    let mut fixture =
-        Fixture::new("auto_eject_hosts: true\n  server_failure_limit: 3\n  server_retry_timeout: 1000");
-    let client = fixture.connect();
+    let (mut fixture, client) =
+        Fixture::new("auto_eject_hosts: true\n  server_failure_limit: 3\n  server_retry_timeout: 1000")
+            .with_client();
     fixture.ask(client, "GET hello");
     fixture.answer(7002, "$-1\r\n");
     fixture.output(client);
@@ -322,8 +317,7 @@ fn a_client_with_too_many_requests_waits() {
 /// A reload replaces a server while it owes a reply.
 #[test]
 fn a_new_configuration_loses_no_client() {
-    let mut fixture = Fixture::new("backlog: 1");
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::new("backlog: 1").with_client();
     fixture.ask(client, "GET k1");
     fixture.ask(client, "GET hello");
     let old = fixture.links[&7001];
@@ -347,8 +341,7 @@ fn a_new_configuration_loses_no_client() {
 
 #[test]
 fn commands_for_all_servers() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     for (request, replies, expected) in [
         ("KEYS *", ["*1\r\n$1\r\na\r\n", "*1\r\n$1\r\nb\r\n"], "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
         ("DBSIZE", [":2\r\n", ":3\r\n"], ":5\r\n"),
@@ -421,8 +414,7 @@ fn a_transaction_has_its_own_connection() {
 
 #[test]
 fn a_lost_connection_ends_its_transaction() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     fixture.ask(client, "MULTI");
     fixture.ask(client, "SET k1 a");
     fixture.answer(7001, "+OK\r\n+QUEUED\r\n");
@@ -460,8 +452,7 @@ fn waiting_commands_delay_only_their_client() {
 /// Data in another database than the configured one would be lost for other programs.
 #[test]
 fn a_refused_database_is_an_error() {
-    let mut fixture = Fixture::full_with("password = \"secret\"\ndatabase = 3");
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full_with("password = \"secret\"\ndatabase = 3").with_client();
     fixture.ask(client, "AUTH secret");
     fixture.ask(client, "SET k1 a");
     assert_eq!(fixture.received(7001), ["AUTH secret", "SELECT 3"], "the data wait for the database");
@@ -494,8 +485,7 @@ fn databases_and_protocols_have_their_own_connections() {
 #[test]
 fn the_only_server_of_a_pool_can_send_more_than_replies() {
     let text = "[pools.a]\nlisten = \"127.0.0.1:1\"\nservers = [\"127.0.0.1:7001\"]\n";
-    let mut fixture = Fixture::with(text);
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::with(text).with_client();
     fixture.ask(client, "CLIENT SETNAME me");
     fixture.ask(client, "MONITOR");
     assert_eq!(fixture.received(7001), ["CLIENT SETNAME me", "MONITOR"]);
@@ -510,8 +500,7 @@ fn the_only_server_of_a_pool_can_send_more_than_replies() {
 
 #[test]
 fn invalidations_follow_the_earlier_replies() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     fixture.ask(client, "HELLO 3");
     fixture.output(client);
     fixture.ask(client, "CLIENT TRACKING ON OPTIN");
@@ -540,8 +529,7 @@ fn invalidations_follow_the_earlier_replies() {
 /// A subscriber has its own connection until its last channel ends.
 #[test]
 fn subscribers_get_the_messages_of_the_server() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     let confirmation = |name: &str, channel: &str, count: u32| {
         format!("*3\r\n${}\r\n{name}\r\n${}\r\n{channel}\r\n:{count}\r\n", name.len(), channel.len())
     };
@@ -572,8 +560,7 @@ fn subscribers_get_the_messages_of_the_server() {
 
 #[test]
 fn a_new_configuration_ends_transactions() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     fixture.ask(client, "MULTI");
     fixture.ask(client, "SET k1 a");
     fixture.answer(7001, "+OK\r\n+QUEUED\r\n");
@@ -588,8 +575,7 @@ fn a_new_configuration_ends_transactions() {
 /// A server that loads its data is soon ready. Other errors of independent servers are for the client.
 #[test]
 fn only_loading_is_waited_for() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     for error in ["-READONLY You can't write against a read only replica.\r\n", "-MOVED 1 127.0.0.1:7003\r\n"]
     {
         fixture.ask(client, "SET hello a");
@@ -610,8 +596,7 @@ fn only_loading_is_waited_for() {
 /// A reload can find a file in the other format.
 #[test]
 fn a_new_configuration_also_changes_the_commands() {
-    let mut fixture = Fixture::new("backlog: 1");
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::new("backlog: 1").with_client();
     fixture.server.reconfigure(fixture.clock.now, Fixture::full().server.config);
     fixture.ask(client, "KEYS *");
     assert_eq!(fixture.received(7001), ["KEYS *"]);
@@ -622,8 +607,7 @@ fn a_new_configuration_can_add_a_latency_monitor() {
     let pool = "StandaloneServerPool {\nRefreshMethod fixed\nGroup a {\n+ 127.0.0.1:7001\n}\n}\n";
     let monitor =
         |name| format!("LatencyMonitor {name} {{\nCommands {{\n+ all\n}}\nTimeSpan {{\n+ 9\n}}\n}}\n");
-    let mut fixture = Fixture::with(pool);
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::with(pool).with_client();
     for monitors in [monitor("a"), monitor("a") + &monitor("b")] {
         fixture.server.reconfigure(fixture.clock.now, Fixture::with(&(monitors + pool)).server.config);
         fixture.ask(client, "GET k1");
@@ -634,8 +618,7 @@ fn a_new_configuration_can_add_a_latency_monitor() {
 
 #[test]
 fn the_error_for_broken_input_follows_the_earlier_replies() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     fixture.ask(client, "GET k1");
     fixture.server.protocol_error(client, ProtocolError::InvalidCount);
     assert_eq!((fixture.output(client).as_str(), fixture.server.report().client_errors), ("", 1));

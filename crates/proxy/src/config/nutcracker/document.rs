@@ -1,7 +1,8 @@
 //! The structure of the file: pools with entries and one list of servers.
 
+use super::wrong;
 use crate::config::ConfigError;
-use saphyr_parser::{Event, Parser, Span};
+use saphyr_parser::{Event, Parser};
 use std::iter::Peekable;
 
 /// A word with its line.
@@ -31,27 +32,23 @@ struct Events<I: Iterator>(Peekable<I>);
 pub fn read(text: &str) -> Result<Vec<Pool>, ConfigError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let parser = Parser::new_from_str(text).map(|item| match item {
-        Ok((event, span)) => Ok((event, line(span))),
+        Ok((event, span)) => Ok((event, span.start.line())),
         Err(error) => Err(ConfigError::at(error.marker().line(), error.info())),
     });
     let mut events = Events(parser.peekable());
-    events.skip(|event| matches!(event, Event::StreamStart | Event::DocumentStart(_)))?;
+    events.skip(|event| matches!(event, Event::StreamStart | Event::DocumentStart(_)));
     let empty = || ConfigError::whole("the file has no pools");
     let pools = match events.next()? {
         (Event::MappingStart(..), _) => events.pools()?,
         (Event::StreamEnd, _) => return Err(empty()),
         (_, line) => return Err(ConfigError::at(line, "a pool begins with its name and a colon")),
     };
-    events.skip(|event| matches!(event, Event::DocumentEnd))?;
+    events.skip(|event| matches!(event, Event::DocumentEnd));
     match events.next()? {
         (Event::StreamEnd, _) if pools.is_empty() => Err(empty()),
         (Event::StreamEnd, _) => Ok(pools),
         (_, line) => Err(ConfigError::at(line, "the file must have only one document")),
     }
-}
-
-fn line(span: Span) -> usize {
-    span.start.line()
 }
 
 impl<'a, I: Iterator<Item = Result<(Event<'a>, usize), ConfigError>>> Events<I> {
@@ -60,21 +57,18 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, usize), ConfigError>>> Events<I> 
     }
 
     /// Skips all events for which `is_skipped` is true.
-    fn skip(&mut self, is_skipped: impl Fn(&Event<'_>) -> bool) -> Result<(), ConfigError> {
+    fn skip(&mut self, is_skipped: impl Fn(&Event<'_>) -> bool) {
         while self.0.next_if(|item| item.as_ref().is_ok_and(|(event, _)| is_skipped(event))).is_some() {}
-        Ok(())
     }
 
     fn pools(&mut self) -> Result<Vec<Pool>, ConfigError> {
         let mut pools = Vec::new();
         while let Some(name) = self.key()? {
-            pools.push(match self.next()? {
-                (Event::MappingStart(..), _) => self.pool(name)?,
-                _ => {
-                    let reason = format!("pool '{}' has no lines below its name", name.text);
-                    return Err(ConfigError::at(name.line, reason));
-                }
-            });
+            let (Event::MappingStart(..), _) = self.next()? else {
+                let reason = format!("pool '{}' has no lines below its name", name.text);
+                return Err(ConfigError::at(name.line, reason));
+            };
+            pools.push(self.pool(name)?);
         }
         Ok(pools)
     }
@@ -84,28 +78,20 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, usize), ConfigError>>> Events<I> 
         let mut servers = None;
         while let Some(key) = self.key()? {
             match self.next()? {
+                (Event::Scalar(..), _) if key.text == "servers" => {
+                    return Err(wrong(&key, "must have a list"));
+                }
+                (Event::Scalar(value, ..), _) if value.is_empty() => return Err(wrong(&key, "has no value")),
                 (Event::Scalar(value, ..), line) => {
-                    if value.is_empty() || key.text == "servers" {
-                        let reason = match key.text.as_str() {
-                            "servers" => "directive \"servers\" must have a list".to_owned(),
-                            key => format!("directive \"{key}\" has no value"),
-                        };
-                        return Err(ConfigError::at(key.line, reason));
-                    }
                     entries.push(Entry { key, value: Text { text: value.into_owned(), line } });
                 }
-                (Event::SequenceStart(..), _) if key.text == "servers" && servers.is_none() => {
-                    servers = Some(self.list(&key)?);
-                }
-                (Event::SequenceStart(..), _) if key.text == "servers" => {
-                    return Err(ConfigError::at(key.line, "directive \"servers\" is a duplicate"));
-                }
+                (Event::SequenceStart(..), _) if key.text == "servers" => match servers {
+                    None => servers = Some(self.list(&key)?),
+                    Some(_) => return Err(wrong(&key, "is a duplicate")),
+                },
                 _ => {
-                    let reason = format!(
-                        "directive \"{}\" must have one value. Values that begin with one of {{[&*! need quotes.",
-                        key.text
-                    );
-                    return Err(ConfigError::at(key.line, reason));
+                    let reason = "must have one value. Values that begin with one of {[&*! need quotes.";
+                    return Err(wrong(&key, reason));
                 }
             }
         }

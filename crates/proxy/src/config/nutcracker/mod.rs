@@ -62,13 +62,8 @@ struct Rest {
 
 fn read_pool(pool: Pool) -> Result<PoolConfig, ConfigError> {
     let Pool { name, entries, servers } = pool;
-    let mut ring = RingConfig {
-        hash: KeyHash::default(),
-        tag: None,
-        distribution: Distribution::default(),
-        ejects: false,
-        servers: server_line::read_all(&name.text, &servers)?,
-    };
+    let mut ring =
+        RingConfig { servers: server_line::read_all(&name.text, &servers)?, ..RingConfig::default() };
     let mut rest = Rest::default();
     let mut config = PoolConfig {
         failure_limit: FAILURE_LIMIT,

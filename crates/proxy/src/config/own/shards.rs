@@ -17,10 +17,9 @@ pub fn read_cluster(keys: &mut Keys, nodes: Value) -> Result<ShardsConfig, Confi
 /// Reads a list of names, which the Sentinels know, or of tables with a name and servers.
 pub fn read_groups(keys: &mut Keys, groups: Value) -> Result<ShardsConfig, ConfigError> {
     let password = keys.text("sentinel_password")?;
-    let sentinels = match keys.table.remove("sentinels") {
-        Some(sentinels) => addresses(keys, "sentinels", sentinels, password.as_ref())?,
-        None => Vec::new(),
-    };
+    let sentinels = keys.table.remove("sentinels");
+    let sentinels =
+        sentinels.map_or(Ok(Vec::new()), |list| addresses(keys, "sentinels", list, password.as_ref()))?;
     let Value::Array(groups) = groups else { return Err(keys.wrong("groups", "must be a list")) };
     let mut list: Vec<GroupConfig> = Vec::new();
     for (index, group) in groups.into_iter().enumerate() {
@@ -29,10 +28,9 @@ pub fn read_groups(keys: &mut Keys, groups: Value) -> Result<ShardsConfig, Confi
             table => {
                 let mut group = keys.inner("groups", index, table)?;
                 let name = group.text("name")?.ok_or_else(|| group.wrong("name", "is missing"))?;
-                let servers = match group.table.remove("servers") {
-                    Some(servers) => addresses(&group, "servers", servers, None)?,
-                    None => Vec::new(),
-                };
+                let servers = group.table.remove("servers");
+                let servers =
+                    servers.map_or(Ok(Vec::new()), |list| addresses(&group, "servers", list, None))?;
                 group.finish()?;
                 GroupConfig { name, servers }
             }
@@ -50,25 +48,17 @@ pub fn read_groups(keys: &mut Keys, groups: Value) -> Result<ShardsConfig, Confi
     if list.is_empty() {
         return Err(keys.wrong("groups", "must not be empty"));
     }
-    let hash = keys.converted("hash", "crc16 or atol", |name| match name {
-        "crc16" => Some(GroupHash::Crc16),
-        "atol" => Some(GroupHash::Atol),
-        _ => None,
-    })?;
+    let hash =
+        keys.choice("hash", "crc16 or atol", &[("crc16", GroupHash::Crc16), ("atol", GroupHash::Atol)])?;
     let spread = Spread { hash: hash.unwrap_or(GroupHash::Crc16), tag: Some(keys.tag()?), is_random: false };
     shards(keys, Layout::Groups { groups: list, spread, sentinels })
 }
 
 fn shards(keys: &mut Keys, layout: Layout) -> Result<ShardsConfig, ConfigError> {
     let expected = "primary, primary_first, replicas_first or all";
-    let priorities = keys.converted("read_from", expected, |name| match name {
-        "primary" => Some((1, 0)),
-        "primary_first" => Some((2, 1)),
-        "replicas_first" => Some((1, 2)),
-        "all" => Some((1, 1)),
-        _ => None,
-    })?;
-    let (primary, replica) = priorities.unwrap_or((1, 0));
+    let priorities =
+        [("primary", (1, 0)), ("primary_first", (2, 1)), ("replicas_first", (1, 2)), ("all", (1, 1))];
+    let (primary, replica) = keys.choice("read_from", expected, &priorities)?.unwrap_or((1, 0));
     let reading = ReadPolicy { primary, listed_replica: replica, found_replica: replica, centres: None };
     let refresh_ms = keys.number("refresh_ms", 1..=u32::MAX, REFRESH_MS)?.into();
     Ok(ShardsConfig { layout, reading, refresh_ms })

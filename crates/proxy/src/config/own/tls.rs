@@ -6,12 +6,8 @@ use shoal_config::AuthClients;
 
 /// Reads the keys and checks that nothing is missing.
 pub fn read(keys: &mut Keys, listen: &Listen) -> Result<TlsConfig, ConfigError> {
-    let auth_clients = keys.converted("tls_auth_clients", "yes, optional or no", |word| match word {
-        "yes" => Some(AuthClients::Yes),
-        "optional" => Some(AuthClients::Optional),
-        "no" => Some(AuthClients::No),
-        _ => None,
-    })?;
+    let words = [("yes", AuthClients::Yes), ("optional", AuthClients::Optional), ("no", AuthClients::No)];
+    let auth_clients = keys.choice("tls_auth_clients", "yes, optional or no", &words)?;
     let tls = TlsConfig {
         clients: keys.boolean("tls")?,
         servers: keys.boolean("server_tls")?,

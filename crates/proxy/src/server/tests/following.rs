@@ -61,8 +61,7 @@ fn exec_fails_if_watched_keys_move() {
 
 #[test]
 fn a_message_of_a_transaction_reaches_the_server_of_the_channels() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     let (channels, other, key) = if fixture.server.upstream.primary_of(b"") == Some(0) {
         (7001, 7002, "hello")
     } else {
@@ -179,8 +178,7 @@ fn replicas_get_only_the_reads_that_they_can_answer() {
         ("master_link_status:down", false, "GET k", "|"),
         ("role:master", true, "GET k", "GET k|"),
     ] {
-        let mut fixture = Fixture::with(pool);
-        let client = fixture.connect();
+        let (mut fixture, client) = Fixture::with(pool).with_client();
         fixture.down.extend((!has_primary).then_some(7001));
         fixture.ask(client, "GET early");
         fixture.answer(7002, &format!("${}\r\n{info}\r\n", info.len()));
@@ -196,9 +194,9 @@ fn replicas_get_only_the_reads_that_they_can_answer() {
 fn a_client_that_depends_on_changes_reads_from_the_primary() {
     for request in ["WATCH k", "CLIENT TRACKING ON"] {
         let groups = "groups = [{ name = 'a', servers = ['a:7001', 'a:7002'] }]";
-        let mut fixture =
-            Fixture::with(&format!("[pools.a]\nlisten = 'a:1'\nread_from = 'replicas_first'\n{groups}"));
-        let client = fixture.connect();
+        let (mut fixture, client) =
+            Fixture::with(&format!("[pools.a]\nlisten = 'a:1'\nread_from = 'replicas_first'\n{groups}"))
+                .with_client();
         fixture.ask(client, request);
         fixture.answer(7001, "+OK\r\n");
         fixture.answer(7002, "$21\r\nmaster_link_status:up\r\n");

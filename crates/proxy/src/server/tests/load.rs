@@ -10,8 +10,7 @@ fn value(bytes: usize) -> String {
 
 #[test]
 fn only_a_client_that_reads_waits_for_its_output() {
-    let mut fixture = Fixture::full_with("max_memory = '8M'");
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full_with("max_memory = '8M'").with_client();
     fixture.ask(client, "GET k1");
     fixture.answer(7001, &value(2 * MIB));
     assert_eq!(fixture.ask(client, "GET k1"), RequestStatus::Deferred);
@@ -79,8 +78,7 @@ fn waiting_clients_are_not_idle() {
 
 #[test]
 fn reset_forgets_the_state_of_a_client() {
-    let mut fixture = Fixture::full();
-    let client = fixture.connect();
+    let (mut fixture, client) = Fixture::full().with_client();
     fixture.ask(client, "SUBSCRIBE a");
     fixture.answer(*fixture.links.keys().next().unwrap(), &frame("subscribe a :1"));
     fixture.ask(client, "EXEC");

@@ -40,10 +40,7 @@ fn users_have_rules() {
     );
     assert!(fixture.links.is_empty(), "no request has reached a server");
     fixture.ask(client, "MGET k1 hello");
-    assert_eq!(
-        (fixture.received(7001), fixture.received(7002)),
-        (vec!["MGET k1".to_owned()], vec!["MGET hello".to_owned()])
-    );
+    assert_eq!([7001, 7002].map(|port| fixture.received(port)), [["MGET k1"], ["MGET hello"]]);
 }
 
 #[test]
