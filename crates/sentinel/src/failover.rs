@@ -57,7 +57,7 @@ impl Phase {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Failover {
     pub phase: Phase,
     pub epoch: u64,
@@ -77,18 +77,7 @@ pub(crate) struct Failover {
 
 impl Failover {
     pub fn new(now: Monotonic) -> Self {
-        Self {
-            phase: Phase::None,
-            epoch: 0,
-            started_at: None,
-            changed_at: now,
-            is_forced: false,
-            chosen: None,
-            has_reported_delay: false,
-            has_reported_no_replica: false,
-            is_outlived: false,
-            handover: None,
-        }
+        Self { changed_at: now, ..Self::default() }
     }
 
     /// The replica that has become the master.
@@ -290,11 +279,8 @@ impl Group {
         }
         if let Some(reason) = self.server(&member).and_then(|server| self.reason_against_data(common, server))
         {
-            return self.abort(
-                common,
-                "-failover-abort-no-good-slave",
-                &format!("the selected replica {reason}"),
-            );
+            let cause = format!("the selected replica {reason}");
+            return self.abort(common, "-failover-abort-no-good-slave", &cause);
         }
         if self.send_role(common, &member, None) {
             self.failover.enter(now, Phase::WaitPromotion);
@@ -356,10 +342,8 @@ impl Group {
         let Some(promoted) = self.failover.chosen.clone() else { return };
         // If the new master has failed, this failover must end before the next one can begin.
         let changed_at = self.failover.changed_at;
-        let is_lost = self
-            .replicas
-            .get(&promoted)
-            .is_none_or(|new| new.down_since.is_some() || new.found_at > changed_at);
+        let new = self.replicas.get(&promoted);
+        let is_lost = new.is_none_or(|new| new.down_since.is_some() || new.found_at > changed_at);
         let is_late = is_lost || now.ms_since(changed_at) > self.settings.failover_timeout_ms;
         let others: Vec<Address> =
             self.replicas.keys().filter(|&address| *address != promoted).cloned().collect();

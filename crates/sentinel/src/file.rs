@@ -268,14 +268,10 @@ pub fn state_lines(state: &State) -> Vec<SentinelText> {
         group_lines(name, group, &mut add);
     }
     add("current-epoch", &[&state.epoch.to_string()], true);
+    let port = settings.announce_port;
     let texts = [
         ("announce-ip", settings.announce_ip.clone()),
-        (
-            "announce-port",
-            Some(settings.announce_port)
-                .filter(|port| *port > 0)
-                .map_or_else(String::new, |port| port.to_string()),
-        ),
+        ("announce-port", if port > 0 { port.to_string() } else { String::new() }),
         ("sentinel-user", settings.sentinel_user.clone()),
         ("sentinel-pass", settings.sentinel_password.clone()),
     ];

@@ -32,7 +32,7 @@ pub(crate) struct HelloTimes {
 }
 
 /// A master or a replica.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Server {
     pub address: Address,
     pub link: LinkKey,
@@ -69,24 +69,12 @@ impl Server {
         Self {
             link: common.links.add(now, address.clone(), true),
             address,
-            run_id: None,
             found_at: now,
-            sighting: Sighting::default(),
-            down_since: None,
-            info_at: None,
-            info_asked_at: None,
-            info_text: String::new(),
             role,
             role_since: now,
-            hello: HelloTimes::default(),
-            rebooted_at: None,
-            is_script_killed: false,
-            replica: ReplicaReport::default(),
             follows_since: now,
-            link_down_ms: 0,
-            reconfiguration: Reconfiguration::None,
             reconfigured_at: now,
-            is_awaiting_master: false,
+            ..Self::default()
         }
     }
 
@@ -101,7 +89,7 @@ impl Server {
 }
 
 /// Another Sentinel that watches the same master.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Peer {
     pub address: Address,
     pub link: LinkKey,

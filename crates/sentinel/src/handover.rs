@@ -73,12 +73,8 @@ impl Group {
                 self.send_role(common, &Member::Master, Some(chosen));
             }
         }
-        common.links.send(
-            self.master.link,
-            vec![self.request(&["INFO"])],
-            Asked::LastOffset,
-            &mut common.outputs,
-        );
+        let words = self.request(&["INFO"]);
+        common.links.send(self.master.link, vec![words], Asked::LastOffset, &mut common.outputs);
     }
 
     pub fn take_last_offset(&mut self, common: &mut Common, reply: &Value) {

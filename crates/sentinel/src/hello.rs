@@ -9,8 +9,9 @@
 //! ```
 
 use crate::common::Common;
-use crate::group::{Group, HelloTimes, Peer};
+use crate::group::{Group, Peer};
 use crate::interface::Address;
+use crate::links::LinkKey;
 use std::fmt;
 
 /// The channel of these messages on all servers.
@@ -76,28 +77,10 @@ impl Hello {
 
 impl Group {
     /// Adds another Sentinel, which has been heard now.
-    pub fn add_peer(
-        &mut self,
-        common: &mut Common,
-        id: String,
-        address: Address,
-        link: Option<crate::links::LinkKey>,
-    ) {
+    pub fn add_peer(&mut self, common: &mut Common, id: String, address: Address, link: Option<LinkKey>) {
         let now = common.now.monotonic;
         let link = link.unwrap_or_else(|| common.links.add(now, address.clone(), false));
-        let peer = Peer {
-            address,
-            link,
-            down_since: None,
-            heard_at: now,
-            config_epoch: None,
-            hello: HelloTimes::default(),
-            asked_at: None,
-            answered_at: None,
-            is_master_down: false,
-            vote: None,
-        };
-        self.peers.insert(id, peer);
+        self.peers.insert(id, Peer { address, link, heard_at: now, ..Peer::default() });
     }
 }
 

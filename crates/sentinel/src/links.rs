@@ -14,7 +14,7 @@ pub(crate) const OUTSTANDING_MAX: usize = 100;
 const STABLE_MS: u64 = 100;
 
 /// A place in the table of links.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LinkKey(u32);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub(crate) enum Asked {
     Introduction,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Link {
     pub address: Address,
     /// The link has a connection for messages.
@@ -153,25 +153,11 @@ impl Links {
             address,
             has_messages,
             users: 1,
-            commands: Channel::Closed,
-            messages: Channel::Closed,
-            outstanding: VecDeque::new(),
             unanswered_since: Some(now),
-            pinged_at: None,
             valid_at: now,
-            has_answered: false,
-            rejects_pings: false,
             replied_at: now,
-            greetings: 0,
             message_at: now,
-            attempted_at: None,
-            refusals: 0,
-            refused_at: None,
-            local_ip: String::new(),
-            is_shoal: false,
-            cannot_save: false,
-            is_stranger: false,
-            refuses_introduction: false,
+            ..Link::default()
         };
         self.links.insert(key, link);
         key

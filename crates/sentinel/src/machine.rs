@@ -646,13 +646,8 @@ impl Sentinel {
         }
         group.settings = settings;
         for end in events {
-            group.event_with(
-                common,
-                "+set",
-                &Member::Master,
-                &format!(" {end}"),
-                "a client has asked for it",
-            );
+            let end = format!(" {end}");
+            group.event_with(common, "+set", &Member::Master, &end, "a client has asked for it");
         }
         if has_new_login {
             for server in group.replicas.values().chain([&group.master]) {

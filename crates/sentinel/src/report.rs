@@ -132,13 +132,10 @@ impl Group {
             && self.choose(common).is_err()
             && self.send_role(common, &Member::Master, None)
         {
-            common.log(
-                Level::Warning,
-                format!(
-                    "{} is a replica with the only copy of '{}', and becomes its master",
-                    master.address, self.name
-                ),
-            );
+            let (address, name) = (&master.address, &self.name);
+            let text =
+                format!("{address} is a replica with the only copy of '{name}', and becomes its master");
+            common.log(Level::Warning, text);
         }
     }
 
@@ -258,20 +255,14 @@ impl Group {
         if !self.send_role(common, &member, Some(&self.master.address)) {
             return;
         }
-        match server.replica.master.as_ref().filter(|_| server.role == Role::Replica) {
-            None => self.event(
-                common,
-                "+convert-to-slave",
-                &member,
-                "it was a master, but the group has another one",
-            ),
+        let (name, cause) = match server.replica.master.as_ref().filter(|_| server.role == Role::Replica) {
+            None => ("+convert-to-slave", "it was a master, but the group has another one".to_owned()),
             Some(_) if server.replica.is_refusing => {
-                self.event(common, "+fix-slave-config", &member, "its data are outdated");
+                ("+fix-slave-config", "its data are outdated".to_owned())
             }
-            Some(followed) => {
-                self.event(common, "+fix-slave-config", &member, format!("it follows {followed}"));
-            }
-        }
+            Some(followed) => ("+fix-slave-config", format!("it follows {followed}")),
+        };
+        self.event(common, name, &member, cause);
     }
 
     /// Makes another server the master. The old one becomes a replica. The connections stay, with the commands on their way.

@@ -89,9 +89,7 @@ impl Saves {
         self.retry_at = None;
         self.saved = version;
         self.failure = None;
-        while self.held.front().is_some_and(|held| held.version <= version)
-            && let Some(held) = self.held.pop_front()
-        {
+        while let Some(held) = self.held.pop_front_if(|held| held.version <= version) {
             outputs.push(Output::Answer { ticket: held.ticket, answer: Ok(held.answer) });
         }
     }
