@@ -15,6 +15,7 @@ const NO_AUTHORITY: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be s
                             or tls-auth-clients are enabled!";
 
 /// The certificates of this process. New connections use the ones that were loaded last.
+#[derive(Default)]
 pub struct Certificates {
     security: SharedTls,
     /// `None` if nothing uses TLS.
@@ -42,14 +43,7 @@ impl Certificates {
     /// # Errors
     /// The text to show.
     pub fn with(settings: Option<Settings>) -> Result<Self, String> {
-        let mut certificates = Self {
-            security: SharedTls::default(),
-            settings: None,
-            interval_s: 0,
-            changed_at: Vec::new(),
-            next_look_unix_s: 0,
-            next_warning_unix_s: 0,
-        };
+        let mut certificates = Self::default();
         certificates.replace(settings)?;
         Ok(certificates)
     }
@@ -163,12 +157,8 @@ fn settings(config: &Config) -> Result<Option<Settings>, String> {
     let client = if config.tls_client_cert_file.is_empty() && config.tls_client_key_file.is_empty() {
         server.clone()
     } else {
-        identity(
-            &config.tls_client_cert_file,
-            &config.tls_client_key_file,
-            &config.tls_client_key_file_pass,
-            "tls-client",
-        )?
+        let password = &config.tls_client_key_file_pass;
+        identity(&config.tls_client_cert_file, &config.tls_client_key_file, password, "tls-client")?
     };
     let has_authority = !config.tls_ca_cert_file.is_empty() || !config.tls_ca_cert_dir.is_empty();
     let checks_others =

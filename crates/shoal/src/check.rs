@@ -2,3 +2,12 @@
 
 pub mod aof;
 pub mod rdb;
+
+use std::io::{self, Write};
+
+/// Prints a text, and returns this exit code.
+fn say(text: &str, code: i32) -> i32 {
+    // The reader may have closed the pipe. This is not an error.
+    let _ = io::stdout().write_all(text.as_bytes());
+    code
+}

@@ -184,52 +184,41 @@ fn install_links(arguments: &[OsString]) -> i32 {
         [directory] if !directory.as_encoded_bytes().starts_with(b"-") => directory,
         _ => return complain(USAGE),
     };
-    let target = match std::env::current_exe() {
-        Ok(target) => target,
-        Err(error) => return complain(&format!("shoal: cannot find this binary: {error}\n")),
-    };
-    let directory = Path::new(directory);
-    if let Err(error) = std::fs::create_dir_all(directory) {
-        return complain(&format!("shoal: cannot make {}: {error}\n", directory.display()));
-    }
+    make_links(Path::new(directory)).map_or_else(|text| complain(&text), |report| say(&report))
+}
+
+/// Returns the text for the user, also as an error.
+fn make_links(directory: &Path) -> Result<String, String> {
+    let target =
+        std::env::current_exe().map_err(|error| format!("shoal: cannot find this binary: {error}\n"))?;
+    let failed = |path: &Path, error| format!("shoal: cannot make {}: {error}\n", path.display());
+    std::fs::create_dir_all(directory).map_err(|error| failed(directory, error))?;
     let mut report = String::new();
     for link in NAMES.iter().filter_map(|name| name.link).flat_map(all_links) {
         let path = directory.join(link);
         // Only links are replaced. A regular file with this name may be another program of the user.
-        match path.symlink_metadata() {
-            Ok(metadata) if metadata.is_symlink() => {
-                let _ = std::fs::remove_file(&path);
-            }
-            Ok(_) => {
-                return complain(&format!(
-                    "shoal: {} exists and is not a link. Move it, or choose another directory.\n",
-                    path.display()
-                ));
-            }
-            Err(_) => {}
+        if path.is_symlink() {
+            let _ = std::fs::remove_file(&path);
+        } else if path.exists() {
+            let path = path.display();
+            return Err(format!(
+                "shoal: {path} exists and is not a link. Move it, or choose another directory.\n"
+            ));
         }
-        if let Err(error) = symlink(&target, &path) {
-            return complain(&format!("shoal: cannot make {}: {error}\n", path.display()));
-        }
+        symlink(&target, &path).map_err(|error| failed(&path, error))?;
         report.push_str(&format!("{} -> {}\n", path.display(), target.display()));
     }
-    match write_script(directory, &target) {
-        Ok(line) => report.push_str(&line),
-        Err(text) => return complain(&text),
-    }
-    say(&report)
+    Ok(report + &write_script(directory, &target)?)
 }
 
 /// Writes the script `create-cluster`. An existing script stays, because the user may have edited it.
 fn write_script(directory: &Path, target: &Path) -> Result<String, String> {
     let path = directory.join("create-cluster");
     let shown = path.display();
-    let is_link = path.symlink_metadata().is_ok_and(|metadata| metadata.is_symlink());
-    if path.exists() && !is_link {
-        return Ok(format!("{shown} is there already and stays as it is\n"));
-    }
-    if is_link {
+    if path.is_symlink() {
         let _ = std::fs::remove_file(&path);
+    } else if path.exists() {
+        return Ok(format!("{shown} is there already and stays as it is\n"));
     }
     let text = shoal_launcher::create_cluster_script(target.parent().unwrap_or(Path::new(".")));
     let written = std::fs::write(&path, text)

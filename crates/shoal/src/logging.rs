@@ -15,34 +15,23 @@ use std::sync::atomic::{AtomicI32, AtomicU8, Ordering};
 use std::sync::{Mutex, PoisonError, TryLockError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use shoal_config::{LogLevel, SyslogFacility};
+pub use shoal_config::LogLevel;
+use shoal_config::SyslogFacility;
 
 use crate::process::syslog;
 
 /// The maximum length of a line. Longer lines are cut off.
 const LINE_LENGTH_MAX: usize = 1 << 20;
 
-/// The importance of a line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
-    /// Details for debugging.
-    Debug,
-    /// Many details that are rarely useful.
-    Verbose,
-    /// Messages that are useful in production.
-    Notice,
-    /// Only important messages.
-    Warning,
-}
-
 /// The kind of process that writes the lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
 pub enum Role {
     /// A process that is still starting, or a child that writes a file.
-    Child,
-    Replica,
-    Primary,
-    Sentinel,
+    Child = b'C',
+    Replica = b'S',
+    Primary = b'M',
+    Sentinel = b'X',
 }
 
 #[derive(Debug, Clone, Default)]
@@ -57,12 +46,12 @@ pub struct LogSettings {
 #[macro_export]
 macro_rules! log_line {
     ($level:ident, $($argument:tt)+) => {
-        $crate::logging::write($crate::logging::Level::$level, format_args!($($argument)+))
+        $crate::logging::write($crate::logging::LogLevel::$level, format_args!($($argument)+))
     };
 }
 
-static LEVEL: AtomicU8 = AtomicU8::new(Level::Notice as u8);
-static ROLE: AtomicU8 = AtomicU8::new(b'C');
+static LEVEL: AtomicU8 = AtomicU8::new(LogLevel::Notice as u8);
+static ROLE: AtomicU8 = AtomicU8::new(Role::Child as u8);
 /// The file descriptor of the log. Signal handlers use it, because they must not use locks.
 static DESCRIPTOR: AtomicI32 = AtomicI32::new(1);
 static LOG: Mutex<Log> = Mutex::new(Log { path: None, file: None, has_syslog: false });
@@ -90,35 +79,22 @@ pub fn configure(settings: LogSettings) -> io::Result<()> {
 
 /// Sets the lowest level that is logged.
 pub fn set_level(level: LogLevel) {
-    let least = match level {
-        LogLevel::Debug => Level::Debug as u8,
-        LogLevel::Verbose => Level::Verbose as u8,
-        LogLevel::Notice => Level::Notice as u8,
-        LogLevel::Warning => Level::Warning as u8,
-        LogLevel::Nothing => u8::MAX,
-    };
-    LEVEL.store(least, Ordering::Relaxed);
+    LEVEL.store(level as u8, Ordering::Relaxed);
 }
 
 /// Sets the kind of process for the following lines.
 pub fn set_role(role: Role) {
-    let letter = match role {
-        Role::Child => b'C',
-        Role::Replica => b'S',
-        Role::Primary => b'M',
-        Role::Sentinel => b'X',
-    };
-    ROLE.store(letter, Ordering::Relaxed);
+    ROLE.store(role as u8, Ordering::Relaxed);
 }
 
 /// Whether lines of this level are logged. Callers can use it to avoid expensive formatting.
-pub fn is_enabled(level: Level) -> bool {
+pub fn is_enabled(level: LogLevel) -> bool {
     level as u8 >= LEVEL.load(Ordering::Relaxed)
 }
 
 /// Logs one line. Callers normally use [`log_line!`](crate::log_line).
-pub fn write(level: Level, message: fmt::Arguments<'_>) {
-    if level == Level::Warning {
+pub fn write(level: LogLevel, message: fmt::Arguments<'_>) {
+    if level == LogLevel::Warning {
         crate::process::daemon::report_warning(message);
     }
     if !is_enabled(level) {
@@ -135,22 +111,18 @@ pub fn write(level: Level, message: fmt::Arguments<'_>) {
 
 /// Writes text without time and level, if the log level includes notices. The logo uses it.
 pub fn write_raw(text: &str) {
-    if is_enabled(Level::Notice) {
+    if is_enabled(LogLevel::Notice) {
         LOG.lock().unwrap_or_else(PoisonError::into_inner).put(text.as_bytes());
     }
 }
 
 /// Writes text without time and level from a crashing thread. The thread may hold any lock, so this function never waits.
 pub fn write_emergency(text: &str) {
-    let mut log = match LOG.try_lock() {
-        Ok(log) => log,
-        Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-        Err(TryLockError::WouldBlock) => {
-            let _ = io::stderr().write_all(text.as_bytes());
-            return;
-        }
-    };
-    log.put(text.as_bytes());
+    match LOG.try_lock() {
+        Ok(mut log) => log.put(text.as_bytes()),
+        Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner().put(text.as_bytes()),
+        Err(TryLockError::WouldBlock) => drop(io::stderr().write_all(text.as_bytes())),
+    }
 }
 
 /// Writes text without time and level from a signal handler. It uses a single system call, no locks and no allocation.
@@ -167,14 +139,14 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
 }
 
-fn format_line(level: Level, message: &str, now: SystemTime) -> String {
+fn format_line(level: LogLevel, message: &str, now: SystemTime) -> String {
     let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let time = shoal_system::local_time(since_epoch.as_secs());
     let sign = match level {
-        Level::Debug => '.',
-        Level::Verbose => '-',
-        Level::Notice => '*',
-        Level::Warning => '#',
+        LogLevel::Debug => '.',
+        LogLevel::Verbose => '-',
+        LogLevel::Notice => '*',
+        LogLevel::Warning | LogLevel::Nothing => '#',
     };
     let mut line = format!(
         "{}:{} {:02} {} {} {:02}:{:02}:{:02}.{:03} {sign} {message}",
@@ -188,10 +160,7 @@ fn format_line(level: Level, message: &str, now: SystemTime) -> String {
         time.second,
         since_epoch.subsec_millis(),
     );
-    if line.len() > LINE_LENGTH_MAX {
-        let boundary = (0..=LINE_LENGTH_MAX).rev().find(|index| line.is_char_boundary(*index));
-        line.truncate(boundary.unwrap_or(0));
-    }
+    line.truncate(line.floor_char_boundary(LINE_LENGTH_MAX));
     line.push('\n');
     line
 }
@@ -239,7 +208,7 @@ mod tests {
     #[test]
     fn lines_have_the_form_of_redis() {
         let line =
-            format_line(Level::Warning, "Hello", UNIX_EPOCH + Duration::from_millis(1_577_754_306_225));
+            format_line(LogLevel::Warning, "Hello", UNIX_EPOCH + Duration::from_millis(1_577_754_306_225));
         let (process, rest) = line.split_once(':').unwrap();
         assert_eq!(process, std::process::id().to_string());
         // The hour in the line depends on the time zone of the machine.
@@ -252,8 +221,10 @@ mod tests {
 
     #[test]
     fn levels_are_ordered() {
-        assert!(Level::Debug < Level::Verbose && Level::Notice < Level::Warning);
-        assert!(is_enabled(Level::Warning));
-        assert!(!is_enabled(Level::Verbose));
+        let levels =
+            [LogLevel::Debug, LogLevel::Verbose, LogLevel::Notice, LogLevel::Warning, LogLevel::Nothing];
+        assert_eq!(levels.map(|level| level as u8), [0, 1, 2, 3, 4]);
+        assert!(is_enabled(LogLevel::Warning));
+        assert!(!is_enabled(LogLevel::Verbose));
     }
 }

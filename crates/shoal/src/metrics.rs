@@ -62,11 +62,10 @@ impl ServerPages {
 
 impl Pages for ServerPages {
     fn metrics(&mut self, client: IpAddr) -> Answer {
-        let state = self.state(client);
-        state.map_or_else(
-            |refusal| refusal,
-            |info| (OK, info.map_or_else(convert::down, |info| of_info(&info))),
-        )
+        match self.state(client) {
+            Err(refusal) => refusal,
+            Ok(info) => (OK, info.map_or_else(convert::down, |info| of_info(&info))),
+        }
     }
 
     fn health(&mut self, client: IpAddr) -> Answer {

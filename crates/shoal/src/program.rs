@@ -16,12 +16,6 @@ pub struct ProcessLog;
 
 impl Log for ProcessLog {
     fn write(&self, level: LogLevel, text: &str) {
-        let level = match level {
-            LogLevel::Debug => logging::Level::Debug,
-            LogLevel::Verbose => logging::Level::Verbose,
-            LogLevel::Notice => logging::Level::Notice,
-            LogLevel::Warning | LogLevel::Nothing => logging::Level::Warning,
-        };
         logging::write(level, format_args!("{text}"));
     }
 }
@@ -55,13 +49,12 @@ pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
 pub fn listen(config: &Config, security: SharedTls) -> Result<Listeners, String> {
     let mut listeners = Listeners::default();
     listeners.security = security;
+    let warn = |error: &ListenError, kind: &str| {
+        let (address, reason) = (&error.address, error_text(&error.reason));
+        log_line!(Warning, "Warning: Could not create server {kind} listening socket {address}: {reason}");
+    };
     let failed = |error: &ListenError, port: u16, kind: &str| {
-        log_line!(
-            Warning,
-            "Warning: Could not create server TCP listening socket {}: {}",
-            error.address,
-            error_text(&error.reason)
-        );
+        warn(error, "TCP");
         format!("Failed listening on port {port} ({kind}), aborting.")
     };
     let (addresses, backlog) = (&config.bind.0, config.tcp_backlog);
@@ -75,12 +68,7 @@ pub fn listen(config: &Config, security: SharedTls) -> Result<Listeners, String>
     }
     if !config.unixsocket.is_empty() {
         listeners.bind_unix(&config.unixsocket, config.unixsocketperm).map_err(|error| {
-            log_line!(
-                Warning,
-                "Warning: Could not create server Unix listening socket {}: {}",
-                error.address,
-                error_text(&error.reason)
-            );
+            warn(&error, "Unix");
             "Failed opening Unix socket: bind".to_owned()
         })?;
     }

@@ -15,7 +15,8 @@
 use crate::disk::{self, DiskFile, DiskWriter, SharedDisk};
 use shoal_config::AppendFsync;
 use shoal_event_loop::error_text;
-use shoal_node::AofHealth;
+use shoal_node::{AofHealth, AppendOnlyFiles, SnapshotContext};
+use shoal_store::Keyspace;
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -30,6 +31,8 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const UNSYNCED_MAX: Duration = Duration::from_secs(2);
 /// The delay before a failed write is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Auxiliary fields are within the first bytes of a snapshot.
+const SNAPSHOT_START_BYTES: u64 = 4096;
 
 /// The state that the executor and the thread share.
 #[derive(Default)]
@@ -112,9 +115,7 @@ impl State {
                 // Bytes that arrived during the sync are still queued.
                 self.synced_bytes = self.appended_bytes - self.queue.len() as u64;
             }
-            Err(error) => {
-                self.give_up(error_text(&error));
-            }
+            Err(error) => self.give_up(error_text(&error)),
         }
     }
 
@@ -156,6 +157,8 @@ impl Shared {
 
 /// The append-only file and its directory.
 pub struct AofFiles {
+    /// The value of `dbfilename`, in the working directory.
+    pub snapshot_name: String,
     disk: SharedDisk,
     directory: PathBuf,
     /// The directory's own entry has reached the disk.
@@ -167,8 +170,15 @@ pub struct AofFiles {
 impl AofFiles {
     /// Creates the object without an open file. `directory` is `appenddirname`, in the working directory. It is created when it
     /// is needed.
-    pub fn new(disk: SharedDisk, directory: PathBuf) -> Self {
-        Self { disk, directory, is_directory_safe: false, shared: Arc::default(), thread: None }
+    pub fn new(disk: SharedDisk, directory: PathBuf, snapshot_name: String) -> Self {
+        Self {
+            snapshot_name,
+            disk,
+            directory,
+            is_directory_safe: false,
+            shared: Arc::default(),
+            thread: None,
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -186,44 +196,6 @@ impl AofFiles {
             let directory = self.directory.display();
             format!("Can't open or create append-only dir {directory}: {}", error_text(&error))
         })
-    }
-
-    pub fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth {
-        let mut state = self.shared.lock();
-        state.policy = Some(policy);
-        state.appended_bytes += bytes.len() as u64;
-        if state.sync_error.is_some() {
-            return state.health();
-        }
-        if !bytes.is_empty() {
-            let is_direct = !state.is_busy && state.queue.is_empty();
-            match state.file.clone().filter(|_| is_direct) {
-                Some(file) => self.write_directly(&mut state, &*file, bytes),
-                None => {
-                    state.enqueue(bytes);
-                    self.shared.work.notify_one();
-                }
-            }
-        }
-        while state.queue.len() > QUEUE_MAX_BYTES && !state.has_failed() {
-            state = self.wait(state);
-        }
-        if state.queue.len() > QUEUE_MAX_BYTES {
-            // If the disk accepts no data, the queue must not fill the memory. The file is given up.
-            let error = state.error.take().unwrap_or_default();
-            state.give_up(error);
-        }
-        match policy {
-            AppendFsync::Always => state = self.settle(state),
-            AppendFsync::EverySecond if state.is_behind() => {
-                state.delayed_syncs += 1;
-                while state.is_behind() {
-                    state = self.wait(state);
-                }
-            }
-            AppendFsync::EverySecond | AppendFsync::No => {}
-        }
-        state.health()
     }
 
     /// Writes to the file from the executor. The thread is idle, and cannot begin any work while the lock is held.
@@ -261,7 +233,63 @@ impl AofFiles {
         self.shared.progress.wait(state).unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn open(&mut self, name: &str, is_new: bool) -> Result<u64, String> {
+    fn start_thread(&mut self) -> Result<(), String> {
+        if self.thread.is_some() {
+            return Ok(());
+        }
+        let shared = Arc::clone(&self.shared);
+        let thread = std::thread::Builder::new().name("append-only".to_owned()).spawn(move || write(&shared));
+        self.thread = Some(thread.map_err(|error| error_text(&error))?);
+        Ok(())
+    }
+
+    /// Returns the path of a file that will be written. Creates the directory if necessary.
+    fn prepare(&mut self, name: &str) -> Result<PathBuf, String> {
+        self.make_directory()?;
+        Ok(self.path(name))
+    }
+}
+
+impl AppendOnlyFiles for AofFiles {
+    fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth {
+        let mut state = self.shared.lock();
+        state.policy = Some(policy);
+        state.appended_bytes += bytes.len() as u64;
+        if state.sync_error.is_some() {
+            return state.health();
+        }
+        if !bytes.is_empty() {
+            let is_direct = !state.is_busy && state.queue.is_empty();
+            match state.file.clone().filter(|_| is_direct) {
+                Some(file) => self.write_directly(&mut state, &*file, bytes),
+                None => {
+                    state.enqueue(bytes);
+                    self.shared.work.notify_one();
+                }
+            }
+        }
+        while state.queue.len() > QUEUE_MAX_BYTES && !state.has_failed() {
+            state = self.wait(state);
+        }
+        if state.queue.len() > QUEUE_MAX_BYTES {
+            // If the disk accepts no data, the queue must not fill the memory. The file is given up.
+            let error = state.error.take().unwrap_or_default();
+            state.give_up(error);
+        }
+        match policy {
+            AppendFsync::Always => state = self.settle(state),
+            AppendFsync::EverySecond if state.is_behind() => {
+                state.delayed_syncs += 1;
+                while state.is_behind() {
+                    state = self.wait(state);
+                }
+            }
+            AppendFsync::EverySecond | AppendFsync::No => {}
+        }
+        state.health()
+    }
+
+    fn open(&mut self, name: &str, is_new: bool) -> Result<u64, String> {
         self.make_directory()?;
         self.start_thread()?;
         // The old file must be complete on disk before the manifest names the new one. So the old file is synced first.
@@ -281,45 +309,33 @@ impl AofFiles {
             Ok((file, size))
         };
         let (file, size) = attempt().map_err(|error| error_text(&error))?;
-        let mut state = self.shared.lock();
-        state.file = Some(Arc::from(file));
+        self.shared.lock().file = Some(Arc::from(file));
         Ok(size)
     }
 
-    pub fn close(&mut self) {
+    fn close(&mut self) {
         let mut state = self.settle(self.shared.lock());
         while state.is_busy {
             state = self.wait(state);
         }
-        state.file = None;
-        state.queue = Vec::new();
-        state.queued_since = None;
-        state.unsynced_since = None;
-        state.is_sync_wanted = false;
-        state.error = None;
-        state.sync_error = None;
-        state.retry_at = None;
+        let State { policy, delayed_syncs, appended_bytes, .. } = *state;
         // Bytes that did not reach the disk are obsolete now. The count continues from here.
-        state.synced_bytes = state.appended_bytes;
+        *state =
+            State { policy, delayed_syncs, appended_bytes, synced_bytes: appended_bytes, ..State::default() };
     }
 
-    fn start_thread(&mut self) -> Result<(), String> {
-        if self.thread.is_some() {
-            return Ok(());
-        }
-        let shared = Arc::clone(&self.shared);
-        let thread = std::thread::Builder::new().name("append-only".to_owned()).spawn(move || write(&shared));
-        self.thread = Some(thread.map_err(|error| error_text(&error))?);
-        Ok(())
+    fn write_base(
+        &mut self,
+        keyspace: &Keyspace,
+        context: &SnapshotContext,
+        name: &str,
+    ) -> Result<u64, String> {
+        let path = self.prepare(name)?;
+        let temporary = disk::temporary_beside(&path);
+        crate::snapshot::write_file(&*self.disk, keyspace, context, (&temporary, &path), &mut |_| ())
     }
 
-    /// Returns the path of a file that will be written. Creates the directory if necessary.
-    pub fn prepare(&mut self, name: &str) -> Result<PathBuf, String> {
-        self.make_directory()?;
-        Ok(self.path(name))
-    }
-
-    pub fn adopt(&mut self, process_id: u32, name: &str) -> Result<u64, String> {
+    fn adopt_base(&mut self, process_id: u32, name: &str) -> Result<u64, String> {
         self.make_directory()?;
         let (from, to) = (child_file(process_id), self.path(name));
         let attempt = || -> io::Result<u64> {
@@ -336,7 +352,11 @@ impl AofFiles {
         })
     }
 
-    pub fn read_whole(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
+    fn discard_base(&mut self, process_id: u32) {
+        let _ = self.disk.remove(&child_file(process_id));
+    }
+
+    fn read(&mut self, name: &str) -> Result<Option<Vec<u8>>, String> {
         match self.disk.read(&self.path(name)) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -344,19 +364,19 @@ impl AofFiles {
         }
     }
 
-    pub fn replace(&mut self, name: &str, bytes: &[u8]) -> Result<(), String> {
+    fn replace(&mut self, name: &str, bytes: &[u8]) -> Result<(), String> {
         self.make_directory()?;
         disk::replace(&*self.disk, &self.path(name), bytes).map_err(|error| error_text(&error))
     }
 
-    pub fn rename(&self, from: &str, to: &str) -> Result<(), String> {
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
         let path = self.path(to);
         let renamed = self.disk.rename(&self.path(from), &path);
         let renamed = renamed.and_then(|()| self.disk.sync_directory(&self.directory));
         renamed.map_err(|error| format!("Error trying to rename {from} into {to}: {}", error_text(&error)))
     }
 
-    pub fn remove(&self, name: &str) {
+    fn remove(&mut self, name: &str) {
         let path = self.path(name);
         // The name is removed immediately, because a new file may get it. Freeing a large file takes long, so another thread
         // does it. A file that remains does no harm.
@@ -366,21 +386,13 @@ impl AofFiles {
         let _ = std::thread::Builder::new().name("removing".to_owned()).spawn(free);
     }
 
-    pub fn size(&self, name: &str) -> Result<u64, String> {
+    fn size(&mut self, name: &str) -> Result<u64, String> {
         self.disk
             .size(&self.path(name))
             .map_err(|error| format!("The append log file {name} cannot be opened: {}", error_text(&error)))
     }
 
-    /// The time of the last change of a file, in microseconds since 1970.
-    pub fn changed_us(&self, name: &str) -> Result<u64, String> {
-        let changed = fs::metadata(self.path(name)).and_then(|metadata| metadata.modified());
-        let changed = changed.map_err(|error| format!("{name}: {}", error_text(&error)))?;
-        let since_1970 = changed.duration_since(UNIX_EPOCH).unwrap_or_default();
-        Ok(u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX))
-    }
-
-    pub fn read_piece(&self, name: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
+    fn read_piece(&mut self, name: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
         let mut attempt = || -> io::Result<usize> {
             let mut file = self.disk.open(&self.path(name))?;
             file.seek(SeekFrom::Start(offset))?;
@@ -394,13 +406,31 @@ impl AofFiles {
         attempt().map_err(|error| error_text(&error))
     }
 
-    pub fn truncate(&self, name: &str, size: u64) -> Result<(), String> {
+    fn truncate(&mut self, name: &str, size: u64) -> Result<(), String> {
         self.disk.truncate(&self.path(name), size).map_err(|error| error_text(&error))
     }
 
-    /// Copies a file of the working directory into the directory. Returns false if the file does not exist.
-    pub fn copy_in(&mut self, from: &str, name: &str) -> Result<bool, String> {
-        let mut source = match self.disk.open(Path::new(from)) {
+    /// The time of the last change of a file, in microseconds since 1970.
+    fn changed_us(&mut self, name: &str) -> Result<u64, String> {
+        let changed = fs::metadata(self.path(name)).and_then(|metadata| metadata.modified());
+        let changed = changed.map_err(|error| format!("{name}: {}", error_text(&error)))?;
+        let since_1970 = changed.duration_since(UNIX_EPOCH).unwrap_or_default();
+        Ok(u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX))
+    }
+
+    fn snapshot_start(&mut self) -> Vec<u8> {
+        let mut start = Vec::new();
+        if let Ok(file) = self.disk.open(Path::new(&self.snapshot_name)) {
+            // After an error, the loader reports it.
+            let _ = file.take(SNAPSHOT_START_BYTES).read_to_end(&mut start);
+        }
+        start
+    }
+
+    /// Copies the snapshot into the directory. Returns false if the file does not exist.
+    fn copy_snapshot(&mut self, name: &str) -> Result<bool, String> {
+        let from = self.snapshot_name.clone();
+        let mut source = match self.disk.open(Path::new(&from)) {
             Ok(source) => source,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(format!("{from}: {}", error_text(&error))),
@@ -421,14 +451,18 @@ impl AofFiles {
     }
 
     /// The names of all files in the directory.
-    pub fn list(&self) -> Result<Vec<String>, String> {
+    fn list(&mut self) -> Result<Vec<String>, String> {
         match self.disk.list(&self.directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             other => other.map_err(|error| format!("{}: {}", self.directory.display(), error_text(&error))),
         }
     }
 
-    pub fn move_old(&mut self, name: &str) -> Result<(), String> {
+    fn has_old(&mut self, name: &str) -> bool {
+        self.disk.size(Path::new(name)).is_ok()
+    }
+
+    fn move_old(&mut self, name: &str) -> Result<(), String> {
         let to = self.prepare(name)?;
         let moved = self.disk.rename(Path::new(name), &to);
         let moved = moved.and_then(|()| self.disk.sync_directory(&self.directory));
@@ -559,7 +593,7 @@ mod tests {
     fn everything_arrives_in_order() {
         let directory = tempfile::tempdir().unwrap();
         for policy in [AppendFsync::No, AppendFsync::EverySecond, AppendFsync::Always] {
-            let mut files = AofFiles::new(Arc::new(SystemDisk), directory.path().to_owned());
+            let mut files = AofFiles::new(Arc::new(SystemDisk), directory.path().to_owned(), String::new());
             assert_eq!(files.open("a", true), Ok(0));
             let mut expected = Vec::new();
             for number in 0..200 {
@@ -587,7 +621,7 @@ mod tests {
 
     #[test]
     fn a_disk_that_is_full_is_reported() {
-        let mut files = AofFiles::new(Arc::new(SystemDisk), PathBuf::from("/dev"));
+        let mut files = AofFiles::new(Arc::new(SystemDisk), PathBuf::from("/dev"), String::new());
         for policy in [AppendFsync::No, AppendFsync::Always] {
             if files.open("full", false).is_err() {
                 return;

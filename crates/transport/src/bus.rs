@@ -111,25 +111,38 @@ impl BusHandle {
         let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
         let (to_bus, receiver) = bus_queue(Arc::clone(&waker));
         let shared = Arc::new(Shared::default());
-        let report = {
-            let to_bus = to_bus.clone();
-            move |input| {
-                to_bus.send(ToBus::Saved(input));
-            }
-        };
-        let saver = NodesFileWriter::start(settings.disk.clone(), settings.nodes_conf.clone(), report)?;
-        let mut bus = Bus::new(
-            settings,
+        shared.link_max_bytes.store(link_max_bytes(settings.send_buffer_limit_bytes), Ordering::Relaxed);
+        shared.uses_tls.store(settings.uses_tls, Ordering::Relaxed);
+        let of_saver = to_bus.clone();
+        let saver = NodesFileWriter::start(settings.disk, settings.nodes_conf, move |input| {
+            of_saver.send(ToBus::Saved(input));
+        })?;
+        let mut listeners = settings.listeners;
+        for (index, listener) in listeners.tcp.iter_mut().enumerate() {
+            poll.registry().register(listener, Token(FIRST_LISTENER + index), Interest::READABLE)?;
+        }
+        let (random, config) = (Rng::new(settings.seed), Arc::new(settings.config));
+        let mut bus = Bus {
+            machine: ClusterMachine::new(clock.now(), random, config, settings.saved.as_ref()),
             clock,
             log,
             poll,
             receiver,
-            Arc::clone(&from_bus),
+            to_executor: Arc::clone(&from_bus),
             executor_waker,
-            Arc::clone(&shared),
+            shared: Arc::clone(&shared),
+            listeners,
             saver,
-            BusLookups::new(Resolver::new(move || drop(waker.wake()))),
-        )?;
+            lookups: BusLookups::new(Resolver::new(move || drop(waker.wake()))),
+            source_address: settings.source_address,
+            links: HashMap::new(),
+            tokens: BTreeMap::new(),
+            next_token: FIRST_LINK,
+            next_accepted: 0,
+            outputs: Vec::new(),
+            buffer: vec![0; READ_BYTES],
+            is_stopped: false,
+        };
         let thread = std::thread::Builder::new().name("bus".to_owned()).spawn(move || bus.run())?;
         Ok(Self { to_bus, from_bus, shared, next_ticket: 1, deadline: Instant::now(), thread: Some(thread) })
     }
@@ -279,54 +292,6 @@ impl Drop for Bus {
 }
 
 impl Bus {
-    #[allow(clippy::too_many_arguments, reason = "called once")]
-    fn new(
-        settings: BusSettings,
-        clock: Clock,
-        log: Arc<dyn Log>,
-        poll: Poll,
-        receiver: BusReceiver,
-        to_executor: Arc<ExecutorQueue>,
-        executor_waker: Arc<Waker>,
-        shared: Arc<Shared>,
-        saver: NodesFileWriter,
-        lookups: BusLookups,
-    ) -> io::Result<Self> {
-        let mut listeners = settings.listeners;
-        for (index, listener) in listeners.tcp.iter_mut().enumerate() {
-            poll.registry().register(listener, Token(FIRST_LISTENER + index), Interest::READABLE)?;
-        }
-        let machine = ClusterMachine::new(
-            clock.now(),
-            Rng::new(settings.seed),
-            Arc::new(settings.config),
-            settings.saved.as_ref(),
-        );
-        shared.link_max_bytes.store(link_max_bytes(settings.send_buffer_limit_bytes), Ordering::Relaxed);
-        shared.uses_tls.store(settings.uses_tls, Ordering::Relaxed);
-        Ok(Self {
-            machine,
-            clock,
-            log,
-            poll,
-            receiver,
-            to_executor,
-            executor_waker,
-            shared,
-            listeners,
-            saver,
-            lookups,
-            source_address: settings.source_address,
-            links: HashMap::new(),
-            tokens: BTreeMap::new(),
-            next_token: FIRST_LINK,
-            next_accepted: 0,
-            outputs: Vec::new(),
-            buffer: vec![0; READ_BYTES],
-            is_stopped: false,
-        })
-    }
-
     fn run(&mut self) {
         let mut events = Events::with_capacity(256);
         self.timers();
@@ -379,17 +344,13 @@ impl Bus {
     fn timers(&mut self) {
         let now = self.clock.now();
         if self.machine.next_deadline().is_some_and(|at| at <= now.monotonic) {
-            let mut outputs = std::mem::take(&mut self.outputs);
-            self.machine.handle_timers(now, &mut outputs);
-            self.outputs = outputs;
+            self.machine.handle_timers(now, &mut self.outputs);
             self.carry_out();
         }
     }
 
     fn give(&mut self, input: Input) {
-        let mut outputs = std::mem::take(&mut self.outputs);
-        self.machine.handle(self.clock.now(), input, &mut outputs);
-        self.outputs = outputs;
+        self.handle_later(input);
         self.carry_out();
     }
 
@@ -405,9 +366,7 @@ impl Bus {
             match message {
                 ToBus::Message(message) => self.give(Input::FromNode(message)),
                 ToBus::Command(ticket, command) => self.give(Input::Command { ticket, command }),
-                ToBus::LinkBuffers(sender) => {
-                    let _ = sender.send(self.link_buffers());
-                }
+                ToBus::LinkBuffers(sender) => drop(sender.send(self.link_buffers())),
                 ToBus::Saved(input) => self.give(input),
                 ToBus::Stop => self.is_stopped = true,
             }
@@ -466,9 +425,7 @@ impl Bus {
 
     /// Passes an input to the cluster state machine while its outputs are being carried out. The new outputs follow them.
     fn handle_later(&mut self, input: Input) {
-        let mut outputs = std::mem::take(&mut self.outputs);
-        self.machine.handle(self.clock.now(), input, &mut outputs);
-        self.outputs = outputs;
+        self.machine.handle(self.clock.now(), input, &mut self.outputs);
     }
 
     fn notify_executor(&self, event: BusEvent) {
@@ -539,12 +496,8 @@ impl Bus {
             let link = LinkId::accepted(self.next_accepted);
             self.next_accepted += 1;
             if self.add_link(stream, link, false).is_ok() {
-                let peer = peer.ip().to_canonical().to_string();
-                self.give(Input::Accepted {
-                    link,
-                    peer: peer.into(),
-                    local: local.unwrap_or_default().into(),
-                });
+                let (peer, local) = (peer.ip().to_canonical().to_string(), local.unwrap_or_default());
+                self.give(Input::Accepted { link, peer: peer.into(), local: local.into() });
             }
         }
     }
@@ -573,8 +526,7 @@ impl Bus {
         let Some(link) = self.links.get_mut(&token) else { return };
         let bytes = link.encoder.encode(message, link.decoder.peer_takes_light());
         if link.output.len() - link.sent + bytes.len() > self.shared.link_max_bytes.load(Ordering::Relaxed) {
-            self.close_broken(token, true);
-            return;
+            return self.close_broken(token, true);
         }
         link.output.extend_from_slice(&bytes);
         self.shared.link_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
@@ -590,10 +542,7 @@ impl Bus {
                 Ok(count) => link.sent += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => {
-                    self.close_broken(token, false);
-                    return;
-                }
+                Err(_) => return self.close_broken(token, false),
             }
         }
         // Sent bytes are removed when they are at least half of the buffer. This limits the copying of the remaining bytes.
@@ -655,8 +604,7 @@ impl Bus {
 
     fn close_broken(&mut self, token: usize, over_limit: bool) {
         if let Some(link) = self.drop_link(token) {
-            self.handle_later(Input::LinkClosed { link, over_limit });
-            self.carry_out();
+            self.give(Input::LinkClosed { link, over_limit });
         }
     }
 }

@@ -192,15 +192,10 @@ impl Connection {
 fn connect(addresses: Vec<SocketAddr>, timeout: Duration) -> io::Result<TcpStream> {
     let mut last_error = io::Error::from(io::ErrorKind::NotFound);
     for address in addresses {
-        let stream = TcpStream::connect_timeout(&address, timeout).and_then(|stream| {
-            check_addresses(stream.local_addr(), stream.peer_addr())?;
-            Ok(stream)
-        });
-        match stream {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
+        let check =
+            |stream: TcpStream| check_addresses(stream.local_addr(), stream.peer_addr()).map(|()| stream);
+        match TcpStream::connect_timeout(&address, timeout).and_then(check) {
+            Ok(stream) => return stream.set_nodelay(true).map(|()| stream),
             Err(error) => last_error = error,
         }
     }

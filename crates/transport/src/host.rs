@@ -1,6 +1,6 @@
 //! The implementation of [`Host`], which the node calls for work that must happen immediately.
 
-use crate::aof::{self, AofFiles};
+use crate::aof::AofFiles;
 use crate::background_free::BackgroundFree;
 use crate::bus::BusHandle;
 use crate::disk::{self, SharedDisk};
@@ -10,11 +10,11 @@ use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::SnapshotWriter;
 use mio::Registry;
 use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
-use shoal_config::{AppendFsync, Config, Consequence, Reconfigure, Reconfigured};
+use shoal_config::{Config, Consequence, Reconfigure, Reconfigured};
 use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
 use shoal_node::{
-    AofHealth, AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash,
-    Host, LinkBuffer, LogLevel, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SnapshotContext,
+    AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash, Host,
+    LinkBuffer, LogLevel, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SnapshotContext,
     SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
 };
 use shoal_state_machine::{Monotonic, Now};
@@ -27,9 +27,6 @@ use std::time::Duration;
 
 /// Work of the program that is due now and then.
 pub type Tick = Box<dyn FnMut(Now)>;
-
-/// Auxiliary fields are within the first bytes of a snapshot.
-const SNAPSHOT_START_BYTES: u64 = 4096;
 
 /// The resources that the node uses through [`Host`].
 pub struct ShellHost {
@@ -84,6 +81,7 @@ impl Reconfigure for ShellHost {
 
     fn snapshot_name(&mut self, config: &Config) -> Reconfigured {
         self.snapshots.file_name.clone_from(&config.dbfilename);
+        self.aof.snapshot_name.clone_from(&config.dbfilename);
         self.received_snapshot.file_name.clone_from(&config.dbfilename);
         Ok(())
     }
@@ -129,7 +127,7 @@ impl Host for ShellHost {
     }
 
     fn aof_files(&mut self) -> &mut dyn AppendOnlyFiles {
-        self
+        &mut self.aof
     }
 
     fn cluster_bus(&mut self) -> &mut dyn ClusterBus {
@@ -177,96 +175,6 @@ impl Snapshots for ShellHost {
 
     fn cancel(&mut self) {
         self.snapshots.cancel();
-    }
-}
-
-impl AppendOnlyFiles for ShellHost {
-    fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth {
-        self.aof.append(bytes, policy)
-    }
-
-    fn open(&mut self, name: &str, is_new: bool) -> Result<u64, String> {
-        self.aof.open(name, is_new)
-    }
-
-    fn close(&mut self) {
-        self.aof.close();
-    }
-
-    fn write_base(
-        &mut self,
-        keyspace: &Keyspace,
-        context: &SnapshotContext,
-        name: &str,
-    ) -> Result<u64, String> {
-        let path = self.aof.prepare(name)?;
-        let temporary = disk::temporary_beside(&path);
-        crate::snapshot::write_file(&*self.disk, keyspace, context, (&temporary, &path), &mut |_| ())
-    }
-
-    fn adopt_base(&mut self, process_id: u32, name: &str) -> Result<u64, String> {
-        self.aof.adopt(process_id, name)
-    }
-
-    fn discard_base(&mut self, process_id: u32) {
-        let _ = self.disk.remove(&aof::child_file(process_id));
-    }
-
-    fn read(&mut self, name: &str) -> Result<Option<Vec<u8>>, String> {
-        self.aof.read_whole(name)
-    }
-
-    fn replace(&mut self, name: &str, bytes: &[u8]) -> Result<(), String> {
-        self.aof.replace(name, bytes)
-    }
-
-    fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
-        self.aof.rename(from, to)
-    }
-
-    fn remove(&mut self, name: &str) {
-        self.aof.remove(name);
-    }
-
-    fn size(&mut self, name: &str) -> Result<u64, String> {
-        self.aof.size(name)
-    }
-
-    fn read_piece(&mut self, name: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
-        self.aof.read_piece(name, offset, buffer)
-    }
-
-    fn truncate(&mut self, name: &str, size: u64) -> Result<(), String> {
-        self.aof.truncate(name, size)
-    }
-
-    fn changed_us(&mut self, name: &str) -> Result<u64, String> {
-        self.aof.changed_us(name)
-    }
-
-    fn snapshot_start(&mut self) -> Vec<u8> {
-        let mut start = Vec::new();
-        if let Ok(file) = self.disk.open(Path::new(&self.snapshots.file_name)) {
-            // After an error, the loader reports it.
-            let _ = file.take(SNAPSHOT_START_BYTES).read_to_end(&mut start);
-        }
-        start
-    }
-
-    fn copy_snapshot(&mut self, name: &str) -> Result<bool, String> {
-        self.aof.copy_in(&self.snapshots.file_name, name)
-    }
-
-    fn list(&mut self) -> Result<Vec<String>, String> {
-        self.aof.list()
-    }
-
-    fn has_old(&mut self, name: &str) -> bool {
-        self.disk.size(Path::new(name)).is_ok()
-    }
-
-    fn move_old(&mut self, name: &str) -> Result<(), String> {
-        self.aof.move_old(name)
     }
 }
 

@@ -29,5 +29,5 @@ mod snapshot;
 pub use bus::BusSettings;
 pub use disk::{Disk, DiskFile, SharedDisk, SystemDisk};
 pub use process_stats::{allocator_name, purge_old};
-pub use server::{LoadFailure, Server, ServerSettings, StopReason};
+pub use server::{LoadFailure, Server, ServerSettings};
 pub use shoal_system::disk;

@@ -102,14 +102,11 @@ mod tests {
         }
         drop(saver);
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "text 4");
-        let tickets: Vec<u64> = reports
-            .iter()
-            .map(|input| match input {
-                Input::Persisted { ticket } => ticket,
-                other => panic!("{other:?}"),
-            })
-            .collect();
-        assert_eq!(tickets, [0, 1, 2, 3, 4]);
+        let ticket_of = |input| match input {
+            Input::Persisted { ticket } => ticket,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(reports.iter().map(ticket_of).collect::<Vec<_>>(), [0, 1, 2, 3, 4]);
         drop(directory);
         let (sender, reports) = channel();
         NodesFileWriter::start(Arc::new(SystemDisk), path, move |input| drop(sender.send(input)))

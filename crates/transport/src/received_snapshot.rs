@@ -80,16 +80,10 @@ impl shoal_node::SnapshotFile for ReceivedSnapshot {
 
     fn finish(&mut self) -> Result<u64, String> {
         let writing = self.writing.take().ok_or("no file is open")?;
-        match self.try_finish(&writing) {
-            Ok((file, size)) => {
-                self.reading = Some(file);
-                Ok(size)
-            }
-            Err(error) => {
-                let _ = self.disk.remove(&writing.path);
-                Err(error.to_string())
-            }
-        }
+        let finished = self.try_finish(&writing).inspect_err(|_| drop(self.disk.remove(&writing.path)));
+        let (file, size) = finished.map_err(|error| error.to_string())?;
+        self.reading = Some(file);
+        Ok(size)
     }
 
     fn keep_old(&mut self) -> Result<String, String> {

@@ -30,12 +30,6 @@ pub(crate) const SNAPSHOT: Token = Token(PROGRAM_TOKENS.start);
 /// The buffer for the bytes of a snapshot.
 const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;
 
-/// The reason why the loop has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopReason {
-    Shutdown,
-}
-
 /// The parts from which a server is created.
 pub struct ServerSettings {
     /// The node, without data.
@@ -83,7 +77,7 @@ struct NodeIo {
     reload: Box<dyn FnMut()>,
     shutdown_aborted: Box<dyn FnMut()>,
     snapshot_buffer: Vec<u8>,
-    stop: Option<StopReason>,
+    is_stopping: bool,
 }
 
 impl Server {
@@ -113,8 +107,8 @@ impl Server {
             used_memory: settings.used_memory,
             freeing: BackgroundFree::start(),
             received_snapshot: ReceivedSnapshot::new(Arc::clone(&disk), file_name.clone()),
-            snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name),
-            aof: AofFiles::new(disk, aof_directory),
+            snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone()),
+            aof: AofFiles::new(disk, aof_directory, file_name),
             exchanges: crate::exchange::Exchanges::new(Resolver::new(move || drop(wake.wake()))),
             bus,
             listeners: sockets.listeners().clone(),
@@ -131,7 +125,7 @@ impl Server {
             reload: settings.reload,
             shutdown_aborted: settings.shutdown_aborted,
             snapshot_buffer: vec![0; SNAPSHOT_BUFFER_BYTES],
-            stop: None,
+            is_stopping: false,
         };
         let role_changed = settings.role_changed;
         Ok(Self { node, io, role_changed, asker, was_replica: false, has_waited_for_cluster: false })
@@ -144,26 +138,26 @@ impl Server {
 
     /// Whether the server must stop.
     pub fn is_stopping(&self) -> bool {
-        self.io.stop.is_some()
+        self.io.is_stopping
     }
 
     /// Serves clients until the server must stop.
     ///
     /// # Errors
     /// Returns an error if waiting for events fails. The server cannot continue then.
-    pub fn run(&mut self) -> io::Result<StopReason> {
+    pub fn run(&mut self) -> io::Result<()> {
         self.wait_for_cluster();
-        if self.io.stop.is_none() {
+        if !self.io.is_stopping {
             self.node.cluster_data_loaded(self.io.host.clock.now(), &mut self.io.host);
         }
         let _view = CrashView::open(self);
         let mut next = (Turn { wake_at: None, has_more: true }, Monotonic(0));
-        while self.io.stop.is_none() {
+        while !self.io.is_stopping {
             self.io.sockets.wait(next.0, next.1)?;
             next = self.turn();
         }
         self.io.host.listeners.close();
-        Ok(self.io.stop.unwrap_or(StopReason::Shutdown))
+        Ok(())
     }
 
     /// Closes all other resources and returns the connections. The caller drops them last, because clients take the end of
@@ -249,29 +243,21 @@ impl Io<Node> for NodeIo {
     }
 
     fn perform(&mut self, node: &mut Node, action: Action) {
-        let connect =
-            |sockets: &mut Sockets<NodeLink>, host: &mut ShellHost, node, link, name: &str, port| {
-                sockets.open::<Node>(node, host, link, name, port);
-            };
+        let mut connect = |sockets: &mut Sockets<NodeLink>, link, name: &str, port| {
+            sockets.open::<Node>(node, &mut self.host, link, name, port);
+        };
         let is_to_primary = |link| matches!(link, NodeLink::Primary(_) | NodeLink::SnapshotChannel(_));
         match action {
             Action::Resume(handle) => self.sockets.queue(handle),
             Action::ConnectPrimary { ticket, host, port } => {
                 self.sockets.drop_links(is_to_primary);
-                connect(&mut self.sockets, &mut self.host, node, NodeLink::Primary(ticket), &host, port);
+                connect(&mut self.sockets, NodeLink::Primary(ticket), &host, port);
             }
             Action::ConnectSnapshotChannel { ticket, host, port } => {
-                connect(
-                    &mut self.sockets,
-                    &mut self.host,
-                    node,
-                    NodeLink::SnapshotChannel(ticket),
-                    &host,
-                    port,
-                );
+                connect(&mut self.sockets, NodeLink::SnapshotChannel(ticket), &host, port);
             }
             Action::ConnectTarget { ticket, host, port } => {
-                connect(&mut self.sockets, &mut self.host, node, NodeLink::Target(ticket), &host, port);
+                connect(&mut self.sockets, NodeLink::Target(ticket), &host, port);
             }
             Action::DelaySmallPackets(handle) => self.sockets.delay_small_packets(handle),
             Action::DisconnectPrimary => self.sockets.drop_links(is_to_primary),
@@ -280,7 +266,7 @@ impl Io<Node> for NodeIo {
                 // The listeners close before the connection that sent SHUTDOWN. So a client that notices the end cannot connect
                 // again.
                 self.host.listeners.close();
-                self.stop = Some(StopReason::Shutdown);
+                self.is_stopping = true;
             }
             Action::SendSnapshotFile(handle) => self.host.snapshots.send_file(handle),
         }

@@ -225,7 +225,7 @@ impl SnapshotWriter {
     pub fn poll_file_sends(&mut self, node: &mut Node, ended: &mut Vec<(Handle, Result<(), String>)>) {
         let mut buffer = vec![0; FILE_CHUNK_BYTES];
         self.sends.retain_mut(|send| {
-            loop {
+            let result = loop {
                 match node.output_waiting_bytes(send.handle) {
                     // The replica has disconnected.
                     None => return false,
@@ -233,21 +233,16 @@ impl SnapshotWriter {
                     Some(_) => {}
                 }
                 let Some(file) = &mut send.file else {
-                    ended.push((send.handle, Err("the snapshot file cannot be opened".to_owned())));
-                    return false;
+                    break Err("the snapshot file cannot be opened".to_owned());
                 };
                 match file.read(&mut buffer) {
-                    Ok(0) => {
-                        ended.push((send.handle, Ok(())));
-                        return false;
-                    }
+                    Ok(0) => break Ok(()),
                     Ok(count) => node.file_chunk(send.handle, &buffer[..count]),
-                    Err(error) => {
-                        ended.push((send.handle, Err(error.to_string())));
-                        return false;
-                    }
+                    Err(error) => break Err(error.to_string()),
                 }
-            }
+            };
+            ended.push((send.handle, result));
+            false
         });
     }
 
@@ -291,15 +286,12 @@ fn run_child(
         }
     };
     // The child does not handle the signals of the executor. SIGUSR1 has its default effect and ends the child.
+    let process_id = std::process::id();
+    let temporary = temporary_of(process_id, target, path);
     let written = match target {
         SnapshotTarget::Stream | SnapshotTarget::Slots => write_stream(keyspace, context, pipe, progress),
-        SnapshotTarget::File => {
-            let temporary = temporary_of(std::process::id(), target, path);
-            write_file(disk, keyspace, context, (&temporary, path), progress)
-        }
+        SnapshotTarget::File => write_file(disk, keyspace, context, (&temporary, path), progress),
         SnapshotTarget::AofBase => {
-            let process_id = std::process::id();
-            let temporary = temporary_of(process_id, target, path);
             write_file(disk, keyspace, context, (&temporary, &aof::child_file(process_id)), progress)
         }
     };
@@ -307,15 +299,10 @@ fn run_child(
     if let Some(reporter) = &mut reporter {
         reporter.look();
     }
-    match written {
-        Ok(_) => 0,
-        Err(reason) => {
-            if !is_piped(target) {
-                let _ = pipe.write_all(reason.as_bytes());
-            }
-            1
-        }
+    if let Some(reason) = written.as_ref().err().filter(|_| !is_piped(target)) {
+        let _ = pipe.write_all(reason.as_bytes());
     }
+    i32::from(written.is_err())
 }
 
 /// Whether the pipe carries the snapshot itself. Otherwise it carries the reason of a failure.
@@ -420,11 +407,10 @@ fn finish(disk: &dyn Disk, child: Child, status: Option<WaitStatus>, file_name: 
     let is_good = status.is_some_and(|status| status.exit_status() == Some(0));
     if is_good {
         // Replicas receive the size before the file.
-        let size_bytes = match child.target {
-            SnapshotTarget::File => disk.size(Path::new(file_name)).map_err(|error| error.to_string())?,
-            SnapshotTarget::Stream | SnapshotTarget::Slots | SnapshotTarget::AofBase => 0,
+        return match child.target {
+            SnapshotTarget::File => disk.size(Path::new(file_name)).map_err(|error| error.to_string()),
+            SnapshotTarget::Stream | SnapshotTarget::Slots | SnapshotTarget::AofBase => Ok(0),
         };
-        return Ok(size_bytes);
     }
     let _ = disk.remove(&child.temporary);
     if let Some(signal) = status.and_then(WaitStatus::terminating_signal) {

@@ -5,6 +5,7 @@
 
 mod single;
 
+use super::say;
 use serde_json::{Value, json};
 use shoal_event_loop::error_text;
 use shoal_formats::aof::Manifest;
@@ -54,6 +55,7 @@ enum Finding {
 }
 
 /// Prints the findings, or collects them for JSON.
+#[derive(Default)]
 struct Report {
     as_json: bool,
     messages: Vec<String>,
@@ -66,8 +68,7 @@ impl Report {
         if self.as_json {
             self.messages.push(line.to_owned());
         } else {
-            // The reader may have closed the pipe. This is not an error.
-            let _ = io::stdout().write_all(format!("{line}\n").as_bytes());
+            say(&format!("{line}\n"), 0);
         }
     }
 
@@ -91,7 +92,7 @@ impl Report {
 
 /// Runs the program and returns its exit code.
 pub fn check_aof_main(invoked: &str, arguments: &[OsString]) -> i32 {
-    let mut report = Report { as_json: false, messages: Vec::new(), files: Vec::new() };
+    let mut report = Report::default();
     let mut repair = Repair::default();
     let mut file = None;
     let mut arguments = arguments.iter();
@@ -132,11 +133,6 @@ fn usage(invoked: &str) -> i32 {
     let text =
         format!("Usage: {invoked} [--fix|--truncate-to-timestamp $timestamp] <file.manifest|file.aof>\n");
     say(&text, 1)
-}
-
-fn say(text: &str, code: i32) -> i32 {
-    let _ = io::stdout().write_all(text.as_bytes());
-    code
 }
 
 fn check(report: &mut Report, file: &OsStr, repair: Repair) -> Result<(), Aborted> {
@@ -216,15 +212,13 @@ fn check_manifest(report: &mut Report, checker: &mut single::Checker, path: &Pat
 
 fn read_manifest(report: &mut Report, path: &Path) -> Result<Manifest, Aborted> {
     let mut text = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MANIFEST_MAX_BYTES).read_to_end(&mut text));
-    if let Err(error) = read {
-        let name = path.display();
-        let line = format!(
-            "Fatal error: can't open the AOF manifest file {name} for reading: {}",
-            error_text(&error)
-        );
-        return Err(report.abort(&line));
-    }
+    File::open(path).and_then(|file| file.take(MANIFEST_MAX_BYTES).read_to_end(&mut text)).map_err(
+        |error| {
+            let (name, reason) = (path.display(), error_text(&error));
+            report
+                .abort(&format!("Fatal error: can't open the AOF manifest file {name} for reading: {reason}"))
+        },
+    )?;
     Manifest::parse(&text).map_err(|error| {
         let mut said = "\n*** FATAL AOF MANIFEST FILE ERROR ***\n".to_owned();
         if error.line > 0 {

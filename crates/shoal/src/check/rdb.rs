@@ -4,6 +4,7 @@
 //! The text is that of `redis-check-rdb`. `--json` prints the same information for programs. The exit code is 0 for a valid
 //! file.
 
+use super::say;
 use serde_json::{Value, json};
 use shoal_formats::rdb::{RdbEvent, RdbReader, ValueLayout, module_name};
 use shoal_protocol::quoting::quote;
@@ -100,12 +101,6 @@ fn usage(invoked: &str) -> i32 {
     1
 }
 
-fn say(text: &str, code: i32) -> i32 {
-    // The reader may have closed the pipe. This is not an error.
-    let _ = io::stdout().write_all(text.as_bytes());
-    code
-}
-
 /// Reads a snapshot up to its end or the first damage.
 ///
 /// # Errors
@@ -115,11 +110,8 @@ pub fn check(mut file: impl Read) -> io::Result<Report> {
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let count = file.read(&mut buffer)?;
-        if count == 0 {
-            return Ok(checker.end());
-        }
         checker.reader.feed(&buffer[..count]);
-        if !checker.advance() || checker.reader.is_done() {
+        if count == 0 || !checker.advance() || checker.reader.is_done() {
             return Ok(checker.end());
         }
     }
@@ -157,12 +149,7 @@ impl Checker {
                 Ok(Some(event)) => event,
                 Ok(None) => return true,
                 Err(error) => {
-                    let (key, layout) = match self.open.take() {
-                        Some((key, layout, _)) => (Some(key), Some(layout)),
-                        None => (None, None),
-                    };
-                    self.report.damage =
-                        Some(damage(error.offset, error.problem.to_string(), self.doing, key, layout));
+                    self.report.damage = Some(self.damage(error.offset, error.problem.to_string()));
                     return false;
                 }
             };
@@ -170,8 +157,12 @@ impl Checker {
             let refused = take(event, report, options, open, *now_ms);
             *doing = if open.is_some() { "read-object-value" } else { "read-type" };
             if let Some((problem, key, layout)) = refused {
-                let doing = "read-object-value";
-                self.report.damage = Some(damage(offset, problem, doing, Some(key), Some(layout)));
+                self.report.damage = Some(Damage {
+                    doing: "read-object-value",
+                    key: Some(key),
+                    layout: Some((layout.byte(), layout_name(layout))),
+                    ..self.damage(offset, problem)
+                });
                 return false;
             }
             // The message shows the offset after the record.
@@ -185,12 +176,17 @@ impl Checker {
     fn end(mut self) -> Report {
         self.report.bytes = self.reader.offset();
         if self.report.damage.is_none() && !self.reader.is_done() {
-            let open = self.open.take();
-            let (key, layout) = open.map_or((None, None), |(key, layout, _)| (Some(key), Some(layout)));
-            let problem = "Unexpected EOF reading RDB file".to_owned();
-            self.report.damage = Some(damage(self.report.bytes, problem, self.doing, key, layout));
+            self.report.damage =
+                Some(self.damage(self.report.bytes, "Unexpected EOF reading RDB file".into()));
         }
         self.report
+    }
+
+    /// A damage in the current step, and in the collection that is open.
+    fn damage(&self, offset: u64, problem: String) -> Damage {
+        let key = self.open.as_ref().map(|(key, ..)| key.clone());
+        let layout = self.open.as_ref().map(|(_, layout, _)| (layout.byte(), layout_name(*layout)));
+        Damage { offset, problem, doing: self.doing, key, layout }
     }
 }
 
@@ -207,9 +203,7 @@ fn take(
         RdbEvent::Begin { version } => report.version = version,
         RdbEvent::Aux { name, value } => remark(format!("AUX FIELD {} = '{}'", plain(name), plain(value))),
         RdbEvent::SelectDatabase(index) => remark(format!("Selecting DB ID {index}")),
-        RdbEvent::ModuleAux { module_id } => {
-            remark(format!("MODULE AUX for: {}", module_name(module_id)));
-        }
+        RdbEvent::ModuleAux { module_id } => remark(format!("MODULE AUX for: {}", module_name(module_id))),
         RdbEvent::ModuleEntry { notes, .. } => count_key(report, notes.expiry_ms, now_ms),
         RdbEvent::Entry(entry) => {
             count_key(report, entry.notes.expiry_ms, now_ms);
@@ -251,17 +245,6 @@ fn count_key(report: &mut Report, expiry_ms: Option<u64>, now_ms: u64) {
     report.keys += 1;
     report.expires += u64::from(expiry_ms.is_some());
     report.already_expired += u64::from(expiry_ms.is_some_and(|at| at < now_ms));
-}
-
-fn damage(
-    offset: u64,
-    problem: String,
-    doing: &'static str,
-    key: Option<String>,
-    layout: Option<ValueLayout>,
-) -> Damage {
-    let layout = layout.map(|layout| (layout.byte(), layout_name(layout)));
-    Damage { offset, problem, doing, key, layout }
 }
 
 /// The name of a value type in the check tools.
@@ -368,6 +351,10 @@ mod tests {
         writer.open(b"list", none, ValueLayout::List, 2);
         writer.element(&Element::Member(b"one"));
         writer.element(&Element::Member(b"two"));
+        finished(writer)
+    }
+
+    fn finished(mut writer: RdbWriter) -> Vec<u8> {
         writer.end();
         let mut bytes = Vec::new();
         assert!(writer.drain(&mut |chunk| {
@@ -415,13 +402,7 @@ mod tests {
         writer.select_database(0);
         let broken = RdbValue::Packed { layout: ValueLayout::HashListpack, bytes: b"no listpack" };
         writer.entry(b"broken \n", EntryNotes::default(), broken);
-        writer.end();
-        let mut bytes = Vec::new();
-        writer.drain(&mut |chunk| {
-            bytes.extend_from_slice(chunk);
-            true
-        });
-        let report = check(&bytes[..]).unwrap();
+        let report = check(&finished(writer)[..]).unwrap();
         let text = to_text(&report, "x");
         for line in
             ["While doing: read-object-value", "Reading key 'broken \\n'", "Reading type 16 (hash-listpack)"]

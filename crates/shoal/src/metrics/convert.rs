@@ -73,45 +73,33 @@ pub fn down() -> String {
 /// The metrics of a server or Sentinel with this INFO. `now_s` is the Unix time.
 pub fn metrics(info: &str, now_s: f64) -> String {
     let fields: Vec<(&str, &str)> = info.lines().filter_map(|line| line.trim_end().split_once(':')).collect();
-    let find = |wanted: &str| {
-        fields.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value).unwrap_or_default()
-    };
+    let find = |name| value_of(&fields, name);
     let primary = [("master_host", find("master_host")), ("master_port", find("master_port"))];
     let mut metrics = Metrics::default();
     metrics.gauge("up", &[], 1.0);
     for &(name, value) in &fields {
-        if let Ok(place) = FIELDS.binary_search_by(|(field, _, _)| (*field).cmp(name)) {
+        let amount = number(value);
+        if let (Ok(place), Some(amount)) =
+            (FIELDS.binary_search_by(|(field, _, _)| (*field).cmp(name)), amount)
+        {
             let (_, metric, kind) = FIELDS[place];
-            if let Some(value) = number(value) {
-                metrics.add(metric, "", kind, &[], value);
-            }
+            metrics.add(metric, "", kind, &[], amount);
         }
-        match name {
-            "mem_fragmentation_ratio" => {
-                number(value)
-                    .into_iter()
-                    .for_each(|value| metrics.gauge("mem_fragmentation_ratio", &[], value));
-            }
-            "latest_fork_usec" => {
-                number(value)
-                    .into_iter()
-                    .for_each(|value| metrics.gauge("latest_fork_seconds", &[], value / 1e6));
-            }
-            "uptime_in_seconds" => {
-                let began = number(value).map(|uptime| now_s.floor() - uptime);
-                began.into_iter().for_each(|value| metrics.gauge("start_time_seconds", &[], value));
-            }
-            "master_link_status" => {
-                metrics.gauge("master_link_up", &primary, f64::from(u8::from(value == "up")));
-            }
+        let (metric, labels, amount): (_, &[_], _) = match name {
+            "mem_fragmentation_ratio" => (name, &[], amount),
+            "latest_fork_usec" => ("latest_fork_seconds", &[], amount.map(|time_us| time_us / 1e6)),
+            "uptime_in_seconds" => ("start_time_seconds", &[], amount.map(|uptime| now_s.floor() - uptime)),
+            "master_link_status" => ("master_link_up", &primary, Some(f64::from(u8::from(value == "up")))),
             "master_last_io_seconds_ago" | "master_sync_in_progress" | "slave_repl_offset" => {
-                number(value).into_iter().for_each(|value| metrics.gauge(name, &primary, value));
+                (name, &primary, amount)
             }
-            _ if KEPT.iter().any(|start| name.starts_with(start)) => {
-                number(value).into_iter().for_each(|value| metrics.gauge(name, &[], value));
+            _ if KEPT.iter().any(|start| name.starts_with(start)) => (name, &[], amount),
+            _ => {
+                structured(&mut metrics, name, value);
+                continue;
             }
-            _ => structured(&mut metrics, name, value),
-        }
+        };
+        amount.into_iter().for_each(|amount| metrics.gauge(metric, labels, amount));
     }
     let databases =
         if find("cluster_enabled") == "1" { 1 } else { find("config_databases").parse().unwrap_or(0) };
@@ -141,10 +129,8 @@ pub fn metrics(info: &str, now_s: f64) -> String {
 /// Adds fields with several values, such as `db0:keys=1,expires=0,avg_ttl=0`.
 fn structured(metrics: &mut Metrics, name: &str, value: &str) {
     let parts: Vec<(&str, &str)> = value.split(',').filter_map(|part| part.split_once('=')).collect();
-    let text = |wanted: &str| {
-        parts.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value).unwrap_or_default()
-    };
-    let amount = |wanted: &str| number(text(wanted)).unwrap_or(0.0);
+    let text = |name| value_of(&parts, name);
+    let amount = |wanted| number(text(wanted)).unwrap_or(0.0);
     if let Some(command) = name.strip_prefix("cmdstat_") {
         let labels = [("cmd", command)];
         metrics.counter("commands_total", &labels, amount("calls"));
@@ -191,6 +177,11 @@ fn structured(metrics: &mut Metrics, name: &str, value: &str) {
         let status = f64::from(u8::from(message.starts_with("OK")));
         metrics.gauge("sentinel_master_ckquorum_status", &[master[0], ("message", message)], status);
     }
+}
+
+/// The value with this name, or an empty text.
+fn value_of<'a>(pairs: &[(&str, &'a str)], wanted: &str) -> &'a str {
+    pairs.iter().find(|(name, _)| *name == wanted).map_or("", |(_, value)| value)
 }
 
 fn is_numbered(name: &str, prefix: &str) -> bool {

@@ -76,12 +76,8 @@ impl Port {
     fn accept(&mut self, listener: &TcpListener) {
         while let Ok((mut stream, client)) = listener.accept() {
             self.last.0 += 1;
-            if self
-                .poll
-                .registry()
-                .register(&mut stream, self.last, Interest::READABLE | Interest::WRITABLE)
-                .is_err()
-            {
+            let both = Interest::READABLE | Interest::WRITABLE;
+            if self.poll.registry().register(&mut stream, self.last, both).is_err() {
                 continue;
             }
             let (client, opened_at) = (client.ip(), Instant::now());

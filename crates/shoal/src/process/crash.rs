@@ -92,10 +92,7 @@ extern "C" fn on_signal(signal: libc::c_int, info: *mut libc::siginfo_t, _contex
 }
 
 fn report_panic(info: &PanicHookInfo<'_>) {
-    let payload = info.payload();
-    let message = payload.downcast_ref::<&str>().copied();
-    let message =
-        message.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).unwrap_or("(no message)");
+    let message = info.payload_as_str().unwrap_or("(no message)");
     let location = info.location().map_or_else(|| "?:0".into(), |at| format!("{}:{}", at.file(), at.line()));
     let thread = std::thread::current().name().unwrap_or("unnamed").to_string();
     report(&format!(

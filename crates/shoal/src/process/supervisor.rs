@@ -77,11 +77,6 @@ impl Supervisor {
         self.send(&format!("STATUS={status}\n"));
     }
 
-    /// Reports to systemd that the server is reading its configuration again. A call of [`Self::ready`] must follow.
-    pub fn reloading(&self) {
-        self.send("RELOADING=1\n");
-    }
-
     /// Reports to systemd that the server is stopping.
     pub fn stopping(&self, status: &str) {
         self.send(&format!("STATUS={status}\n"));
@@ -111,13 +106,11 @@ impl Supervisor {
     /// Sends one message to systemd. Returns whether it arrived. Without systemd the function does nothing.
     fn send(&self, message: &str) -> bool {
         let Self::Systemd(address) = self else { return false };
-        match send_datagram(address, message) {
-            Ok(()) => true,
-            Err(error) => {
-                log_line!(Warning, "systemd supervision error: cannot notify through {address}: {error}");
-                false
-            }
+        let sent = send_datagram(address, message);
+        if let Err(error) = &sent {
+            log_line!(Warning, "systemd supervision error: cannot notify through {address}: {error}");
         }
+        sent.is_ok()
     }
 }
 

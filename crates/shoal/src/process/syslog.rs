@@ -1,8 +1,7 @@
 //! The connection to syslog.
 #![allow(unsafe_code, reason = "only the C library offers syslog")]
 
-use crate::logging::Level;
-use shoal_config::SyslogFacility;
+use shoal_config::{LogLevel, SyslogFacility};
 use std::ffi::CString;
 use std::sync::OnceLock;
 
@@ -25,12 +24,12 @@ pub fn open_syslog(ident: &str, facility: SyslogFacility) {
     unsafe { libc::openlog(ident.as_ptr(), libc::LOG_PID | libc::LOG_NDELAY | libc::LOG_NOWAIT, facility) }
 }
 
-pub fn write_syslog(level: Level, message: &str) {
+pub fn write_syslog(level: LogLevel, message: &str) {
     let priority = match level {
-        Level::Debug => libc::LOG_DEBUG,
-        Level::Verbose => libc::LOG_INFO,
-        Level::Notice => libc::LOG_NOTICE,
-        Level::Warning => libc::LOG_WARNING,
+        LogLevel::Debug => libc::LOG_DEBUG,
+        LogLevel::Verbose => libc::LOG_INFO,
+        LogLevel::Notice => libc::LOG_NOTICE,
+        LogLevel::Warning | LogLevel::Nothing => libc::LOG_WARNING,
     };
     let Ok(message) = CString::new(message.replace('\0', "")) else { return };
     // SAFETY: both strings end with a NUL byte, and the format takes exactly one argument.

@@ -56,10 +56,6 @@ impl Pool {
         }
         self.config = new;
     }
-
-    fn stop(self) {
-        Worker::stop_all(self.workers);
-    }
 }
 
 pub struct Pools {
@@ -93,7 +89,7 @@ impl Pools {
                 "Pool {} ends, because its name, its address, its number of threads or its encryption has changed",
                 pool.config.name
             );
-            pool.stop();
+            Worker::stop_all(pool.workers);
         }
         for new in config.pools {
             match self.pools.iter_mut().find(|pool| pool.config.name == new.name) {

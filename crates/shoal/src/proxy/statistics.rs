@@ -4,7 +4,7 @@ use super::options::VERSION;
 use super::pools::SharedOrders;
 use super::worker::{Order, Orders};
 use crate::metrics::port;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use shoal_event_loop::error_text;
 use shoal_proxy::server::{PoolReport, ServerReport};
 use std::io;
@@ -41,25 +41,22 @@ pub fn reports(pools: &SharedOrders) -> Vec<PoolReport> {
 fn line(reports: &[PoolReport], uptime: Duration) -> String {
     let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let sum = |count: fn(&PoolReport) -> u64| reports.iter().map(count).sum::<u64>();
-    let mut fields = Map::new();
-    let mut add = |name: &str, value: Value| fields.insert(name.to_owned(), value);
-    add("service", json!("nutcracker"));
-    add("source", json!(shoal_system::host_name()));
-    add("version", json!(VERSION));
-    add("uptime", json!(uptime.as_secs()));
-    add("timestamp", json!(unix_time.as_secs()));
-    add(
-        "total_connections",
-        json!(sum(|pool| pool.accepted + pool.servers.iter().map(|server| server.opened).sum::<u64>())),
-    );
-    add(
-        "curr_connections",
-        json!(sum(|pool| pool.clients + pool.servers.iter().map(|server| server.connections).sum::<u64>())),
-    );
+    let of_servers = |count: fn(&ServerReport) -> u64| {
+        reports.iter().flat_map(|pool| &pool.servers).map(count).sum::<u64>()
+    };
+    let mut fields = json!({
+        "service": "nutcracker",
+        "source": shoal_system::host_name(),
+        "version": VERSION,
+        "uptime": uptime.as_secs(),
+        "timestamp": unix_time.as_secs(),
+        "total_connections": sum(|pool| pool.accepted) + of_servers(|server| server.opened),
+        "curr_connections": sum(|pool| pool.clients) + of_servers(|server| server.connections),
+    });
     for report in reports {
-        add(&report.name, pool_fields(report));
+        fields[&report.name] = pool_fields(report);
     }
-    format!("{}\n", Value::Object(fields))
+    format!("{fields}\n")
 }
 
 /// The sums of all threads of a pool.

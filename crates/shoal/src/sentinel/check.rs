@@ -42,8 +42,16 @@ impl Findings {
         Self { headline, lines: Vec::new() }
     }
 
-    fn add(&mut self, level: Level, text: impl Into<String>) {
-        self.lines.push((level, text.into()));
+    fn fine(&mut self, text: impl Into<String>) {
+        self.lines.push((Level::Fine, text.into()));
+    }
+
+    fn warning(&mut self, text: impl Into<String>) {
+        self.lines.push((Level::Warning, text.into()));
+    }
+
+    fn problem(&mut self, text: impl Into<String>) {
+        self.lines.push((Level::Problem, text.into()));
     }
 
     fn has_problem(&self) -> bool {
@@ -92,22 +100,22 @@ pub fn check_main(program: &str, arguments: Vec<OsString>) -> i32 {
 fn check_file(config: &Config, state: &State, warnings: &[String]) -> Findings {
     let Some(path) = &config.file.path else {
         let mut findings = Findings::new("Configuration".to_owned());
-        findings.add(Level::Problem, "A Sentinel needs a configuration file, in which it saves its state.");
+        findings.problem("A Sentinel needs a configuration file, in which it saves its state.");
         return findings;
     };
     let mut findings = Findings::new(path.clone());
     for warning in warnings {
-        findings.add(Level::Warning, format!("A line will be repaired: {warning}"));
+        findings.warning(format!("A line will be repaired: {warning}"));
     }
     match rustix::fs::access(path, Access::READ_OK | Access::WRITE_OK) {
-        Ok(()) => findings.add(Level::Fine, "The file can be written."),
+        Ok(()) => findings.fine("The file can be written."),
         Err(error) => {
             let reason = error_text(&error.into());
-            findings.add(Level::Problem, format!("The state cannot be saved in this file: {reason}"));
+            findings.problem(format!("The state cannot be saved in this file: {reason}"));
         }
     }
     if state.groups.is_empty() {
-        findings.add(Level::Warning, "Without a `sentinel monitor` line, this Sentinel watches nothing.");
+        findings.warning("Without a `sentinel monitor` line, this Sentinel watches nothing.");
     }
     findings
 }
@@ -134,7 +142,7 @@ impl<'a> GroupCheck<'a> {
                 self.check_sentinels(&sentinels);
             }
             Err(reason) => {
-                self.findings.add(Level::Problem, format!("The master cannot be used: {reason}"));
+                self.findings.problem(format!("The master cannot be used: {reason}"));
                 self.check_sentinels(&self.group.sentinels);
             }
         }
@@ -171,44 +179,33 @@ impl<'a> GroupCheck<'a> {
         let report = match self.report(master) {
             Ok(report) => report,
             Err(reason) => {
-                return self
-                    .findings
-                    .add(Level::Problem, format!("The master does not answer INFO: {reason}"));
+                return self.findings.problem(format!("The master does not answer INFO: {reason}"));
             }
         };
         if report.role == Some(Role::Replica) {
-            let followed = report
-                .replica
-                .master
-                .map_or_else(|| "another server".to_owned(), |master| master.to_string());
-            let text = format!(
-                "{} is a replica of {followed}. `sentinel monitor` needs the master.",
-                self.group.master
-            );
-            return self.findings.add(Level::Problem, text);
+            let followed =
+                report.replica.master.map_or("another server".to_owned(), |master| master.to_string());
+            let own = &self.group.master;
+            let text = format!("{own} is a replica of {followed}. `sentinel monitor` needs the master.");
+            return self.findings.problem(text);
         }
-        self.findings.add(Level::Fine, "The master answers.");
+        self.findings.fine("The master answers.");
         self.check_master_password(master);
         let mut usable = 0;
         for address in &report.replicas {
             match self.check_replica(address) {
                 Ok(()) => usable += 1,
-                Err(reason) => {
-                    self.findings
-                        .add(Level::Warning, format!("Replica {address} cannot take over: {reason}"));
-                }
+                Err(reason) => self.findings.warning(format!("Replica {address} cannot take over: {reason}")),
             }
         }
         for address in self.group.replicas.iter().filter(|address| !report.replicas.contains(address)) {
-            self.findings.add(
-                Level::Warning,
-                format!("Replica {address} is in the file, but does not follow the master."),
-            );
+            self.findings
+                .warning(format!("Replica {address} is in the file, but does not follow the master."));
         }
         if usable == 0 {
-            self.findings.add(Level::Problem, "No replica can take over.");
+            self.findings.problem("No replica can take over.");
         } else {
-            self.findings.add(Level::Fine, format!("Replicas that can take over: {usable}"));
+            self.findings.fine(format!("Replicas that can take over: {usable}"));
         }
     }
 
@@ -222,7 +219,7 @@ impl<'a> GroupCheck<'a> {
             reply.ok().and_then(|reply| reply.as_elements()?.get(1)?.as_text().map(|text| text.is_empty()));
         if password == Some(true) {
             let text = "The master has no `masterauth`. After a failover, it cannot follow the new master.";
-            self.findings.add(Level::Problem, text);
+            self.findings.problem(text);
         }
     }
 
@@ -242,8 +239,7 @@ impl<'a> GroupCheck<'a> {
         let mut found = self.group.sentinels.clone();
         let deadline = Instant::now() + SEARCH_TIME;
         if let Err(error) = master.send(&[self.command("SUBSCRIBE"), CHANNEL]) {
-            self.findings
-                .add(Level::Problem, format!("The master does not pass on messages of Sentinels: {error}"));
+            self.findings.problem(format!("The master does not pass on messages of Sentinels: {error}"));
         }
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -268,11 +264,9 @@ impl<'a> GroupCheck<'a> {
                 Ok(master) if master == self.group.master => usable += 1,
                 Ok(master) => {
                     let text = format!("Sentinel {address} names another master: {master}");
-                    self.findings.add(Level::Problem, text);
+                    self.findings.problem(text);
                 }
-                Err(reason) => {
-                    self.findings.add(Level::Warning, format!("Sentinel {address} cannot vote: {reason}"));
-                }
+                Err(reason) => self.findings.warning(format!("Sentinel {address} cannot vote: {reason}")),
             }
         }
         let (all, quorum) = (others.len() + 1, self.group.settings.quorum as usize);
@@ -280,16 +274,16 @@ impl<'a> GroupCheck<'a> {
         let counts = format!("Sentinels that can vote: {usable} of {all}, this one included.");
         if usable < quorum {
             let text = format!("{counts} {quorum} must agree on a failure, because this is the quorum.");
-            self.findings.add(Level::Problem, text);
+            self.findings.problem(text);
         } else if usable < majority {
-            self.findings.add(Level::Problem, format!("{counts} A failover needs {majority}."));
+            self.findings.problem(format!("{counts} A failover needs {majority}."));
         } else {
-            self.findings.add(Level::Fine, counts);
+            self.findings.fine(counts);
         }
         if all < SENTINELS_MIN {
             let text =
                 format!("With fewer than {SENTINELS_MIN} Sentinels, the loss of one prevents failovers.");
-            self.findings.add(Level::Warning, text);
+            self.findings.warning(text);
         }
     }
 

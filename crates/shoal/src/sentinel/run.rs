@@ -26,25 +26,13 @@ use std::sync::Arc;
 /// The exit code after `SENTINEL SIMULATE-FAILURE`, as in Redis.
 const SIMULATED_FAILURE: i32 = 99;
 
-/// Runs the Sentinel until it stops, and returns the exit code.
-pub fn serve(mut prepared: Prepared, disk: &SharedDisk) -> i32 {
-    match build(&mut prepared, disk).and_then(|mut process| {
-        prepared.ready();
-        process.run().map_err(|error| format!("Waiting for events failed: {error}"))?;
-        Ok(process)
-    }) {
-        Ok(process) => {
-            prepared.supervisor.stopping("Stopping");
-            let connections = process.close();
-            prepared.finish();
-            drop(connections);
-            0
-        }
-        Err(message) => {
-            log_line!(Warning, "{message}");
-            1
-        }
-    }
+/// Runs the Sentinel until it stops. The error is the text for the log.
+pub fn serve(prepared: &mut Prepared, disk: &SharedDisk) -> Result<(), String> {
+    let mut process = build(prepared, disk)?;
+    prepared.ready();
+    process.run().map_err(|error| format!("Waiting for events failed: {error}"))?;
+    prepared.finish(|| process.close());
+    Ok(())
 }
 
 fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Process, String> {

@@ -83,13 +83,13 @@ fn update(held: &mut Option<Lock>, directory: &Path, name: &str, kind: FlockOper
         let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
         // In a directory without write permission, no server can overwrite the data.
         let Ok(file) = opened else { return Ok(()) };
-        lock(&file, kind).map_err(|_| {
+        if is_refused(&file, kind) {
             let data = directory.join(name);
-            format!(
-                "Another server uses the data in {}. Stop it, or give this server another --dir.",
-                data.display()
-            )
-        })?;
+            let data = data.display();
+            return Err(format!(
+                "Another server uses the data in {data}. Stop it, or give this server another --dir."
+            ));
+        }
         // A server that has just ended may have deleted the file before it was locked here.
         let inode = |metadata: std::fs::Metadata| metadata.ino();
         if file.metadata().map(inode).ok() == std::fs::metadata(&path).map(inode).ok() {
@@ -100,14 +100,8 @@ fn update(held: &mut Option<Lock>, directory: &Path, name: &str, kind: FlockOper
     Err(format!("Servers start and end all the time in {}.", directory.display()))
 }
 
-/// Locks a file. A file system without locks is not an error.
-fn lock(file: &File, kind: FlockOperation) -> Result<(), AlreadyLocked> {
-    match fcntl_lock(file, kind).map_err(io::Error::from) {
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::PermissionDenied) => {
-            Err(AlreadyLocked)
-        }
-        _ => Ok(()),
-    }
+/// Locks a file. Returns true if another process has the lock. A file system without locks is not an error.
+fn is_refused(file: &File, kind: FlockOperation) -> bool {
+    let locked = fcntl_lock(file, kind).map_err(io::Error::from);
+    locked.is_err_and(|error| matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::PermissionDenied))
 }
-
-struct AlreadyLocked;

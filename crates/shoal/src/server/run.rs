@@ -18,7 +18,7 @@ use shoal_event_loop::{Clock, Listeners, SignalRequests, TakeSignals, describe_c
 use shoal_node::{Node, NodeSettings, ShutdownRequest};
 use shoal_system::signals::{Signals, StopSignal};
 use shoal_transport::nodes_file;
-use shoal_transport::{BusSettings, LoadFailure, Server, ServerSettings, SharedDisk, StopReason};
+use shoal_transport::{BusSettings, LoadFailure, Server, ServerSettings, SharedDisk};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,29 +27,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The last log message of a server that cannot load its snapshot.
 const TERMINATING: &str = "Terminating server after rdb file reading failure.";
 
-/// Runs the server until it stops, and returns the exit code.
-pub fn serve(mut prepared: Prepared, disk: &SharedDisk) -> i32 {
-    match build(&mut prepared, disk).and_then(|mut server| {
-        load_data(&mut server, disk, &prepared.config)?;
-        if !server.is_stopping() {
-            server.open_aof()?;
-            prepared.ready();
-        }
-        let reason = server.run().map_err(|error| waiting_failed(&error))?;
-        Ok((server, reason))
-    }) {
-        Ok((server, StopReason::Shutdown)) => {
-            prepared.supervisor.stopping("Stopping");
-            let connections = server.close();
-            prepared.finish();
-            drop(connections);
-            0
-        }
-        Err(message) => {
-            log_line!(Warning, "{message}");
-            1
-        }
+/// Runs the server until it stops. The error is the text for the log.
+pub fn serve(prepared: &mut Prepared, disk: &SharedDisk) -> Result<(), String> {
+    let mut server = build(prepared, disk)?;
+    load_data(&mut server, disk, &prepared.config)?;
+    if !server.is_stopping() {
+        server.open_aof()?;
+        prepared.ready();
     }
+    server.run().map_err(|error| waiting_failed(&error))?;
+    prepared.finish(|| server.close());
+    Ok(())
 }
 
 /// Loads the append-only file or the snapshot. A server starts empty only if there is neither of them.
@@ -171,17 +159,11 @@ fn prepare_bus(config: &Config, disk: &SharedDisk, seed: u64) -> Result<BusSetti
         .map_err(|error| format!("Failed listening on port {port} (cluster), aborting: {error}"))?;
     // No other node uses the file now, because the bind would have failed.
     let nodes_conf = PathBuf::from(&config.cluster_config_file);
-    let saved = match nodes_file::load(disk, &nodes_conf) {
-        Ok(Some(text)) => read_nodes_conf(&String::from_utf8_lossy(&text), config, port)?,
-        Ok(None) => None,
-        Err(error) => {
-            return Err(format!(
-                "Loading the cluster node config from {}: {}",
-                nodes_conf.display(),
-                error_text(&error)
-            ));
-        }
-    };
+    let text = nodes_file::load(disk, &nodes_conf).map_err(|error| {
+        format!("Loading the cluster node config from {}: {}", nodes_conf.display(), error_text(&error))
+    })?;
+    let saved =
+        text.map_or(Ok(None), |text| read_nodes_conf(&String::from_utf8_lossy(&text), config, port))?;
     if saved.is_none() {
         warn_of_old_data(config, disk);
     }

@@ -171,8 +171,11 @@ impl Prepared {
         }
     }
 
-    /// Removes the pid file and logs the end. Must be called after the data and the listeners are closed.
-    pub fn finish(&mut self) {
+    /// Removes the pid file and logs the end. Before that, `close` closes the data and the listeners. It returns the connections,
+    /// which end last.
+    pub fn finish<Connections>(&mut self, close: impl FnOnce() -> Connections) {
+        self.supervisor.stopping("Stopping");
+        let _connections = close();
         if let Some(file) = self.pid_file.take() {
             file.remove();
         }
@@ -289,10 +292,7 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
     if let Some(path) = &run.config_path {
         let path = PathBuf::from(OsString::from_vec(path.clone()));
         let absolute = std::path::absolute(&path).unwrap_or(path);
-        file = read_file(&absolute).map_err(|message| {
-            log_line!(Warning, "{message}");
-            1
-        })?;
+        file = read_file(&absolute).map_err(log_error)?;
         config.file.path = Some(absolute.to_string_lossy().into_owned());
     }
     let mut stdin = Vec::new();
@@ -302,28 +302,19 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
     }
     let mut disk = Disk { failure: None };
     let loaded = config.load_with_options(&file, &run.lines(&stdin), run.mode, &mut disk);
-    match (loaded, disk.failure) {
-        (_, Some(message)) => {
-            log_line!(Warning, "{message}");
-            Err(1)
-        }
-        (Err(error), None) => Err(say_error(&error)),
-        (Ok(()), None) => {
-            match run.mode {
-                Mode::Server => config.check_supported(),
-                Mode::Sentinel => sentinel::state::read(&config).map(|_| ()),
-            }
-            .map_err(|error| say_error(&error))?;
-            if !config.aclfile.is_empty() {
-                let content = read_file(Path::new(&config.aclfile)).map_err(|message| {
-                    log_line!(Warning, "Aborting Redis startup because of ACL errors: {message}");
-                    1
-                })?;
-                config.file.acl_text = Some(content);
-            }
-            Ok(config)
-        }
+    if let Some(message) = disk.failure {
+        return Err(log_error(message));
     }
+    let checked = loaded.and_then(|()| match run.mode {
+        Mode::Server => config.check_supported(),
+        Mode::Sentinel => sentinel::state::read(&config).map(drop),
+    });
+    checked.map_err(|error| say_error(&error))?;
+    if !config.aclfile.is_empty() {
+        let failed = |message| log_error(format!("Aborting Redis startup because of ACL errors: {message}"));
+        config.file.acl_text = Some(read_file(Path::new(&config.aclfile)).map_err(failed)?);
+    }
+    Ok(config)
 }
 
 /// Access to the file system for configuration lines.
@@ -340,10 +331,7 @@ impl FileAccess for Disk {
         } else {
             vec![pattern.into()]
         };
-        let read = |path: PathBuf| match read_file(&path) {
-            Ok(text) => Ok((path.to_string_lossy().into_owned(), text)),
-            Err(message) => Err(message),
-        };
+        let read = |path: PathBuf| Ok((path.to_string_lossy().into_owned(), read_file(&path)?));
         let files: Result<Vec<_>, String> = paths.into_iter().map(read).collect();
         files.inspect_err(|message| self.failure = Some(message.clone()))
     }
@@ -355,14 +343,11 @@ impl FileAccess for Disk {
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    let read = || -> io::Result<Vec<u8>> {
-        let mut text = Vec::new();
-        fs::File::open(path)?.take(CONFIG_SIZE_MAX).read_to_end(&mut text)?;
-        Ok(text)
-    };
-    read().map_err(|error| {
-        format!("Fatal error, can't open config file '{}': {}", path.display(), error_text(&error))
-    })
+    let mut text = Vec::new();
+    fs::File::open(path).and_then(|file| file.take(CONFIG_SIZE_MAX).read_to_end(&mut text)).map_err(
+        |error| format!("Fatal error, can't open config file '{}': {}", path.display(), error_text(&error)),
+    )?;
+    Ok(text)
 }
 
 fn configure_log(config: &Config) -> io::Result<()> {
@@ -399,6 +384,12 @@ pub fn set_oom_score(config: &Config) {
     }
 }
 
+/// Logs why the process ends, and returns the exit code.
+fn log_error(message: String) -> i32 {
+    log_line!(Warning, "{message}");
+    1
+}
+
 fn say_error(error: &LoadError) -> i32 {
     let _ = io::stderr().write_all(error.to_string().as_bytes());
     1
@@ -411,12 +402,13 @@ pub fn server_main(program: &str, arguments: Vec<OsString>) -> i32 {
 
 /// Works like [`server_main`], but uses another disk. Tests use it to simulate crashes.
 pub fn server_main_on(program: &str, arguments: Vec<OsString>, disk: &SharedDisk) -> i32 {
-    let prepared = match prepare(program, arguments) {
+    let mut prepared = match prepare(program, arguments) {
         Ok(prepared) => prepared,
         Err(code) => return code,
     };
-    match prepared.mode {
-        Mode::Server => crate::server::run::serve(prepared, disk),
-        Mode::Sentinel => sentinel::run::serve(prepared, disk),
-    }
+    let served = match prepared.mode {
+        Mode::Server => crate::server::run::serve(&mut prepared, disk),
+        Mode::Sentinel => sentinel::run::serve(&mut prepared, disk),
+    };
+    served.map_or_else(log_error, |()| 0)
 }

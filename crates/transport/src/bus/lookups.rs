@@ -38,11 +38,8 @@ impl BusLookups {
     pub fn take_finished(&mut self) -> Vec<(Wanted, Option<IpAddr>)> {
         let mut finished = Vec::new();
         while let Some(answer) = self.resolver.take_answer() {
-            let (answered, waiting): (BTreeMap<_, _>, _) = std::mem::take(&mut self.waiting)
-                .into_iter()
-                .partition(|(_, wanted)| *wanted.host == answer.name);
-            self.waiting = waiting;
-            finished.extend(answered.into_values().map(|wanted| (wanted, answer.ip())));
+            let answered = self.waiting.extract_if(.., |_, wanted| *wanted.host == answer.name);
+            finished.extend(answered.map(|(_, wanted)| (wanted, answer.ip())));
         }
         finished
     }

@@ -35,7 +35,7 @@ impl Server {
         self.node.begin_startup_load(self.io.host.clock.now(), total_bytes);
         self.wait_for_cluster();
         let mut buffer = vec![0; LOADED_PER_TURN_BYTES];
-        while self.io.stop.is_none() {
+        while !self.io.is_stopping {
             if self.load_piece(source, &mut buffer)? {
                 let now = self.io.host.clock.now();
                 return self.node.finish_startup_load(now, &mut self.io.host).map_err(LoadFailure::Torn);
@@ -56,7 +56,7 @@ impl Server {
         }
         self.wait_for_cluster();
         let mut buffer = vec![0; LOADED_PER_TURN_BYTES];
-        while self.io.stop.is_none() {
+        while !self.io.is_stopping {
             if self.load_aof_piece(&mut buffer)? {
                 let now = self.io.host.clock.now();
                 let finished = self.node.finish_startup_load(now, &mut self.io.host);

@@ -44,6 +44,13 @@ enum Stop {
     Damaged,
     /// The offset of the first data after the requested time. The file is cut off here.
     TooYoung(u64),
+    Unreadable,
+}
+
+impl From<io::Error> for Stop {
+    fn from(_: io::Error) -> Self {
+        Self::Unreadable
+    }
 }
 
 impl Checker {
@@ -76,9 +83,7 @@ impl Checker {
             let next = match source.peek().map_err(|_| failed(report))? {
                 None => Some(Stop::End),
                 Some(b'#') => self.remark(report, target, &mut source)?,
-                Some(b'*') => {
-                    self.command(target, &mut source, &mut is_in_transaction).map_err(|_| failed(report))?
-                }
+                Some(b'*') => self.command(target, &mut source, &mut is_in_transaction).err(),
                 Some(_) => {
                     report.say(&format!("AOF {} format error", target.name));
                     Some(Stop::Damaged)
@@ -93,6 +98,7 @@ impl Checker {
             Stop::End if is_in_transaction != 0 && self.error.is_none() => {
                 self.complain("Reached EOF before reading EXEC for MULTI");
             }
+            Stop::Unreadable => return Err(failed(report)),
             Stop::End | Stop::Damaged => {}
         }
         if let Some(error) = &self.error {
@@ -102,8 +108,9 @@ impl Checker {
     }
 
     /// Records an error for the last read element.
-    fn complain(&mut self, problem: &str) {
+    fn complain(&mut self, problem: &str) -> Stop {
         self.error = Some(format!("0x{:16x}: {problem}", self.began));
+        Stop::Damaged
     }
 
     /// Reads a comment line, which begins with `#`.
@@ -151,87 +158,62 @@ impl Checker {
         target: &Target<'_>,
         source: &mut Source<'_>,
         is_in_transaction: &mut i64,
-    ) -> io::Result<Option<Stop>> {
-        let words = match self.number(source, b'*')? {
-            Ok(words) => words,
-            Err(stop) => return Ok(Some(stop)),
-        };
-        for index in 0..words {
-            let word = match self.word(source)? {
-                Ok(word) => word,
-                Err(stop) => return Ok(Some(stop)),
+    ) -> Result<(), Stop> {
+        for index in 0..self.number(source, b'*')? {
+            let word = self.word(source)?;
+            let (name, change, expected) = match word.to_ascii_uppercase().as_slice() {
+                b"MULTI" if index == 0 => ("MULTI", 1, 1),
+                b"EXEC" if index == 0 => ("EXEC", -1, 0),
+                _ => continue,
             };
-            if index > 0 {
-                continue;
-            }
-            let path = target.path.display();
-            if word.eq_ignore_ascii_case(b"multi") {
-                *is_in_transaction += 1;
-                if *is_in_transaction != 1 {
-                    self.complain(&format!("Unexpected MULTI in AOF {path}"));
-                    return Ok(Some(Stop::Damaged));
-                }
-            } else if word.eq_ignore_ascii_case(b"exec") {
-                *is_in_transaction -= 1;
-                if *is_in_transaction != 0 {
-                    self.complain(&format!("Unexpected EXEC in AOF {path}"));
-                    return Ok(Some(Stop::Damaged));
-                }
+            *is_in_transaction += change;
+            if *is_in_transaction != expected {
+                return Err(self.complain(&format!("Unexpected {name} in AOF {}", target.path.display())));
             }
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Reads a line that contains a prefix character and a number.
-    fn number(&mut self, source: &mut Source<'_>, prefix: u8) -> io::Result<Result<i64, Stop>> {
+    fn number(&mut self, source: &mut Source<'_>, prefix: u8) -> Result<i64, Stop> {
         self.began = source.position;
         let line = source.line(NUMBER_LINE_MAX_BYTES)?;
-        match line.first() {
-            None => return Ok(Err(Stop::End)),
-            Some(first) if *first != prefix => {
-                let (wanted, found) = (char::from(prefix), char::from(*first));
-                self.complain(&format!("Expected prefix '{wanted}', got: '{found}'"));
-                return Ok(Err(Stop::Damaged));
-            }
-            Some(_) => {}
+        let first = *line.first().ok_or(Stop::End)?;
+        if first != prefix {
+            let (wanted, found) = (char::from(prefix), char::from(first));
+            return Err(self.complain(&format!("Expected prefix '{wanted}', got: '{found}'")));
         }
         let (number, rest) = leading_number(&line[1..]);
-        Ok(if self.expect_line_end(rest) { Ok(number) } else { Err(Stop::Damaged) })
+        self.expect_line_end(rest).map(|()| number)
     }
 
-    fn expect_line_end(&mut self, text: &[u8]) -> bool {
+    fn expect_line_end(&mut self, text: &[u8]) -> Result<(), Stop> {
         if text.starts_with(b"\r\n") {
             self.line += 1;
-            return true;
+            return Ok(());
         }
         // The message is the one of Redis, where characters are signed.
         let byte = |index: usize| i32::from(text.get(index).copied().unwrap_or(0).cast_signed());
-        self.complain(&format!("Expected \\r\\n, got: {:02x}{:02x}", byte(0), byte(1)));
-        false
+        Err(self.complain(&format!("Expected \\r\\n, got: {:02x}{:02x}", byte(0), byte(1))))
     }
 
     /// Reads an argument and returns its first bytes.
-    fn word(&mut self, source: &mut Source<'_>) -> io::Result<Result<Vec<u8>, Stop>> {
+    fn word(&mut self, source: &mut Source<'_>) -> Result<Vec<u8>, Stop> {
         const END_BYTES: u64 = 2;
-        let length = match self.number(source, b'$')? {
-            Ok(length) => length,
-            Err(stop) => return Ok(Err(stop)),
-        };
+        let length = self.number(source, b'$')?;
         let Some(length) = u64::try_from(length).ok().filter(|length| *length <= i64::MAX as u64 - END_BYTES)
         else {
             let text =
                 format!("Expected to read string of {length} bytes, which is not in the suitable range");
-            self.complain(&text);
-            return Ok(Err(Stop::Damaged));
+            return Err(self.complain(&text));
         };
         self.began = source.position;
         let expected = length + END_BYTES;
         let (word, end, count) = source.word(length)?;
         if count != expected {
-            self.complain(&format!("Expected to read {expected} bytes, got {count} bytes"));
-            return Ok(Err(Stop::Damaged));
+            return Err(self.complain(&format!("Expected to read {expected} bytes, got {count} bytes")));
         }
-        Ok(if self.expect_line_end(&end) { Ok(word) } else { Err(Stop::Damaged) })
+        self.expect_line_end(&end).map(|()| word)
     }
 
     fn conclude(
@@ -244,10 +226,7 @@ impl Checker {
     ) -> Result<Finding, Aborted> {
         let (name, bad_bytes) = (target.name, size.saturating_sub(sound_bytes));
         let note = |report: &mut Report, status: &str| {
-            report.files.push(json!({
-                "name": name, "size": size, "ok_up_to": sound_bytes, "ok_up_to_line": self.line, "status": status,
-                "error": self.error,
-            }));
+            report.files.push(self.to_json(name, size, sound_bytes, status));
         };
         if let Some(timestamp) = self.repair.to_timestamp.filter(|_| bad_bytes == 0) {
             report.say(&format!("Truncate nothing in AOF {name} to timestamp {timestamp}"));
@@ -293,11 +272,15 @@ impl Checker {
         let path = target.path.display();
         cut(file, offset)
             .map_err(|_| report.abort(&format!("Failed to truncate AOF {path} to timestamp {wanted}")))?;
-        report.files.push(json!({
-            "name": target.name, "size": size, "ok_up_to": offset, "ok_up_to_line": self.line,
-            "status": "cut off at the timestamp", "error": self.error,
-        }));
+        report.files.push(self.to_json(target.name, size, offset, "cut off at the timestamp"));
         Ok(Finding::CutAtTimestamp)
+    }
+
+    fn to_json(&self, name: &str, size: u64, sound_bytes: u64, status: &str) -> serde_json::Value {
+        json!({
+            "name": name, "size": size, "ok_up_to": sound_bytes, "ok_up_to_line": self.line, "status": status,
+            "error": self.error,
+        })
     }
 }
 
