@@ -9,7 +9,7 @@ use shoal_server_core::{Handle, Identity};
 use shoal_tls::{SharedTls, TlsStream};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice, Read, Write};
-use std::net::{IpAddr, Shutdown};
+use std::net::Shutdown;
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
@@ -194,7 +194,7 @@ impl Stream {
                     address.map_or_else(|| "?:0".to_owned(), |address| address.to_string())
                 };
                 Identity {
-                    is_local: peer.is_some_and(|peer| is_loopback(peer.ip())),
+                    is_local: peer.is_some_and(|peer| peer.ip().to_canonical().is_loopback()),
                     address: text(peer),
                     local_address: text(local),
                     is_tls: matches!(self, Self::Tls(_)),
@@ -216,15 +216,6 @@ impl Stream {
 
 fn no_tls() -> io::Error {
     io::Error::other("TLS is not configured")
-}
-
-fn is_loopback(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => address.is_loopback(),
-        IpAddr::V6(address) => {
-            address.is_loopback() || address.to_ipv4_mapped().is_some_and(|address| address.is_loopback())
-        }
-    }
 }
 
 /// An open connection. `L` tells the purpose of connections to other servers.

@@ -188,10 +188,7 @@ fn bind(
 ) -> Result<(Vec<TcpListener>, Vec<String>), ListenError> {
     let (mut sockets, mut used) = (Vec::new(), Vec::new());
     for given in addresses {
-        let (address, is_optional) = match given.strip_prefix('-') {
-            Some(address) => (address, true),
-            None => (given.as_str(), false),
-        };
+        let (address, is_optional) = (given.strip_prefix('-').unwrap_or(given), given.starts_with('-'));
         match listen(names, address, port, backlog) {
             Ok(opened) => {
                 sockets.extend(opened);

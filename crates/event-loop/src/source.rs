@@ -74,11 +74,9 @@ fn connect_from(source: IpAddr, target: SocketAddr) -> io::Result<TcpStream> {
     socket.set_nonblocking(true)?;
     socket.bind(&SockAddr::from(SocketAddr::new(source, 0)))?;
     match socket.connect(&SockAddr::from(target)) {
-        Ok(()) => {}
-        Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}
-        Err(error) => return Err(error),
+        Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => Err(error),
+        _ => Ok(TcpStream::from_std(socket.into())),
     }
-    Ok(TcpStream::from_std(socket.into()))
 }
 
 #[cfg(test)]

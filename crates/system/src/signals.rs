@@ -35,7 +35,7 @@ impl StopSignal {
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Signals {
     /// The number of the last stop signal that is not processed yet. 0 means none.
     stop: Arc<AtomicUsize>,
@@ -55,17 +55,12 @@ impl Signals {
         let (wakes, waker) = UnixStream::pair()?;
         wakes.set_nonblocking(true)?;
         waker.set_nonblocking(true)?;
-        let is_stopping = Arc::new(AtomicBool::new(false));
-        let signals = Self {
-            stop: Arc::new(AtomicUsize::new(0)),
-            hangup: Arc::new(AtomicBool::new(false)),
-            is_stopping: Arc::clone(&is_stopping),
-        };
+        let signals = Self::default();
         // The order is important. The first SIGINT must find the flag unset, and the socket must wake the event loop after the
         // flags are set.
-        exit_on_second_interrupt(&is_stopping, say)?;
+        exit_on_second_interrupt(&signals.is_stopping, say)?;
         for signal in [SIGINT, SIGTERM, SIGQUIT] {
-            flag::register(signal, Arc::clone(&is_stopping))?;
+            flag::register(signal, Arc::clone(&signals.is_stopping))?;
             flag::register_usize(signal, Arc::clone(&signals.stop), usize::try_from(signal).unwrap_or(0))?;
             low_level::pipe::register(signal, waker.try_clone()?)?;
         }

@@ -22,6 +22,7 @@ enum Expected {
     End,
 }
 
+#[derive(Default)]
 pub(super) struct Client {
     number: usize,
     stream: Option<UnixStream>,
@@ -93,20 +94,7 @@ impl Client {
     }
 
     fn with_life(number: usize, life: u32, stream: UnixStream) -> Self {
-        let mut client = Self {
-            number,
-            stream: Some(stream),
-            decoder: Decoder::new(),
-            unsent: Vec::new(),
-            expected: VecDeque::new(),
-            life,
-            id: None,
-            counter: 0,
-            value_bytes: None,
-            pushed: 0,
-            is_doomed: false,
-            is_monitor: false,
-        };
+        let mut client = Self { number, stream: Some(stream), life, ..Self::default() };
         client.request(&["CLIENT", "ID"], Expected::OwnId);
         client
     }
