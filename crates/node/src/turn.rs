@@ -51,7 +51,7 @@ impl Service for Node {
             host.cluster_bus().set_working(true);
             let now = host.now();
             self.with_parts(now, host, |parts| {
-                parts.replication.load_piece(&mut parts.below, parts.persistence)
+                parts.replication.load_piece(&mut parts.below, parts.persistence);
             });
             self.apply_stream(now, host);
             host.cluster_bus().set_working(false);
@@ -178,7 +178,7 @@ impl ClientService for Node {
         self.scripts.forget_client(handle);
         self.with_parts(now, host, |parts| match session.kind {
             ClientKind::Import | ClientKind::Export => {
-                parts.cluster.migrations.link_lost(&mut parts.below, handle)
+                parts.cluster.migrations.link_lost(&mut parts.below, handle);
             }
             _ => parts.replication.disconnected(&mut parts.below, handle, &session),
         });
@@ -243,11 +243,11 @@ impl ClientService for Node {
         }
         if matches!(link, NodeLink::Target(_)) {
             return self.with_parts(now, host, |parts| {
-                parts.cluster.migrations.target_input(&mut parts.below, handle, bytes)
+                parts.cluster.migrations.target_input(&mut parts.below, handle, bytes);
             });
         }
         self.with_parts(now, host, |parts| {
-            parts.replication.primary_input(&mut parts.below, parts.persistence, handle, bytes)
+            parts.replication.primary_input(&mut parts.below, parts.persistence, handle, bytes);
         });
         self.apply_stream(now, host);
     }
@@ -307,7 +307,7 @@ impl Node {
             match snapshot.target {
                 SnapshotTarget::AofBase => persistence.aof.rewrite_ended(below, &result),
                 SnapshotTarget::File | SnapshotTarget::Stream => {
-                    persistence.saves.snapshot_ended(below, snapshot, &result)
+                    persistence.saves.snapshot_ended(below, snapshot, &result);
                 }
                 SnapshotTarget::Slots => {}
             }
@@ -343,7 +343,7 @@ impl Node {
     /// Handles a message from the cluster state machine.
     pub fn cluster_message(&mut self, now: Now, host: &mut dyn Host, message: MachineMessage) {
         self.with_parts(now, host, |parts| {
-            parts.cluster.receive(&mut parts.below, parts.persistence, parts.replication, message)
+            parts.cluster.receive(&mut parts.below, parts.persistence, parts.replication, message);
         });
     }
 

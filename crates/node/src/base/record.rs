@@ -182,7 +182,7 @@ impl Base {
                 }
             }
             Cause::Server => {
-                effects.changed_keys.iter().for_each(|(_, key)| tracking.invalidate(audience, key, None))
+                effects.changed_keys.iter().for_each(|(_, key)| tracking.invalidate(audience, key, None));
             }
             Cause::Command(..) | Cause::LostSlot => {}
         }

@@ -106,7 +106,7 @@ impl ClusterState {
     ) {
         match message {
             MachineMessage::View { view, orders } => {
-                self.apply_view(below, persistence, replication, view, orders)
+                self.apply_view(below, persistence, replication, view, orders);
             }
             MachineMessage::PauseWrites { ticket, for_ms } => {
                 let until = below.now.monotonic.plus_ms(for_ms);
@@ -118,7 +118,7 @@ impl ClusterState {
             }
             MachineMessage::Unpause => below.end_pause(PauseReason::Failover),
             MachineMessage::EpochAgreed { ticket, epoch } => {
-                self.migrations.epoch_agreed(below, ticket, epoch)
+                self.migrations.epoch_agreed(below, ticket, epoch);
             }
             MachineMessage::Reclaimed { slots } => self.migrations.slots_reclaimed(below, &slots),
             MachineMessage::DeliverPublish { publication, sharded } => {

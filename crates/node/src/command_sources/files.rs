@@ -81,7 +81,7 @@ impl Node {
     /// Runs the orders of the cluster that arrived while the files were being loaded, and reports the slots that have keys.
     pub fn cluster_data_loaded(&mut self, now: Now, host: &mut dyn Host) {
         self.with_parts(now, host, |parts| {
-            parts.cluster.data_loaded(&mut parts.below, parts.persistence, parts.replication)
+            parts.cluster.data_loaded(&mut parts.below, parts.persistence, parts.replication);
         });
     }
 }

@@ -82,7 +82,7 @@ impl Node {
         if !has_ended {
             return if handle == NOBODY {
             } else {
-                base.core.clients.put_back(handle, session)
+                base.core.clients.put_back(handle, session);
             };
         }
         (session.last_write_offset, session.last_aof_position) = base.changes.positions();

@@ -32,7 +32,7 @@ impl Node {
             Source::File => return Ok(run_or_queue(session, command, command.flags)),
             Source::Unblocked(..) => self.check(now, session, keys, command.flags, false)?,
             Source::Transaction(_) => {
-                check_queued_rights(&mut self.base.core, now, session, command, &keys.request)?
+                check_queued_rights(&mut self.base.core, now, session, command, &keys.request)?;
             }
             Source::Script(rules) => {
                 let conditions = Conditions {

@@ -190,7 +190,7 @@ impl Node {
         }
         match effects.block.take() {
             Some(block) => {
-                observers.blocking.begin(now, (handle, session), command, request, block, duration_us)
+                observers.blocking.begin(now, (handle, session), command, request, block, duration_us);
             }
             None => core.account(command, duration_us),
         }

@@ -170,13 +170,13 @@ impl Replication {
                 below.end_pause(PauseReason::Failover);
             }
             Some(Answer::Refused) if is_failover => {
-                self.abort_failover(below, "Failover target rejected psync request")
+                self.abort_failover(below, "Failover target rejected psync request");
             }
             Some(Answer::Objected) if is_failover => {
-                self.abort_failover(below, "Failover target is not the expected server")
+                self.abort_failover(below, "Failover target is not the expected server");
             }
             Some(Answer::Objected) if self.guard.should_stay_primary() => {
-                self.unset_primary(below, Reason::User)
+                self.unset_primary(below, Reason::User);
             }
             _ => {}
         }

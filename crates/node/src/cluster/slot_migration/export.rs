@@ -283,12 +283,12 @@ impl ExportJob {
                     );
                 }
                 ExportOutput::SendStatus => {
-                    self.send(below, &["CLUSTER", "SYNCSLOTS", "STATUS", "NAME", &name])
+                    self.send(below, &["CLUSTER", "SYNCSLOTS", "STATUS", "NAME", &name]);
                 }
                 ExportOutput::Send(message) => self.send_message(below, message),
                 ExportOutput::BeginSnapshot => self.begin_snapshot(below),
                 ExportOutput::CancelSnapshot if std::mem::take(&mut self.has_child) => {
-                    below.cancel_snapshot()
+                    below.cancel_snapshot();
                 }
                 ExportOutput::CancelSnapshot => {}
                 ExportOutput::PauseWrites => self.hold = Some(Hold::Writes),
@@ -303,7 +303,7 @@ impl ExportJob {
                     self.reclaim(below, Some(epoch_max));
                 }
                 ExportOutput::Close => {
-                    self.handle.take().into_iter().for_each(|handle| below.core.close(handle, Close::Now))
+                    self.handle.take().into_iter().for_each(|handle| below.core.close(handle, Close::Now));
                 }
                 ExportOutput::Ended(outcome, message) => {
                     self.facts.record_end(below, outcome, message);

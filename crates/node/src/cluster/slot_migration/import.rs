@@ -264,7 +264,7 @@ impl ImportJob {
                     });
                 }
                 ImportOutput::Claim { epoch, epoch_max } => {
-                    (self.wanted_epoch, self.epoch_max) = (Some(epoch), epoch_max)
+                    (self.wanted_epoch, self.epoch_max) = (Some(epoch), epoch_max);
                 }
                 ImportOutput::CleanUp => {
                     // The slots must not be claimed without their keys.
@@ -277,7 +277,7 @@ impl ImportJob {
                 }
                 // The last messages must still be sent.
                 ImportOutput::Close => {
-                    self.handle.take().into_iter().for_each(|handle| below.close_after_output(handle, own))
+                    self.handle.take().into_iter().for_each(|handle| below.close_after_output(handle, own));
                 }
                 ImportOutput::Ended(outcome, message) => {
                     let words = [

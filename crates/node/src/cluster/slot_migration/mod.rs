@@ -456,7 +456,7 @@ impl Migrations {
         input: &ImportInput,
     ) {
         self.each_import(below, is_meant, |job, below, drops| {
-            job.input(below, drops, input.clone(), &mut None)
+            job.input(below, drops, input.clone(), &mut None);
         });
     }
 

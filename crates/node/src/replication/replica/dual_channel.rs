@@ -268,7 +268,7 @@ impl DualChannel {
                 *count += bytes.len() as u64;
                 match blocks.back_mut() {
                     Some(block) if block.len() + bytes.len() <= KEPT_BLOCK_BYTES => {
-                        block.extend_from_slice(bytes)
+                        block.extend_from_slice(bytes);
                     }
                     _ => blocks.push_back(bytes.to_vec()),
                 }

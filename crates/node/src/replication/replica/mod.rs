@@ -360,7 +360,7 @@ impl Upstream {
             Link::Waiting if !is_paused => self.connect(below, "Connecting"),
             // An empty line prevents a timeout at the primary while a snapshot is loaded.
             Link::Transfer(single) if single.receiver.has_arrived() => {
-                below.write_to(single.handle, &mut None, b"\n")
+                below.write_to(single.handle, &mut None, b"\n");
             }
             Link::Dual(dual) if dual.is_keeping() => below.write_to(dual.main(), &mut None, b"\n"),
             _ => self.send_ack(below, aof),
@@ -376,7 +376,7 @@ impl Upstream {
             Link::Connecting { .. } | Link::Handshake { .. } => {}
             Link::Transfer(single) => single.receiver.discard(below.host),
             Link::Dual(mut dual) => {
-                dual.forget_channel(below).into_iter().for_each(|receiver| receiver.discard(below.host))
+                dual.forget_channel(below).into_iter().for_each(|receiver| receiver.discard(below.host));
             }
             Link::Up(incoming) => {
                 let killed_at =
@@ -417,7 +417,7 @@ impl Upstream {
                 self.reconnect(below);
             }
             Link::Transfer(single) if single.receiver.has_arrived() => {
-                self.link = Link::Loading(Box::new(single.receiver))
+                self.link = Link::Loading(Box::new(single.receiver));
             }
             Link::Transfer(single) => {
                 single.receiver.discard(below.host);

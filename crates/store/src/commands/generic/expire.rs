@@ -58,7 +58,7 @@ fn set_expiry(
         // A time before 1970 can only come from a primary or a file. It has the same effect as 1970.
         let expiry_ms = u64::try_from(wanted).unwrap_or(0);
         context.set_expiry(found, key, Some(expiry_ms));
-        context.propagate_instead([b"PEXPIREAT", key, wanted.to_string().as_bytes()]);
+        context.propagate_instead([b"PEXPIREAT", key, itoa::Buffer::new().format(wanted).as_bytes()]);
     }
     context.reply.integer(1);
     Ok(())
