@@ -46,7 +46,9 @@ pub(crate) fn encoding(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
 
 pub(crate) fn refcount(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     if let Some(found) = inspect(context, arguments)? {
-        let is_shared = matches!(context.database().entry(found).text(), Some(Text::Integer(integer)) if SHARED_INTEGERS.contains(&integer));
+        let entry = context.database().entry(found);
+        let is_shared =
+            matches!(entry.text(), Some(Text::Integer(value)) if SHARED_INTEGERS.contains(&value));
         context.reply.integer(if is_shared && !context.options.own_integers { SHARED_REFERENCES } else { 1 });
     }
     Ok(())

@@ -10,7 +10,7 @@ use shoal_protocol::{Arguments, Outcome};
 pub(crate) fn hget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, field) = (arguments.take()?, arguments.take()?);
     context.read_hash(key, |hash, reply| {
-        reply.or_null(hash.and_then(|hash| hash.value(field)), reply_with_element)
+        reply.or_null(hash.and_then(|hash| hash.value(field)), reply_with_element);
     })
 }
 

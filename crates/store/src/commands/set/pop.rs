@@ -53,7 +53,6 @@ fn pop_many(context: &mut KeyContext<'_, '_>, key: &[u8], arguments: &mut Argume
     if count >= length {
         let set = context.keyspace.collection::<Set>(context.database_index, found);
         set.iter().for_each(|member| reply_with_element(context.reply, member));
-        drop(set);
         context.remove(found, key, Change::DELETION.times(length));
         let name = if context.options.lazy_server_del { b"UNLINK".as_slice() } else { b"DEL" };
         context.propagate_instead([name, key]);

@@ -14,7 +14,7 @@ pub(crate) fn scard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
 pub(crate) fn sismember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, member) = (arguments.take()?, arguments.take()?);
     context.read(key, |set: Option<&Set>, reply| {
-        reply.integer(set.is_some_and(|set| set.contains(member)).into())
+        reply.integer(set.is_some_and(|set| set.contains(member)).into());
     })
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn srandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
             !context.access.gives_up(reply)
         }),
         RandomCount::Distinct(_) => {
-            set.sample(length, context.rng, |member| reply_with_element(reply, member))
+            set.sample(length, context.rng, |member| reply_with_element(reply, member));
         }
     }
     Ok(())

@@ -104,7 +104,6 @@ fn pop(
         reply_with_element(reply, member);
         reply.double(score);
     }
-    drop(set);
     remove_indexes(context, found, key, range, end.event())?;
     Ok(count)
 }

@@ -33,7 +33,6 @@ pub(crate) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let string = context.string(found)?;
     let total = grown_length(context, string.text().len(), value.bytes.len())?;
     if matches!(string.text(), Text::Shared(_)) {
-        drop(string);
         context.edit_string(Some(found), key, |bytes| {
             crate::growth::reserve(bytes, total);
             bytes.extend_from_slice(value.bytes);
@@ -41,7 +40,6 @@ pub(crate) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         })?;
     } else {
         let bytes = string.text().with_bytes(|before| [before, value.bytes].concat());
-        drop(string);
         context.store_raw(Some(found), key, bytes, None, change);
     }
     context.reply.integer(total as i64);
