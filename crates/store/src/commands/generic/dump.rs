@@ -112,7 +112,7 @@ fn propagate_absolute(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>
     let mut absolute = OwnedRequest::new([b"RESTORE"]);
     for index in 1..request.len() {
         match index {
-            TTL_INDEX => absolute.push(expiry_ms.to_string().as_bytes()),
+            TTL_INDEX => absolute.push(itoa::Buffer::new().format(expiry_ms).as_bytes()),
             _ => absolute.push_from(request, index),
         }
     }

@@ -51,7 +51,14 @@ pub(crate) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Argu
     context.propagate_instead([b"HSET".as_slice(), key, field, sum.as_bytes()]);
     if let Some(at) = expiry_ms {
         // HSET removes the expiry of the field on replicas, so the expiry is propagated again.
-        context.propagate_instead([b"HPEXPIREAT", key, at.to_string().as_bytes(), b"FIELDS", b"1", field]);
+        context.propagate_instead([
+            b"HPEXPIREAT",
+            key,
+            itoa::Buffer::new().format(at).as_bytes(),
+            b"FIELDS",
+            b"1",
+            field,
+        ]);
     }
     context.reply.bulk(sum.as_bytes());
     Ok(())
