@@ -382,14 +382,14 @@ impl Node {
     /// The time of the next tick, if it must be earlier than the regular one.
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let Base { pauses, observers, .. } = &self.base;
-        let can_apply =
-            pauses.kind().is_none() && self.replication.upstream().is_some_and(Upstream::is_delayed);
+        let is_paused = pauses.kind().is_some();
+        let can_apply = !is_paused && self.replication.upstream().is_some_and(Upstream::is_delayed);
         let is_due =
             pauses.is_script_running() || can_apply || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [
             is_due.then_some(Monotonic(0)),
             self.replication.waits.next_deadline(),
-            pauses.next_deadline(),
+            if is_paused { pauses.next_deadline() } else { None },
             observers.blocking.next_deadline(),
             if self.base.is_cluster() { self.cluster.migrations.next_deadline() } else { None },
         ];

@@ -178,10 +178,13 @@ impl Base {
         }
     }
 
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
     /// The oldest event that is not delivered yet.
-    #[inline]
     pub fn next_event(&mut self) -> Option<Event> {
-        (!self.events.is_empty()).then(|| self.events.remove(0))
+        self.has_events().then(|| self.events.remove(0))
     }
 
     /// A new number for a request whose answer arrives later. It is never 0.

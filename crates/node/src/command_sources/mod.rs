@@ -15,8 +15,22 @@ impl Node {
     /// Brings all subsystems up to date after an input. It delivers their events, serves blocked clients, lets the readers of the
     /// change log catch up, and frees memory.
     pub(crate) fn settle(&mut self, now: Now, host: &mut dyn Host) {
+        if self.base.has_events() || self.base.is_cluster() {
+            self.deliver_events(now, host);
+        }
+        if self.base.observers.blocking.has_ready() {
+            self.serve_blocked(host);
+        }
+        let below = &mut self.base.below(now, host);
+        self.cluster.migrations.read_changes(below);
+        self.replication.primary.read_changes(below);
+        below.free_garbage();
+    }
+
+    #[inline(never)]
+    fn deliver_events(&mut self, now: Now, host: &mut dyn Host) {
+        let Parts { below, persistence, replication, cluster, .. } = &mut self.parts(now, host);
         loop {
-            let Parts { below, persistence, replication, cluster, .. } = &mut self.parts(now, host);
             while let Some(event) = below.next_event() {
                 match event {
                     Event::Synced | Event::Acknowledged => {
@@ -28,17 +42,10 @@ impl Node {
                 }
             }
             // A job has one command for each of its inputs, so the loop ends.
-            if !below.is_cluster() || !cluster.run_migration_commands(below, persistence, replication) {
+            if !cluster.run_migration_commands(below, persistence, replication) {
                 break;
             }
         }
-        if self.base.observers.blocking.has_ready() {
-            self.serve_blocked(host);
-        }
-        let below = &mut self.base.below(now, host);
-        self.cluster.migrations.read_changes(below);
-        self.replication.primary.read_changes(below);
-        below.free_garbage();
     }
 
     /// Passes an input to the subsystems, and settles afterwards.
