@@ -128,7 +128,7 @@ impl Fixture {
             keyspace: (&mut self.keyspace).into(),
             database_index: self.database_index,
             reply: &mut reply,
-            effects: &mut self.effects,
+            effects: (&mut self.effects).into(),
             access: self.access,
             options: &self.options,
             rng: &mut self.rng,

@@ -129,7 +129,7 @@ pub(super) fn delete_by_server(
         }
         if is_logged && !context.effects.skip_propagation {
             let name = if deletion.is_lazy { b"UNLINK".as_slice() } else { b"DEL" };
-            context.effects.expired_deletions.push((database, OwnedRequest::new([name, key])));
+            context.effects.propagate_deletion(database, OwnedRequest::new([name, key]));
         }
     });
 }

@@ -26,7 +26,7 @@ impl Base {
     }
 
     /// Records [`Base::effects`]. `own` is the client whose command has run, or is about to run.
-    #[inline]
+    #[inline(always)]
     pub fn record(&mut self, cause: Cause<'_>, mut own: Own<'_>) {
         self.stats.keyspace_hits += self.effects.hits;
         self.stats.keyspace_misses += self.effects.misses;
@@ -99,7 +99,7 @@ impl Base {
             keyspace: keyspace.into(),
             database_index,
             reply,
-            effects,
+            effects: effects.into(),
             access,
             options,
             rng,

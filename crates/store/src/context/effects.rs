@@ -116,7 +116,7 @@ pub struct Effects {
 
 impl Effects {
     /// Clears the effects of the last command. Keeps the settings and the allocated memory.
-    #[inline]
+    #[inline(always)]
     pub fn reset(&mut self) {
         self.dirty = 0;
         if !matches!(self.propagation, Propagation::Verbatim) {
@@ -139,6 +139,57 @@ impl Effects {
         self.expired_fields = 0;
         self.block = None;
         self.refusal = None;
+    }
+}
+
+/// The effects, as a handler sees them: it can add to them, but cannot take back what was recorded.
+#[derive(Debug)]
+pub struct Recorded<'a>(pub(super) &'a mut Effects);
+
+impl<'a> From<&'a mut Effects> for Recorded<'a> {
+    fn from(effects: &'a mut Effects) -> Self {
+        Self(effects)
+    }
+}
+
+impl std::ops::Deref for Recorded<'_> {
+    type Target = Effects;
+
+    #[inline]
+    fn deref(&self) -> &Effects {
+        self.0
+    }
+}
+
+impl Recorded<'_> {
+    pub(crate) fn count_lookup(&mut self, is_hit: bool) {
+        self.0.hits += u64::from(is_hit);
+        self.0.misses += u64::from(!is_hit);
+    }
+
+    pub(crate) fn count_expired_fields(&mut self, count: usize) {
+        self.0.expired_fields += count as u64;
+    }
+
+    pub(crate) fn refuse_payload(&mut self, problem: BadValue) {
+        self.0.refusal = Some(problem);
+    }
+
+    /// Propagates the command even if it has changed nothing.
+    pub(crate) fn propagate_always(&mut self) {
+        self.0.dirty = self.0.dirty.max(1);
+    }
+
+    /// Propagates only the requests that the handler adds, and never the command itself.
+    pub(crate) fn propagate_effects_only(&mut self) {
+        if matches!(self.0.propagation, Propagation::Verbatim) {
+            self.0.propagation = Propagation::Instead(Vec::new());
+        }
+    }
+
+    /// Propagates a deletion that the server has decided.
+    pub fn propagate_deletion(&mut self, database: usize, request: OwnedRequest) {
+        self.0.expired_deletions.push((database, request));
     }
 }
 

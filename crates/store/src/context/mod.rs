@@ -3,7 +3,7 @@
 mod effects;
 mod options;
 
-pub use effects::{Block, Change, Effects, EventClass, KeyEvent, Propagation, TimeoutReply};
+pub use effects::{Block, Change, Effects, EventClass, KeyEvent, Propagation, Recorded, TimeoutReply};
 pub use options::{EncodingLimits, StoreOptions};
 
 use crate::database::{Database, Found};
@@ -84,7 +84,7 @@ pub struct KeyContext<'a, 'r> {
     pub database_index: usize,
     pub reply: &'a mut Reply<'r>,
     /// The recorded effects of the command.
-    pub effects: &'a mut Effects,
+    pub effects: Recorded<'a>,
     /// The properties of the client.
     pub access: Access,
     pub options: &'a StoreOptions,
@@ -131,9 +131,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     pub fn peek(&mut self, key: &[u8]) -> Option<Found> {
         let found = self.find(key);
         match found {
-            Some(_) => self.effects.hits += 1,
+            Some(_) => self.effects.0.hits += 1,
             None => {
-                self.effects.misses += 1;
+                self.effects.0.misses += 1;
                 self.event(EventClass::KeyMiss, "keymiss", key);
             }
         }
@@ -179,10 +179,10 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     #[cold]
     fn delete_expired(&mut self, database_index: usize, found: Found, key: &[u8]) {
         self.remove_from(database_index, found);
-        self.effects.expired += 1;
+        self.effects.0.expired += 1;
         if !self.effects.skip_propagation {
             let name = if self.options.lazy_expire { b"UNLINK".as_slice() } else { b"DEL" };
-            self.effects.expired_deletions.push((database_index, OwnedRequest::new([name, key])));
+            self.effects.0.expired_deletions.push((database_index, OwnedRequest::new([name, key])));
         }
         self.record_in(database_index, key, Change::new(EventClass::Expired, "expired").counted_as(0));
     }
@@ -385,11 +385,11 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     /// Records the removal of expired fields, and deletes the key if the hash is empty. Returns false if the key was deleted.
     fn fields_expired(&mut self, found: Found, key: &[u8], fields: &[Vec<u8>]) -> bool {
-        self.effects.expired_fields += fields.len() as u64;
+        self.effects.0.expired_fields += fields.len() as u64;
         if !self.effects.skip_propagation {
             for field in fields {
                 let request = OwnedRequest::new([b"HDEL".as_slice(), key, field]);
-                self.effects.expired_deletions.push((self.database_index, request));
+                self.effects.0.expired_deletions.push((self.database_index, request));
             }
         }
         self.record(key, Change::new(EventClass::Hash, "hexpired").counted_as(0));
@@ -424,6 +424,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         key: &[u8],
         edit: impl FnOnce(&mut T, Editor<'_, 'r>) -> Edited,
     ) -> Outcome {
+        debug_assert_eq!(self.database().entry(found).key(), key);
         let editor = Editor { settings: self.settings(), reply: self.reply, rng: self.rng };
         let mut entry = self.keyspace.0.collection_mut::<T>(self.database_index, found);
         let collection: &mut T = &mut entry;
@@ -532,7 +533,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
                 TimeoutReply::Null => self.reply.null(),
             }
         } else {
-            self.effects.block = Some(block);
+            self.effects.0.block = Some(block);
         }
     }
 
@@ -685,8 +686,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         if length == 0 {
             return;
         }
-        self.effects.dirty += length as u64;
-        self.effects.changed_databases.push(index);
+        self.effects.0.dirty += length as u64;
+        self.effects.0.changed_databases.push(index);
         if frees_at_once {
             drop(self.keyspace.0.database_mut(index).clear());
         } else {
@@ -698,9 +699,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     pub fn swap(&mut self, first: usize, second: usize) {
         if first != second {
             self.keyspace.0.swap(first, second);
-            self.effects.changed_databases.extend([first, second]);
+            self.effects.0.changed_databases.extend([first, second]);
         }
-        self.effects.dirty += 1;
+        self.effects.0.dirty += 1;
     }
 
     fn remove_from(&mut self, database_index: usize, found: Found) {
@@ -720,9 +721,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     #[inline]
     fn record_in(&mut self, database_index: usize, key: &[u8], change: Change) {
-        self.effects.dirty += change.count;
+        self.effects.0.dirty += change.count;
         if change.is_observed && self.effects.track_changed_keys {
-            self.effects.changed_keys.push((database_index, key.to_vec()));
+            self.effects.0.changed_keys.push((database_index, key.to_vec()));
         }
         if let Some((class, name)) = change.event {
             self.event_in(database_index, class, name, key);
@@ -738,7 +739,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     #[inline]
     fn event_in(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
         if self.effects.track_events {
-            self.effects.events.push(KeyEvent { class, name, database, key: key.to_vec() });
+            self.effects.0.events.push(KeyEvent { class, name, database, key: key.to_vec() });
         }
     }
 
@@ -751,9 +752,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     /// Propagates this request instead of what the client sent.
     pub fn propagate_request_instead(&mut self, request: OwnedRequest) {
-        match &mut self.effects.propagation {
+        match &mut self.effects.0.propagation {
             Propagation::Instead(requests) => requests.push(request),
-            Propagation::Verbatim => self.effects.propagation = Propagation::Instead(vec![request]),
+            Propagation::Verbatim => self.effects.0.propagation = Propagation::Instead(vec![request]),
         }
     }
 

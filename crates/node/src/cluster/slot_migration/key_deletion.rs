@@ -101,9 +101,10 @@ fn delete_keys(below: &mut Below<'_>, slot: u16, limit: usize) -> usize {
     invalidate_slots(below, &[slot].into_iter().collect());
     below.base.change(below.now, Cause::LostSlot, None, |context| {
         let keys = context.remove_slot(slot, limit);
-        for part in keys.chunks(KEYS_PER_COMMAND).filter(|_| !context.effects.skip_propagation) {
+        let is_logged = !context.effects.skip_propagation;
+        for part in keys.chunks(KEYS_PER_COMMAND).filter(|_| is_logged) {
             let words = std::iter::once(b"DEL".as_slice()).chain(part.iter().map(Vec::as_slice));
-            context.effects.expired_deletions.push((0, OwnedRequest::new(words)));
+            context.effects.propagate_deletion(0, OwnedRequest::new(words));
         }
         keys.len()
     })

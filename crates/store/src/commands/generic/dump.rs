@@ -80,7 +80,7 @@ pub(crate) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
             }
             _ => BAD_FORMAT,
         };
-        context.effects.refusal = Some(problem);
+        context.effects.refuse_payload(problem);
         error
     })?;
     // As in Redis 7.2, REPLACE overwrites an expired key without expiring it first.

@@ -69,7 +69,7 @@ fn flush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, indexes
     arguments.finish()?;
     indexes.for_each(|index| context.flush(index, at_once));
     // The command is propagated even if the database was empty. Replicas may still have keys that have expired here.
-    context.effects.dirty = context.effects.dirty.max(1);
+    context.effects.propagate_always();
     context.reply.ok();
     Ok(())
 }

@@ -26,12 +26,9 @@ fn inspect(
     mut arguments: Arguments<'_>,
 ) -> Result<Option<Found>, ErrorReply> {
     let found = context.find(arguments.take()?);
-    match found {
-        Some(_) => context.effects.hits += 1,
-        None => {
-            context.effects.misses += 1;
-            context.reply.null();
-        }
+    context.effects.count_lookup(found.is_some());
+    if found.is_none() {
+        context.reply.null();
     }
     Ok(found)
 }

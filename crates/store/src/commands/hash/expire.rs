@@ -144,7 +144,7 @@ pub(super) fn edit_expiries<'q, 'r>(
         Ok(Change::new(EventClass::Hash, event).times(touched.updated.len() + touched.deleted.len()))
     })?;
     let Touched { updated, deleted, persisted } = touched;
-    context.effects.expired_fields += deleted.len() as u64;
+    context.effects.count_expired_fields(deleted.len());
     for field in &deleted {
         context.propagate_instead([b"HDEL".as_slice(), key, field]);
     }

@@ -1,6 +1,6 @@
 //! XCLAIM and XAUTOCLAIM, which give pending entries to another consumer.
 
-use super::{GroupTarget, Parts, ids, no_key_or_group, now_ms, propagate_effects_only};
+use super::{GroupTarget, Parts, ids, no_key_or_group, now_ms};
 use crate::context::KeyContext;
 use crate::types::stream::{ConsumerId, Pending, Stream, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
@@ -117,7 +117,7 @@ pub(crate) fn xclaim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     }
     let now_ms = now_ms(context);
     let claim = Claim::parse(arguments, min_idle_ms, now_ms)?;
-    propagate_effects_only(context);
+    context.effects.propagate_effects_only();
     let last_id_moves = target.with(context, |parts| {
         let moves = claim.last_id > parts.group.last_id;
         parts.group.last_id = parts.group.last_id.max(claim.last_id);
@@ -197,7 +197,7 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
         }
     }
     let target = find_group(context, key, name)?;
-    propagate_effects_only(context);
+    context.effects.propagate_effects_only();
     let Some(consumer) = target.consumer(context, consumer) else { return Ok(()) };
     let now_ms = now_ms(context);
     let claim = Claim { min_idle_ms, just_id, ..Claim::default() };

@@ -12,7 +12,7 @@ pub(super) mod read;
 
 use super::reply_with_element;
 use crate::Found;
-use crate::context::{Change, Editor, EventClass, KeyContext, Propagation};
+use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::stream::{ConsumerId, Group, Pending, Stream, StreamEntry, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, OwnedRequest, Reply};
 
@@ -183,11 +183,6 @@ impl Parts<'_, '_, '_> {
             None => self.reply.bulk(&id.text()),
         }
     }
-}
-
-/// Propagates only the effects that are added later, and not the command itself.
-fn propagate_effects_only(context: &mut KeyContext<'_, '_>) {
-    context.effects.propagation = Propagation::Instead(Vec::new());
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP.
 
-use super::{GroupTarget, Parts, at_most, ids, now_ms, propagate_effects_only, reply_entries, reply_entry};
+use super::{GroupTarget, Parts, at_most, ids, now_ms, reply_entries, reply_entry};
 use crate::Found;
 use crate::commands::timeout::timeout_given_in_ms;
 use crate::context::{Block, KeyContext, TimeoutReply};
@@ -224,7 +224,7 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
             word => Some(ids::strict(word)?).filter(|id| *id != StreamId::MAX).map_or(After::New, After::Id),
         });
     }
-    propagate_effects_only(context);
+    context.effects.propagate_effects_only();
     let mut replies = Replies::default();
     for (index, after) in after.into_iter().enumerate() {
         let key = options.key(request, index);
