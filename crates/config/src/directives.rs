@@ -177,7 +177,7 @@ directives! {
     /// The password of that key.
     tls_client_key_file_pass: String = String::new(), "tls-client-key-file-pass", OPTIONAL, [SENSITIVE] => certificates;
     /// Whether the cluster bus and `MIGRATE` use TLS.
-    tls_cluster: bool = false, "tls-cluster", Kind::Bool, [] => certificates bus;
+    tls_cluster: bool = false, "tls-cluster", Kind::Bool, [] => certificates exchanges bus;
     /// Parameters of the Diffie-Hellman exchange.
     tls_dh_params_file: String = String::new(), "tls-dh-params-file", OPTIONAL, [VOLATILE] => certificates;
     /// The key of the server's certificate.

@@ -60,6 +60,8 @@ consequences! {
     aof_history,
     /// The file that snapshots are written to.
     snapshot_name,
+    /// The connections of MIGRATE.
+    exchanges,
     /// The connections to other nodes of the cluster.
     bus,
     /// The addresses that CLUSTER SLOTS and CLUSTER SHARDS show.

@@ -43,6 +43,8 @@ pub struct ShellHost {
     pub exchanges: Exchanges,
     pub bus: Option<BusHandle>,
     pub listeners: SharedListeners,
+    /// The addresses and the port at which CONFIG SET has last opened the listeners without TLS, and those with it.
+    pub bound: [Option<(Vec<String>, u16)>; 2],
     pub registry: Registry,
     /// The parts of the program that follow CONFIG SET.
     pub program: Box<dyn Reconfigure>,
@@ -50,15 +52,21 @@ pub struct ShellHost {
 }
 
 impl ShellHost {
-    /// Uses TLS for the connections of MIGRATE, if `tls-cluster` is set.
-    pub fn secure_exchanges(&mut self, config: &Config) {
-        self.exchanges.secure(config.tls_cluster.then(|| self.listeners.security()));
-    }
-
-    /// Logs why sockets could not be opened, and returns the reason for the client.
-    fn not_listening(&self, error: &impl std::fmt::Display) -> String {
-        self.log.write(LogLevel::Warning, &format!("Could not create server TCP listening socket {error}"));
-        "Unable to listen on this port. Check server logs.".to_owned()
+    /// Replaces the listeners of one kind, unless another directive of the same CONFIG SET has done that.
+    fn listen(&mut self, config: &Config, port: u16, is_tls: bool) -> Reconfigured {
+        let (bound, wanted) = (&mut self.bound[usize::from(is_tls)], (config.bind.0.clone(), port));
+        if bound.take().as_ref() != Some(&wanted) {
+            let replace = if is_tls { SharedListeners::replace_tls } else { SharedListeners::replace_tcp };
+            replace(&self.listeners, &wanted.0, port, config.tcp_backlog).map_err(|error| {
+                self.log.write(
+                    LogLevel::Warning,
+                    &format!("Could not create server TCP listening socket {error}"),
+                );
+                "Unable to listen on this port. Check server logs.".to_owned()
+            })?;
+        }
+        *bound = Some(wanted);
+        Ok(())
     }
 }
 
@@ -70,13 +78,11 @@ impl Reconfigure for ShellHost {
     }
 
     fn tcp_port(&mut self, config: &Config) -> Reconfigured {
-        let replaced = self.listeners.replace_tcp(&config.bind.0, config.port, config.tcp_backlog);
-        replaced.map_err(|error| self.not_listening(&error))
+        self.listen(config, config.port, false)
     }
 
     fn tls_port(&mut self, config: &Config) -> Reconfigured {
-        let replaced = self.listeners.replace_tls(&config.bind.0, config.tls_port, config.tcp_backlog);
-        replaced.map_err(|error| self.not_listening(&error))
+        self.listen(config, config.tls_port, true)
     }
 
     fn snapshot_name(&mut self, config: &Config) -> Reconfigured {
@@ -86,8 +92,12 @@ impl Reconfigure for ShellHost {
         Ok(())
     }
 
+    fn exchanges(&mut self, config: &Config) -> Reconfigured {
+        self.exchanges.secure(config.tls_cluster.then(|| self.listeners.security()));
+        Ok(())
+    }
+
     fn bus(&mut self, config: &Config) -> Reconfigured {
-        self.secure_exchanges(config);
         if let Some(bus) = &self.bus {
             bus.limit_send_buffers(config.cluster_link_sendbuf_limit_bytes);
             bus.use_tls(config.tls_cluster);

@@ -13,6 +13,7 @@ use crate::host::{ShellHost, Tick};
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::{Progress, SnapshotWriter};
 use mio::Token;
+use shoal_config::Reconfigure;
 use shoal_event_loop::{
     Asker, Clock, CrashView, Describe, Listeners, Log, PROGRAM_TOKENS, Questions, Resolver, ServerState,
     Signals, Sockets, Stopwatch, TakeSignals, questions,
@@ -100,6 +101,7 @@ impl Server {
         let start = |bus| BusHandle::start(bus, clock, Arc::clone(&log), waker);
         let bus = settings.bus.map(start).transpose()?;
         let mut host = ShellHost {
+            bound: Default::default(),
             clock,
             stopwatch: Stopwatch::new(clock),
             log,
@@ -116,7 +118,7 @@ impl Server {
             program: settings.program,
             tick: settings.tick,
         };
-        host.secure_exchanges(&node.core().config);
+        host.exchanges(&node.core().config).map_err(io::Error::other)?;
         let io = NodeIo {
             sockets,
             host,

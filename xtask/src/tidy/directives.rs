@@ -6,6 +6,7 @@ use shoal_harness::Outcome;
 use std::collections::BTreeSet;
 
 const TABLE: &str = "crates/config/src/directives.rs";
+const CONSEQUENCES: &str = "crates/config/src/reconfigure.rs";
 const WITHOUT_EFFECT: &str = "crates/config/src/without_effect.rs";
 /// The beginning of the tests in a file.
 const TESTS: &str = "#[cfg(test)]\nmod tests {";
@@ -24,6 +25,15 @@ pub fn check(files: &[File]) -> Outcome<Vec<Finding>> {
         }
         if has_effect && listed.contains(name) {
             findings.push(Finding::new(WITHOUT_EFFECT, format!("{name} has an effect: remove it here")));
+        }
+    }
+    // The trait has an empty default for each method, so the compiler does not miss one.
+    let parts: Vec<_> =
+        files.iter().filter_map(|file| file.text.split_once("\nimpl Reconfigure for ")).collect();
+    let names = text(CONSEQUENCES).rsplit("consequences! {").next().unwrap_or_default().lines();
+    for name in names.filter_map(|line| line.trim().strip_suffix(',')).filter(|name| !name.contains(' ')) {
+        if !parts.iter().any(|(_, methods)| methods.contains(&format!(" fn {name}(&mut self, "))) {
+            findings.push(Finding::new(CONSEQUENCES, format!("no part implements `{name}`")));
         }
     }
     Ok(findings)
