@@ -57,7 +57,7 @@ impl Files {
     }
 
     /// Loses a random part of the bytes that are not synced.
-    pub fn cut_power(&mut self, now_us: u64, is_torn: bool, rng: &mut Rng) {
+    pub fn cut_power(&mut self, now_us: u64, rng: &mut Rng) {
         if let Some((older, _)) = self.older_nodes_conf.take().filter(|&(_, until_us)| until_us > now_us) {
             self.nodes_conf = Some(older);
         }
@@ -68,10 +68,7 @@ impl Files {
         };
         let synced = self.synced_aof.as_ref().filter(|(synced, _)| synced == name);
         let synced_bytes = synced.map_or(0, |&(_, length)| length.min(file.len()));
-        let begins_command = |&at: &usize| file[at..].starts_with(b"*") && file[..at].ends_with(b"\r\n");
-        let length = synced_bytes + rng.index(file.len() - synced_bytes + 1);
-        let length = (length..file.len()).find(|at| is_torn || begins_command(at)).unwrap_or(file.len());
-        file.truncate(length);
+        file.truncate(synced_bytes + rng.index(file.len() - synced_bytes + 1));
     }
 
     /// Forgets the state of a process, and keeps its files.

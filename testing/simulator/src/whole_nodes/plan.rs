@@ -90,10 +90,8 @@ pub(super) struct Who {
 pub(super) enum Fault {
     /// SIGKILL. The system still sends the output of the process, and closes its connections.
     Kill,
-    /// `is_torn` tells that the append-only file may end inside a command.
-    PowerCut {
-        is_torn: bool,
-    },
+    /// The append-only file may end inside a command.
+    PowerCut,
     /// SIGKILL, and the loss of all files except nodes.conf.
     LoseKeys,
     /// SIGTERM.
@@ -155,7 +153,7 @@ impl Storage {
     pub fn loses_writes(self, fault: Fault) -> bool {
         match fault {
             Fault::Kill => self == Self::Snapshots,
-            Fault::PowerCut { .. } => self != Self::Always,
+            Fault::PowerCut => self != Self::Always,
             _ => fault == Fault::LoseKeys,
         }
     }
@@ -229,13 +227,11 @@ impl<'a> Dice<'a> {
         let (mut nodes, for_us) = (vec![self.anyone()], self.duration_us());
         let fault = match self.rng.index(16) {
             0..=2 => Fault::Kill,
-            // A torn file has no replication offset. A primary with such a file must not return before its failover, because its
-            // replicas would copy it. A test shows this loss.
-            3 | 4 => Fault::PowerCut { is_torn: nodes[0].rank > 0 || for_us >= FAILOVER_US },
+            3 | 4 => Fault::PowerCut,
             5 if self.settings.storage == Storage::Always => {
                 let ranks = |shard| (0..=self.settings.replicas).map(move |rank| Who { shard, rank });
                 nodes = (0..self.settings.shards).flat_map(ranks).collect();
-                Fault::PowerCut { is_torn: true }
+                Fault::PowerCut
             }
             6 if self.settings.has_automatic_failover => Fault::LoseKeys,
             5..=7 => Fault::Terminate,

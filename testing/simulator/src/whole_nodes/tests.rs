@@ -26,6 +26,13 @@ fn plan_with(step: Step) -> Plan {
     }
 }
 
+#[track_caller]
+fn check_passes(plan: &Plan) {
+    for seed in 0..3 {
+        World::new(seed, plan.clone(), false).run().unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
 /// Checks that one plan passes with the same seeds with which the other one fails.
 #[track_caller]
 fn check_failure(passing: &Plan, failing: &Plan, reason: &str) {
@@ -86,16 +93,11 @@ fn a_primary_that_is_cut_off_with_a_client_loses_confirmed_writes() {
     assert!(failure.text.contains("a confirmed write is lost"), "{failure}");
 }
 
-/// A known fault. The replica has all writes, but the primary cannot compare offsets after it has cut off a torn command.
 #[test]
-fn a_primary_that_returns_with_a_torn_file_loses_replicated_writes() {
-    let plan = |is_torn| {
-        let step = Step::Fault { fault: Fault::PowerCut { is_torn }, nodes: vec![PRIMARY], for_us: 10_000 };
-        let mut plan = plan_with(step);
-        (plan.settings.storage, plan.promise) = (Storage::EverySecond, Promise::Asynchronous);
-        plan
-    };
-    check_failure(&plan(false), &plan(true), "a confirmed write is lost");
+fn a_primary_that_returns_with_a_torn_file_keeps_replicated_writes() {
+    let mut plan = plan_with(Step::Fault { fault: Fault::PowerCut, nodes: vec![PRIMARY], for_us: 10_000 });
+    (plan.settings.storage, plan.promise) = (Storage::EverySecond, Promise::Asynchronous);
+    check_passes(&plan);
 }
 
 /// A known fault. The source forgets that the slot is moving, and creates the moved keys again.
@@ -107,13 +109,13 @@ fn a_power_cut_while_keys_move_loses_writes() {
         plan.settings.has_automatic_failover = false;
         plan
     };
-    check_failure(&plan(Fault::Kill), &plan(Fault::PowerCut { is_torn: true }), "a confirmed write is lost");
+    check_failure(&plan(Fault::Kill), &plan(Fault::PowerCut), "a confirmed write is lost");
 }
 
 #[test]
 fn a_disk_that_does_not_sync_is_found() {
     let nodes = (0..3).flat_map(|shard| [0, 1].map(|rank| Who { shard, rank })).collect();
-    let step = Step::Fault { fault: Fault::PowerCut { is_torn: true }, nodes, for_us: 100_000 };
+    let step = Step::Fault { fault: Fault::PowerCut, nodes, for_us: 100_000 };
     check_bug_is_found(Sabotage::LyingDisk, step, "a confirmed write is lost");
 }
 

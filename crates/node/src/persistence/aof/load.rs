@@ -30,6 +30,9 @@ pub(crate) struct AofLoad {
     /// The number of bytes that were read from the current file.
     position: u64,
     part: Part,
+    /// The last piece of a file of commands, and the number of its bytes that the reader has received.
+    piece: Vec<u8>,
+    fed_bytes: usize,
     /// The session that runs the commands.
     session: Box<Session>,
     /// The names of the base and of the last file of commands.
@@ -37,7 +40,7 @@ pub(crate) struct AofLoad {
     last_increment: Option<String>,
     /// The number of keys in the base, and of the expired ones among them.
     base_keys: Option<(u64, u64)>,
-    /// The end of the last command of the current file that is not inside a transaction.
+    /// The end of the last command or annotation of the current file that is not inside a transaction.
     valid_bytes: u64,
     file_began: Monotonic,
     /// The total size of all files.
@@ -47,8 +50,10 @@ pub(crate) struct AofLoad {
     /// The position in the replication stream after the loaded commands. `None` if the files do not state it, or if their end was
     /// lost.
     place: Option<ReplicationPlace>,
-    /// The files state a position, also if it does not hold any more.
-    states_place: bool,
+    /// An offset that the stream has certainly reached with the loaded commands. `None` if the files state no position.
+    reached_offset: Option<u64>,
+    /// The size of the words of the running command or transaction. They have at least this size in the stream.
+    running_bytes: u64,
     /// A command has failed, and this is logged.
     has_failures: bool,
 }
@@ -75,6 +80,8 @@ impl AofLoad {
             files: manifest.files().map(|file| file.name.clone()).collect(),
             position: 0,
             part: Part::Unknown(Vec::new()),
+            piece: Vec::new(),
+            fed_bytes: 0,
             session,
             base: manifest.base.as_ref().map(|file| file.name.clone()),
             last_increment: manifest.increments.last().map(|file| file.name.clone()),
@@ -85,7 +92,8 @@ impl AofLoad {
             loaded_bytes: 0,
             base_bytes: 0,
             place: None,
-            states_place: false,
+            reached_offset: None,
+            running_bytes: 0,
             has_failures: false,
         };
         for name in &load.files {
@@ -143,13 +151,27 @@ impl AofLoad {
 
     /// The next complete command. The caller runs it in [`AofLoad::session`], and calls [`AofLoad::command_ended`].
     pub fn next_command(&mut self, below: &mut Below<'_>) -> Result<Option<OwnedRequest>, String> {
-        let Part::Commands(reader) = &mut self.part else { return Ok(None) };
-        let next = reader.next();
-        if !matches!(next, Ok(Some(_))) {
-            self.place = reader.place();
-            self.states_place |= self.place.is_some();
+        while let Part::Commands(reader) = &mut self.part {
+            match reader.next() {
+                Ok(Some(request)) => {
+                    self.running_bytes +=
+                        request.as_request().iter().map(|word| word.len() as u64).sum::<u64>();
+                    return Ok(Some(request));
+                }
+                Ok(None) if self.fed_bytes < self.piece.len() => {
+                    let bytes = up_to_next_place(&self.piece[self.fed_bytes..], self.fed_bytes == 0);
+                    reader.feed(bytes);
+                    self.fed_bytes += bytes.len();
+                    self.record_progress();
+                }
+                end => {
+                    self.record_progress();
+                    return end
+                        .or_else(|error| self.cut_lost_sectors(below, &self.name(), &error).map(|()| None));
+                }
+            }
         }
-        next.or_else(|error| self.cut_lost_sectors(below, &self.name(), &error).map(|()| None))
+        Ok(None)
     }
 
     /// Decides about a command that has run. One that is not understood is an error, because its data would be missing. Other
@@ -160,9 +182,7 @@ impl AofLoad {
         failure: Option<FailedEffect>,
     ) -> Result<(), String> {
         self.session.output.clear();
-        if let (Part::Commands(reader), None) = (&self.part, &self.session.transaction) {
-            self.valid_bytes = reader.offset();
-        }
+        self.record_progress();
         let Some(failure) = failure else { return Ok(()) };
         let text = format!("{failure} reading the append only file {}.", self.name());
         if failure.is_unknown() {
@@ -180,7 +200,13 @@ impl AofLoad {
     /// stream.
     pub fn finish(self, base: &mut Base, saves: &mut Saves, aof: &mut Aof) -> Option<ReplicationPlace> {
         base.dataset.count_saved(u64::MAX);
-        base.changes.aof.set_old_place(self.states_place);
+        base.changes.aof.set_old_place(self.reached_offset.is_some());
+        // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas with more data.
+        if let (None, Some(offset)) = (self.place, self.reached_offset) {
+            let stream = &mut base.changes.stream;
+            stream.adopt(stream.id(), offset, 0);
+            stream.leave_history();
+        }
         self.base_keys.into_iter().for_each(|counts| saves.record_loaded(counts));
         (aof.current_size, aof.base_size) = (self.total_bytes, self.base_bytes);
         self.place
@@ -188,6 +214,15 @@ impl AofLoad {
 
     fn name(&self) -> String {
         self.files.front().cloned().unwrap_or_default()
+    }
+
+    /// Records the end of the commands that have run, unless a transaction is open.
+    fn record_progress(&mut self) {
+        let (Part::Commands(reader), None) = (&self.part, &self.session.transaction) else { return };
+        (self.valid_bytes, self.place) = (reader.offset(), reader.place());
+        let bytes = std::mem::take(&mut self.running_bytes);
+        let estimate = self.reached_offset.map(|offset| offset.saturating_add(bytes));
+        self.reached_offset = self.place.map(|place| place.offset).or(estimate);
     }
 
     fn begin_file(&mut self, now: Monotonic) {
@@ -238,9 +273,9 @@ impl AofLoad {
                     self.part = Part::Commands(CommandReader::new(self.valid_bytes, self.place));
                     bytes = &rest;
                 }
-                Part::Commands(reader) => {
-                    reader.feed(bytes);
-
+                Part::Commands(_) => {
+                    self.piece.drain(..std::mem::take(&mut self.fed_bytes));
+                    self.piece.extend_from_slice(bytes);
                     return Ok(());
                 }
             }
@@ -334,10 +369,18 @@ impl AofLoad {
         below.warn(&format!("Sectors of the AOF file {name} never reached the disk ({error})"));
         self.cut_torn_file(below, name)?;
         self.position = self.valid_bytes;
-        self.session.transaction = None;
+        (self.session.transaction, self.running_bytes, self.fed_bytes) = (None, 0, self.piece.len());
         self.part = Part::Commands(CommandReader::new(self.valid_bytes, None));
         Ok(())
     }
+}
+
+/// Returns the bytes up to the end of the next line that may state a position. A reader knows only the last position that it
+/// has received, and the following line can end it. With `is_new_piece`, the first line may be the rest of such a line.
+fn up_to_next_place(bytes: &[u8], is_new_piece: bool) -> &[u8] {
+    let start = bytes.iter().position(|&byte| is_new_piece || byte == b'#').unwrap_or(bytes.len());
+    let end = bytes[start..].iter().position(|&byte| byte == b'\n').map_or(bytes.len(), |at| start + at + 1);
+    &bytes[..end]
 }
 
 /// Whether `bytes` contain zeros up to the end of a sector or of the file. `offset` is the position of `bytes` in the file,

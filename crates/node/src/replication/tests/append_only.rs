@@ -213,3 +213,31 @@ fn timeouts_do_not_overflow() {
             .check(&format!("{command} {}", i64::MAX), "-ERR timeout is out of range");
     }
 }
+
+/// A cluster compares this offset with those of the replicas. It must cover each write that has reached the disk completely.
+#[test]
+fn a_lost_end_of_the_file_keeps_the_offset_that_was_reached() {
+    let mut net = pair(1);
+    let mut write = |lines: &[&str]| {
+        lines.iter().for_each(|line| drop(net.run(0, line)));
+        place_in_file(&mut net, 0);
+        (net.node(0).node.base.changes.stream.offset(), open_file(net.node(0)).len())
+    };
+    // Each request of WAIT is in the stream, but not in the file. So the position ends before the next write.
+    write(&["INCR n", "WAIT 1 0"]);
+    let (stored, stored_bytes) = write(&["INCR n"]);
+    let (lost, _) = write(&["WAIT 1 0", "MULTI", "INCR n", "INCR n", "EXEC"]);
+    let (files, name) = (net.node(0).host.aof.files.clone(), net.node(0).host.aof.open.clone().unwrap());
+    let exec_end = files[&name].windows(6).rposition(|bytes| bytes == b"EXEC\r\n").unwrap() + 6;
+    for length in stored_bytes..files[&name].len() {
+        net.node(0).host.aof.files = files.clone();
+        net.node(0).host.aof.files.get_mut(&name).unwrap().truncate(length);
+        // The second start finds the truncated file.
+        for _ in 0..2 {
+            net.restart_with_aof(0, &[], false);
+            let offset = net.node(0).node.base.changes.stream.offset();
+            let expected = if length < exec_end { stored..stored + 1 } else { stored + 1..lost + 1 };
+            assert!(expected.contains(&offset), "{length} bytes: {offset} is not in {expected:?}");
+        }
+    }
+}

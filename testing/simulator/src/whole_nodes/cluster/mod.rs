@@ -244,7 +244,7 @@ impl Cluster {
     fn cause(&mut self, fault: Fault, nodes: &[usize], for_us: u64) {
         let until_us = self.network.now_us() + for_us;
         match fault {
-            Fault::Kill | Fault::PowerCut { .. } | Fault::LoseKeys => {
+            Fault::Kill | Fault::PowerCut | Fault::LoseKeys => {
                 nodes.iter().for_each(|&node| self.crash(node, fault, for_us));
             }
             Fault::Terminate | Fault::Pause | Fault::Hang => {
@@ -283,11 +283,11 @@ impl Cluster {
             self.takeovers.insert(node);
         }
         let now_us = self.network.now_us();
-        if let Fault::PowerCut { is_torn } = fault {
+        if fault == Fault::PowerCut {
             if self.settings.storage == Storage::Always && self.settings.sabotage != Sabotage::LyingDisk {
                 files.sync_aof(now_us, 0);
             }
-            files.cut_power(now_us, is_torn, &mut self.network.rng);
+            files.cut_power(now_us, &mut self.network.rng);
             self.network.cut_power(node, now_us + down_us);
         }
         self.end_process(node, down_us);
