@@ -15,6 +15,7 @@ use super::views::Views;
 use crate::command::NOT_SAVED;
 use crate::messages::{Body, Header};
 use crate::nodes_conf::NodesConf;
+use crate::tables::OpenSlots;
 use crate::view::NodeKey;
 use crate::{ClusterConfig, HostAddress, LogLevel, NodeFlags, NodeId, NodeOrder, Output, SlotSet, wire};
 use shoal_state_machine::Monotonic;
@@ -62,6 +63,8 @@ struct Promise {
     config_epoch: u64,
     primary: Option<NodeKey>,
     slots: Arc<SlotSet>,
+    /// The migrating and the importing slots. Their keys are on two nodes.
+    open_slots: [OpenSlots; 2],
 }
 
 impl Promise {
@@ -72,6 +75,8 @@ impl Promise {
             && self.config_epoch == earlier.config_epoch
             && self.primary == earlier.primary
             && self.slots.minus(&earlier.slots).is_empty()
+            && (self.open_slots.iter().zip(&earlier.open_slots))
+                .all(|(open, earlier)| open.iter().all(|(slot, node)| earlier.get(slot) == Some(node)))
     }
 }
 
@@ -319,6 +324,7 @@ fn promise(state: &State) -> Promise {
         config_epoch: me.config_epoch,
         primary: state.my_primary(),
         slots: me.slots().clone(),
+        open_slots: [state.slots().migrating().clone(), state.slots().importing().clone()],
     }
 }
 

@@ -182,13 +182,14 @@ impl<'a> Dice<'a> {
         Episode { shard: self.shard, steps }
     }
 
-    /// Replicas do not learn that a slot moves key by key. So a failover would lose its keys, as in Redis. So would a
-    /// power cut, because nodes.conf is not synced for this state. A test shows that loss.
+    /// Replicas do not learn that a slot moves key by key. So a failover would lose its keys, as in Redis.
     fn move_of_keys(&mut self) -> Vec<Step> {
         let (fault, who) = match self.rng.index(4) {
             0 => (Fault::BreakConnections, self.anyone()),
             1 => (Fault::Slow, self.anyone()),
-            2 if !self.settings.has_automatic_failover => (Fault::Kill, self.anyone()),
+            2 | 3 if !self.settings.has_automatic_failover => {
+                (pick(self.rng, &[Fault::Kill, Fault::PowerCut]), self.anyone())
+            }
             _ => (Fault::Kill, self.replica()),
         };
         vec![

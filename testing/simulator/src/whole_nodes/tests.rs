@@ -100,16 +100,13 @@ fn a_primary_that_returns_with_a_torn_file_keeps_replicated_writes() {
     check_passes(&plan);
 }
 
-/// A known fault. The source forgets that the slot is moving, and creates the moved keys again.
 #[test]
-fn a_power_cut_while_keys_move_loses_writes() {
-    let plan = |fault| {
-        let mut plan = plan_with(Step::MoveKeys { to: 1 });
-        plan.episodes[0].steps.push((230_000, Step::Fault { fault, nodes: vec![PRIMARY], for_us: 10_000 }));
-        plan.settings.has_automatic_failover = false;
-        plan
-    };
-    check_failure(&plan(Fault::Kill), &plan(Fault::PowerCut), "a confirmed write is lost");
+fn a_power_cut_while_keys_move_loses_nothing() {
+    let mut plan = plan_with(Step::MoveKeys { to: 1 });
+    let step = Step::Fault { fault: Fault::PowerCut, nodes: vec![PRIMARY], for_us: 10_000 };
+    plan.episodes[0].steps.push((230_000, step));
+    plan.settings.has_automatic_failover = false;
+    check_passes(&plan);
 }
 
 #[test]

@@ -226,3 +226,16 @@ fn a_slot_can_be_given_back_by_hand() {
     bench.pong(header(1));
     assert_eq!(bench.owner(1), Some(1));
 }
+
+/// Otherwise the source would create keys again that it has moved.
+#[test]
+fn a_power_cut_does_not_close_a_slot() {
+    for (slot, action) in [(0, SetSlotAction::Migrating(name(1))), (1, SetSlotAction::Importing(name(1)))] {
+        let mut bench = Bench::new(0);
+        bench.command(ClusterCommand::SaveConfig);
+        bench.persists = false;
+        let outputs = bench.command(ClusterCommand::SetSlot { slot, action, keys_in_slot: 0 });
+        assert_eq!(pick!(outputs.all, Output::Persist { is_durable, .. } => *is_durable), [true]);
+        assert_eq!((outputs.reply(), bench.give(outputs.persisted()).reply()), (None, OK));
+    }
+}
