@@ -35,6 +35,8 @@ pub(crate) struct Shutdown {
 struct PendingShutdown {
     request: ShutdownRequest,
     deadline: Monotonic,
+    /// The time limit for the first base of the append-only file.
+    aof_deadline: Monotonic,
     /// The shutdown waits for a replica to take over.
     is_handing_over: bool,
     /// The clients that wait for the reply to SHUTDOWN.
@@ -90,8 +92,9 @@ impl Shutdown {
             && may_hand_over
             && below.is_cluster()
             && cluster.run_command(below, persistence, replication, ClusterCommand::HandOver).is_ok();
-        if !is_handing_over && (request.now || timeout_ms == 0 || are_replicas_up_to_date(below, replication))
-        {
+        let is_ready =
+            are_replicas_up_to_date(below, replication) && !awaits_aof(below, persistence, request);
+        if !is_handing_over && (request.now || timeout_ms == 0 || is_ready) {
             return self.finish(below, persistence, replication, request);
         }
         if let Some(pending) = &mut self.pending {
@@ -101,13 +104,15 @@ impl Shutdown {
         let deadline = if is_handing_over {
             below.now.monotonic.plus_ms(timeout_ms.min(HAND_OVER_MS))
         } else {
-            below.notice("Waiting for replicas before shutting down.");
+            let awaited =
+                if awaits_aof(below, persistence, request) { "the initial AOF" } else { "replicas" };
+            below.notice(&format!("Waiting for {awaited} before shutting down."));
             below.now.monotonic.plus_ms(timeout_ms)
         };
         // The pause has no end of its own. So no client can write between the end of the wait and the last snapshot.
         below.pauses.begin(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
-        let clients = client.into_iter().collect();
-        self.pending = Some(PendingShutdown { request, deadline, is_handing_over, clients });
+        let (clients, aof_deadline) = (client.into_iter().collect(), below.now.monotonic.plus_ms(timeout_ms));
+        self.pending = Some(PendingShutdown { request, deadline, aof_deadline, is_handing_over, clients });
         below.changes.stream.ask_replicas();
         ShutdownProgress::Waiting
     }
@@ -142,10 +147,14 @@ impl Shutdown {
             below.end_pause(PauseReason::Shutdown);
             return;
         }
+        if below.now.monotonic < pending.aof_deadline && awaits_aof(below, persistence, request) {
+            return;
+        }
         let is_up_to_date = !pending.is_handing_over && are_replicas_up_to_date(below, replication);
         if is_over || is_up_to_date {
             self.finish(below, persistence, replication, request);
-        } else {
+        } else if !pending.is_handing_over {
+            // During a handover, this request could miss the new primary. This node would then need a full synchronisation.
             below.changes.stream.ask_replicas();
         }
     }
@@ -223,6 +232,12 @@ impl Shutdown {
     }
 }
 
+/// Whether SIGTERM must wait for the first base of the append-only file, because it would fail otherwise. A cluster node writes
+/// one after each full synchronisation, which can follow its handover.
+fn awaits_aof(base: &Base, persistence: &Persistence, request: ShutdownRequest) -> bool {
+    request.hand_over && !request.force && base.is_cluster() && persistence.aof.is_writing_first_base()
+}
+
 fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {
     base.is_replica() || replication.primary.are_up_to_date(base)
 }
@@ -230,7 +245,8 @@ fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Ground;
+    use crate::host::SnapshotReport;
+    use crate::testing::{Fixture, Ground};
 
     #[test]
     fn a_shutdown_without_replicas_saves_and_ends_the_process() {
@@ -244,5 +260,27 @@ mod tests {
             Shutdown::default().start(below, &mut persistence, &mut replication, cluster, request, None);
         assert_eq!((progress, below.dataset.unsaved_changes()), (ShutdownProgress::Stopping, 0));
         assert_eq!(below.take_actions(), [Action::Shutdown(request)]);
+    }
+
+    #[test]
+    fn sigterm_in_a_cluster_waits_for_the_first_append_only_file() {
+        let request = ShutdownRequest { hand_over: true, ..ShutdownRequest::default() };
+        for (hands_over, is_written) in [("yes", true), ("no", true), ("no", false)] {
+            let directives = [("cluster-enabled", "yes"), ("cluster-handover-on-shutdown", hands_over)];
+            let mut fixture = Fixture::with_configuration(&directives);
+            let view = crate::testing::cluster_view(2, shoal_cluster::view::SlotOwners::none());
+            let message = shoal_cluster::MachineMessage::View { view: view.into(), orders: Vec::new() };
+            fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
+            fixture.check("CONFIG SET appendonly yes", "+OK");
+            fixture.node.begin_shutdown(request);
+            [100, HAND_OVER_MS, 100].into_iter().for_each(|time_ms| fixture.advance_ms(time_ms));
+            assert_eq!(fixture.actions, []);
+            if is_written {
+                fixture.end_snapshot(Ok(SnapshotReport::default()));
+            }
+            fixture.advance_ms(if is_written { 100 } else { 5000 });
+            let expected = if is_written { Action::Shutdown(request) } else { Action::ShutdownAborted };
+            assert_eq!(fixture.actions, [expected]);
+        }
     }
 }

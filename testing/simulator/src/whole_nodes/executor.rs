@@ -117,7 +117,7 @@ impl Executor {
 
     /// Handles SIGTERM.
     pub fn terminate(&mut self) {
-        self.node.begin_shutdown(sigterm());
+        self.node.begin_shutdown(ShutdownRequest { hand_over: true, ..ShutdownRequest::default() });
     }
 
     /// Whether the node has finished its shutdown.
@@ -216,7 +216,7 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
         }
     }
 
-    fn perform(&mut self, node: &mut Node, action: Action) {
+    fn perform(&mut self, _: &mut Node, action: Action) {
         match action {
             Action::Resume(handle) => {
                 self.shell.has_more = true;
@@ -236,9 +236,7 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
                 self.shell.file_receivers.push((handle, self.host.files().host.snapshot_file.clone()));
             }
             Action::Shutdown(_) => self.shell.has_stopped = true,
-            // A node refuses to stop while it writes its first append-only file. Its supervisor repeats the signal.
-            Action::ShutdownAborted => node.begin_shutdown(sigterm()),
-            Action::DelaySmallPackets(_) => {}
+            Action::ShutdownAborted | Action::DelaySmallPackets(_) => {}
         }
     }
 
@@ -449,10 +447,6 @@ impl<H: NodeHost> Turn<'_, H> {
             node.snapshot_ended(now, self.host, Ok(report));
         }
     }
-}
-
-fn sigterm() -> ShutdownRequest {
-    ShutdownRequest { hand_over: true, ..ShutdownRequest::default() }
 }
 
 /// Returns the time at which the next piece of a snapshot is ready.
