@@ -617,7 +617,8 @@ impl ClusterMachine {
         Header {
             replication_offset: self.health.status().replication_offset,
             cluster_failed: !self.health.is_ok(),
-            paused: self.hand_over.shows_pause(&self.state),
+            // The replica must know all slots before it claims them.
+            paused: self.hand_over.shows_pause(&self.state) && self.announcements.is_current(),
             ..self.announcements.header(&self.state)
         }
     }

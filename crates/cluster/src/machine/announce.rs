@@ -123,6 +123,11 @@ impl Announcements {
         self.failed_at.is_some()
     }
 
+    /// Whether headers show the role and the slots in the tables.
+    pub fn is_current(&self) -> bool {
+        self.next_image.is_none()
+    }
+
     /// Whether the executor has confirmed the role and the slots in the last view.
     pub fn is_in_force(&self) -> bool {
         self.views.is_applied(self.views.fence())

@@ -43,6 +43,15 @@ impl Layout {
     }
 }
 
+/// The primaries that may be left over beside the primary of their shard.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Strays {
+    None,
+    /// Primaries without slots. After an election that no operator has asked for, they may have slots.
+    Empty,
+    WithSlots,
+}
+
 pub(super) struct Operator {
     caller: Caller,
     shards: usize,
@@ -132,12 +141,12 @@ impl Operator {
     }
 
     /// Waits until the cluster has settled. Returns its layout, and a time. All nodes of a shard have the writes that were
-    /// confirmed before this time. `has_moved_slot` allows stray nodes.
-    pub fn settle(&mut self, cluster: &mut Cluster, has_moved_slot: bool) -> Result<(Layout, u64), String> {
+    /// confirmed before this time.
+    pub fn settle(&mut self, cluster: &mut Cluster, strays: Strays) -> Result<(Layout, u64), String> {
         let result = self.insist(cluster, |operator, cluster| {
             let (layout, settled_us) = (operator.layout(cluster)?, cluster.network.now_us());
-            if has_moved_slot {
-                operator.fetch_stray_nodes(cluster, &layout)?;
+            if strays != Strays::None {
+                operator.fetch_stray_nodes(cluster, &layout, strays)?;
             }
             layout.shards.iter().try_for_each(|nodes| operator.check_shard(cluster, nodes))?;
             if operator.layout(cluster)? == layout {
@@ -171,8 +180,13 @@ impl Operator {
     }
 
     /// A migration and a failover at the same time can leave a shard with two primaries. The old primary of the source may
-    /// lose its slots to two nodes, and then follows neither. The old primary of the target may keep the moved slot.
-    fn fetch_stray_nodes(&mut self, cluster: &mut Cluster, layout: &Layout) -> Result<(), String> {
+    /// lose its slots to two nodes, and then follows neither. After a takeover, the old primary of the target may keep the moved slot.
+    fn fetch_stray_nodes(
+        &mut self,
+        cluster: &mut Cluster,
+        layout: &Layout,
+        strays: Strays,
+    ) -> Result<(), String> {
         let views = cluster.views();
         for nodes in &layout.shards {
             for &node in &nodes[1..] {
@@ -180,7 +194,10 @@ impl Operator {
                 let Some(facts) = view.and_then(ClusterView::my_facts) else { continue };
                 let primary = layout.ids[nodes[0]];
                 if let Some(slot) = facts.slots.iter().next() {
-                    self.order(cluster, node, &migration(slot, primary))?;
+                    if strays == Strays::WithSlots || cluster.has_takeovers() {
+                        self.order(cluster, node, &migration(slot, primary))?;
+                        cluster.journal.count("stray slots", 1);
+                    }
                 } else {
                     self.order(cluster, node, &format!("CLUSTER REPLICATE {primary}"))?;
                     cluster.journal.count("stray nodes", 1);

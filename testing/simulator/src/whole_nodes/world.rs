@@ -5,7 +5,7 @@ use super::cluster::Cluster;
 use super::history::{Outcome, Write};
 use super::journal::Journal;
 use super::keys::{Key, numbers_in};
-use super::operator::{Layout, Operator};
+use super::operator::{Layout, Operator, Strays};
 use super::plan::{Episode, Plan, Step};
 use crate::report::{Failure, Report};
 use shoal_state_machine::Rng;
@@ -58,7 +58,7 @@ impl World {
     /// Writes half of the keys. A primary that has not reported any key yet hands its slots over to a replica that restarts.
     fn fill(&mut self) -> Result<(), String> {
         let Self { cluster, operator, .. } = self;
-        let (layout, _) = operator.settle(cluster, false)?;
+        let (layout, _) = operator.settle(cluster, Strays::None)?;
         for key in Key::all(layout.shards.len()).into_iter().step_by(2) {
             let node = layout.primary(layout.owners[&key.slot]);
             let number = cluster.clients.history.begin_write(key, cluster.network.now_us());
@@ -68,7 +68,7 @@ impl World {
                 Outcome::Confirmed { node, end_us, is_replicated: false };
         }
         cluster.run_for(REPORT_US)?;
-        (self.layout, self.settled_us) = operator.settle(cluster, false)?;
+        (self.layout, self.settled_us) = operator.settle(cluster, Strays::None)?;
         Ok(())
     }
 
@@ -120,7 +120,12 @@ impl World {
 
     /// Waits until the cluster has settled, and records the takeovers. `migration` names a slot and its target.
     fn end_episode(&mut self, forced: Vec<usize>, migration: Option<(u16, usize)>) -> Result<(), String> {
-        let (layout, settled_us) = self.operator.settle(&mut self.cluster, migration.is_some())?;
+        let strays = match migration {
+            None => Strays::None,
+            Some((_, to)) if forced.contains(&to) => Strays::WithSlots,
+            Some(_) => Strays::Empty,
+        };
+        let (layout, settled_us) = self.operator.settle(&mut self.cluster, strays)?;
         let journal = &mut self.cluster.journal;
         journal.count("episodes", 1);
         if let Some((slot, to)) = migration {

@@ -68,6 +68,7 @@ impl ClusterMachine {
     ) -> Outcome {
         refuse_if(self.state.me().is_replica(), "This node is not a primary any more")?;
         refuse_if(self.announcements.cannot_save(), "The cluster node config cannot be saved")?;
+        self.check_is_staying()?;
         // A grant ends with the process. After a restart this node would claim the granted slots with the greater epoch,
         // too.
         refuse_if(
@@ -106,13 +107,18 @@ impl ClusterMachine {
             self.state.me().is_replica() || slots.iter().any(|slot| !self.state.owns(slot)),
             "Slots are no longer owned by myself",
         )?;
-        refuse_if(
-            self.hand_over.is_pausing() || self.state.me().is_voted_against(),
-            "A replica is taking my place. Ask the new primary, or try again later.",
-        )?;
+        self.check_is_staying()?;
         self.state.change_slots(|table, nodes| table.grant(nodes, slots.to_set()));
         self.state.changed();
         Ok(())
+    }
+
+    /// A replica that replaces this node claims the slots that it knows. So they must not change meanwhile.
+    fn check_is_staying(&self) -> Outcome {
+        refuse_if(
+            self.hand_over.is_pausing() || self.state.me().is_voted_against(),
+            "A replica is taking my place. Ask the new primary, or try again later.",
+        )
     }
 
     fn check_slots(&self, slots: &[u16], should_be_free: bool) -> Outcome<SlotSet> {

@@ -163,6 +163,29 @@ fn a_primary_that_is_being_replaced_grants_nothing() {
     assert_eq!(bench.command(grant(0)).reply(), refused);
 }
 
+/// Otherwise the replica would claim only the other slots, and the shard would have two primaries.
+#[test]
+fn a_primary_that_is_being_replaced_takes_nothing() {
+    let (mut pausing, mut voter) = (Bench::new(0), Bench::new(0));
+    pausing.pause();
+    assert!(voter.grants_vote(Header { force_ack: true, ..in_epoch(3, 7) }));
+    for mut bench in [pausing, voter] {
+        assert!(matches!(bench.command(take(1, 9, 70)).reply(), Some(Err(_))));
+        assert_eq!(bench.owner(1), Some(1));
+    }
+}
+
+#[test]
+fn a_manual_failover_waits_until_taken_slots_are_announced() {
+    let mut bench = Bench::new(0);
+    bench.persists = false;
+    let saved = bench.command(take(1, 9, 70)).persisted();
+    assert!(!bench.pause().first().header.paused);
+    bench.give(saved);
+    let header = bench.ping(header(3)).first().header.clone();
+    assert!(header.paused && header.slots.contains(1));
+}
+
 #[test]
 fn a_manual_failover_waits_for_the_end_of_grants() {
     let mut bench = Bench::new(0);

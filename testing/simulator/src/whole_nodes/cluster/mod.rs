@@ -135,6 +135,10 @@ impl Cluster {
         Some(self.members[node].process.as_ref()?.executor.as_ref()?.key_count())
     }
 
+    pub fn has_takeovers(&self) -> bool {
+        !self.takeovers.is_empty()
+    }
+
     /// Returns the nodes that were part of a takeover since the last call, without those that the operator has forced.
     pub fn take_takeovers(&mut self) -> BTreeSet<usize> {
         std::mem::take(&mut self.takeovers)
