@@ -329,7 +329,7 @@ impl ClusterMachine {
         match message {
             NodeMessage::Status(status) => {
                 self.election.record_status(state, &status, self.announcements.is_in_force());
-                self.health.record_status(status);
+                self.health.record_status(state, status);
             }
             NodeMessage::Loaded { slots_with_keys } => {
                 slots::check_loaded(state, &slots_with_keys);
@@ -345,7 +345,7 @@ impl ClusterMachine {
             NodeMessage::Paused { ticket, offset } => {
                 if let Some(ping) = self.hand_over.on_paused(ticket) {
                     let status = NodeStatus { replication_offset: offset, ..*self.health.status() };
-                    self.health.record_status(status);
+                    self.health.record_status(state, status);
                     self.carry_out_one(ping);
                 }
             }

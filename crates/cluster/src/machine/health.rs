@@ -6,7 +6,7 @@ use super::restart::{RestartCheck, Step};
 use super::state::State;
 use crate::messages::{Header, ReplicaCopy};
 use crate::view::{NodeKey, RestartStage};
-use crate::{LogLevel, NodeStatus};
+use crate::{LogLevel, MachineMessage, NodeStatus};
 use shoal_state_machine::Monotonic;
 
 /// The limits of the delay after which a primary that returns from a minority serves again. Within them the delay is
@@ -50,8 +50,11 @@ impl Health {
         &self.status
     }
 
-    pub fn record_status(&mut self, status: NodeStatus) {
+    pub fn record_status(&mut self, state: &mut State, status: NodeStatus) {
         self.status = status;
+        if self.restart_check.record_status() {
+            state.request(Check::Health);
+        }
     }
 
     pub fn update(&mut self, state: &mut State) {
@@ -115,6 +118,9 @@ impl Health {
             && self.restart_check.record_copy(sender, copy)
         {
             state.request(Check::Health);
+            if self.restart_check.needs_status() {
+                state.tell_executor(MachineMessage::ReportOffset { reach: 0 });
+            }
         }
     }
 

@@ -32,6 +32,8 @@ pub(super) struct RestartCheck {
     has_had_keys: bool,
     /// This process may have replicas.
     has_served: bool,
+    /// A replica has reported keys since the last status. They may come from writes that this status does not show.
+    needs_status: bool,
     /// The last report of each replica.
     copies: BTreeMap<NodeKey, ReplicaCopy>,
 }
@@ -63,7 +65,21 @@ impl RestartCheck {
     pub fn record_copy(&mut self, replica: NodeKey, copy: ReplicaCopy) -> bool {
         // A replica that still sees its link to the last process has not reported its last offset.
         let is_outdated = copy == ReplicaCopy::Linked && !self.has_served;
-        !is_outdated && self.stage != RestartStage::Settled && self.copies.insert(replica, copy) != Some(copy)
+        let is_news = !is_outdated
+            && self.stage != RestartStage::Settled
+            && self.copies.insert(replica, copy) != Some(copy);
+        self.needs_status |=
+            is_news && self.has_served && matches!(copy, ReplicaCopy::Stored | ReplicaCopy::Live);
+        is_news
+    }
+
+    pub fn needs_status(&self) -> bool {
+        self.needs_status
+    }
+
+    /// Returns whether the comparison has waited for this status.
+    pub fn record_status(&mut self) -> bool {
+        std::mem::take(&mut self.needs_status)
     }
 
     /// The report of this node for its own primary. `None` while the files are being loaded.
@@ -84,7 +100,7 @@ impl RestartCheck {
         if has_served_writes || !state.me().votes() {
             self.stage = RestartStage::Settled;
         }
-        if self.stage == RestartStage::Settled || !self.is_loaded {
+        if self.stage == RestartStage::Settled || !self.is_loaded || self.needs_status {
             return None;
         }
         let (age_ms, is_empty) = (state.ms_since(self.started_at), !status.has_keys_of_shard);

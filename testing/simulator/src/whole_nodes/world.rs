@@ -13,8 +13,6 @@ use std::collections::BTreeSet;
 
 /// The time after the last step of an episode in which the clients still hurry.
 const HURRY_US: u64 = 150_000;
-/// An executor reports a change to its machine within this time.
-const REPORT_US: u64 = 250_000;
 
 pub(super) struct World {
     seed: u64,
@@ -55,7 +53,7 @@ impl World {
         self.check_copies(&counts)
     }
 
-    /// Writes half of the keys. A primary that has not reported any key yet hands its slots over to a replica that restarts.
+    /// Writes half of the keys.
     fn fill(&mut self) -> Result<(), String> {
         let Self { cluster, operator, .. } = self;
         let (layout, _) = operator.settle(cluster, Strays::None)?;
@@ -67,7 +65,6 @@ impl World {
             *cluster.clients.history.outcome_mut(number) =
                 Outcome::Confirmed { node, end_us, is_replicated: false };
         }
-        cluster.run_for(REPORT_US)?;
         (self.layout, self.settled_us) = operator.settle(cluster, Strays::None)?;
         Ok(())
     }

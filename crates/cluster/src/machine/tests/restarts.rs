@@ -51,11 +51,19 @@ fn a_primary_that_has_lost_data_hands_over() {
 
 #[test]
 fn a_late_replica_replaces_a_primary_that_is_still_empty() {
-    let mut bench = restarted(false, 0);
-    bench.after(TIMEOUT_MS * 2);
-    assert_eq!(bench.machine.health.restart_stage(), RestartStage::Empty);
-    bench.open_links();
-    assert!(is_asked_after(&mut bench, ReplicaCopy::Stored));
+    // The last status may be older than the first writes, which the replica has received.
+    for has_keys_of_shard in [false, true] {
+        let mut bench = restarted(false, 0);
+        bench.after(TIMEOUT_MS * 2);
+        assert_eq!(bench.machine.health.restart_stage(), RestartStage::Empty);
+        bench.open_links();
+        assert!(!is_asked_after(&mut bench, ReplicaCopy::Stored));
+        assert_eq!(pick!(bench.outputs.told(), MachineMessage::ReportOffset { reach } => *reach), [0]);
+        bench.tell(NodeMessage::Status(NodeStatus { has_keys_of_shard, ..NodeStatus::default() }));
+        let stage = if has_keys_of_shard { RestartStage::Settled } else { RestartStage::Comparing };
+        assert_eq!(bench.machine.health.restart_stage(), stage);
+        assert_eq!(is_asked_after(&mut bench, ReplicaCopy::Stored), !has_keys_of_shard);
+    }
 }
 
 #[test]
