@@ -343,7 +343,7 @@ impl ClusterMachine {
                 self.send(links::to_shard(&self.state), self.header(), Body::PublishShard(publication));
             }
             NodeMessage::Paused { ticket, offset } => {
-                if let Some(ping) = self.hand_over.on_paused(ticket) {
+                if let Some(ping) = self.hand_over.on_paused(ticket, offset) {
                     let status = NodeStatus { replication_offset: offset, ..*self.health.status() };
                     self.health.record_status(state, status);
                     self.carry_out_one(ping);
@@ -541,6 +541,7 @@ impl ClusterMachine {
     fn follow(&mut self, primary: NodeKey) {
         if primary != self.state.myself() {
             self.election.record_follow(&self.state, primary);
+            self.health.record_follow(self.hand_over.offset_for(primary));
             self.hand_over.end_pause(&mut self.state);
             slots::follow(&mut self.state, primary);
         }

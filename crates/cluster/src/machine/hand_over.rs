@@ -40,8 +40,8 @@ struct Pause {
     until: Monotonic,
     /// The replica that takes over.
     replica: NodeKey,
-    /// The executor has confirmed the pause.
-    is_confirmed: bool,
+    /// The offset at which the executor has confirmed the pause.
+    offset: Option<u64>,
 }
 
 impl HandOver {
@@ -76,7 +76,7 @@ impl HandOver {
         let is_mine = |node: &&Node| node.primary == Some(state.myself()) && state.me().is_primary();
         let Some(id) = state.node(replica).filter(is_mine).map(|node| node.id) else { return };
         self.ticket += 1;
-        self.pause = Some(Pause { until: state.now().plus_ms(TIMEOUT_MS), replica, is_confirmed: false });
+        self.pause = Some(Pause { until: state.now().plus_ms(TIMEOUT_MS), replica, offset: None });
         state.tell_executor(MachineMessage::PauseWrites {
             ticket: self.ticket,
             for_ms: TIMEOUT_MS * PAUSE_TIMEOUTS,
@@ -85,10 +85,15 @@ impl HandOver {
     }
 
     /// Handles the confirmation of the executor that writes have stopped. Returns `None` if that pause is over.
-    pub fn on_paused(&mut self, ticket: u64) -> Option<Effect> {
+    pub fn on_paused(&mut self, ticket: u64, offset: u64) -> Option<Effect> {
         let pause = self.pause.as_mut().filter(|_| ticket == self.ticket)?;
-        pause.is_confirmed = true;
+        pause.offset = Some(offset);
         Some(Effect::Ping(pause.replica))
+    }
+
+    /// The offset at which writes have stopped for this replica.
+    pub fn offset_for(&self, replica: NodeKey) -> Option<u64> {
+        self.pause.filter(|pause| pause.replica == replica)?.offset
     }
 
     pub fn is_pausing(&self) -> bool {
@@ -98,7 +103,7 @@ impl HandOver {
     /// Whether messages say that writes are paused. While slots are granted to other nodes, the replica must not start, because
     /// it would claim these slots.
     pub fn shows_pause(&self, state: &State) -> bool {
-        self.pause.is_some_and(|pause| pause.is_confirmed) && !state.slots().has_grants()
+        self.pause.is_some_and(|pause| pause.offset.is_some()) && !state.slots().has_grants()
     }
 
     /// Gives up a manual failover after its timeout. Until then, the primary regularly sends the offset.
@@ -107,7 +112,7 @@ impl HandOver {
             state.log(LogLevel::Warning, TIMED_OUT);
             self.end_pause(state);
         }
-        self.pause.filter(|pause| pause.is_confirmed).map(|pause| Effect::Ping(pause.replica))
+        self.pause.filter(|pause| pause.offset.is_some()).map(|pause| Effect::Ping(pause.replica))
     }
 
     pub fn end_pause(&mut self, state: &mut State) {
@@ -139,7 +144,7 @@ mod tests {
         let (mut state, mut hand_over) = (state(0), HandOver::default());
         [3, 3, 4].into_iter().for_each(|replica| hand_over.on_request(&mut state, NodeKey(replica)));
         assert_eq!(
-            [1, 3, 2].map(|ticket| hand_over.on_paused(ticket)),
+            [1, 3, 2].map(|ticket| hand_over.on_paused(ticket, 0)),
             [None, None, Some(Effect::Ping(NodeKey(3)))]
         );
         hand_over.forget(&mut state, NodeKey(3));

@@ -102,6 +102,11 @@ impl Health {
         self.restart_check.record_loaded();
     }
 
+    /// Records that this node follows another primary. After a handover to that primary, it has the offset of the pause.
+    pub fn record_follow(&mut self, handed_over_at: Option<u64>) {
+        self.restart_check.record_follow(handed_over_at);
+    }
+
     /// Records what the sender holds, if it is a replica of this node.
     pub fn record_copy(
         &mut self,

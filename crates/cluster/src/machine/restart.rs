@@ -34,6 +34,8 @@ pub(super) struct RestartCheck {
     has_served: bool,
     /// A replica has reported keys since the last status. They may come from writes that this status does not show.
     needs_status: bool,
+    /// The offset at which this node has handed over to its present primary. Up to there, both have the same data.
+    handed_over_at: Option<u64>,
     /// The last report of each replica.
     copies: BTreeMap<NodeKey, ReplicaCopy>,
 }
@@ -61,6 +63,10 @@ impl RestartCheck {
         }
     }
 
+    pub fn record_follow(&mut self, handed_over_at: Option<u64>) {
+        self.handed_over_at = handed_over_at;
+    }
+
     /// Returns whether the report is news.
     pub fn record_copy(&mut self, replica: NodeKey, copy: ReplicaCopy) -> bool {
         // A replica that still sees its link to the last process has not reported its last offset.
@@ -84,7 +90,8 @@ impl RestartCheck {
 
     /// The report of this node for its own primary. `None` while the files are being loaded.
     pub fn own_copy(&self, status: &NodeStatus) -> Option<ReplicaCopy> {
-        self.is_loaded.then_some(match (status.has_keys_of_shard, status.has_been_in_step) {
+        let is_live = status.has_been_in_step || self.handed_over_at == Some(status.replication_offset);
+        self.is_loaded.then_some(match (status.has_keys_of_shard, is_live) {
             _ if matches!(status.primary_link, PrimaryLink::Up { .. }) => ReplicaCopy::Linked,
             (false, _) => ReplicaCopy::Missing,
             (true, false) => ReplicaCopy::Stored,

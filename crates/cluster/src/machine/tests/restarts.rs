@@ -66,6 +66,27 @@ fn a_late_replica_replaces_a_primary_that_is_still_empty() {
     }
 }
 
+/// The new primary may lose its unsynced data before this node has connected to it.
+#[test]
+fn a_primary_that_has_handed_over_has_a_live_copy() {
+    let cases = [
+        (true, 4321, ReplicaCopy::Live),
+        (true, 4400, ReplicaCopy::Stored),
+        (false, 4321, ReplicaCopy::Stored),
+    ];
+    for (pauses, replication_offset, copy) in cases {
+        let mut bench = Bench::new(0);
+        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+        if pauses {
+            bench.pause();
+        }
+        bench.pong(Header { primary: None, config_epoch: 7, ..in_epoch(3, 7) });
+        let status = NodeStatus { replication_offset, has_keys_of_shard: true, ..NodeStatus::default() };
+        bench.tell(NodeMessage::Status(status));
+        assert_eq!(bench.machine.health.own_copy(), Some(copy));
+    }
+}
+
 #[test]
 fn only_a_current_replica_replaces_a_crashed_primary_at_once() {
     let current = NodeStatus { has_been_in_step: true, ..just_cut_off(100) };
