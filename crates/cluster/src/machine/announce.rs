@@ -75,8 +75,7 @@ impl Promise {
             && self.config_epoch == earlier.config_epoch
             && self.primary == earlier.primary
             && self.slots.minus(&earlier.slots).is_empty()
-            && (self.open_slots.iter().zip(&earlier.open_slots))
-                .all(|(open, earlier)| open.iter().all(|(slot, node)| earlier.get(slot) == Some(node)))
+            && self.open_slots == earlier.open_slots
     }
 }
 

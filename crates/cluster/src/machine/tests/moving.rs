@@ -250,15 +250,17 @@ fn a_slot_can_be_given_back_by_hand() {
     assert_eq!(bench.owner(1), Some(1));
 }
 
-/// Otherwise the source would create keys again that it has moved.
+/// Otherwise the source would create keys again that it has moved, or a finished migration would stay open.
 #[test]
-fn a_power_cut_does_not_close_a_slot() {
+fn a_power_cut_neither_closes_nor_opens_a_slot() {
     for (slot, action) in [(0, SetSlotAction::Migrating(name(1))), (1, SetSlotAction::Importing(name(1)))] {
         let mut bench = Bench::new(0);
         bench.command(ClusterCommand::SaveConfig);
         bench.persists = false;
-        let outputs = bench.command(ClusterCommand::SetSlot { slot, action, keys_in_slot: 0 });
-        assert_eq!(pick!(outputs.all, Output::Persist { is_durable, .. } => *is_durable), [true]);
-        assert_eq!((outputs.reply(), bench.give(outputs.persisted()).reply()), (None, OK));
+        for action in [action, SetSlotAction::Stable] {
+            let outputs = bench.command(ClusterCommand::SetSlot { slot, action, keys_in_slot: 0 });
+            assert_eq!(pick!(outputs.all, Output::Persist { is_durable, .. } => *is_durable), [true]);
+            assert_eq!((outputs.reply(), bench.give(outputs.persisted()).reply()), (None, OK));
+        }
     }
 }
