@@ -116,7 +116,7 @@ impl Plan {
         let rng = &mut Rng::new(seed ^ 0x706c_616e);
         let storage =
             pick(rng, &[Storage::Always, Storage::Always, Storage::EverySecond, Storage::Snapshots]);
-        let settings = Settings {
+        let mut settings = Settings {
             shards: 3,
             replicas: pick(rng, &[1, 1, 2]),
             storage,
@@ -124,6 +124,8 @@ impl Plan {
             directives: CHOICES.iter().map(|(name, values)| (*name, pick(rng, values))).collect(),
             sabotage: Sabotage::None,
         };
+        // A base of commands has no replication offset. After a power cut, a primary may then be unable to compare its data.
+        settings.directives.retain(|&(name, _)| name != "aof-use-rdb-preamble" || storage == Storage::Always);
         let episodes = (0..EPISODES).map(|_| Dice::new(&settings, promise, rng).episode()).collect();
         Self { settings, episodes, promise }
     }
