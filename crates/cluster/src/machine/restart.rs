@@ -128,7 +128,15 @@ impl RestartCheck {
             false => node.is_up() && age_ms < WRITABLE_DELAY_MS,
         };
         let silent = replicas().filter(|(key, node)| !self.copies.contains_key(key) && is_awaited(node));
-        let silent: Vec<NodeKey> = silent.map(|(key, _)| key).collect();
+        let mut silent: Vec<NodeKey> = silent.map(|(key, _)| key).collect();
+        // nodes.conf may be outdated. A member of the shard may be a working replica, even if the file says otherwise.
+        if silent.is_empty() && best.is_none() && !self.has_served && age_ms < WRITABLE_DELAY_MS {
+            let is_doubtful = |&(key, node): &(NodeKey, &Node)| {
+                let is_known = key == state.myself() || node.primary == Some(state.myself()) && node.is_up();
+                node.shard_id == state.me().shard_id && !is_known
+            };
+            silent.extend(state.nodes().iter().filter(is_doubtful).map(|(key, _)| key));
+        }
         let step = if silent.is_empty() {
             best.map(|(key, _)| Step::HandOver(key))
         } else {

@@ -180,7 +180,8 @@ impl Operator {
     }
 
     /// A migration and a failover at the same time can leave a shard with two primaries. The old primary of the source may
-    /// lose its slots to two nodes, and then follows neither. After a takeover, the old primary of the target may keep the moved slot.
+    /// lose its slots to two nodes, and then follows neither. After a takeover, the old primary of the target may keep the
+    /// moved slot.
     fn fetch_stray_nodes(
         &mut self,
         cluster: &mut Cluster,

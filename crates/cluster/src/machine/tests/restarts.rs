@@ -66,6 +66,24 @@ fn a_late_replica_replaces_a_primary_that_is_still_empty() {
     }
 }
 
+/// nodes.conf may be older than the return of a replica, or than the demotion of the old primary.
+#[test]
+fn a_primary_asks_all_members_of_its_shard() {
+    for is_demoted in [false, true] {
+        let mut bench = Bench::new(0);
+        if is_demoted {
+            bench.fail(3);
+        } else {
+            bench.pong(Header { primary: None, slots: SlotSet::empty().into(), ..header(3) });
+        }
+        bench.machine.health = Health::new(&bench.machine.state);
+        let status = NodeStatus { replication_offset: 99, has_keys_of_shard: true, ..NodeStatus::default() };
+        bench.tell(NodeMessage::Status(status));
+        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+        assert!(is_asked_after(&mut bench, ReplicaCopy::Live), "{is_demoted}");
+    }
+}
+
 /// The new primary may lose its unsynced data before this node has connected to it.
 #[test]
 fn a_primary_that_has_handed_over_has_a_live_copy() {
