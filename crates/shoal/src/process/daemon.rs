@@ -123,6 +123,6 @@ mod tests {
         file.remove();
         assert!(!path.exists());
         // A missing directory must not cause a failure.
-        PidFile::create("/nonexistent/file.pid").remove();
+        PidFile::create("/proc/missing/file.pid").remove();
     }
 }

@@ -70,7 +70,7 @@ fn questions_and_mistakes_are_answered() {
             "",
         ),
         (
-            &["server", "--logfile", "/nonexistent/log"],
+            &["server", "--logfile", "/proc/missing/log"],
             1,
             "",
             "Can't open the log file: No such file or directory",

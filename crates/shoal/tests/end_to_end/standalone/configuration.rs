@@ -120,7 +120,7 @@ fn mistakes_name_their_line() {
         ("appendonly perhaps", 1, "appendonly perhaps", "argument must be 'yes' or 'no'"),
         ("save 1", 1, "save 1", "Invalid save parameters"),
         ("requirepass \"abc", 1, "requirepass \"abc", "Unbalanced quotes in configuration line"),
-        ("dir /nonexistent/there", 1, "dir /nonexistent/there", "No such file or directory"),
+        ("dir /proc/missing/there", 1, "dir /proc/missing/there", "No such file or directory"),
         ("loglevel loud", 1, "loglevel loud", "argument(s) must be one of the following: "),
         ("port # remark", 1, "port # remark", "wrong number of arguments"),
         ("rename-command NOTHING x", 1, "rename-command NOTHING x", "No such command in rename-command"),
