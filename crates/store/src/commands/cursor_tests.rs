@@ -15,7 +15,7 @@ const LASTING: u64 = 3000;
 const PASSING_MAX: u64 = 60_000;
 const CALLS_MAX: usize = 200_000;
 
-/// An iterating command, and the commands that add and remove elements. In `element`, `*` stands for the name of an element.
+/// An iterating command, and the commands that add and remove elements. In `element`, `*` means the name of an element.
 #[derive(Clone, Copy, Debug)]
 struct Scanned {
     scan: &'static str,

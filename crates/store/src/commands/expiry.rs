@@ -76,7 +76,7 @@ pub(super) fn is_already_past(context: &KeyContext<'_, '_>, unix_ms: i64) -> boo
 /// The conditions for setting the expiry of a key or field.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Conditions {
-    /// `NX`, only if there is no expiry.
+    /// `NX`, only without an expiry.
     pub none: bool,
     /// `XX`, only if there is an expiry.
     pub some: bool,
