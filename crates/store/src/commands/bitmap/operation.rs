@@ -111,13 +111,14 @@ pub(crate) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let operation = arguments.take_choice(Operation::NAMES).ok_or(errors::SYNTAX)?;
     let target = arguments.take()?;
     operation.check_sources(arguments.remaining())?;
-    let mut found = Vec::with_capacity(arguments.remaining());
+    let mut present = Vec::with_capacity(arguments.remaining());
     for source in arguments.rest() {
         let place = context.find_for_read(source);
-        found.push(context.check_type(place, Type::String)?);
+        present.push(context.check_type(place, Type::String)?.map(|_| source));
     }
-    let string = |place| context.keyspace.string(context.database_index, place);
-    let sources: Vec<_> = found.into_iter().map(|place| place.map(string)).collect();
+    // The deletion of an expired source can move those found before it.
+    let string = |key| Some(context.keyspace.string(context.database_index, context.database().find(key)?));
+    let sources: Vec<_> = present.into_iter().map(|key| key.and_then(string)).collect();
     let result = operation.combine_all(&sources);
     drop(sources);
     context.reply.integer(result.len() as i64);

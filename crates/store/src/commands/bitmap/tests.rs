@@ -146,6 +146,18 @@ fn operations() {
 }
 
 #[test]
+fn sources_are_found_after_the_deletion_of_expired_ones() {
+    let mut fixture = Fixture::after(&["SET a x"]);
+    let expiring: Vec<_> = (0..200).map(|number| format!("expiring:{number}")).collect();
+    expiring.iter().for_each(|key| fixture.check(&format!("SET {key} y PX 1"), "+OK"));
+    fixture.check("SET b \"\\x01\"", "+OK");
+    fixture.now_ms += 2;
+    // The deletions make the table shrink, which moves the first two keys.
+    fixture.check(&format!("BITOP OR r a b {}", expiring.join(" ")), ":1");
+    fixture.check("GET r", "\"y\"");
+}
+
+#[test]
 fn operations_with_a_special_source() {
     Fixture::default().check_all(&[
         ("SET a \"\\xf0\\x0f\"", "+OK"),
