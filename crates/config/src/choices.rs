@@ -76,6 +76,14 @@ choices! {
         NoEviction = "noeviction",
     }
 
+    /// How a background snapshot keeps the data of its first moment.
+    SnapshotMethod {
+        /// The server visits its keys between commands, and saves a key before its first change.
+        Walk = "walk",
+        /// A child process has a copy of the memory, as in Redis.
+        Fork = "fork",
+    }
+
     /// The syslog facility of the server's messages.
     SyslogFacility {
         /// LOG_USER.

@@ -279,6 +279,8 @@ directives! {
     rdb_key_save_delay_us: i32 = 0, "rdb-key-save-delay", integer(-INT - 1, INT), [HIDDEN];
     /// Whether a growing snapshot is flushed to disk in steps.
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Kind::Bool, [];
+    /// How background snapshots are made. `fork` can need twice the memory.
+    snapshot_method: SnapshotMethod = SnapshotMethod::Walk, "snapshot-method", Kind::Choice(SnapshotMethod::WORDS), [NEWER];
     /// Whether snapshots of later versions are loaded if possible (Valkey 8).
     rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Kind::Choice(RdbVersionCheck::WORDS), [HIDDEN];
     /// The newest RDB version of data that the server writes or sends. Redis 7.0 can read 10. 12 and 80 select the format of expiring

@@ -1,5 +1,6 @@
 //! One database with its tables: one table for all keys, or one table per hash slot.
 
+mod sample;
 mod visit;
 
 use crate::entry::{Entry, Value};

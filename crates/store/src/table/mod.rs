@@ -30,6 +30,7 @@
 mod bucket;
 mod chunks;
 mod directory;
+mod sample;
 mod segment;
 mod statistics;
 

@@ -1,0 +1,1 @@
+//! Samples the keys of a database for eviction.

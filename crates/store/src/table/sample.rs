@@ -1,0 +1,1 @@
+//! Samples the items of a table for eviction.
