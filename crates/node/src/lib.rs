@@ -37,8 +37,8 @@ mod turn;
 pub use base::NodeStats;
 pub use cluster::TARGETS_MAX as EXCHANGE_CONNECTIONS_MAX;
 pub use host::{
-    Action, AofHealth, AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, Crash,
-    Host, LinkBuffer, LogLevel, NodeLink, Process, ProcessStats, Remote, RemoteFailure, RemoteReplies,
+    Action, AofHealth, AppendOnlyFiles, Backlog, CertificateInfo, ClusterAnswer, ClusterBus, Configuration,
+    Crash, Host, LinkBuffer, LogLevel, NodeLink, Process, ProcessStats, Remote, RemoteFailure, RemoteReplies,
     RemoteRequest, SnapshotContext, SnapshotFile, SnapshotProgress, SnapshotReport, SnapshotStart,
     SnapshotTarget, Snapshots,
 };

@@ -45,6 +45,7 @@ impl Service for Node {
             below.base.core.evict_clients(now, below.host, None);
         }
         self.cluster.migrations.drop_keys(below);
+        below.continue_snapshot();
         self.settle(now, host);
         if self.has_piece_to_load() {
             // The piece may take a while, so the cluster state machine must know that this node is alive.
@@ -72,6 +73,7 @@ impl Service for Node {
     fn has_more(&self) -> bool {
         self.expiry.has_work()
             || self.eviction.has_work()
+            || self.base.snapshots.has_work()
             || self.cluster.migrations.has_keys_to_drop()
             || self.has_piece_to_load()
             || !self.base.changes.aof.is_empty()
@@ -302,7 +304,7 @@ impl Node {
 
     /// Handles the end of a background snapshot, successful or not.
     pub fn snapshot_ended(&mut self, now: Now, host: &mut dyn Host, result: Result<SnapshotReport, String>) {
-        let Some(snapshot) = self.base.snapshots.end(host, self.base.dataset.keys_mut()) else { return };
+        let Some(snapshot) = self.base.below(now, host).end_snapshot() else { return };
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
             match snapshot.target {
                 SnapshotTarget::AofBase => persistence.aof.rewrite_ended(below, &result),
@@ -383,7 +385,9 @@ impl Node {
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let Base { pauses, observers, .. } = &self.base;
         let is_paused = pauses.kind().is_some();
-        let can_apply = !is_paused && self.replication.upstream().is_some_and(Upstream::is_delayed);
+        let can_apply = !is_paused
+            && self.replication.upstream().is_some_and(Upstream::is_delayed)
+            && !self.base.snapshots.has_waiting();
         let is_due =
             pauses.is_script_running() || can_apply || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [

@@ -2,7 +2,9 @@
 
 mod sample;
 mod visit;
+mod walk;
 
+use crate::batch::{Batch, SAMPLES, Weight};
 use crate::entry::{Entry, Value};
 use crate::field_expiry::FieldExpiry;
 use crate::hasher::Hasher;
@@ -13,6 +15,7 @@ use crate::table::{
 use crate::types::Hash;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
+use walk::Walk;
 
 /// The distribution of keys over tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +39,19 @@ pub struct Found {
     place: HashedKey,
     position: Position,
 }
+
+/// What a change of a key means for the running snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ChangeCost {
+    Nothing,
+    /// The old value must be kept until it is written.
+    Memory,
+    /// A large collection is being written. A change would copy it, while all clients wait.
+    Delay,
+}
+
+/// The size from which copying a collection counts as a delay.
+const DELAYING_BYTES: usize = 256 * 1024;
 
 /// The number of random tables to try for a fair choice. After that any table is taken.
 const FAIR_TRIES: usize = 32;
@@ -63,6 +79,8 @@ pub struct Database {
     field_expiry: FieldExpiry,
     recent: Recent,
     known: KnownKeys,
+    /// The running snapshot. Each method that changes an entry lets it save the entry first.
+    walk: Option<Box<Walk>>,
 }
 
 /// The result of the last look-up. Consecutive commands on one key then need no hash and no search. Every change that may
@@ -89,6 +107,7 @@ impl Database {
             field_expiry: FieldExpiry::default(),
             recent: Recent::default(),
             known: KnownKeys::default(),
+            walk: None,
         };
         database.clear();
         database
@@ -111,12 +130,7 @@ impl Database {
     /// Hides the keys of the slots in `ranges` and shows all others. SCAN, KEYS, RANDOMKEY, eviction and the search for expired
     /// keys skip hidden keys. Commands that name a hidden key still find it.
     pub fn hide_slots(&mut self, ranges: &[(u16, u16)]) {
-        self.hidden = if ranges.is_empty() { Vec::new() } else { vec![0; usize::from(SLOT_COUNT) / 64] };
-        for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
-            if let Some(word) = self.hidden.get_mut(usize::from(slot) / 64) {
-                *word |= 1 << (slot % 64);
-            }
-        }
+        self.hidden = if ranges.is_empty() { Vec::new() } else { slot_bits(ranges) };
     }
 
     pub fn is_hidden(&self, slot: u16) -> bool {
@@ -273,10 +287,86 @@ impl Database {
         self.table(found.place.slot).expect("found in this table").item(found.position)
     }
 
-    /// The entry, to change its value or access clock. Use [`Database::set_expiry`] to change the expiry.
+    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry.
     #[inline]
     pub fn entry_mut(&mut self, found: Found) -> ItemMut<'_, Entry> {
+        self.save_before_change(found);
         self.table_mut(found.place.slot).item_mut(found.position)
+    }
+
+    /// Sets the access clock. A running snapshot may get the new one.
+    #[inline]
+    pub fn set_access(&mut self, found: Found, clock: u32) {
+        self.table_mut(found.place.slot).item_mut(found.position).set_access(clock);
+    }
+
+    #[inline]
+    fn save_before_change(&mut self, found: Found) {
+        if self.walk.is_some() {
+            self.save(found, true);
+        }
+    }
+
+    #[inline(never)]
+    fn save(&mut self, found: Found, is_changing: bool) {
+        if self.is_unsaved(found)
+            && let (Some(walk), Some(table)) =
+                (&mut self.walk, &mut self.tables[usize::from(found.place.slot)])
+        {
+            walk.save(&mut table.item_mut(found.position), is_changing);
+        }
+    }
+
+    fn is_unsaved(&self, found: Found) -> bool {
+        self.is_ahead(found.place) && !self.entry(found).is_saved()
+    }
+
+    #[inline]
+    fn is_ahead(&self, place: HashedKey) -> bool {
+        self.walk.as_ref().is_some_and(|walk| walk.is_ahead(place))
+    }
+
+    /// Prepares a change of a key. A large collection goes to the snapshot now, so that the caller can wait until it is written.
+    pub fn prepare_change(&mut self, key: &[u8]) -> ChangeCost {
+        let Some(found) = self.find(key) else { return ChangeCost::Nothing };
+        let (is_unsaved, entry) = (self.is_unsaved(found), self.entry(found));
+        let is_needed = is_unsaved || entry.is_lent();
+        if is_needed && entry.text().is_none() && entry.size_bytes(SAMPLES) >= DELAYING_BYTES {
+            self.save(found, false);
+            return ChangeCost::Delay;
+        }
+        if is_unsaved { ChangeCost::Memory } else { ChangeCost::Nothing }
+    }
+
+    /// Begins a walk over all keys, or over those of some slots. Returns their number. `number` names the database in the batches.
+    pub(crate) fn begin_walk(&mut self, number: usize, ranges: Option<&[(u16, u16)]>) -> usize {
+        debug_assert!(self.walk.is_none());
+        let (mut slots, mut count) = (self.occupied.clone(), self.length);
+        if let Some(ranges) = ranges {
+            slots.iter_mut().zip(slot_bits(ranges)).for_each(|(word, wanted)| *word &= wanted);
+            count =
+                ranges.iter().flat_map(|&(first, last)| first..=last).map(|slot| self.slot_len(slot)).sum();
+        }
+        self.walk = (count > 0).then(|| Box::new(Walk::new(number, slots)));
+        count
+    }
+
+    /// Continues the walk within a budget of copied bytes, and hands out what is saved. Returns true if the walk is over.
+    pub(crate) fn continue_walk(&mut self, budget_bytes: &mut u64, take: &mut dyn FnMut(Batch)) -> bool {
+        let Some(walk) = &mut self.walk else { return true };
+        let is_over = walk.advance(&mut self.tables, budget_bytes);
+        walk.take_batch().into_iter().for_each(take);
+        self.walk.take_if(|_| is_over);
+        is_over
+    }
+
+    pub(crate) fn abandon_walk(&mut self) {
+        self.walk.iter_mut().for_each(|walk| walk.abandon());
+    }
+
+    /// The size of the saved keys that were not handed out yet.
+    pub(crate) fn saved_weight(&self) -> Weight {
+        self.walk.as_ref().map(|walk| walk.weight()).unwrap_or_default()
     }
 
     /// Reserves space for `keys` keys. Does nothing if the database has keys or has one table per slot.
@@ -294,7 +384,8 @@ impl Database {
     }
 
     /// Inserts an entry whose key does not exist yet.
-    pub fn insert(&mut self, place: HashedKey, entry: Entry) -> Found {
+    pub fn insert(&mut self, place: HashedKey, mut entry: Entry) -> Found {
+        entry.set_saved(self.is_ahead(place));
         let expiry_ms = entry.expiry_ms();
         let hasher = self.hasher;
         self.recent = Recent::default();
@@ -313,7 +404,9 @@ impl Database {
     }
 
     /// Replaces an entry by another with the same key. Returns the old entry.
-    pub fn replace(&mut self, found: Found, entry: Entry) -> Entry {
+    pub fn replace(&mut self, found: Found, mut entry: Entry) -> Entry {
+        self.save_before_change(found);
+        entry.set_saved(self.is_ahead(found.place));
         let expiry_ms = entry.expiry_ms();
         let first_field_ms = first_field_expiry_ms(&entry);
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
@@ -326,16 +419,19 @@ impl Database {
 
     /// Removes an entry. With `keep_size` the table does not shrink, because a snapshot shares its pages.
     pub fn remove(&mut self, found: Found, keep_size: bool) -> Entry {
+        self.save_before_change(found);
         let hasher = self.hasher;
         self.recent = Recent::default();
+        let is_walked = self.walk.as_ref().is_some_and(|walk| walk.has_slot(found.place.slot));
         let table = self.table_mut(found.place.slot);
-        let entry = table.remove(&hasher, found.position, found.place.hash, keep_size);
+        let entry = table.remove(&hasher, found.position, found.place.hash, keep_size || is_walked);
         let slot = usize::from(found.place.slot);
         if table.is_empty() {
             if self.layout == Layout::PerSlot && !keep_size {
                 self.tables[slot] = None;
             }
             self.occupied[slot / 64] &= !(1 << (slot % 64));
+            self.walk.iter_mut().for_each(|walk| walk.finish_slot(found.place.slot));
         }
         self.length -= 1;
         self.expiring -= usize::from(entry.expiry_ms().is_some());
@@ -389,7 +485,8 @@ impl Database {
         self.expire_hash = 0;
         self.occupied = vec![0; count.div_ceil(64)];
         let fresh = (0..count).map(|_| None).collect();
-        let tables = std::mem::replace(&mut self.tables, fresh).into_iter().flatten().collect();
+        let tables = (0..).zip(std::mem::replace(&mut self.tables, fresh));
+        let tables = tables.filter_map(|(slot, table)| self.unless_needed(slot, table?)).collect();
         Garbage::Tables(tables, std::mem::take(&mut self.field_expiry))
     }
 
@@ -401,7 +498,18 @@ impl Database {
         self.length -= table.len();
         self.expiring -= table.marked_len();
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));
-        Garbage::Tables(vec![table], self.field_expiry.take_slot(slot))
+        Garbage::Tables(
+            self.unless_needed(slot, table).into_iter().collect(),
+            self.field_expiry.take_slot(slot),
+        )
+    }
+
+    /// Returns a removed table, unless the running snapshot takes it.
+    fn unless_needed(&mut self, slot: u16, table: Box<Table<Entry>>) -> Option<Box<Table<Entry>>> {
+        match &mut self.walk {
+            Some(walk) => walk.keep(slot, table),
+            None => Some(table),
+        }
     }
 
     pub fn slot_len(&self, slot: u16) -> usize {
@@ -568,6 +676,17 @@ impl Database {
     }
 }
 
+/// One bit for each slot, set for those in the ranges.
+fn slot_bits(ranges: &[(u16, u16)]) -> Vec<u64> {
+    let mut bits = vec![0; usize::from(SLOT_COUNT) / 64];
+    for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
+        if let Some(word) = bits.get_mut(usize::from(slot) / 64) {
+            *word |= 1 << (slot % 64);
+        }
+    }
+    bits
+}
+
 fn is_timed_hash(entry: &Entry) -> bool {
     matches!(entry.value(), Value::Hash(Hash::Timed(_)))
 }
@@ -605,118 +724,4 @@ impl Garbage {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::entry::NewValue;
-    use std::collections::BTreeSet;
-
-    fn filled(layout: Layout, count: u32) -> Database {
-        let mut database = Database::new(layout, Hasher::new(3, 4));
-        for number in 0..count {
-            let key = format!("key:{number}");
-            let expiry_ms = (number % 2 == 0).then_some(u64::from(number));
-            let place = database.hashed(key.as_bytes());
-            database
-                .insert(place, Entry::new(key.as_bytes(), NewValue::Integer(i64::from(number)), expiry_ms));
-        }
-        database
-    }
-
-    #[test]
-    fn scan_visits_all_keys_in_both_layouts() {
-        for layout in [Layout::Single, Layout::PerSlot] {
-            let database = filled(layout, 5000);
-            for count in [1, 10, 7000] {
-                let mut seen = BTreeSet::new();
-                let mut cursor = 0;
-                loop {
-                    cursor = database.scan(cursor, count, |entry| {
-                        assert!(seen.insert(entry.key().to_vec()), "no key twice");
-                    });
-                    if cursor == 0 {
-                        break;
-                    }
-                }
-                assert_eq!(seen.len(), 5000);
-            }
-        }
-    }
-
-    #[test]
-    fn expired_keys_are_found_in_rounds() {
-        for layout in [Layout::Single, Layout::PerSlot] {
-            let mut database = filled(layout, 1000);
-            let mut due = Vec::new();
-            for _ in 0..10_000 {
-                if database.find_expired(500, 3, |entry| due.push(entry.key().to_vec())) {
-                    break;
-                }
-            }
-            assert_eq!(due.len(), 251, "{layout:?}");
-            for key in &due {
-                let found = database.find(key).unwrap();
-                database.remove(found, false);
-            }
-            assert_eq!((database.len(), database.expiring_len()), (749, 249));
-        }
-    }
-
-    #[test]
-    fn repeated_look_ups_find_the_current_position() {
-        for layout in [Layout::Single, Layout::PerSlot] {
-            let mut rng = shoal_state_machine::Rng::new(7);
-            let mut database = filled(layout, 50);
-            let (mut repeats, mut next) = (0, 50);
-            for _ in 0..20_000 {
-                let key = format!("key:{}", rng.below(next));
-                // Look up the same key several times. Insert and remove other keys in between, and sometimes the key itself.
-                for _ in 0..rng.below(5) {
-                    let found = database.look_up(key.as_bytes());
-                    assert_eq!(found, database.find(key.as_bytes()), "{key}");
-                    repeats += u64::from(database.recent.is_repeated);
-                    match rng.below(6) {
-                        0 => {
-                            let place = database.hashed(format!("key:{next}").as_bytes());
-                            let entry =
-                                Entry::new(format!("key:{next}").as_bytes(), NewValue::Integer(1), None);
-                            database.insert(place, entry);
-                            next += 1;
-                        }
-                        1 => {
-                            if let Some(found) = found {
-                                database.remove(found, false);
-                            }
-                        }
-                        2 if rng.chance(1, 100) => {
-                            database.clear();
-                        }
-                        _ => {}
-                    }
-                }
-            }
-            assert!(repeats > 1000, "{repeats}");
-        }
-    }
-
-    #[test]
-    fn expiries_and_slots_are_counted() {
-        let mut database = filled(Layout::PerSlot, 100);
-        let found = database.find(b"key:1").unwrap();
-        database.set_expiry(found, Some(5));
-        assert_eq!(database.expiring_len(), 51);
-        assert_eq!(database.entry(found).expiry_ms(), Some(5));
-        let before = database.replace(found, Entry::new(b"key:1", NewValue::Integer(0), None));
-        assert_eq!(before.expiry_ms(), Some(5));
-        assert_eq!(database.expiring_len(), 50);
-        let slot = key_slot(b"key:2");
-        let in_slot = database.slot_len(slot);
-        assert!(in_slot >= 1);
-        assert_eq!(database.clear_slot(slot).cost(), in_slot);
-        assert!(database.find(b"key:2").is_none());
-        assert_eq!(database.len(), 100 - in_slot);
-        let mut rng = Rng::new(1);
-        assert!((0..100).all(|_| database.random(&mut rng, true).unwrap().expiry_ms().is_some()));
-        assert_eq!(database.clear().cost(), 100 - in_slot);
-        assert!(database.random(&mut rng, false).is_none());
-    }
-}
+mod tests;

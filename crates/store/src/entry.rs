@@ -41,11 +41,15 @@ const KIND_SET: u8 = 4;
 const KIND_HASH: u8 = 5;
 const KIND_SORTED_SET: u8 = 6;
 const KIND_STREAM: u8 = 7;
+/// A collection that a snapshot reads, or has read.
+const KIND_LENT: u8 = 8;
 
 const HAS_EXPIRY: u8 = 1;
 const LONG_KEY: u8 = 2;
 /// A string that is the result of changing another string. It reports the encoding `raw` at any length.
 const RAW: u8 = 4;
+/// The running snapshot does not need this entry any more.
+const IS_SAVED: u8 = 8;
 
 #[derive(Clone, Copy)]
 #[repr(C)]
@@ -155,6 +159,45 @@ impl Value<'_> {
             Self::Stream(_) => Type::Stream,
         }
     }
+
+    /// A copy of a collection.
+    pub(crate) fn to_object(self) -> Object {
+        match self {
+            Self::String(_) => unreachable!("callers have looked at the type"),
+            Self::List(list) => list.clone().into(),
+            Self::Set(set) => set.clone().into(),
+            Self::Hash(hash) => hash.clone().into(),
+            Self::SortedSet(set) => set.clone().into(),
+            Self::Stream(stream) => stream.clone().into(),
+        }
+    }
+}
+
+/// A collection that an entry shares with the thread that writes a snapshot.
+pub(crate) type Lent = Arc<ReadOnly>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct ReadOnly(Object);
+
+// SAFETY: collections own all that they point to, and change nothing through a shared reference.
+unsafe impl Sync for ReadOnly {}
+
+impl ReadOnly {
+    pub fn value(&self) -> Value<'_> {
+        self.0.value()
+    }
+}
+
+impl Object {
+    pub(crate) fn value(&self) -> Value<'_> {
+        match self {
+            Self::List(list) => Value::List(list),
+            Self::Set(set) => Value::Set(set),
+            Self::Hash(hash) => Value::Hash(hash),
+            Self::SortedSet(set) => Value::SortedSet(set),
+            Self::Stream(stream) => Value::Stream(stream),
+        }
+    }
 }
 
 /// A value that can be changed in place. Short strings are replaced instead.
@@ -214,6 +257,7 @@ enum Word {
     Integer(i64),
     Shared(SharedBytes),
     Object(Object),
+    Lent(Lent),
 }
 
 impl Word {
@@ -227,6 +271,7 @@ impl Word {
             Self::Object(Object::Hash(_)) => KIND_HASH,
             Self::Object(Object::SortedSet(_)) => KIND_SORTED_SET,
             Self::Object(Object::Stream(_)) => KIND_STREAM,
+            Self::Lent(_) => KIND_LENT,
         }
     }
 
@@ -246,6 +291,7 @@ impl Word {
                 Self::Object(Object::Hash(hash)) => at.cast().write(hash),
                 Self::Object(Object::SortedSet(set)) => at.cast().write(set),
                 Self::Object(Object::Stream(stream)) => at.cast().write(stream),
+                Self::Lent(lent) => at.cast().write(lent),
             }
         }
     }
@@ -265,6 +311,7 @@ impl Word {
                 KIND_SET => Self::Object(Object::Set(at.cast().read())),
                 KIND_HASH => Self::Object(Object::Hash(at.cast().read())),
                 KIND_SORTED_SET => Self::Object(Object::SortedSet(at.cast().read())),
+                KIND_LENT => Self::Lent(at.cast().read()),
                 _ => Self::Object(Object::Stream(at.cast().read())),
             }
         }
@@ -402,6 +449,7 @@ impl Entry {
                 KIND_SET => Value::Set(word.cast().as_ref()),
                 KIND_HASH => Value::Hash(word.cast().as_ref()),
                 KIND_SORTED_SET => Value::SortedSet(word.cast().as_ref()),
+                KIND_LENT => word.cast::<Lent>().as_ref().value(),
                 _ => Value::Stream(word.cast().as_ref()),
             }
         }
@@ -416,9 +464,67 @@ impl Entry {
         }
     }
 
+    /// Shares a collection. The next change takes it back, or copies it if it is still shared.
+    pub(crate) fn lend(&mut self) -> Lent {
+        let lent = match self.swap_word(Word::Object(Object::Set(Set::default()))) {
+            Word::Lent(lent) => lent,
+            Word::Object(object) => Arc::new(ReadOnly(object)),
+            _ => unreachable!("the word was that of a collection"),
+        };
+        self.swap_word(Word::Lent(Arc::clone(&lent)));
+        lent
+    }
+
+    /// Whether a change would copy the collection.
+    pub(crate) fn is_lent(&self) -> bool {
+        let header = self.header();
+        // SAFETY: the word matches the kind.
+        let lent = || unsafe { self.block.add(header.word_offset()).cast::<Lent>().as_ref() };
+        header.kind() == KIND_LENT && Arc::strong_count(lent()) > 1
+    }
+
+    #[cold]
+    fn take_back(&mut self) {
+        if let Word::Lent(lent) = self.swap_word(Word::Object(Object::Set(Set::default()))) {
+            self.swap_word(Word::Object(Arc::unwrap_or_clone(lent).0));
+        }
+    }
+
+    /// Exchanges one collection for another.
+    fn swap_word(&mut self, word: Word) -> Word {
+        let header = self.header();
+        assert!(
+            header.kind() >= KIND_LIST && word.kind() >= KIND_LIST,
+            "only collections have words of one size"
+        );
+        self.header_mut().kind_and_flags = word.kind() | header.flags() << 4;
+        // SAFETY: the old word matches the old kind, and the new one the new kind. Both have the same place in the block.
+        unsafe {
+            let at = self.block.add(header.word_offset());
+            let old = Word::read(header.kind(), at);
+            word.write(at);
+            old
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_saved(&self) -> bool {
+        self.header().has(IS_SAVED)
+    }
+
+    #[inline]
+    pub(crate) fn set_saved(&mut self, is_saved: bool) {
+        let header = self.header_mut();
+        header.kind_and_flags =
+            header.kind_and_flags & !(IS_SAVED << 4) | (u8::from(is_saved) * (IS_SAVED << 4));
+    }
+
     /// The value, to be changed in place.
     #[inline]
     pub fn value_mut(&mut self) -> ValueMut<'_> {
+        if self.header().kind() == KIND_LENT {
+            self.take_back();
+        }
         let header = self.header();
         // SAFETY: the offset is inside the block, or at its end if the block has no value word.
         let word = unsafe { self.block.add(header.word_offset()) };
@@ -475,6 +581,7 @@ impl Entry {
             value => {
                 let mut replacement = Self::new(self.key(), value, self.expiry_ms());
                 replacement.header_mut().access = header.access;
+                replacement.set_saved(header.has(IS_SAVED));
                 *self = replacement;
             }
         }
@@ -538,8 +645,8 @@ impl Entry {
             Some(bytes) => bytes,
             None => &[],
         };
-        let raw = header.flags() & RAW;
-        let mut replacement = Self::build(key.unwrap_or(self.key()), raw, expiry_ms, word, inline);
+        let flags = header.flags() & (RAW | IS_SAVED);
+        let mut replacement = Self::build(key.unwrap_or(self.key()), flags, expiry_ms, word, inline);
         replacement.header_mut().access = header.access;
         let old = std::mem::replace(&mut self.block, replacement.block);
         std::mem::forget(replacement);
@@ -564,11 +671,7 @@ impl Entry {
             Value::String(Text::Bytes(bytes)) if self.header().has(RAW) => NewValue::RawBytes(bytes),
             Value::String(Text::Bytes(bytes)) => NewValue::Bytes(bytes),
             Value::String(Text::Shared(bytes)) => NewValue::Shared(bytes.clone()),
-            Value::List(list) => list.clone().into(),
-            Value::Set(set) => set.clone().into(),
-            Value::Hash(hash) => hash.clone().into(),
-            Value::SortedSet(set) => set.clone().into(),
-            Value::Stream(stream) => stream.clone().into(),
+            collection => NewValue::Object(collection.to_object()),
         };
         Self::new(key, value, self.expiry_ms())
     }
@@ -663,72 +766,4 @@ const fn layout_for(length: usize) -> Layout {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn text(entry: &Entry) -> String {
-        String::from_utf8(entry.text().unwrap().to_vec()).unwrap()
-    }
-
-    #[test]
-    fn every_kind_keeps_key_value_and_expiry() {
-        let long = "x".repeat(INLINE_MAX_BYTES + 1);
-        let long_key = "k".repeat(70_000);
-        for key in ["", "k", "a longer key than eight", &long_key] {
-            for expiry_ms in [None, Some(7)] {
-                for value in ["", "v", "12", "-9223372036854775808", "0x10", &long] {
-                    let mut entry =
-                        Entry::new(key.as_bytes(), NewValue::compact(value.as_bytes()), expiry_ms);
-                    entry.set_access(0x00ab_cdef);
-                    assert_eq!((entry.key(), text(&entry).as_str()), (key.as_bytes(), value));
-                    assert_eq!(entry.expiry_ms(), expiry_ms);
-                    for changed in ["", "other", "99", &long] {
-                        entry.set_value(NewValue::compact(changed.as_bytes()));
-                        assert_eq!((entry.key(), text(&entry).as_str()), (key.as_bytes(), changed));
-                        assert_eq!(entry.expiry_ms(), expiry_ms);
-                        entry.set_expiry_ms(Some(9));
-                        assert_eq!(entry.expiry_ms(), Some(9));
-                        entry.set_expiry_ms(expiry_ms);
-                        assert_eq!(text(&entry), changed);
-                        assert_eq!(entry.access(), 0x00ab_cdef);
-                    }
-                    let renamed = entry.renamed(b"new");
-                    assert_eq!((renamed.key(), text(&renamed).as_str()), (&b"new"[..], long.as_str()));
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn encodings() {
-        for (value, encoding) in [
-            (NewValue::Integer(5), "int"),
-            (NewValue::Bytes(b"short"), "embstr"),
-            (NewValue::Bytes(&[b'x'; 44]), "embstr"),
-            (NewValue::Bytes(&[b'x'; 45]), "raw"),
-            (NewValue::RawBytes(b"short"), "raw"),
-            (NewValue::Bytes(&[b'x'; 5000]), "raw"),
-        ] {
-            assert_eq!(Entry::new(b"k", value, None).encoding(), encoding);
-        }
-    }
-
-    #[test]
-    fn blocks_are_small() {
-        let sixteen = b"key:000000000001";
-        assert_eq!(Entry::new(sixteen, NewValue::Bytes(&[b'v'; 64]), None).size_bytes(0), 96);
-        assert_eq!(Entry::new(sixteen, NewValue::Integer(1), None).size_bytes(0), 32);
-        assert_eq!(Entry::new(sixteen, NewValue::Integer(1), Some(1)).size_bytes(0), 40);
-    }
-
-    #[test]
-    fn a_shared_value_is_not_copied() {
-        let bytes: SharedBytes = Arc::new(vec![1; 4000]);
-        let mut entry = Entry::new(b"k", NewValue::Shared(bytes.clone()), None);
-        assert_eq!(Arc::strong_count(&bytes), 2);
-        Arc::make_mut(entry.shared_mut().unwrap()).push(2);
-        assert_eq!(bytes.len(), 4000);
-        drop(entry);
-        assert_eq!(Arc::strong_count(&bytes), 1);
-    }
-}
+mod tests;

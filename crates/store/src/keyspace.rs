@@ -1,5 +1,6 @@
 //! All databases of a node.
 
+use crate::batch::{Batch, Weight};
 use crate::database::{Database, Found, Garbage, Layout};
 use crate::entry::{Entry, Text};
 use crate::hasher::Hasher;
@@ -8,6 +9,20 @@ use crate::types::Collection;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 
+/// The numbers that a snapshot states before its keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Census {
+    /// For each database, the number of keys in the snapshot, and of all its keys with an expiry.
+    pub databases: Vec<(usize, usize)>,
+    pub has_timed_hashes: bool,
+}
+
+impl Census {
+    pub fn keys(&self) -> u64 {
+        self.databases.iter().map(|&(keys, _)| keys as u64).sum()
+    }
+}
+
 /// The databases, and discarded memory that is not freed yet.
 #[derive(Debug)]
 pub struct Keyspace {
@@ -15,7 +30,7 @@ pub struct Keyspace {
     hasher: Hasher,
     layout: Layout,
     garbage: Vec<Garbage>,
-    /// A snapshot shares the memory pages. Tables do not shrink and access clocks do not change during this time.
+    /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during this time.
     pub frozen_pages: bool,
     /// Tables do not shrink. This is for debugging.
     pub forbids_shrinking: bool,
@@ -78,6 +93,38 @@ impl Keyspace {
     /// Whether any hash has fields that expire.
     pub fn has_timed_hashes(&self) -> bool {
         self.databases.iter().any(|database| database.timed_hashes_len() > 0)
+    }
+
+    pub fn census(&self) -> Census {
+        let databases = self.databases().map(|database| (database.len(), database.expiring_len())).collect();
+        Census { databases, has_timed_hashes: self.has_timed_hashes() }
+    }
+
+    /// Begins a snapshot of this moment, of all keys or of those in some slots. An earlier one is abandoned.
+    pub fn begin_walk(&mut self, slots: Option<&[(u16, u16)]>) -> Census {
+        self.abandon_walk();
+        self.continue_walk(u64::MAX, &mut drop);
+        let mut census = self.census();
+        for (number, (database, counts)) in self.databases.iter_mut().zip(&mut census.databases).enumerate() {
+            counts.0 = database.begin_walk(number, slots);
+        }
+        census
+    }
+
+    /// Saves about `budget_bytes` of further keys, and hands out all that is saved. Returns true if no keys are left.
+    pub fn continue_walk(&mut self, mut budget_bytes: u64, take: &mut dyn FnMut(Batch)) -> bool {
+        let ends = self.databases.iter_mut().map(|database| database.continue_walk(&mut budget_bytes, take));
+        ends.filter(|is_over| !is_over).count() == 0
+    }
+
+    /// Saves no more keys. The walk must still be continued to its end, to remove its marks.
+    pub fn abandon_walk(&mut self) {
+        self.databases.iter_mut().for_each(Database::abandon_walk);
+    }
+
+    /// The size of the saved keys that were not handed out yet.
+    pub fn saved_weight(&self) -> Weight {
+        self.databases().map(Database::saved_weight).fold(Weight::default(), Weight::plus)
     }
 
     /// Exchanges the content of two databases.

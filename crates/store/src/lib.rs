@@ -11,6 +11,7 @@
 //!   snapshot, reads do not update access times, because each update would copy a page.
 
 pub mod access;
+pub mod batch;
 pub mod commands;
 pub mod context;
 pub mod database;
@@ -34,8 +35,8 @@ pub mod testing;
 pub mod types;
 
 pub use context::{Access, Block, Change, Effects, EncodingLimits, KeyContext, StoreOptions, TimeoutReply};
-pub use database::{Database, Found, Garbage, Layout};
+pub use database::{ChangeCost, Database, Found, Garbage, Layout};
 pub use entry::{Entry, NewValue, Text, Value, ValueMut};
 pub use hasher::Hasher;
-pub use keyspace::Keyspace;
+pub use keyspace::{Census, Keyspace};
 pub use types::{Collection, Object, Settings, Type};

@@ -332,7 +332,7 @@ impl AppendOnlyFiles for AofFiles {
     ) -> Result<u64, String> {
         let path = self.prepare(name)?;
         let temporary = disk::temporary_beside(&path);
-        crate::snapshot::write_file(&*self.disk, keyspace, context, (&temporary, &path), &mut |_| ())
+        crate::snapshot::write_now(&*self.disk, keyspace, context, (&temporary, &path))
     }
 
     fn adopt_base(&mut self, process_id: u32, name: &str) -> Result<u64, String> {
@@ -490,8 +490,8 @@ pub fn child_file(process_id: u32) -> PathBuf {
 
 /// Gives the file of a rewriting child the time of its data. The order of files by time decides which of them is outdated, and
 /// the system's own times can be some milliseconds too early.
-pub fn date_child_file(process_id: u32, time_of_data: SystemTime) {
-    let file = fs::File::options().append(true).open(child_file(process_id));
+pub fn date_child_file(path: &Path, time_of_data: SystemTime) {
+    let file = fs::File::options().append(true).open(path);
     // Without the right time, the file is still complete.
     let _ = file.and_then(|file| file.set_modified(time_of_data));
 }

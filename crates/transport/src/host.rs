@@ -8,6 +8,7 @@ use crate::exchange::Exchanges;
 use crate::process_stats;
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::SnapshotWriter;
+use crate::snapshot_thread::SnapshotThread;
 use mio::Registry;
 use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
 use shoal_config::{Config, Consequence, Reconfigure, Reconfigured};
@@ -18,6 +19,8 @@ use shoal_node::{
     SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
 };
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::Census;
+use shoal_store::batch::Batch;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -173,6 +176,29 @@ impl Snapshots for ShellHost {
         context: &SnapshotContext,
     ) -> Result<SnapshotStart, String> {
         self.snapshots.begin(&self.registry, keyspace, target, context)
+    }
+
+    fn open(
+        &mut self,
+        census: Census,
+        target: SnapshotTarget,
+        context: &SnapshotContext,
+    ) -> Result<SnapshotStart, String> {
+        self.snapshots.open(&self.registry, census, target, context)
+    }
+
+    fn write(&mut self, batch: Batch) {
+        if let Some(thread) = self.snapshots.thread() {
+            thread.write(batch);
+        }
+    }
+
+    fn close(&mut self) {
+        self.snapshots.close();
+    }
+
+    fn backlog(&self) -> shoal_node::Backlog {
+        self.snapshots.thread().map(SnapshotThread::backlog).unwrap_or_default()
     }
 
     fn progress(&self) -> SnapshotProgress {

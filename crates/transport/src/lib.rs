@@ -25,6 +25,7 @@ mod process_stats;
 mod received_snapshot;
 mod server;
 mod snapshot;
+mod snapshot_thread;
 
 pub use bus::BusSettings;
 pub use disk::{Disk, DiskFile, SharedDisk, SystemDisk};

@@ -98,7 +98,7 @@ impl Server {
             settings.signals.map(|(socket, take)| Signals::new(&registry, socket, take)).transpose()?;
         let (asker, questions) = questions(Arc::clone(&waker));
         let wake = Arc::clone(&waker);
-        let start = |bus| BusHandle::start(bus, clock, Arc::clone(&log), waker);
+        let start = |bus| BusHandle::start(bus, clock, Arc::clone(&log), Arc::clone(&waker));
         let bus = settings.bus.map(start).transpose()?;
         let mut host = ShellHost {
             bound: Default::default(),
@@ -109,7 +109,7 @@ impl Server {
             used_memory: settings.used_memory,
             freeing: BackgroundFree::start(),
             received_snapshot: ReceivedSnapshot::new(Arc::clone(&disk), file_name.clone()),
-            snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone()),
+            snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone(), waker),
             aof: AofFiles::new(disk, aof_directory, file_name),
             exchanges: crate::exchange::Exchanges::new(Resolver::new(move || drop(wake.wake()))),
             bus,

@@ -1,9 +1,9 @@
-//! Writes snapshots, either directly or in a forked child. The child has a copy of the memory that does not change.
+//! Writes snapshots: directly, in a thread that receives the keys in batches, or in a forked child.
 //!
 //! ```text
-//!  executor ──fork──▶ child: writes the keys to a file, or into the pipe, and ends with _exit
-//!      ▲                 │
-//!      └────── pipe ─────┘   stream: the snapshot's bytes; file: the reason of a failure
+//!  executor ──batches, or fork──▶ thread or child: writes the keys to a file, or into the pipe
+//!      ▲                             │
+//!      └──────────── pipe ───────────┘   stream: the snapshot's bytes; file: a child's reason of a failure
 //! ```
 //!
 //! The child has only one thread, and a copy of the whole memory. This includes locks that other threads held. So the child
@@ -13,20 +13,22 @@ use crate::aof;
 use crate::child_report::{ChildReport, Reporter};
 use crate::disk::{self, Disk, DiskWriter, ReadFile, SharedDisk};
 use crate::server::SNAPSHOT;
+use crate::snapshot_thread::{Batches, Permit, Shared, SnapshotThread};
 use mio::unix::pipe;
-use mio::{Interest, Registry};
+use mio::{Interest, Registry, Waker};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, kill_process, waitid, waitpid,
 };
 use shoal_node::{
     Handle, Node, SnapshotContext, SnapshotProgress, SnapshotReport, SnapshotStart, SnapshotTarget,
 };
-use shoal_store::Keyspace;
-use shoal_store::snapshot::Snapshot;
+use shoal_store::snapshot::{Chunk, Snapshot};
+use shoal_store::{Census, Keyspace};
 use shoal_system::{Fork, close_sockets, end_with, exit_immediately, fork, give_way};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Instant, SystemTime};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
 
 /// The buffer between snapshot and file.
 const WRITE_BUFFER_BYTES: usize = 256 * 1024;
@@ -48,14 +50,25 @@ pub enum Progress {
     Ended(Result<SnapshotReport, String>),
 }
 
+enum Worker {
+    Process(i32),
+    Thread(SnapshotThread),
+}
+
 struct Child {
-    process_id: i32,
+    worker: Worker,
     target: SnapshotTarget,
     pipe: pipe::Receiver,
     is_readable: bool,
     has_ended: bool,
     reason: Vec<u8>,
     temporary: PathBuf,
+}
+
+impl Child {
+    fn new(worker: Worker, target: SnapshotTarget, pipe: pipe::Receiver, temporary: PathBuf) -> Self {
+        Self { worker, target, pipe, is_readable: true, has_ended: false, reason: Vec::new(), temporary }
+    }
 }
 
 struct FileSend {
@@ -68,6 +81,7 @@ pub struct SnapshotWriter {
     /// `dbfilename`, in the working directory.
     pub file_name: String,
     disk: SharedDisk,
+    waker: Arc<Waker>,
     child: Option<Child>,
     /// The progress report of the current child, or of the last one.
     report: Option<ChildReport>,
@@ -75,15 +89,15 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    pub fn new(disk: SharedDisk, file_name: String) -> Self {
-        Self { file_name, disk, child: None, report: None, sends: Vec::new() }
+    pub fn new(disk: SharedDisk, file_name: String, waker: Arc<Waker>) -> Self {
+        Self { file_name, disk, waker, child: None, report: None, sends: Vec::new() }
     }
 
     /// Writes the file while all clients wait. Returns its size in bytes.
     pub fn save(&self, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String> {
         let path = Path::new(&self.file_name);
         let temporary = temporary_of(std::process::id(), SnapshotTarget::File, path);
-        write_file(&*self.disk, keyspace, context, (&temporary, path), &mut |_| ())
+        write_now(&*self.disk, keyspace, context, (&temporary, path))
     }
 
     /// Passes the file to `take` piece by piece, until `take` returns true.
@@ -106,11 +120,7 @@ impl SnapshotWriter {
         target: SnapshotTarget,
         context: &SnapshotContext,
     ) -> Result<SnapshotStart, String> {
-        if self.child.is_some() {
-            return Err("a snapshot is being written already".to_owned());
-        }
-        let (mut sender, mut receiver) = pipe::new().map_err(|error| error.to_string())?;
-        registry.register(&mut receiver, SNAPSHOT, Interest::READABLE).map_err(|error| error.to_string())?;
+        let (mut sender, receiver) = self.new_pipe(registry)?;
         // Without this page, the snapshot is still written, but its progress is unknown.
         self.report = ChildReport::new().ok();
         let path = PathBuf::from(&self.file_name);
@@ -130,7 +140,7 @@ impl SnapshotWriter {
                 let report = self.report.as_ref();
                 let code = run_child(&*self.disk, keyspace, context, (target, &path), &mut sender, report);
                 if target == SnapshotTarget::AofBase {
-                    aof::date_child_file(std::process::id(), forked_at);
+                    aof::date_child_file(&aof::child_file(std::process::id()), forked_at);
                 }
                 exit_immediately(code)
             }
@@ -138,33 +148,103 @@ impl SnapshotWriter {
                 let fork_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
                 drop(sender);
                 let temporary = temporary_of(process_id.unsigned_abs(), target, &path);
-                self.child = Some(Child {
-                    process_id,
-                    target,
-                    pipe: receiver,
-                    is_readable: true,
-                    has_ended: false,
-                    reason: Vec::new(),
-                    temporary,
-                });
-                Ok(SnapshotStart { process_id: process_id.unsigned_abs(), fork_us })
+                self.child = Some(Child::new(Worker::Process(process_id), target, receiver, temporary));
+                Ok(SnapshotStart { process_id: process_id.unsigned_abs(), fork_us: Some(fork_us) })
             }
         }
     }
 
-    /// The progress report of the current child, or of the last one.
-    pub fn progress(&self) -> SnapshotProgress {
-        self.report.as_ref().map(ChildReport::progress).unwrap_or_default()
+    /// Starts a thread that writes the batches of a walk.
+    pub fn open(
+        &mut self,
+        registry: &Registry,
+        census: Census,
+        target: SnapshotTarget,
+        context: &SnapshotContext,
+    ) -> Result<SnapshotStart, String> {
+        let (mut sender, receiver) = self.new_pipe(registry)?;
+        let (process_id, began_at, path) =
+            (std::process::id(), SystemTime::now(), Path::new(&self.file_name));
+        let (temporary, path) = match target {
+            SnapshotTarget::AofBase => (temporary_of(process_id, target, path), aof::child_file(process_id)),
+            // DEBUG RELOAD can save under the usual name meanwhile.
+            _ => (path.with_file_name(format!("temp-bg-{process_id}.rdb")), path.to_owned()),
+        };
+        // CONFIG SET can change the working directory meanwhile.
+        let absolute = |path| std::path::absolute(path).map_err(|error| error.to_string());
+        let (temporary, path) = (absolute(temporary)?, absolute(path)?);
+        let (disk, context, paths) = (Arc::clone(&self.disk), context.clone(), (temporary.clone(), path));
+        let work = move |batches: &mut Batches, shared: &Shared| {
+            let snapshot = Snapshot::of_walk(census, batches, &context.options);
+            let job = Job {
+                context: &context,
+                permit: &shared.permit,
+                progress: &mut |chunk| shared.record_chunk(chunk),
+            };
+            let result = if is_piped(target) {
+                job.write_stream(snapshot, &mut sender)
+            } else {
+                give_way();
+                job.write_file(snapshot, &*disk, (&paths.0, &paths.1))
+            };
+            if target == SnapshotTarget::AofBase {
+                let _ = shared.permit.run(|| Ok(aof::date_child_file(&paths.1, began_at)));
+            }
+            shared.record_result(result);
+            drop(sender);
+        };
+        let thread =
+            SnapshotThread::start(Arc::clone(&self.waker), work).map_err(|error| error.to_string())?;
+        self.report = None;
+        self.child = Some(Child::new(Worker::Thread(thread), target, receiver, temporary));
+        Ok(SnapshotStart { process_id, fork_us: None })
     }
 
-    /// Ends the child if there is one.
+    fn new_pipe(&self, registry: &Registry) -> Result<(pipe::Sender, pipe::Receiver), String> {
+        if self.child.is_some() {
+            return Err("a snapshot is being written already".to_owned());
+        }
+        let (sender, mut receiver) = pipe::new().map_err(|error| error.to_string())?;
+        registry.register(&mut receiver, SNAPSHOT, Interest::READABLE).map_err(|error| error.to_string())?;
+        Ok((sender, receiver))
+    }
+
+    pub fn thread(&self) -> Option<&SnapshotThread> {
+        match &self.child.as_ref()?.worker {
+            Worker::Thread(thread) => Some(thread),
+            Worker::Process(_) => None,
+        }
+    }
+
+    /// Ends the batches of the thread.
+    pub fn close(&mut self) {
+        if let Some(Child { worker: Worker::Thread(thread), .. }) = &mut self.child {
+            thread.close();
+        }
+    }
+
+    /// The progress of the running snapshot, or of the last child.
+    pub fn progress(&self) -> SnapshotProgress {
+        let of_child = || self.report.as_ref().map(ChildReport::progress).unwrap_or_default();
+        self.thread().map_or_else(of_child, SnapshotThread::progress)
+    }
+
+    /// Ends the running snapshot if there is one.
     pub fn cancel(&mut self) {
-        if let Some(child) = &self.child {
-            // Nothing has waited for this child yet, so the process ID still belongs to it.
-            if let Some(process) = Pid::from_raw(child.process_id) {
-                let _ = kill_process(process, Signal::USR1);
-                // A stopped process handles no signal.
-                let _ = kill_process(process, Signal::CONT);
+        if let Some(child) = &mut self.child {
+            match &mut child.worker {
+                Worker::Thread(thread) => {
+                    thread.cancel();
+                    child.has_ended = true;
+                }
+                // Nothing has waited for this child yet, so the process ID still belongs to it.
+                Worker::Process(process_id) => {
+                    if let Some(process) = Pid::from_raw(*process_id) {
+                        let _ = kill_process(process, Signal::USR1);
+                        // A stopped process handles no signal.
+                        let _ = kill_process(process, Signal::CONT);
+                    }
+                }
             }
             // The server may end before it notices the end of the child. So the file is removed now.
             let _ = self.disk.remove(&child.temporary);
@@ -196,23 +276,28 @@ impl SnapshotWriter {
             }
         }
         // While replicas are slow, the pipe is not read, and so its end is not noticed.
-        if is_stream && !wants_bytes && !child.has_ended {
-            child.has_ended = was_killed(child.process_id);
+        if let Worker::Process(process_id) = child.worker
+            && is_stream
+            && !wants_bytes
+        {
+            child.has_ended = child.has_ended || was_killed(process_id);
         }
         if !child.has_ended {
             return Progress::Nothing;
         }
-        // The child has a low priority, so it can exist for some time after the end of its pipe.
-        let status = match waitpid(Pid::from_raw(child.process_id), WaitOptions::NOHANG) {
-            Ok(None) => return Progress::Nothing,
-            other => other.ok().flatten().map(|(_, status)| status),
+        let (result, copied_bytes) = match &child.worker {
+            Worker::Thread(thread) => (thread.result(), thread.progress().peak_copied_bytes),
+            // The child has a low priority, so it can exist for some time after the end of its pipe.
+            Worker::Process(process_id) => match waitpid(Pid::from_raw(*process_id), WaitOptions::NOHANG) {
+                Ok(None) => return Progress::Nothing,
+                other => {
+                    let status = other.ok().flatten().map(|(_, status)| status);
+                    (finish(&*self.disk, child, status, &self.file_name), self.progress().copied_bytes)
+                }
+            },
         };
-        let Some(child) = self.child.take() else { return Progress::Nothing };
-        let copied_bytes = self.progress().copied_bytes;
-        Progress::Ended(
-            finish(&*self.disk, child, status, &self.file_name)
-                .map(|size_bytes| SnapshotReport { size_bytes, copied_bytes }),
-        )
+        self.child = None;
+        Progress::Ended(result.map(|size_bytes| SnapshotReport { size_bytes, copied_bytes }))
     }
 
     /// Begins to send the file to a replica.
@@ -280,20 +365,17 @@ fn run_child(
     report: Option<&ChildReport>,
 ) -> i32 {
     let mut reporter = report.map(Reporter::new);
-    let progress = &mut |keys| {
-        if let Some(reporter) = &mut reporter {
-            reporter.wrote(keys);
-        }
-    };
+    let progress =
+        &mut |chunk: Chunk<'_>| reporter.iter_mut().for_each(|reporter| reporter.wrote(chunk.keys));
     // The child does not handle the signals of the executor. SIGUSR1 has its default effect and ends the child.
     let process_id = std::process::id();
     let temporary = temporary_of(process_id, target, path);
+    let (job, snapshot) =
+        (Job { context, permit: &Permit::default(), progress }, Snapshot::new(keyspace, &context.options));
     let written = match target {
-        SnapshotTarget::Stream | SnapshotTarget::Slots => write_stream(keyspace, context, pipe, progress),
-        SnapshotTarget::File => write_file(disk, keyspace, context, (&temporary, path), progress),
-        SnapshotTarget::AofBase => {
-            write_file(disk, keyspace, context, (&temporary, &aof::child_file(process_id)), progress)
-        }
+        SnapshotTarget::Stream | SnapshotTarget::Slots => job.write_stream(snapshot, pipe),
+        SnapshotTarget::File => job.write_file(snapshot, disk, (&temporary, path)),
+        SnapshotTarget::AofBase => job.write_file(snapshot, disk, (&temporary, &aof::child_file(process_id))),
     };
     // The parent does not wait for the end of this process while the pipe is open.
     if let Some(reporter) = &mut reporter {
@@ -318,79 +400,84 @@ fn temporary_of(process_id: u32, target: SnapshotTarget, path: &Path) -> PathBuf
     path.with_file_name(format!("temp-{process_id}.rdb"))
 }
 
-/// Writes the snapshot into the pipe, and waits while the pipe is full.
-fn write_stream(
-    keyspace: &Keyspace,
-    context: &SnapshotContext,
-    pipe: &mut pipe::Sender,
-    progress: &mut dyn FnMut(u64),
-) -> Result<u64, String> {
-    let blocking = pipe.set_nonblocking(false);
-    blocking.map_err(|error| error.to_string())?;
-    let mut writer = BufWriter::with_capacity(FILE_CHUNK_BYTES, pipe);
-    write_keys(keyspace, context, &mut writer, progress, |_| Ok(()))
-}
-
-/// Writes a file to `temporary`, and then renames it to `path`. `progress` receives the number of written keys.
-pub fn write_file(
+/// Writes a file to the first path, and then renames it to the second. The caller waits.
+pub fn write_now(
     disk: &dyn Disk,
     keyspace: &Keyspace,
     context: &SnapshotContext,
-    (temporary, path): (&Path, &Path),
-    progress: &mut dyn FnMut(u64),
+    paths: (&Path, &Path),
 ) -> Result<u64, String> {
-    let mut attempt = || -> Result<u64, String> {
-        let text = |error: io::Error| error.to_string();
-        let file = disk.create(temporary).map_err(text)?;
-        let mut unsynced = 0;
-        let mut writer = BufWriter::with_capacity(WRITE_BUFFER_BYTES, DiskWriter(&*file));
-        let size = write_keys(keyspace, context, &mut writer, progress, |count| {
-            unsynced += count;
-            if context.sync_often && unsynced >= SYNC_EVERY_BYTES {
-                unsynced = 0;
-                file.sync()?;
-            }
-            Ok(())
-        })?;
-        drop(writer);
-        file.sync().map_err(text)?;
-        disk.rename(temporary, path).map_err(text)?;
-        disk.sync_directory(disk::directory_of(path)).map_err(text)?;
-        Ok(size)
-    };
-    attempt().inspect_err(|_| {
-        let _ = disk.remove(temporary);
-    })
+    let job = Job { context, permit: &Permit::default(), progress: &mut |_| () };
+    job.write_file(Snapshot::new(keyspace, &context.options), disk, paths)
 }
 
-/// Writes all keys, and returns the size in bytes. For each piece, `progress` receives the number of keys so far, and
-/// `written` receives the size of the piece.
-fn write_keys(
-    keyspace: &Keyspace,
-    context: &SnapshotContext,
-    writer: &mut dyn Write,
-    progress: &mut dyn FnMut(u64),
-    mut written: impl FnMut(usize) -> io::Result<()>,
-) -> Result<u64, String> {
-    let mut failure = None;
-    let mut keys = 0;
-    let outcome = Snapshot::new(keyspace, &context.options).write_to(&mut |chunk| {
-        let delay_us = context.key_delay_us.saturating_mul(chunk.keys - keys);
-        keys = chunk.keys;
-        progress(keys);
-        if delay_us > 0 {
-            std::thread::sleep(std::time::Duration::from_micros(delay_us));
-        }
-        let result = writer.write_all(chunk.bytes).and_then(|()| written(chunk.bytes.len()));
-        failure = result.err();
-        failure.is_none()
-    });
-    match (outcome, failure) {
-        (Ok(summary), None) => {
-            writer.flush().map_err(|error| error.to_string())?;
-            Ok(summary.bytes)
-        }
-        (_, failure) => Err(failure.map_or_else(|| "interrupted".to_owned(), |error| error.to_string())),
+/// The writing of one snapshot. The methods return its size in bytes.
+struct Job<'a> {
+    context: &'a SnapshotContext,
+    permit: &'a Permit,
+    progress: &'a mut dyn FnMut(Chunk<'_>),
+}
+
+impl Job<'_> {
+    /// Writes into the pipe, and waits while it is full.
+    fn write_stream(mut self, snapshot: Snapshot<'_>, pipe: &mut pipe::Sender) -> Result<u64, String> {
+        pipe.set_nonblocking(false).map_err(|error| error.to_string())?;
+        self.write_keys(snapshot, pipe, |_| Ok(())).map_err(|error| error.to_string())
+    }
+
+    /// Writes a file to `temporary`, and then renames it to `path`.
+    fn write_file(
+        mut self,
+        snapshot: Snapshot<'_>,
+        disk: &dyn Disk,
+        (temporary, path): (&Path, &Path),
+    ) -> Result<u64, String> {
+        let (permit, sync_often) = (self.permit, self.context.sync_often);
+        let attempt = || -> io::Result<u64> {
+            let file = permit.run(|| disk.create(temporary))?;
+            let mut unsynced = 0;
+            let mut writer = BufWriter::with_capacity(WRITE_BUFFER_BYTES, DiskWriter(&*file));
+            let size = self.write_keys(snapshot, &mut writer, |count| {
+                unsynced += count;
+                if sync_often && unsynced >= SYNC_EVERY_BYTES {
+                    unsynced = 0;
+                    file.sync()?;
+                }
+                Ok(())
+            })?;
+            drop(writer);
+            file.sync()?;
+            permit.run(|| disk.rename(temporary, path))?;
+            disk.sync_directory(disk::directory_of(path))?;
+            Ok(size)
+        };
+        attempt().map_err(|error| {
+            let _ = permit.run(|| disk.remove(temporary));
+            error.to_string()
+        })
+    }
+
+    /// Writes all keys. `written` receives the size of each piece.
+    fn write_keys(
+        &mut self,
+        snapshot: Snapshot<'_>,
+        writer: &mut dyn Write,
+        mut written: impl FnMut(usize) -> io::Result<()>,
+    ) -> io::Result<u64> {
+        let (mut result, mut keys) = (Ok(()), 0);
+        let outcome = snapshot.write_to(&mut |chunk| {
+            let delay_us = self.context.key_delay_us.saturating_mul(chunk.keys - keys);
+            keys = chunk.keys;
+            (self.progress)(chunk);
+            if !self.permit.sleep(Duration::from_micros(delay_us)) {
+                return false;
+            }
+            result = writer.write_all(chunk.bytes).and_then(|()| written(chunk.bytes.len()));
+            result.is_ok()
+        });
+        result?;
+        let summary = outcome.map_err(|_| io::Error::other("interrupted"))?;
+        writer.flush().map(|()| summary.bytes)
     }
 }
 
@@ -403,7 +490,12 @@ fn was_killed(process_id: i32) -> bool {
 }
 
 /// Returns the size of the file of a child that has ended, or the reason of its failure.
-fn finish(disk: &dyn Disk, child: Child, status: Option<WaitStatus>, file_name: &str) -> Result<u64, String> {
+fn finish(
+    disk: &dyn Disk,
+    child: &Child,
+    status: Option<WaitStatus>,
+    file_name: &str,
+) -> Result<u64, String> {
     let is_good = status.is_some_and(|status| status.exit_status() == Some(0));
     if is_good {
         // Replicas receive the size before the file.

@@ -22,10 +22,10 @@ use crate::clients::{Own, session_of};
 use crate::dataset::Dataset;
 use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
 use crate::key_observers::{Audience, KeyObservers};
-use crate::snapshots::Snapshots;
+use crate::snapshots::{RunningSnapshot, Snapshots, Step};
 use pause::Pauses;
 use shoal_cluster::ClusterView;
-use shoal_config::{LogLevel, MaxmemoryPolicy};
+use shoal_config::{Config, LogLevel, MaxmemoryPolicy};
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::ReplicationId;
 use shoal_server_core::{ClientCore, Close, Handle};
@@ -119,7 +119,7 @@ impl Base {
             changes,
             observers,
             pauses,
-            snapshots: _,
+            snapshots,
             stats: _,
             rng: _,
             effects: _,
@@ -137,6 +137,7 @@ impl Base {
             && !dataset.is_loading()
             && !changes.is_collecting()
             && !pauses.holds_data()
+            && !snapshots.is_walking()
     }
 
     #[inline]
@@ -235,9 +236,11 @@ impl Base {
             .saturating_sub(self.core.config.repl_backlog_size_bytes)
     }
 
-    /// The part of the memory for replicas and the append-only file that does not count for `maxmemory`, as INFO shows it.
+    /// The part of the memory for replicas, the append-only file and a snapshot that does not count for `maxmemory`, as INFO shows it.
     pub fn unevictable_bytes(&self) -> u64 {
-        self.replica_output_bytes() + self.changes.aof.waiting_bytes()
+        self.replica_output_bytes()
+            + self.changes.aof.waiting_bytes()
+            + self.snapshots.own_bytes(self.dataset.keys())
     }
 
     /// Resumes the clients whose command was deferred. If another pause still applies, their commands are deferred again.
@@ -295,7 +298,8 @@ impl Below<'_> {
             _ => AccessNotes::None,
         };
         let key_delay_us = u64::try_from(self.core.config.rdb_key_save_delay_us).unwrap_or(0);
-        SnapshotContext { options, key_delay_us, sync_often: self.core.config.rdb_save_incremental_fsync }
+        let Config { snapshot_method: method, rdb_save_incremental_fsync: sync_often, .. } = self.core.config;
+        SnapshotContext { method, options, key_delay_us, sync_often }
     }
 
     /// Starts a background snapshot.
@@ -310,14 +314,47 @@ impl Below<'_> {
         if self.pauses.is_script_running() {
             return Err("a script has changed a part of the data".to_owned());
         }
-        let start = self.base.snapshots.begin(self.host, self.base.dataset.keys_mut(), target, context)?;
-        self.stats.forks += 1;
-        self.stats.last_fork_us = start.fork_us;
+        let start = self.base.snapshots.begin(
+            self.now.monotonic,
+            self.host,
+            self.base.dataset.keys_mut(),
+            target,
+            context,
+        )?;
+        if let Some(fork_us) = start.fork_us {
+            (self.stats.forks, self.stats.last_fork_us) = (self.stats.forks + 1, fork_us);
+        }
         Ok(start)
     }
 
+    /// Continues a snapshot without fork for a short time.
+    #[inline]
+    pub fn continue_snapshot(&mut self) {
+        match self.base.snapshots.step(self.now.monotonic, self.host, self.base.dataset.keys_mut()) {
+            Step::Nothing => {}
+            Step::Resume => self.resume_deferred(),
+            Step::GiveUp => {
+                self.warn("The receiver of the snapshot takes no bytes, and too many keys have changed. Ending the snapshot.");
+                self.cancel_snapshot();
+            }
+        }
+    }
+
     pub fn cancel_snapshot(&mut self) {
-        self.base.snapshots.cancel(self.host);
+        self.resume_writers();
+        self.base.snapshots.cancel(self.host, self.base.dataset.keys_mut());
+    }
+
+    /// Records the end of the snapshot, successful or not.
+    pub fn end_snapshot(&mut self) -> Option<RunningSnapshot> {
+        self.resume_writers();
+        self.base.snapshots.end(self.host, self.base.dataset.keys_mut())
+    }
+
+    fn resume_writers(&mut self) {
+        if self.snapshots.has_waiting() {
+            self.resume_deferred();
+        }
     }
 }
 

@@ -162,7 +162,12 @@ impl<'a> RequestKeys<'a> {
     }
 
     /// Visits the keys. For EXEC, these are the keys of all queued commands. Shard channels have slots too.
-    fn for_each<'k>(&'k self, session: &'k Session, with_channels: bool, mut visit: impl FnMut(&'k [u8])) {
+    pub fn for_each<'k>(
+        &'k self,
+        session: &'k Session,
+        with_channels: bool,
+        mut visit: impl FnMut(&'k [u8]),
+    ) {
         if self.command.id == CommandId::Exec {
             for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
                 for_each_key(command, &request.as_request(), &mut visit);

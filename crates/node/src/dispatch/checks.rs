@@ -77,7 +77,11 @@ impl Node {
         }) || pauses.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags);
-        Ok(if must_wait { Admission::Defer } else { run_or_queue(session, command, flags) })
+        let admission = run_or_queue(session, command, flags);
+        let changes_now =
+            matches!(admission, Admission::Run) && is_paused(PauseKind::Writes, session, command, flags);
+        let must_wait = must_wait || changes_now && waits_for_snapshot(&mut self.base, now, session, keys);
+        Ok(if must_wait { Admission::Defer } else { admission })
     }
 
     fn check(
@@ -234,6 +238,19 @@ fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags)
         Some(Hold::Writes) => is_paused(PauseKind::Writes, session, command, flags),
         None => false,
     }
+}
+
+/// Whether a command must wait because a running snapshot still needs its keys. A script can change keys that it has not named.
+/// These are copied without waiting.
+fn waits_for_snapshot(base: &mut Base, now: Now, session: &Session, keys: &RequestKeys<'_>) -> bool {
+    let mut must_wait = false;
+    if base.snapshots.is_walking() {
+        keys.for_each(session, false, |key| {
+            must_wait |=
+                base.snapshots.must_wait(now.monotonic, base.dataset.keys_mut(), session.database, key);
+        });
+    }
+    must_wait
 }
 
 /// Whether a command is refused while the memory is full. Such a command needs more memory, or is queued in memory until

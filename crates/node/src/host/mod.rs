@@ -8,9 +8,12 @@ pub(crate) use cluster_config::{NO_PACKET_FILTER, cluster_config};
 pub use shoal_server_core::{CoreHost, LogLevel};
 
 use shoal_cluster::{ClusterCommand, CommandResult, LinkId, MachineMessage, NodeMessage};
+use shoal_config::SnapshotMethod;
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
+use shoal_store::Census;
+use shoal_store::batch::{Batch, Weight};
 use shoal_store::snapshot::SnapshotOptions;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
@@ -68,9 +71,27 @@ pub enum SnapshotTarget {
 /// Facts about a snapshot that has started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotStart {
+    /// The process that writes: a child, or the server itself.
     pub process_id: u32,
-    /// The duration of the fork, in microseconds. The server does nothing else during this time.
-    pub fork_us: u64,
+    /// The duration of the fork, in microseconds. The server does nothing else during this time. `None` without a child.
+    pub fork_us: Option<u64>,
+}
+
+impl SnapshotStart {
+    /// The end of the line in the log. It never names the server's own process, because tools end the process that it names.
+    pub(crate) fn writer(&self) -> String {
+        self.fork_us.map_or_else(|| "without fork".to_owned(), |_| format!("by pid {}", self.process_id))
+    }
+}
+
+/// The state of the thread that writes the batches of a walk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// The batches that are not written yet.
+    pub weight: Weight,
+    /// The numbers of written batches and bytes.
+    pub batches: u64,
+    pub bytes: u64,
 }
 
 /// Facts about a snapshot that has finished.
@@ -97,6 +118,7 @@ pub struct SnapshotProgress {
 
 #[derive(Clone, Debug)]
 pub struct SnapshotContext {
+    pub method: SnapshotMethod,
     /// The data in addition to the keys, and the format.
     pub options: SnapshotOptions,
     /// The delay after each key, in microseconds. The delay is for debugging.
@@ -259,7 +281,7 @@ pub trait Snapshots {
     /// The file cannot be read, or the error of `take`.
     fn read(&mut self, take: &mut dyn FnMut(&[u8]) -> Result<bool, String>) -> Result<(), String>;
 
-    /// Starts a background snapshot of the current keys.
+    /// Forks a child that writes a snapshot of the current keys.
     ///
     /// # Errors
     /// A description of the failure.
@@ -269,6 +291,24 @@ pub trait Snapshots {
         target: SnapshotTarget,
         context: &SnapshotContext,
     ) -> Result<SnapshotStart, String>;
+
+    /// Starts a background snapshot whose keys follow through [`Snapshots::write`].
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn open(
+        &mut self,
+        census: Census,
+        target: SnapshotTarget,
+        context: &SnapshotContext,
+    ) -> Result<SnapshotStart, String>;
+
+    fn write(&mut self, batch: Batch);
+
+    /// Ends the batches. The shell reports the end of the snapshot when it has written them.
+    fn close(&mut self);
+
+    fn backlog(&self) -> Backlog;
 
     /// The progress of the background snapshot. After its end, this is the last progress.
     fn progress(&self) -> SnapshotProgress {

@@ -119,7 +119,7 @@ impl Saves {
         self.changes_in_running = below.dataset.unsaved_changes();
         let what =
             if target == SnapshotTarget::File { "Background saving" } else { "Background RDB transfer" };
-        below.notice(&format!("{what} started by pid {}", start.process_id));
+        below.notice(&format!("{what} started {}", start.writer()));
         Ok(())
     }
 

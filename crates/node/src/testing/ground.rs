@@ -26,6 +26,6 @@ impl Ground {
     }
 
     pub fn end_snapshot(&mut self) -> RunningSnapshot {
-        self.base.snapshots.end(&mut self.host, self.base.dataset.keys_mut()).unwrap()
+        self.below().end_snapshot().unwrap()
     }
 }

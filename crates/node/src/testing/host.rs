@@ -1,6 +1,7 @@
 //! A host for tests. It only records the calls.
 
 use super::{START_UNIX_US, TestAof, TestReceivedSnapshot};
+use crate::host::Backlog;
 use crate::host::{
     AofHealth, AppendOnlyFiles, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash, Host, LogLevel,
     Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SnapshotContext, SnapshotFile,
@@ -10,7 +11,10 @@ use shoal_cluster::{ClusterCommand, CommandReply, CommandResult, MachineMessage,
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::Census;
+use shoal_store::batch::Batch;
 use shoal_store::snapshot::Snapshot;
+use shoal_store::snapshot::SnapshotOptions;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -37,6 +41,11 @@ pub struct TestHost {
     pub snapshots: Vec<SnapshotTarget>,
     /// The contents of the background snapshots that were started.
     pub images: Vec<Vec<u8>>,
+    /// The snapshot without fork whose image is not written yet.
+    pub walk: Option<(Census, SnapshotOptions, Vec<Batch>)>,
+    /// Batches stay in the backlog until the test changes it.
+    pub is_disk_slow: bool,
+    pub backlog: Backlog,
     pub progress: SnapshotProgress,
     /// The number of times that the snapshot file was removed.
     pub removed_snapshots: usize,
@@ -98,6 +107,9 @@ impl Default for TestHost {
             snapshot_file: Vec::new(),
             received_snapshot: TestReceivedSnapshot::default(),
             snapshots: Vec::new(),
+            walk: None,
+            is_disk_slow: false,
+            backlog: Backlog::default(),
             images: Vec::new(),
             progress: SnapshotProgress::default(),
             removed_snapshots: 0,
@@ -191,7 +203,42 @@ impl Snapshots for TestHost {
         }
         self.snapshots.push(target);
         self.images.push(Snapshot::new(keyspace, &context.options).to_vec());
-        Ok(SnapshotStart { process_id: 4711, fork_us: 123 })
+        Ok(SnapshotStart { process_id: 4711, fork_us: Some(123) })
+    }
+
+    fn open(
+        &mut self,
+        census: Census,
+        target: SnapshotTarget,
+        context: &SnapshotContext,
+    ) -> Result<SnapshotStart, String> {
+        if let Some(error) = &self.save_error {
+            return Err(error.clone());
+        }
+        self.snapshots.push(target);
+        (self.walk, self.backlog) = (Some((census, context.options.clone(), Vec::new())), Backlog::default());
+        Ok(SnapshotStart { process_id: 4711, fork_us: None })
+    }
+
+    fn write(&mut self, batch: Batch) {
+        if self.is_disk_slow {
+            self.backlog.weight = self.backlog.weight.plus(batch.weight());
+        } else {
+            self.backlog.batches += 1;
+        }
+        if let Some((_, _, batches)) = &mut self.walk {
+            batches.push(batch);
+        }
+    }
+
+    fn close(&mut self) {
+        if let Some((census, options, batches)) = self.walk.take_if(|_| !self.is_disk_slow) {
+            self.images.push(Snapshot::of_walk(census, &mut batches.into_iter(), &options).to_vec());
+        }
+    }
+
+    fn backlog(&self) -> Backlog {
+        self.backlog
     }
 
     fn progress(&self) -> SnapshotProgress {

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 /// The names of snapshots and rewritten append-only files, before and after the number of the process.
 const SAVED: &[(&str, &str)] = &[
     ("temp-", ".rdb"),
+    ("temp-bg-", ".rdb"),
     ("temp-sync-", ".rdb"),
     ("temp-rewriteaof-", ".aof"),
     ("temp-rewriteaof-bg-", ".aof"),

@@ -206,7 +206,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         };
         // Most reads happen in the same second as the previous read. They do not write to memory.
         if before != clock {
-            self.database_mut().entry_mut(found).set_access(clock);
+            self.database_mut().set_access(found, clock);
         }
     }
 

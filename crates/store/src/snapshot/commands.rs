@@ -4,10 +4,9 @@
 //! Collections are written in groups of elements, so that neither writing nor loading holds a large value twice. Some data
 //! fits only into the snapshot format: idle times, and the times when consumers were seen. Like Redis, the output omits it.
 
-use super::{CHUNK_BYTES, Chunk, Snapshot, Stopped, Summary};
-use crate::database::Database;
-use crate::entry::{Entry, Text, Value};
-use crate::table::Item;
+use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, Stopped, Summary};
+use crate::batch::Record;
+use crate::entry::{Text, Value};
 use crate::types::list::End;
 use crate::types::stream::StreamId;
 use crate::types::{Collection, Hash, List, Set, SortedSet, Stream};
@@ -18,32 +17,20 @@ const ELEMENTS_PER_COMMAND: usize = 64;
 
 impl Snapshot<'_> {
     /// Writes the keyspace as commands, in chunks like [`Snapshot::write_to`]. Functions are left out.
-    ///
-    /// # Errors
-    /// `sink` returned false. It is not called again.
-    pub fn write_commands(&self, sink: &mut dyn FnMut(Chunk<'_>) -> bool) -> Result<Summary, Stopped> {
+    pub(super) fn write_commands(self, sink: &mut dyn FnMut(Chunk<'_>) -> bool) -> Result<Summary, Stopped> {
         let mut out = Commands { bytes: Vec::new(), sink, summary: Summary::default(), stopped: false };
         if self.options.timestamps {
             let text = format!("#TS:{}\r\n", self.options.now.unix_s());
             out.bytes.extend_from_slice(text.as_bytes());
         }
-        if let Some(ranges) = &self.options.only_slots {
-            out.slots(self.keyspace.database(0), ranges);
-            return if out.stopped { Err(Stopped) } else { Ok(out.summary) };
-        }
-        for (name, ranges) in &self.options.imports {
+        for (name, ranges) in self.options.imports.iter().filter(|_| self.options.only_slots.is_none()) {
             out.command(6 + 2 * ranges.len()).word(b"CLUSTER").word(b"SYNCSLOTS").word(b"ESTABLISH");
             out.word(b"NAME").word(name.as_bytes()).word(b"SLOTSRANGE");
             for (first, last) in ranges {
                 out.number(first).number(last);
             }
         }
-        for (index, database) in
-            self.keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty())
-        {
-            out.command(2).word(b"SELECT").number(index);
-            database.for_each(|entry| out.entry(entry));
-        }
+        self.write_keys(&mut out)?;
         out.drain();
         if out.stopped { Err(Stopped) } else { Ok(out.summary) }
     }
@@ -56,15 +43,40 @@ struct Commands<'a> {
     stopped: bool,
 }
 
-impl Commands<'_> {
-    /// Writes the keys of these slots.
-    fn slots(&mut self, database: &Database, ranges: &[(u16, u16)]) {
-        for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
-            database.slot_entries(slot, usize::MAX, |entry| self.entry(entry));
-        }
-        self.drain();
+impl Encoder for Commands<'_> {
+    fn select(&mut self, database: usize) {
+        self.command(2).word(b"SELECT").number(database);
     }
 
+    fn record(&mut self, Record { key, value, expiry_ms, .. }: Record<'_>) {
+        if self.stopped {
+            return;
+        }
+        self.summary.keys += 1;
+        match value {
+            Value::String(text) => {
+                self.command(3).word(b"SET").word(key).text(text);
+            }
+            Value::List(list) => self.list(key, list),
+            Value::Set(set) => self.set(key, set),
+            Value::Hash(hash) => {
+                self.hash(key, hash);
+                self.field_expiries(key, hash);
+            }
+            Value::SortedSet(set) => self.sorted_set(key, set),
+            Value::Stream(stream) => self.stream(key, stream),
+        }
+        if let Some(at_ms) = expiry_ms {
+            self.command(3).word(b"PEXPIREAT").word(key).number(at_ms);
+        }
+    }
+
+    fn has_stopped(&self) -> bool {
+        self.stopped
+    }
+}
+
+impl Commands<'_> {
     fn command(&mut self, words: usize) -> &mut Self {
         if self.bytes.len() >= CHUNK_BYTES {
             self.drain();
@@ -101,30 +113,6 @@ impl Commands<'_> {
             self.stopped = !(self.sink)(Chunk { bytes: &self.bytes, keys: self.summary.keys });
         }
         self.bytes.clear();
-    }
-
-    fn entry(&mut self, entry: &Entry) {
-        if self.stopped {
-            return;
-        }
-        self.summary.keys += 1;
-        let key = entry.key();
-        match entry.value() {
-            Value::String(text) => {
-                self.command(3).word(b"SET").word(key).text(text);
-            }
-            Value::List(list) => self.list(key, list),
-            Value::Set(set) => self.set(key, set),
-            Value::Hash(hash) => {
-                self.hash(key, hash);
-                self.field_expiries(key, hash);
-            }
-            Value::SortedSet(set) => self.sorted_set(key, set),
-            Value::Stream(stream) => self.stream(key, stream),
-        }
-        if let Some(at_ms) = entry.expiry_ms() {
-            self.command(3).word(b"PEXPIREAT").word(key).number(at_ms);
-        }
     }
 
     /// Adds elements to a collection in groups. `write` writes each element as `words` words.

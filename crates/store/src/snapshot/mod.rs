@@ -1,6 +1,6 @@
 //! Writes the whole keyspace to an RDB file, and reads it.
 //!
-//! Writing produces chunks and does not change the keyspace. So a forked child can stream the chunks to a file or a pipe.
+//! Writing produces chunks and does not change the keyspace. So a forked child or a thread can stream the chunks to a file or a pipe.
 //! Reading accepts chunks as they arrive. So a node can load from a replication stream and do other work in between.
 
 mod build;
@@ -18,10 +18,9 @@ pub use emit::{ValueSink, dump, emit};
 pub use load::{LoadError, LoadOptions, Loaded, Loader};
 
 use crate::access;
+use crate::batch::{Batch, Record};
 use crate::context::StoreOptions;
-use crate::entry::Entry;
-use crate::keyspace::Keyspace;
-use crate::table::Item;
+use crate::keyspace::{Census, Keyspace};
 use shoal_formats::ReplicationPlace;
 use shoal_formats::rdb::{
     EntryNotes, RdbElement, RdbEvent, RdbReader, RdbString, RdbValue, RdbWriter, ValueLayout,
@@ -62,7 +61,7 @@ pub struct SnapshotOptions {
     /// The server has no append-only file, so that an old one in its directory lacks the latest data. The value identifies the
     /// old files.
     pub without_aof: Option<u64>,
-    /// The snapshot consists of commands (`aof-use-rdb-preamble no`). See [`Snapshot::write_commands`].
+    /// The snapshot consists of commands (`aof-use-rdb-preamble no`).
     pub as_commands: bool,
     /// The commands have timestamps (`aof-timestamp-enabled`).
     pub timestamps: bool,
@@ -112,51 +111,67 @@ pub struct Summary {
     pub bytes: u64,
 }
 
-/// The sink of a snapshot refused a chunk.
+/// The sink of a snapshot refused a chunk, or keys are missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
-/// Writes a keyspace to a file.
-#[derive(Clone, Copy, Debug)]
+/// The keys of a snapshot.
+enum Source<'a> {
+    Keyspace(&'a Keyspace),
+    Batches(&'a mut dyn Iterator<Item = Batch>),
+}
+
+/// A format into which keys are written.
+trait Encoder {
+    /// Begins the keys of a database, or continues with them.
+    fn select(&mut self, database: usize);
+
+    fn record(&mut self, record: Record<'_>);
+
+    /// Whether the sink has refused a chunk.
+    fn has_stopped(&self) -> bool;
+}
+
+/// Writes keys to a file.
 pub struct Snapshot<'a> {
-    keyspace: &'a Keyspace,
+    source: Source<'a>,
+    census: Census,
     options: &'a SnapshotOptions,
 }
 
 impl<'a> Snapshot<'a> {
+    /// A snapshot of keys that do not change meanwhile.
     pub fn new(keyspace: &'a Keyspace, options: &'a SnapshotOptions) -> Self {
-        Self { keyspace, options }
+        Self { source: Source::Keyspace(keyspace), census: keyspace.census(), options }
+    }
+
+    /// A snapshot of the batches of a walk. See [`Keyspace::begin_walk`].
+    pub fn of_walk(
+        census: Census,
+        batches: &'a mut dyn Iterator<Item = Batch>,
+        options: &'a SnapshotOptions,
+    ) -> Self {
+        Self { source: Source::Batches(batches), census, options }
     }
 
     /// Writes the snapshot in chunks. A chunk has about [`CHUNK_BYTES`] bytes, or more if it contains a longer string.
     ///
     /// # Errors
-    /// `sink` returned false. It is not called again.
-    pub fn write_to(&self, sink: &mut dyn FnMut(Chunk<'_>) -> bool) -> Result<Summary, Stopped> {
+    /// `sink` returned false, and is not called again. Or the batches do not have all keys; then the file gets no end.
+    pub fn write_to(self, sink: &mut dyn FnMut(Chunk<'_>) -> bool) -> Result<Summary, Stopped> {
         let options = self.options;
         if options.as_commands {
             return self.write_commands(sink);
         }
-        let mut writer = RdbWriter::new(self.version(), options.store.compress, options.checksum);
+        let version = version_to_write(options.store.rdb_version, self.census.has_timed_hashes);
+        let mut writer = RdbWriter::new(version, options.store.compress, options.checksum);
         self.write_aux(&mut writer);
         for code in &options.functions {
             writer.function(code);
         }
-        let mut out = EntrySink { writer, sink, keys: 0, stopped: false };
-        for (index, database) in
-            self.keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty())
-        {
-            out.writer.select_database(index as u64);
-            out.writer.resize(database.len() as u64, database.expiring_len() as u64);
-            database.for_each(|entry| {
-                if !out.stopped {
-                    out.entry(entry, self.notes_of(entry), options.store.rdb_version);
-                }
-            });
-            if out.stopped {
-                return Err(Stopped);
-            }
-        }
+        let sizes = self.census.databases.iter().copied().map(Some).collect();
+        let mut out = EntrySink { writer, sink, options, sizes, keys: 0, stopped: false };
+        self.write_keys(&mut out)?;
         out.writer.end();
         out.drain();
         if out.stopped {
@@ -166,12 +181,43 @@ impl<'a> Snapshot<'a> {
         }
     }
 
-    fn version(&self) -> u16 {
-        version_to_write(self.options.store.rdb_version, self.keyspace.has_timed_hashes())
+    fn write_keys(self, out: &mut impl Encoder) -> Result<(), Stopped> {
+        match (self.source, &self.options.only_slots) {
+            (Source::Keyspace(keyspace), Some(ranges)) => {
+                for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
+                    keyspace.database(0).slot_entries(slot, usize::MAX, |entry| out.record(entry.into()));
+                }
+            }
+            (Source::Keyspace(keyspace), None) => {
+                for (index, database) in keyspace.databases().enumerate().filter(|(_, keys)| !keys.is_empty())
+                {
+                    out.select(index);
+                    database.for_each(|entry| out.record(entry.into()));
+                }
+            }
+            (Source::Batches(batches), slots) => {
+                let (mut selected, mut keys) = (slots.as_ref().map(|_| 0), 0);
+                while !out.has_stopped()
+                    && let Some(batch) = batches.next()
+                {
+                    if selected.replace(batch.database()) != Some(batch.database()) {
+                        out.select(batch.database());
+                    }
+                    batch.for_each(|record| {
+                        keys += 1;
+                        out.record(record);
+                    });
+                }
+                if keys != self.census.keys() {
+                    return Err(Stopped);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Like [`Snapshot::write_to`], but into memory.
-    pub fn to_vec(&self) -> Vec<u8> {
+    pub fn to_vec(self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let written = self.write_to(&mut |chunk| {
             bytes.extend_from_slice(chunk.bytes);
@@ -201,17 +247,6 @@ impl<'a> Snapshot<'a> {
             writer.aux(IMPORT_AUX, RdbString::Bytes(text.as_bytes()));
         }
         writer.aux("aof-base", RdbString::Integer(i64::from(options.aof_base)));
-    }
-
-    fn notes_of(&self, entry: &Entry) -> EntryNotes {
-        let options = self.options;
-        let idle_s = || access::lru_idle_s(entry.access(), options.now);
-        let frequency = || access::lfu_counter(entry.access(), options.now, &options.store) as u8;
-        EntryNotes {
-            expiry_ms: entry.expiry_ms(),
-            idle_s: (options.access == AccessNotes::Idle).then(idle_s),
-            frequency: (options.access == AccessNotes::Frequency).then(frequency),
-        }
     }
 }
 
@@ -273,17 +308,44 @@ fn parse_import(text: &[u8]) -> Option<(String, Vec<(u16, u16)>)> {
 struct EntrySink<'a> {
     writer: RdbWriter,
     sink: &'a mut dyn FnMut(Chunk<'_>) -> bool,
+    options: &'a SnapshotOptions,
+    /// The sizes of the databases that the file has not stated yet.
+    sizes: Vec<Option<(usize, usize)>>,
     keys: u64,
     stopped: bool,
 }
 
-impl EntrySink<'_> {
-    fn entry(&mut self, entry: &Entry, notes: EntryNotes, rdb_version: u16) {
+impl Encoder for EntrySink<'_> {
+    fn select(&mut self, database: usize) {
+        self.writer.select_database(database as u64);
+        if let Some((keys, expiring)) = self.sizes.get_mut(database).and_then(Option::take) {
+            self.writer.resize(keys as u64, expiring as u64);
+        }
+    }
+
+    fn record(&mut self, Record { key, value, expiry_ms, access }: Record<'_>) {
+        if self.stopped {
+            return;
+        }
+        let options = self.options;
+        let idle_s = || access::lru_idle_s(access, options.now);
+        let frequency = || access::lfu_counter(access, options.now, &options.store) as u8;
+        let notes = EntryNotes {
+            expiry_ms,
+            idle_s: (options.access == AccessNotes::Idle).then(idle_s),
+            frequency: (options.access == AccessNotes::Frequency).then(frequency),
+        };
         self.keys += 1;
-        emit(entry.value(), rdb_version, &mut OneEntry { out: self, key: entry.key(), notes });
+        emit(value, options.store.rdb_version, &mut OneEntry { out: self, key, notes });
         self.drain_if_full();
     }
 
+    fn has_stopped(&self) -> bool {
+        self.stopped
+    }
+}
+
+impl EntrySink<'_> {
     fn drain_if_full(&mut self) {
         if self.writer.pending_bytes() >= CHUNK_BYTES {
             self.drain();
@@ -326,3 +388,5 @@ impl ValueSink for OneEntry<'_, '_> {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod walk_tests;

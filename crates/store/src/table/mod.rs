@@ -39,6 +39,7 @@ pub use segment::{prefetch, prefetch_item};
 pub use statistics::Statistics;
 
 use crate::hasher::{Hasher, spread};
+use bucket::SLOTS;
 use chunks::Chunks;
 use directory::Directory;
 use segment::{MAX_SLOTS, Segment, Shortcut};
@@ -409,6 +410,34 @@ impl<T: Item> Table<T> {
     /// Visits all items in any order, without reading them.
     pub fn for_each_unsorted<'a>(&'a self, mut visit: impl FnMut(ItemRef<'a, T>)) {
         self.segments.iter().for_each(|segment| segment.for_each(&mut visit));
+    }
+
+    /// Prefetches all items of the segment that owns `hash`.
+    pub fn prefetch_segment(&self, hash: u64) {
+        let Some(index) = self.directory.place(hash) else { return };
+        for bucket in self.segments[index as usize].buckets() {
+            let slots = (0..SLOTS as u8).filter(|&slot| bucket.is_occupied(slot));
+            slots.for_each(|slot| prefetch_item(bucket.address(slot)));
+        }
+    }
+
+    /// Visits the items of the segment that owns `hash`, to be changed. Returns false as soon as `visit` does.
+    pub fn visit_segment(&mut self, hash: u64, mut visit: impl FnMut(&mut T) -> bool) -> bool {
+        let Some(index) = self.directory.place(hash) else { return true };
+        let segment = &mut self.segments[index as usize];
+        for bucket in 0..segment.buckets().len() as u8 {
+            for slot in 0..SLOTS as u8 {
+                if segment.get(bucket, slot).is_some() && !visit(&mut segment.item_mut(bucket, slot)) {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    /// The first hash of the segment after the one that owns `hash`.
+    pub fn segment_end(&self, hash: u64) -> Option<u64> {
+        self.segments[self.directory.place(hash)? as usize].end_of(hash)
     }
 
     /// The place and shortcut of each segment.

@@ -312,7 +312,7 @@ impl Aof {
             }
             Err(reason) => {
                 below.warn(&reason);
-                below.host.aof_files().discard_base(rewrite.process_id);
+                below.host.aof_files().discard_base(rewrite.start.process_id);
                 if !rewrite.is_cancelled {
                     self.rewrites.record_failure(below.now);
                 }
@@ -517,7 +517,7 @@ impl Aof {
         let prefix = below.core.config.appendfilename.clone();
         let mut manifest = self.files.manifest().clone();
         let name = manifest.next_base_name(&prefix, rewrite.form);
-        let base_size = below.host.aof_files().adopt_base(rewrite.process_id, &name)?;
+        let base_size = below.host.aof_files().adopt_base(rewrite.start.process_id, &name)?;
         if self.state == AofState::Starting {
             let temporary = temporary_name(below);
             manifest.increments.iter().for_each(|file| manifest.history.push(file.clone()));

@@ -1,7 +1,7 @@
 //! The running rewrite of the append-only file, the results of earlier ones, and the time of the next one.
 
 use crate::base::Below;
-use crate::host::{SnapshotContext, SnapshotTarget};
+use crate::host::{SnapshotContext, SnapshotStart, SnapshotTarget};
 use crate::persistence::{seconds, status};
 use shoal_formats::aof::BaseForm;
 use shoal_server_core::info::Lines;
@@ -15,7 +15,7 @@ const DELAY_MAX_MINUTES: u64 = 60;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rewrite {
     pub since: Monotonic,
-    pub process_id: u32,
+    pub start: SnapshotStart,
     /// The format of the new base.
     pub form: BaseForm,
     /// The node has cancelled the rewrite. This does not count as a failure.
@@ -59,9 +59,9 @@ impl Rewrites {
         (context, form): (SnapshotContext, BaseForm),
     ) -> Result<(), String> {
         self.count += 1;
-        let process_id = below.begin_snapshot(SnapshotTarget::AofBase, &context)?.process_id;
-        self.running = Some(Rewrite { since: below.now.monotonic, process_id, form, is_cancelled: false });
-        below.notice(&format!("Background append only file rewriting started by pid {process_id}"));
+        let start = below.begin_snapshot(SnapshotTarget::AofBase, &context)?;
+        self.running = Some(Rewrite { since: below.now.monotonic, start, form, is_cancelled: false });
+        below.notice(&format!("Background append only file rewriting started {}", start.writer()));
         Ok(())
     }
 
@@ -69,8 +69,12 @@ impl Rewrites {
     pub fn cancel(&mut self, below: &mut Below<'_>) {
         if let Some(rewrite) = &mut self.running {
             rewrite.is_cancelled = true;
-            let text = format!("Killing running AOF rewrite child: {}", rewrite.process_id);
-            below.notice(&text);
+            below.notice(&match rewrite.start {
+                SnapshotStart { process_id, fork_us: Some(_) } => {
+                    format!("Killing running AOF rewrite child: {process_id}")
+                }
+                SnapshotStart { .. } => "Ending the running AOF rewrite".to_owned(),
+            });
             below.cancel_snapshot();
         }
     }

@@ -1,10 +1,16 @@
 //! The running background snapshot. It serves the snapshot file, the append-only file, replicas or a slot migration. Only one
 //! can run at a time.
 
+mod walk;
+
+pub(crate) use walk::Step;
+
 use crate::host::{Host, SnapshotContext, SnapshotStart, SnapshotTarget};
-use shoal_config::LogLevel;
+use shoal_config::{LogLevel, SnapshotMethod};
 use shoal_formats::rdb::version_to_write;
+use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
+use walk::{SLICE_BYTES, Walk};
 
 /// A snapshot that is being written.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +25,10 @@ pub(crate) struct RunningSnapshot {
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     running: Option<RunningSnapshot>,
+    /// The running snapshot has no child process.
+    walk: Option<Walk>,
+    /// The keys still have marks of a walk that has ended early.
+    has_marks: bool,
 }
 
 impl Snapshots {
@@ -40,6 +50,7 @@ impl Snapshots {
     /// A description of the failure, for the log.
     pub fn begin(
         &mut self,
+        now: Monotonic,
         host: &mut dyn Host,
         keys: &mut Keyspace,
         target: SnapshotTarget,
@@ -48,16 +59,61 @@ impl Snapshots {
         if self.running.is_some() {
             return Err("a snapshot is being written already".to_owned());
         }
-        let start = host.snapshots().begin(keys, target, context)?;
-        keys.frozen_pages = true;
+        let start = if context.method == SnapshotMethod::Fork {
+            host.snapshots().begin(keys, target, context).inspect(|_| keys.frozen_pages = true)?
+        } else {
+            let census = keys.begin_walk(context.options.only_slots.as_deref());
+            let start = host.snapshots().open(census, target, context).inspect_err(|_| self.abandon(keys))?;
+            self.has_marks = false;
+            self.walk.insert(Walk::new(now, target, context)).step(now, host, keys);
+            start
+        };
         let rdb_version = version_to_write(context.options.store.rdb_version, keys.has_timed_hashes());
         self.running =
             Some(RunningSnapshot { target, keys: keys.len() as u64, rdb_version, is_cancelled: false });
         Ok(start)
     }
 
+    /// Whether commands that change keys must ask [`Snapshots::must_wait`].
+    #[inline]
+    pub fn is_walking(&self) -> bool {
+        self.walk.is_some()
+    }
+
+    /// Whether a command must wait before it changes this key.
+    pub fn must_wait(&mut self, now: Monotonic, keys: &mut Keyspace, database: usize, key: &[u8]) -> bool {
+        self.walk.as_mut().is_some_and(|walk| walk.must_wait(now, keys, database, key))
+    }
+
+    pub fn has_waiting(&self) -> bool {
+        self.walk.as_ref().is_some_and(Walk::has_waiting)
+    }
+
+    #[inline]
+    pub fn has_work(&self) -> bool {
+        self.has_marks || self.walk.as_ref().is_some_and(Walk::has_work)
+    }
+
+    /// Continues the walk for a short time.
+    #[inline]
+    pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, keys: &mut Keyspace) -> Step {
+        self.has_marks = self.has_marks && !keys.continue_walk(SLICE_BYTES, &mut drop);
+        self.walk.as_mut().map_or(Step::Nothing, |walk| walk.step(now, host, keys))
+    }
+
+    /// The memory that only the snapshot needs.
+    pub fn own_bytes(&self, keys: &Keyspace) -> u64 {
+        self.walk.as_ref().map_or(0, |walk| walk.own_bytes(keys))
+    }
+
+    fn abandon(&mut self, keys: &mut Keyspace) {
+        keys.abandon_walk();
+        (self.walk, self.has_marks) = (None, true);
+    }
+
     /// Stops a snapshot that is no longer needed. The shell still reports its end.
-    pub fn cancel(&mut self, host: &mut dyn Host) {
+    pub fn cancel(&mut self, host: &mut dyn Host, keys: &mut Keyspace) {
+        self.abandon(keys);
         if let Some(snapshot) = &mut self.running {
             snapshot.is_cancelled = true;
         }
@@ -67,9 +123,9 @@ impl Snapshots {
     /// Records the end of the snapshot, successful or not.
     pub fn end(&mut self, host: &mut dyn Host, keys: &mut Keyspace) -> Option<RunningSnapshot> {
         let snapshot = self.running.take()?;
-        keys.frozen_pages = false;
+        self.abandon(keys);
         let progress = host.snapshots().progress();
-        if progress.peak_copied_bytes > 0 {
+        if std::mem::take(&mut keys.frozen_pages) && progress.peak_copied_bytes > 0 {
             let kind = match snapshot.target {
                 SnapshotTarget::AofBase => "AOF rewrite",
                 SnapshotTarget::Slots => "Slot migration",
@@ -87,22 +143,4 @@ impl Snapshots {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::Ground;
-
-    #[test]
-    fn one_snapshot_runs_and_freezes_the_pages_until_its_end() {
-        let mut ground = Ground::new("");
-        let below = &mut ground.below();
-        let context = below.snapshot_context();
-        let (host, keys, mut snapshots) =
-            (&mut *below.host, below.base.dataset.keys_mut(), Snapshots::default());
-        snapshots.begin(host, keys, SnapshotTarget::AofBase, &context).unwrap();
-        assert!(snapshots.begin(host, keys, SnapshotTarget::File, &context).is_err());
-        snapshots.cancel(host);
-        assert!(keys.frozen_pages && !snapshots.is_saving());
-        assert!(snapshots.end(host, keys).unwrap().is_cancelled);
-        assert!(!keys.frozen_pages && snapshots.end(host, keys).is_none());
-    }
-}
+mod tests;

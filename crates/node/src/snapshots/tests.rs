@@ -1,0 +1,81 @@
+//! Tests of both methods, and of writers that wait for a snapshot without fork.
+
+use crate::host::SnapshotTarget;
+use crate::testing::{Fixture, Ground};
+use shoal_store::batch::Weight;
+
+#[test]
+fn one_child_runs_and_freezes_the_pages_until_its_end() {
+    let mut ground = Ground::new("snapshot-method fork");
+    let below = &mut ground.below();
+    let context = below.snapshot_context();
+    below.begin_snapshot(SnapshotTarget::AofBase, &context).unwrap();
+    assert!(below.begin_snapshot(SnapshotTarget::File, &context).is_err());
+    below.cancel_snapshot();
+    assert!(below.dataset.keys().frozen_pages && !below.snapshots.is_saving());
+    assert!(below.end_snapshot().unwrap().is_cancelled);
+    assert!(!below.dataset.keys().frozen_pages && below.end_snapshot().is_none());
+}
+
+/// A node whose snapshot has begun, and whose thread writes nothing. It has 40 strings of 1 MB and a large list.
+fn stalled(target: SnapshotTarget) -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.run("DEBUG POPULATE 40 key 1000000");
+    fixture.run(&format!("RPUSH list {}", "v".repeat(300_000)));
+    fixture.host.is_disk_slow = true;
+    let below = &mut fixture.node.base.below(fixture.host.clock, &mut fixture.host);
+    let context = below.snapshot_context();
+    below.begin_snapshot(target, &context).unwrap();
+    fixture
+}
+
+fn write_backlog(fixture: &mut Fixture) {
+    fixture.host.walk.iter_mut().for_each(|(_, _, batches)| batches.clear());
+    fixture.host.backlog.weight = Weight::default();
+    fixture.host.backlog.batches += 1;
+    fixture.advance_ms(1);
+}
+
+#[test]
+fn only_the_writer_of_a_large_collection_waits() {
+    let mut fixture = stalled(SnapshotTarget::File);
+    let writer = fixture.connect();
+    fixture.check_as(writer, "RPUSH list w", "");
+    fixture.advance_ms(1000);
+    fixture.check_all(&[("LLEN list", ":1"), ("SET key:1 v", "+OK"), ("RPUSH other w", ":1")]);
+    write_backlog(&mut fixture);
+    assert_eq!(fixture.received(writer), [":2"]);
+}
+
+#[test]
+fn a_slow_disk_bounds_the_old_values() {
+    let mut fixture = stalled(SnapshotTarget::File);
+    let writer = fixture.connect();
+    let waits = |number| {
+        fixture.advance_ms(1);
+        fixture.run_as(writer, &format!("SET key:{number} v")).is_empty()
+    };
+    assert!((0..40).position(waits).is_some());
+    assert!((4_000_000..6_000_000).contains(&fixture.host.backlog.weight.changed));
+    assert!(fixture.node.base.unevictable_bytes() >= fixture.host.backlog.weight.changed);
+    fixture.check("SET new v", "+OK");
+    write_backlog(&mut fixture);
+    assert_eq!(fixture.received(writer), ["+OK"]);
+}
+
+#[test]
+fn a_stuck_receiver_stops_no_writer() {
+    let mut fixture = stalled(SnapshotTarget::Stream);
+    let writer = fixture.connect();
+    fixture.check_as(writer, "RPUSH list w", "");
+    fixture.advance_ms(250);
+    assert_eq!(fixture.received(writer), [":2"]);
+    for number in 0..40 {
+        fixture.advance_ms(1);
+        fixture.check(&format!("SET key:{number} v"), "+OK");
+    }
+    assert_eq!(fixture.host.cancelled_snapshots, 0);
+    fixture.host.backlog.weight.changed += 300_000_000;
+    fixture.advance_ms(1);
+    assert_eq!(fixture.host.cancelled_snapshots, 1);
+}

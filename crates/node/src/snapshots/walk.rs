@@ -1,0 +1,115 @@
+//! Paces a snapshot without fork. The walk stays a little ahead of the thread that writes, and writers wait if they would cost
+//! too much.
+//!
+//! | a command changes | it waits while |
+//! |---|---|
+//! | a large collection that is not written yet | the thread has not written it |
+//! | another key that is not saved yet | the old values of changed keys exceed their limit |
+//!
+//! No command waits for a replica or another node that takes no bytes. The snapshot ends if that needs too much memory.
+
+use crate::host::{Backlog, Host, SnapshotContext, SnapshotTarget};
+use shoal_state_machine::Monotonic;
+use shoal_store::{ChangeCost, Keyspace};
+
+/// The work of the walk in one turn.
+pub(super) const SLICE_BYTES: u64 = 128 * 1024;
+/// The walk stops while the thread has this much work.
+const AHEAD_BYTES: u64 = 4 * 1024 * 1024;
+/// The old values of changed keys can take this share of the used memory (1/20), and at least `CHANGED_MIN_BYTES`.
+const CHANGED_SHARE: u64 = 20;
+const CHANGED_MIN_BYTES: u64 = 4 * 1024 * 1024;
+/// A receiver that has taken no bytes for this time is stuck.
+const STUCK_AFTER_MS: u64 = 200;
+/// The additional memory for old values while the receiver is stuck. It equals the default limit of a replica's output.
+const STUCK_MAX_BYTES: u64 = 256 * 1024 * 1024;
+
+#[derive(Debug)]
+pub(super) struct Walk {
+    /// Keys are left to visit.
+    is_visiting: bool,
+    /// The bytes go to another server.
+    is_sent: bool,
+    changed_max_bytes: u64,
+    backlog: Backlog,
+    /// The last time at which the thread made progress, or had nothing to do.
+    moved_at: Monotonic,
+    has_waiting: bool,
+}
+
+/// What the node must do after a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Nothing,
+    /// Commands that have waited can try again.
+    Resume,
+    /// The receiver is stuck, and the memory for old values is used up.
+    GiveUp,
+}
+
+impl Walk {
+    pub fn new(now: Monotonic, target: SnapshotTarget, context: &SnapshotContext) -> Self {
+        Self {
+            is_visiting: true,
+            is_sent: matches!(target, SnapshotTarget::Stream | SnapshotTarget::Slots),
+            changed_max_bytes: CHANGED_MIN_BYTES.max(context.options.used_memory_bytes / CHANGED_SHARE),
+            backlog: Backlog::default(),
+            moved_at: now,
+            has_waiting: false,
+        }
+    }
+
+    pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, keys: &mut Keyspace) -> Step {
+        let (shell, before) = (host.snapshots(), self.backlog);
+        self.backlog = shell.backlog();
+        let has_moved = self.backlog.batches != before.batches;
+        if has_moved || self.backlog.bytes != before.bytes || self.backlog.weight.work == 0 {
+            self.moved_at = now;
+        }
+        // While the thread is behind, the values of many turns go into one batch.
+        if self.has_work() || self.is_visiting && keys.saved_weight().work >= SLICE_BYTES {
+            let budget_bytes = if self.has_work() { SLICE_BYTES } else { 0 };
+            self.is_visiting = !keys.continue_walk(budget_bytes, &mut |batch| shell.write(batch));
+            self.backlog.weight = shell.backlog().weight;
+            if !self.is_visiting {
+                shell.close();
+            }
+        }
+        let is_stuck = self.is_stuck(now);
+        if is_stuck && self.backlog.weight.changed > self.changed_max_bytes + STUCK_MAX_BYTES {
+            return Step::GiveUp;
+        }
+        let can_resume = self.has_waiting && (has_moved || is_stuck);
+        self.has_waiting &= !can_resume;
+        if can_resume { Step::Resume } else { Step::Nothing }
+    }
+
+    pub fn has_work(&self) -> bool {
+        self.is_visiting && self.backlog.weight.work < AHEAD_BYTES
+    }
+
+    fn is_stuck(&self, now: Monotonic) -> bool {
+        self.is_sent && now.ms_since(self.moved_at) >= STUCK_AFTER_MS
+    }
+
+    pub fn has_waiting(&self) -> bool {
+        self.has_waiting
+    }
+
+    /// Whether a command must wait before it changes this key. [`Step::Resume`] follows then.
+    pub fn must_wait(&mut self, now: Monotonic, keys: &mut Keyspace, database: usize, key: &[u8]) -> bool {
+        let must_wait = !self.is_stuck(now)
+            && match keys.database_mut(database).prepare_change(key) {
+                ChangeCost::Nothing => false,
+                ChangeCost::Memory => self.backlog.weight.changed > self.changed_max_bytes,
+                ChangeCost::Delay => true,
+            };
+        self.has_waiting |= must_wait;
+        must_wait
+    }
+
+    /// The memory that only the snapshot needs.
+    pub fn own_bytes(&self, keys: &Keyspace) -> u64 {
+        self.backlog.weight.own + keys.saved_weight().own
+    }
+}
