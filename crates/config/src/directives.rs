@@ -489,7 +489,7 @@ directives! {
     auto_aof_rewrite_min_size_bytes: u64 = 67108864, "auto-aof-rewrite-min-size", memory(0, LONG), [];
     /// The growth in percent that starts an automatic rewrite. 0 disables automatic rewrites.
     auto_aof_rewrite_percentage: u32 = 100, "auto-aof-rewrite-percentage", integer(0, INT), [];
-    /// Whether flushing pauses while a child process writes a file.
+    /// Whether flushing pauses while a background snapshot is written.
     no_appendfsync_on_rewrite: bool = false, "no-appendfsync-on-rewrite", Kind::Bool, [];
     // Scripts
     /// Milliseconds after which other clients get BUSY errors while a script runs. 0 disables this.

@@ -144,7 +144,7 @@ mod tests {
             ("BGSAVE what", "-ERR syntax error"),
         ]);
         assert_eq!(fixture.host.snapshots, [SnapshotTarget::File]);
-        assert!(fixture.host.has_logged("Background saving started by pid "));
+        assert!(fixture.host.has_logged("Background saving started without fork"));
         fixture.advance_ms(3000);
         let text = fixture.text("INFO persistence");
         assert!(text.contains("rdb_bgsave_in_progress:1\r\n"), "{text}");
@@ -182,6 +182,7 @@ mod tests {
             text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap().to_owned()
         };
         assert_eq!(line(&mut fixture, "current_save_keys_total"), "0");
+        fixture.configure(&["snapshot-method", "fork"]);
         fixture.run("BGSAVE");
         fixture.run("SET e 5");
         fixture.host.progress = SnapshotProgress {

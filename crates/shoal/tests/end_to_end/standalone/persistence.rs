@@ -29,7 +29,7 @@ fn a_snapshot_process_ends_with_its_server() {
 
 #[test]
 fn a_snapshot_process_keeps_no_socket_and_can_be_ended_while_stopped() {
-    let server = Server::shoal("rdb-key-save-delay 1000000000");
+    let server = Server::shoal("snapshot-method fork\nrdb-key-save-delay 1000000000");
     assert_eq!(server.call(&["SET", "k", "v"]), "OK");
     let _client = server.connect();
     assert_eq!(server.call(&["BGSAVE"]), "Background saving started");
@@ -267,7 +267,12 @@ fn a_file_of_an_old_server_is_loaded() {
 
 #[test]
 fn a_snapshot_in_the_background_shows_its_progress() {
-    let server = Setup::shoal().conf("rdb-key-save-delay 100\nrdbcompression no").start();
+    ["walk", "fork"].into_iter().for_each(shows_its_progress);
+}
+
+fn shows_its_progress(method: &str) {
+    let server =
+        Server::shoal(&format!("snapshot-method {method}\nrdb-key-save-delay 100\nrdbcompression no"));
     assert_eq!(server.call(&["DEBUG", "POPULATE", "20000", "key", "100"]), "OK");
     assert_eq!(server.call(&["BGSAVE"]), "Background saving started");
     let number =
@@ -280,7 +285,28 @@ fn a_snapshot_in_the_background_shows_its_progress() {
     wait_for("the snapshot is written", SOON, || number("rdb_bgsave_in_progress") == 0.0);
     assert!(number("rdb_last_cow_size") > 0.0);
     assert_eq!(number("current_save_keys_processed"), 0.0);
-    assert!(server.log().contains("Fork CoW for RDB: current "));
+    assert_eq!(server.log().contains("Fork CoW for RDB: current "), method == "fork");
+}
+
+#[test]
+fn a_snapshot_has_the_data_of_its_first_moment() {
+    let mut server = Server::shoal("save \"\"\nrdb-key-save-delay 100");
+    assert_eq!(server.call(&["DEBUG", "POPULATE", "10000", "key", "1000"]), "OK");
+    let fill = "for number = 1, 50000 do redis.call('ZADD', KEYS[1], number, number) end";
+    server.call(&["EVAL", fill, "1", "large"]);
+    let digest = server.call(&["DEBUG", "DIGEST"]);
+    assert_eq!(server.call(&["BGSAVE"]), "Background saving started");
+    let change = "for number = 0, 9999, 7 do redis.call('APPEND', 'key:' .. number, 'x') end";
+    server.call(&["EVAL", change, "0"]);
+    assert_eq!(server.info("persistence", "rdb_bgsave_in_progress").as_deref(), Some("1"));
+    assert_eq!(server.call(&["ZREM", "large", "1"]), "1");
+    for words in [&["RENAME", "key:1", "other"][..], &["SWAPDB", "0", "1"], &["SET", "key:2", "new"]] {
+        assert_eq!(server.call(words), "OK");
+    }
+    server.wait_for_info("persistence", "rdb_bgsave_in_progress", "0");
+    server.kill();
+    server.start();
+    assert_eq!(server.call(&["DEBUG", "DIGEST"]), digest);
 }
 
 /// A damaged file prevents the start. The log contains the offset and the reason, and the file is unchanged.
