@@ -38,6 +38,8 @@ pub struct ProcessStats {
     pub resident_bytes: u64,
     /// The memory of the machine, in bytes.
     pub system_memory_bytes: u64,
+    /// The memory limit of the control group, or 0 without a limit.
+    pub cgroup_limit_bytes: u64,
     /// The CPU time in kernel mode, in microseconds: of the process, its finished children, and the executor.
     pub system_cpu_us: [u64; 3],
     /// The CPU time in user mode, in microseconds: of the process, its finished children, and the executor.

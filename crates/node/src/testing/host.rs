@@ -99,6 +99,7 @@ impl Default for TestHost {
                 exchange_connections: 0,
                 resident_bytes: 6 << 20,
                 system_memory_bytes: 8 << 30,
+                cgroup_limit_bytes: 4 << 30,
                 system_cpu_us: [1_500_000, 0, 1_250_000],
                 user_cpu_us: [2_500_000, 0, 2_250_000],
             },
