@@ -3,6 +3,7 @@
 //! Each function that needs Linux has a fallback, which its comment names.
 
 mod calls;
+pub mod cgroup;
 pub mod disk;
 pub mod facts;
 #[cfg(target_os = "linux")]

@@ -1,7 +1,7 @@
 //! Statistics of the process, from the system and the allocator.
 
 use shoal_node::ProcessStats;
-use shoal_system::{cpu_times_us, facts};
+use shoal_system::{cgroup, cpu_times_us, facts};
 
 /// Reads all statistics. The allocator updates its values only when a new epoch begins, so this function begins one.
 pub fn read() -> ProcessStats {
@@ -18,6 +18,7 @@ pub fn read() -> ProcessStats {
         exchange_connections: 0,
         resident_bytes,
         system_memory_bytes: facts::total_bytes(),
+        cgroup_limit_bytes: cgroup::memory_limit_bytes().unwrap_or(0),
         system_cpu_us,
         user_cpu_us,
     }

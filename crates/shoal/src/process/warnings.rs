@@ -1,5 +1,6 @@
 //! Warnings about system settings at the start, and `--check-system`.
 
+use shoal_system::cgroup;
 use shoal_system::facts::{backlog_max, huge_pages_are_forced, overcommit_is_off};
 
 use crate::log_line;
@@ -49,6 +50,25 @@ pub fn warn_of_maxmemory(maxmemory_bytes: u64) {
     }
 }
 
+/// Logs a warning if `maxmemory` does not fit into the memory limit of the control group.
+pub fn warn_of_cgroup_limit(maxmemory_bytes: u64) {
+    if let Some(text) = cgroup::memory_limit_bytes().and_then(|limit| cgroup_warning(maxmemory_bytes, limit)) {
+        log_line!(Warning, "{text}");
+    }
+}
+
+/// A tenth of the limit must remain for fragmentation, clients and snapshots.
+fn cgroup_warning(maxmemory_bytes: u64, limit_bytes: u64) -> Option<String> {
+    let fitting_bytes = limit_bytes - limit_bytes / 10;
+    (maxmemory_bytes > fitting_bytes).then(|| {
+        format!(
+            "WARNING maxmemory ({maxmemory_bytes} bytes) does not fit into the memory limit of the cgroup ({limit_bytes} \
+             bytes). The kernel may kill the server before it reaches maxmemory. Set maxmemory to at most {fitting_bytes}, \
+             or raise the limit."
+        )
+    })
+}
+
 /// Runs `--check-system`. Returns the report, and whether all settings are good.
 pub fn check_system() -> (String, bool) {
     let checks =
@@ -62,4 +82,15 @@ pub fn check_system() -> (String, bool) {
         });
     }
     (report, checks.iter().all(|(_, is_bad, _)| !is_bad))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn maxmemory_must_leave_a_tenth_of_the_cgroup_limit() {
+        assert_eq!((cgroup_warning(0, 1000), cgroup_warning(900, 1000)), (None, None));
+        assert!(cgroup_warning(901, 1000).unwrap().contains("Set maxmemory to at most 900,"));
+    }
 }

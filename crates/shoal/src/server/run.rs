@@ -5,7 +5,7 @@ use crate::check;
 use crate::log_line;
 use crate::logging;
 use crate::metrics;
-use crate::process::title;
+use crate::process::{title, warnings};
 use crate::program::{ProcessLog, Seeds, identity, listen};
 use crate::server::data_lock::DataLocks;
 use crate::server::leftovers;
@@ -360,6 +360,11 @@ impl Reconfigure for Program {
         if config.set_proc_title {
             title::set(&title::expand(config, Mode::Server, &self.name));
         }
+        Ok(())
+    }
+
+    fn memory_limit(&mut self, config: &Config) -> Reconfigured {
+        warnings::warn_of_cgroup_limit(config.maxmemory_bytes);
         Ok(())
     }
 

@@ -133,6 +133,7 @@ impl Prepared {
         if self.mode == Mode::Server {
             log_line!(Notice, "Server initialized");
             warnings::warn_of_memory_settings(self.config.disable_thp);
+            warnings::warn_of_cgroup_limit(self.config.maxmemory_bytes);
         }
     }
 

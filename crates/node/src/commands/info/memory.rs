@@ -104,6 +104,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("allocator_active", process.allocator_active_bytes);
     lines.field("allocator_resident", process.allocator_resident_bytes);
     lines.bytes("total_system_memory", process.system_memory_bytes);
+    lines.bytes("cgroup_memory_limit", process.cgroup_limit_bytes);
     write_scripts(&node.base.dataset, lines);
     lines.bytes("maxmemory", node.base.core.config.maxmemory_bytes);
     let policy = node.base.core.config.value_of(b"maxmemory-policy").unwrap_or_default();

@@ -137,6 +137,9 @@ mod tests {
         let shown = names(&fixture.text("INFO everything"));
         let mut expected = reference();
         expected[0].1.insert(1, "shoal_version".to_owned());
+        let memory = &mut expected.iter_mut().find(|(title, _)| title == "Memory").unwrap().1;
+        let after = memory.iter().position(|name| name == "total_system_memory_human").unwrap() + 1;
+        memory.splice(after..after, ["cgroup_memory_limit", "cgroup_memory_limit_human"].map(String::from));
         // This field came with expiring hash fields in Redis 7.4.
         let stats = expected.iter_mut().find(|(title, _)| title == "Stats").unwrap();
         let expired = stats.1.iter().position(|name| name == "expired_keys").unwrap();
@@ -197,6 +200,7 @@ mod tests {
             "used_memory_human:2.00M",
             "used_memory_rss:6291456",
             "total_system_memory_human:8.00G",
+            "cgroup_memory_limit:4294967296",
             "mem_fragmentation_ratio:3.00",
             "total_connections_received:1",
             "keyspace_hits:1",
