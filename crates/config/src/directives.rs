@@ -452,8 +452,10 @@ directives! {
     dynamic_hz: bool = true, "dynamic-hz", Kind::Bool, [];
     /// How often per second periodic work runs. The value is limited to 1 to 500.
     hz: u32 = 10, "hz", integer(0, INT), [];
-    /// How many threads read and write sockets.
+    /// How many threads read and write sockets. The server uses at most as many as it has cores, by affinity and cgroup quota.
     io_threads: u32 = 1, "io-threads", integer(1, 128), [];
+    /// Whether `io-threads` can exceed the number of cores, for tests.
+    io_threads_beyond_cores: bool = false, "io-threads-beyond-cores", Kind::Bool, [IMMUTABLE HIDDEN];
     /// Whether these threads read too.
     io_threads_do_reads: bool = false, "io-threads-do-reads", Kind::Bool, [IMMUTABLE];
     /// How many commands of a client are read ahead (Redis 8).

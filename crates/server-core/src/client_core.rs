@@ -59,6 +59,8 @@ pub struct ClientCore {
     /// The clients whose output may exceed a limit.
     pub over_output_limit: Vec<Handle>,
     pub client_memory: ClientMemory,
+    /// I/O threads are running. The event loop sets this flag.
+    pub has_io_threads: bool,
 }
 
 impl ClientCore {
@@ -91,6 +93,7 @@ impl ClientCore {
             pushes_after_reply: OutputBuffer::new(),
             over_output_limit: Vec::new(),
             client_memory: ClientMemory::default(),
+            has_io_threads: false,
         })
     }
 

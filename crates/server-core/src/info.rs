@@ -95,7 +95,7 @@ impl ClientCore {
         lines.field("lru_clock", now.unix_s() & LRU_CLOCK_MASK);
         lines.field("executable", &identity.executable);
         lines.field("config_file", config.file.path.as_deref().unwrap_or_default());
-        lines.field("io_threads_active", u8::from(config.io_threads > 1));
+        lines.field("io_threads_active", u8::from(self.has_io_threads));
         if !config.availability_zone.is_empty() {
             lines.field("availability_zone", &config.availability_zone);
         }

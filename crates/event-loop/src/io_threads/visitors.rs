@@ -17,7 +17,8 @@ const TURNS_BEFORE_MOVE: u8 = 4;
 const GROUP_MAX: usize = 16;
 
 impl<L: Copy + Send + 'static> Sockets<L> {
-    /// Starts or ends I/O threads after a change of `io-threads`. This number includes the main thread.
+    /// Starts or ends I/O threads after a change of `io-threads`. This number includes the main thread. Threads that share a
+    /// core wait for each other, so the number of cores limits it.
     pub(crate) fn adjust_threads<S: ClientService<Link = L>>(&mut self, service: &mut S, host: &mut S::Host) {
         let wanted = service.core().config.io_threads;
         if wanted == self.io_threads {
@@ -33,14 +34,27 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             self.watch_connection(handle);
             self.queue(handle);
         }
-        while self.crew.len() + 1 < wanted as usize {
+        let mut usable = wanted as usize;
+        if !service.core().config.io_threads_beyond_cores
+            && let Ok(cores) = std::thread::available_parallelism()
+            && cores.get() < usable
+        {
+            usable = cores.get();
+            let text = format!(
+                "io-threads is {wanted}, but the server uses only {usable}, one for each core. The CPU affinity and the \
+                 cgroup quota of the process decide the number of cores."
+            );
+            host.log(LogLevel::Warning, &text);
+        }
+        while self.crew.len() + 1 < usable {
             if let Err(error) = self.crew.hire() {
                 let count = self.crew.len() + 1;
                 let text = format!("Cannot start all io-threads, {count} are running: {error}");
                 host.log(LogLevel::Warning, &text);
-                return;
+                break;
             }
         }
+        service.core_mut().has_io_threads = self.crew.len() > 0;
     }
 
     /// Serves the connections that the I/O threads have read.

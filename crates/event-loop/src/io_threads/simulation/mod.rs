@@ -78,7 +78,8 @@ impl Io<Node> for TestIo {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let Fixture { node, host, .. } = Fixture::with_configuration(&[("io-threads", "3")]);
+        let Fixture { node, host, .. } =
+            Fixture::with_configuration(&[("io-threads", "3"), ("io-threads-beyond-cores", "yes")]);
         let mut sockets = Sockets::new(Clock::new(), Listeners::default(), String::new()).unwrap();
         let workers = Workers::default();
         let hired = Rc::clone(&workers);
