@@ -136,7 +136,7 @@ impl Suite {
             let path = tree.path().join("tests/assets/default.conf");
             let own = std::fs::read_to_string(&path).map_err(|error| error.to_string())?;
             let ours = workspace::text(DIRECTIVES)?.unwrap_or_default();
-            std::fs::write(path, format!("{own}\n{ours}\nio-threads {io_threads}\n"))
+            std::fs::write(path, format!("{own}\n{ours}\nio-threads {io_threads}\nio-threads-beyond-cores yes\n"))
                 .map_err(|error| error.to_string())?;
         }
         Ok(tree)
@@ -217,6 +217,7 @@ fn run_with_instances(
     }
     if let Server::Ours { io_threads, .. } = server {
         command.args(["--config", "io-threads", &io_threads.to_string()]);
+        command.args(["--config", "io-threads-beyond-cores", "yes"]);
     }
     if matches!(server, Server::Ours { .. }) && part == "cluster" {
         // By default, a node hands over to its replica when it is stopped. The suite expects that nodes keep their roles.

@@ -83,6 +83,7 @@ impl Plan {
             ("--save", ""),
             ("--enable-debug-command", "yes"),
             ("--io-threads", if yes_or_no() == "yes" { "3" } else { "1" }),
+            ("--io-threads-beyond-cores", "yes"),
         ];
         let words =
             pairs.iter().flat_map(|(name, value)| [(*name).to_owned(), (*value).to_owned()]).collect();

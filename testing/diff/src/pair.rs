@@ -82,7 +82,8 @@ impl Pair {
         // Shoal must write payloads in the format of the other server, and keep small sets in the encodings of 7.0.
         let ours = [binary, "server", "--rdb-version-compat", "10", "--set-max-listpack-entries", "0"];
         let io_threads = choice.io_threads.unwrap_or(1).to_string();
-        let ours = Peer::start("shoal", &[&ours[..], &["--io-threads", &io_threads], cluster].concat())?;
+        let threads = ["--io-threads", &io_threads, "--io-threads-beyond-cores", "yes"];
+        let ours = Peer::start("shoal", &[&ours[..], &threads, cluster].concat())?;
         let theirs = Peer::start("redis", &[&["redis-server"][..], cluster].concat())?;
         let mut pair = Self {
             peers: [ours, theirs],

@@ -5,6 +5,8 @@ use crate::support::{Certificates, Kind, LATER, SHOAL, Setup, cutter, driver, se
 use shoal_state_machine::Rng;
 use std::io::{BufRead, BufReader, Write};
 
+const THREE_THREADS: &str = "io-threads 3\nio-threads-beyond-cores yes";
+
 fn ping(value: &str) -> (String, String) {
     (format!("*2\r\n$4\r\nPING\r\n{value}"), value.to_owned())
 }
@@ -17,7 +19,7 @@ fn values() -> impl Iterator<Item = String> {
 #[test]
 fn clients_get_all_replies() {
     let own = Certificates::new("test");
-    for lines in ["io-threads 1", "io-threads 3", "tls-protocols TLSv1.2"] {
+    for lines in ["io-threads 1", THREE_THREADS, "tls-protocols TLSv1.2"] {
         let server = Setup::shoal().tls(&own).conf(lines).start();
         cutter::check_pipelines(&own, server.tls_port(), ping);
     }
@@ -26,7 +28,7 @@ fn clients_get_all_replies() {
 #[test]
 fn a_subscriber_takes_its_input_from_the_io_thread() {
     let own = Certificates::new("test");
-    let server = Setup::shoal().tls(&own).conf("io-threads 3").start();
+    let server = Setup::shoal().tls(&own).conf(THREE_THREADS).start();
     let mut stream = own.connect(server.tls_port());
     for _ in 0..10 {
         assert_eq!(ask(&mut stream, "PING"), "+PONG\r\n");
