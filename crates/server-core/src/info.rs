@@ -33,13 +33,17 @@ impl Lines {
     }
 
     pub fn field(&mut self, name: &str, value: impl Display) {
-        let _ = write!(self.0, "{name}:{value}\r\n");
+        self.0.push_str(name);
+        self.0.push(':');
+        let _ = write!(self.0, "{value}");
+        self.0.push_str("\r\n");
     }
 
     /// Writes a number of bytes, and the same number in a readable form.
     pub fn bytes(&mut self, name: &str, bytes: u64) {
         self.field(name, bytes);
-        self.field(&format!("{name}_human"), human(bytes));
+        self.0.push_str(name);
+        self.field("_human", human(bytes));
     }
 }
 
@@ -214,8 +218,8 @@ pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
     for (index, name) in names.iter().enumerate() {
         for (mode, times) in [("sys", system_us), ("user", user_us)] {
             let time_us = times[index];
-            let value = format!("{}.{:06}", time_us / 1_000_000, time_us % 1_000_000);
-            lines.field(&format!("used_cpu_{mode}{name}"), value);
+            let (seconds, rest_us) = (time_us / 1_000_000, time_us % 1_000_000);
+            let _ = write!(lines.0, "used_cpu_{mode}{name}:{seconds}.{rest_us:06}\r\n");
         }
     }
 }

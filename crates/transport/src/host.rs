@@ -39,6 +39,7 @@ pub struct ShellHost {
     pub log: Arc<dyn Log>,
     pub disk: SharedDisk,
     pub used_memory: fn() -> u64,
+    pub recent_stats: process_stats::RecentStats,
     pub freeing: BackgroundFree,
     pub snapshots: SnapshotWriter,
     pub received_snapshot: ReceivedSnapshot,
@@ -296,12 +297,10 @@ impl Process for ShellHost {
 
     fn stats(&mut self) -> ProcessStats {
         let cluster_link_bytes = self.bus.as_ref().map_or(0, BusHandle::link_bytes);
-        let facts = process_stats::read();
-        let counted_bytes = (self.used_memory)();
-        let used_memory_bytes = if counted_bytes > 0 { counted_bytes } else { facts.used_memory_bytes };
+        let facts = self.recent_stats.read(self.clock.monotonic(), (self.used_memory)());
         let pending_objects = self.freeing.pending() as u64;
         let exchange_connections = self.exchanges.count();
-        ProcessStats { used_memory_bytes, cluster_link_bytes, pending_objects, exchange_connections, ..facts }
+        ProcessStats { cluster_link_bytes, pending_objects, exchange_connections, ..facts }
     }
 
     fn certificates(&mut self) -> Vec<CertificateInfo> {
@@ -348,6 +347,7 @@ impl Process for ShellHost {
 
     fn purge_memory(&mut self) {
         process_stats::purge();
+        self.recent_stats.forget();
     }
 
     fn free(&mut self, garbage: Vec<Garbage>) {

@@ -1,26 +1,55 @@
 //! Statistics of the process, from the system and the allocator.
 
 use shoal_node::ProcessStats;
+use shoal_state_machine::Monotonic;
 use shoal_system::{cgroup, cpu_times_us, facts};
 
-/// Reads all statistics. The allocator updates its values only when a new epoch begins, so this function begins one.
+/// The time for which a reading of the memory is used. Redis reads the same figures ten times per second.
+const READING_MS: u64 = 100;
+/// A reading is outdated when the used memory has changed by more than one part in this many.
+const CHANGE_SHARE: u64 = 64;
+
+/// The last reading of the memory. A new one takes several times as long as the rest of INFO.
+#[derive(Debug, Default)]
+pub struct RecentStats(Option<(Monotonic, ProcessStats)>);
+
+impl RecentStats {
+    /// Returns the current CPU times and recent figures of the memory. `counted_bytes` is the used memory, or 0 if the
+    /// program does not count it.
+    pub fn read(&mut self, now: Monotonic, counted_bytes: u64) -> ProcessStats {
+        self.0.take_if(|(at, stats)| {
+            now.ms_since(*at) >= READING_MS
+                || stats.used_memory_bytes.abs_diff(counted_bytes) > counted_bytes / CHANGE_SHARE
+        });
+        let (_, recent) = self.0.get_or_insert_with(|| {
+            let stats = read();
+            let used_memory_bytes = if counted_bytes > 0 { counted_bytes } else { stats.used_memory_bytes };
+            (now, ProcessStats { used_memory_bytes, ..stats })
+        });
+        let used_memory_bytes = if counted_bytes > 0 { counted_bytes } else { recent.used_memory_bytes };
+        let [system_cpu_us, user_cpu_us] = cpu_times_us();
+        ProcessStats { used_memory_bytes, system_cpu_us, user_cpu_us, ..recent.clone() }
+    }
+
+    /// Discards the last reading. Call it after pages have returned to the system.
+    pub fn forget(&mut self) {
+        self.0 = None;
+    }
+}
+
+/// Reads the figures of the memory. The allocator updates its values only when a new epoch begins, so this function begins one.
 pub fn read() -> ProcessStats {
     let (allocated, active, resident) = allocator();
-    let [system_cpu_us, user_cpu_us] = cpu_times_us();
     let resident_bytes = facts::resident_bytes();
     ProcessStats {
         used_memory_bytes: if allocated > 0 { allocated } else { resident_bytes },
-        cluster_link_bytes: 0,
-        pending_objects: 0,
         allocator_active_bytes: active,
         allocator_resident_bytes: resident,
         allocator: allocator_name(),
-        exchange_connections: 0,
         resident_bytes,
         system_memory_bytes: facts::total_bytes(),
         cgroup_limit_bytes: cgroup::memory_limit_bytes().unwrap_or(0),
-        system_cpu_us,
-        user_cpu_us,
+        ..ProcessStats::default()
     }
 }
 
@@ -58,4 +87,19 @@ fn control(name: &std::ffi::CStr) {
 pub fn allocator_name() -> String {
     let version = tikv_jemalloc_ctl::version::read().unwrap_or_default();
     format!("jemalloc-{}", version.split('-').next().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reading_ends_with_time_or_with_a_change_of_the_used_memory() {
+        let old = ProcessStats { used_memory_bytes: 6400, resident_bytes: 1, ..ProcessStats::default() };
+        for (now_ms, used_bytes, is_reused) in [(99, 6450, true), (100, 6400, false), (1, 6600, false)] {
+            let mut recent = RecentStats(Some((Monotonic(0), old.clone())));
+            let stats = recent.read(Monotonic::from_ms(now_ms), used_bytes);
+            assert_eq!((stats.used_memory_bytes, stats.resident_bytes == 1), (used_bytes, is_reused));
+        }
+    }
 }

@@ -107,6 +107,7 @@ impl Server {
             log,
             disk: Arc::clone(&disk),
             used_memory: settings.used_memory,
+            recent_stats: Default::default(),
             freeing: BackgroundFree::start(),
             received_snapshot: ReceivedSnapshot::new(Arc::clone(&disk), file_name.clone()),
             snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone(), waker),

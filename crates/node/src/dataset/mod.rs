@@ -15,7 +15,7 @@ use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4, modu
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, CommandId, Request};
-use shoal_state_machine::Now;
+use shoal_state_machine::{Monotonic, Now};
 use shoal_store::snapshot::Loaded;
 use shoal_store::snapshot::{BuildOptions, LoadOptions};
 use shoal_store::{EncodingLimits, Hasher, Keyspace, Layout, StoreOptions};
@@ -41,6 +41,8 @@ pub(crate) struct Dataset {
     imports: Vec<ImportMark>,
     /// The imports of a snapshot that was just loaded, and whether they join the earlier ones.
     loaded_imports: Option<(Vec<ImportMark>, bool)>,
+    /// The time of the last measurement of the tables, the number of keys then, and the result.
+    measured_tables: Option<(Monotonic, usize, u64)>,
 }
 
 impl Dataset {
@@ -61,6 +63,7 @@ impl Dataset {
             is_from_redis: false,
             imports: Vec::new(),
             loaded_imports: None,
+            measured_tables: None,
         }
     }
 
@@ -87,6 +90,20 @@ impl Dataset {
     /// The options, for DEBUG. [`Dataset::configure`] overwrites those that have a directive.
     pub fn options_mut(&mut self) -> &mut StoreOptions {
         &mut self.options
+    }
+
+    /// The bytes of all tables, without the entries. The time for this grows with the number of keys.
+    pub fn table_bytes(&self) -> u64 {
+        self.keyspace.databases().map(|database| database.table_bytes() as u64).sum()
+    }
+
+    /// Like [`Dataset::table_bytes`], but reuses a result for a second, while the number of keys hardly changes.
+    pub fn recent_table_bytes(&mut self, now: Monotonic) -> u64 {
+        let keys = self.keyspace.len();
+        let recent =
+            self.measured_tables.filter(|&(at, then, _)| now.ms_since(at) < 1000 && then.abs_diff(keys) <= keys / 256);
+        let measured = recent.unwrap_or_else(|| (now, keys, self.table_bytes()));
+        self.measured_tables.insert(measured).2
     }
 
     /// The expiry of a key. `None` if the key does not exist, or does not expire.

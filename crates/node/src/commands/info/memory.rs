@@ -6,6 +6,7 @@ use crate::host::{Host, ProcessStats};
 use crate::node::Node;
 use shoal_server_core::info::{Lines, human, percent};
 use shoal_server_core::{ClientType, Session, held_bytes};
+use std::fmt::Write as _;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryUse {
@@ -43,7 +44,11 @@ impl MemoryUse {
 
 /// Measures the memory in use. `own` is the client whose command is running.
 pub(crate) fn memory_use(node: &mut Node, host: &mut dyn Host, own: &Session) -> MemoryUse {
-    let process = host.process().stats();
+    let table_bytes = node.base.dataset.table_bytes();
+    divide_memory(node, host.process().stats(), table_bytes, own)
+}
+
+fn divide_memory(node: &mut Node, process: ProcessStats, table_bytes: u64, own: &Session) -> MemoryUse {
     let ((startup_bytes, peak_bytes), base) =
         (node.cron.record_memory(process.used_memory_bytes), &node.base);
     // Without replicas, the memory beyond the backlog is freed soon, so it does not count.
@@ -52,7 +57,7 @@ pub(crate) fn memory_use(node: &mut Node, host: &mut dyn Host, own: &Session) ->
     let mut found = MemoryUse {
         peak_bytes,
         startup_bytes,
-        table_bytes: base.dataset.keys().databases().map(|database| database.table_bytes() as u64).sum(),
+        table_bytes,
         backlog_bytes: base.changes.stream.bytes().size_bytes() as u64 - replica_output_bytes,
         replica_client_bytes: replica_output_bytes,
         uncounted_bytes: base.unevictable_bytes(),
@@ -83,13 +88,15 @@ pub(crate) fn memory_use(node: &mut Node, host: &mut dyn Host, own: &Session) ->
 /// `part / whole` with two decimals, and the difference.
 fn ratio(lines: &mut Lines, name: &str, part: u64, whole: u64) {
     let value = if whole == 0 { 0.0 } else { part as f64 / whole as f64 };
-    lines.field(&format!("{name}_ratio"), format!("{value:.2}"));
-    lines.field(&format!("{name}_bytes"), i128::from(part) - i128::from(whole));
+    let difference = part.wrapping_sub(whole).cast_signed();
+    let _ = write!(lines.0, "{name}_ratio:{value:.2}\r\n{name}_bytes:{difference}\r\n");
 }
 
 pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
-    let Facts { node, host, session, .. } = facts;
-    let found = memory_use(node, &mut **host, session);
+    let process = facts.process().clone();
+    let Facts { node, session, now, .. } = facts;
+    let table_bytes = node.base.dataset.recent_table_bytes(now.monotonic);
+    let found = divide_memory(node, process, table_bytes, session);
     let process = &found.process;
     let used = process.used_memory_bytes;
     lines.bytes("used_memory", used);
@@ -107,8 +114,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.bytes("cgroup_memory_limit", process.cgroup_limit_bytes);
     write_scripts(&node.base.dataset, lines);
     lines.bytes("maxmemory", node.base.core.config.maxmemory_bytes);
-    let policy = node.base.core.config.value_of(b"maxmemory-policy").unwrap_or_default();
-    lines.field("maxmemory_policy", String::from_utf8_lossy(&policy));
+    lines.field("maxmemory_policy", node.base.core.config.maxmemory_policy.name());
     ratio(lines, "allocator_frag", process.allocator_active_bytes, used);
     ratio(lines, "allocator_rss", process.allocator_resident_bytes, process.allocator_active_bytes);
     ratio(lines, "rss_overhead", process.resident_bytes, process.allocator_resident_bytes);

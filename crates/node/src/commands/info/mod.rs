@@ -7,7 +7,7 @@ mod statistics;
 pub(super) use memory::{MemoryUse, memory_use};
 
 use crate::context::NodeContext;
-use crate::host::Host;
+use crate::host::{Host, ProcessStats};
 use crate::node::Node;
 use shoal_protocol::{Arguments, Outcome};
 use shoal_server_core::Session;
@@ -60,6 +60,14 @@ struct Facts<'a> {
     /// The client that sent the command. This client is not in the table of clients.
     session: &'a Session,
     now: Now,
+    process: Option<ProcessStats>,
+}
+
+impl Facts<'_> {
+    /// Asks the shell only once for all sections.
+    fn process(&mut self) -> &ProcessStats {
+        self.process.get_or_insert_with(|| self.host.process().stats())
+    }
 }
 
 pub(super) fn command(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
@@ -77,7 +85,7 @@ pub(crate) fn info(
     session: &Session,
     wanted: &[&[u8]],
 ) -> String {
-    let mut facts = Facts { node, host, session, now };
+    let mut facts = Facts { node, host, session, now, process: None };
     let mut lines = Lines::default();
     for section in SECTIONS {
         // Without TLS, its section is missing, as in Redis 7.2.

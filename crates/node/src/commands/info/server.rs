@@ -32,7 +32,7 @@ pub(super) fn clients(facts: &mut Facts<'_>, lines: &mut Lines) {
 }
 
 pub(super) fn cpu(facts: &mut Facts<'_>, lines: &mut Lines) {
-    let process = facts.host.process().stats();
+    let process = facts.process();
     cpu_info(process.system_cpu_us, process.user_cpu_us, lines);
 }
 

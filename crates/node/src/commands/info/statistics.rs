@@ -24,6 +24,7 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
 }
 
 pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let exchange_connections = facts.process().exchange_connections;
     let own_keys = facts.node.base.dataset.own_keys().len();
     let (exceeded_us, now_exceeded_us) =
         facts.node.eviction.exceeded_us(&facts.node.base.below(facts.now, facts.host));
@@ -57,7 +58,7 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("pubsubshard_channels", node.base.core.subscribers.name_count(Channel::Shard));
     lines.field("latest_fork_usec", stats.last_fork_us);
     lines.field("total_forks", stats.forks);
-    lines.field("migrate_cached_sockets", facts.host.process().stats().exchange_connections);
+    lines.field("migrate_cached_sockets", exchange_connections);
     lines.field("slave_expires_tracked_keys", own_keys);
     for name in [
         "active_defrag_hits",
