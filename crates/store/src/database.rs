@@ -4,6 +4,8 @@ mod sample;
 mod visit;
 mod walk;
 
+pub(crate) use sample::{Sample, Sweep};
+
 use crate::batch::{Batch, SAMPLES, Weight};
 use crate::entry::{Entry, Value};
 use crate::field_expiry::FieldExpiry;

@@ -35,6 +35,7 @@ mod segment;
 mod statistics;
 
 pub use bucket::{Item, ItemMut, ItemRef};
+pub use sample::{Hand, Spot};
 pub use segment::{prefetch, prefetch_item};
 pub use statistics::Statistics;
 
