@@ -1,20 +1,29 @@
 //! Selects the keys to evict when the memory limit is reached.
 //!
-//! A complete order of all keys by last use would cost memory for each key. Instead, each eviction samples a few keys. A
-//! pool keeps the best candidates of all samples so far, and the best candidate is evicted. With the pool, a few samples
-//! come close to the true order. Redis uses the same method (`maxmemory-samples`).
+//! A complete order of all keys by last use would cost memory for each key. Instead, a sweep moves through the tables and
+//! samples `maxmemory-samples` keys for each eviction. It samples for many evictions at once, so that the processor loads the
+//! entries together. The best samples are the candidates. A candidate is evicted unless a command has used it in the meantime.
+//!
+//! Redis samples at random. A sweep reaches every key in each round, so it comes closer to the true order.
 
 use crate::access;
 use crate::context::StoreOptions;
+use crate::database::{Sample, Sweep};
 use crate::entry::Entry;
 use crate::keyspace::Keyspace;
-use crate::table::Item;
+use crate::table::{Item, Spot};
 use shoal_state_machine::{Now, Rng};
 
-/// The maximum number of candidates in the pool.
-const POOL_SIZE: usize = 16;
-/// The maximum number of attempts to find a candidate that still exists. Each attempt samples several random keys.
-const ATTEMPTS: usize = 64;
+/// The maximum number of candidates.
+const CANDIDATES_MAX: usize = 32;
+/// The bounds of the samples for one eviction. With one sample, a sweep would empty each segment that it passes.
+const SAMPLES_MIN: usize = 2;
+const SAMPLES_MAX: usize = 64;
+/// The number of random bits that decide between equal scores.
+const TIE_BITS: u32 = 16;
+const SCORE_MAX: u64 = u64::MAX >> TIE_BITS;
+/// The number of elements that are measured to estimate the size of a collection.
+const MEASURED_ELEMENTS: usize = 5;
 
 /// The criterion for the choice of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,30 +46,33 @@ pub struct EvictionPolicy {
     pub volatile_only: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 struct Candidate {
-    /// The score of the key. Keys with a higher score are evicted first.
-    score: u64,
-    database: usize,
-    key: Vec<u8>,
+    /// The score and some random bits. The candidate with the highest number is evicted first.
+    order: u64,
+    /// See [`stamp`].
+    stamp: u32,
+    database: u32,
+    slot: u16,
+    spot: Spot,
 }
 
-/// Good candidates from earlier samples.
+/// The candidates for the next evictions.
 #[derive(Debug, Default)]
 pub struct EvictionPool {
-    /// The candidates in ascending order of their scores.
+    /// The candidates in ascending order.
     candidates: Vec<Candidate>,
-    /// The policy that the scores belong to.
+    /// The policy that has chosen the candidates.
     policy: Option<EvictionPolicy>,
-    /// The database of the last randomly chosen key.
-    last_database: usize,
+    /// The sweep of each database.
+    sweeps: Vec<Sweep>,
 }
 
 /// The inputs of a choice besides the data.
 #[derive(Debug)]
 pub struct EvictionContext<'a> {
     pub policy: EvictionPolicy,
-    /// The number of keys to sample from each database.
+    /// The number of keys to sample from each database for one eviction.
     pub samples: usize,
     pub now: Now,
     /// The settings for reading access clocks.
@@ -68,98 +80,93 @@ pub struct EvictionContext<'a> {
     pub rng: &'a mut Rng,
 }
 
+/// The key to evict.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Victim {
+    pub database: usize,
+    pub key: Vec<u8>,
+    /// An estimate of the memory that its deletion frees.
+    pub size_bytes: usize,
+}
+
 impl EvictionPool {
-    /// Chooses a key. Returns its database and name, or `None` if the policy allows no key.
-    pub fn choose(
-        &mut self,
-        keyspace: &Keyspace,
-        context: &mut EvictionContext<'_>,
-    ) -> Option<(usize, Vec<u8>)> {
-        if context.policy.ranking == Ranking::Random {
-            return self.choose_at_random(keyspace, context);
-        }
+    /// Chooses a key. Returns `None` if the policy allows no key.
+    pub fn choose(&mut self, keyspace: &Keyspace, context: &mut EvictionContext<'_>) -> Option<Victim> {
         if self.policy != Some(context.policy) {
             self.policy = Some(context.policy);
             self.candidates.clear();
         }
-        for _ in 0..ATTEMPTS {
-            if !self.populate(keyspace, context) {
-                return None;
-            }
-            while let Some(candidate) = self.candidates.pop() {
-                let database = keyspace.database(candidate.database);
-                let found = database.find(&candidate.key);
-                let is_there = found.is_some_and(|found| {
-                    !context.policy.volatile_only || database.entry(found).expiry_ms().is_some()
-                });
-                if is_there {
-                    return Some((candidate.database, candidate.key));
-                }
-            }
-        }
-        self.choose_at_random(keyspace, context)
+        self.take_candidate(keyspace, context.policy).or_else(|| {
+            self.find_candidates(keyspace, context);
+            self.take_candidate(keyspace, context.policy)
+        })
     }
 
-    /// Chooses a random key. The databases take turns.
-    fn choose_at_random(
-        &mut self,
-        keyspace: &Keyspace,
-        context: &mut EvictionContext<'_>,
-    ) -> Option<(usize, Vec<u8>)> {
-        let count = keyspace.database_count();
-        for _ in 0..count {
-            self.last_database = (self.last_database + 1) % count;
-            let database = keyspace.database(self.last_database);
-            if let Some(entry) = database.random(context.rng, context.policy.volatile_only) {
-                return Some((self.last_database, entry.key().to_vec()));
+    /// Returns the best candidate that has not changed since it was sampled.
+    fn take_candidate(&mut self, keyspace: &Keyspace, policy: EvictionPolicy) -> Option<Victim> {
+        loop {
+            let candidate = self.candidates.pop()?;
+            let database = candidate.database as usize;
+            let is_unchanged = |entry: &Entry| {
+                stamp(entry, policy) == candidate.stamp && (!policy.volatile_only || entry.expiry_ms().is_some())
+            };
+            if let Some(entry) = keyspace.database(database).sampled(candidate.slot, candidate.spot, is_unchanged) {
+                let size_bytes = entry.size_bytes(MEASURED_ELEMENTS);
+                return Some(Victim { database, key: entry.key().to_vec(), size_bytes });
             }
         }
-        None
     }
 
-    /// Samples some keys of every database. Returns false if the policy allows no key.
-    fn populate(&mut self, keyspace: &Keyspace, context: &mut EvictionContext<'_>) -> bool {
-        let mut has_keys = false;
-        for (index, database) in keyspace.databases().enumerate() {
-            let count = if context.policy.volatile_only { database.expiring_len() } else { database.len() };
-            for _ in 0..context.samples.min(count) {
-                let Some(entry) = database.random(context.rng, context.policy.volatile_only) else { break };
-                has_keys = true;
-                let score = score(&entry, context);
-                self.offer(score, index, entry.key());
+    /// Samples every database, and keeps the best keys.
+    #[inline(never)]
+    fn find_candidates(&mut self, keyspace: &Keyspace, context: &mut EvictionContext<'_>) {
+        let policy = context.policy;
+        let per_eviction = context.samples.clamp(SAMPLES_MIN, SAMPLES_MAX);
+        let count = per_eviction * CANDIDATES_MAX;
+        let (mut samples, mut best, mut most_samples) = (Vec::new(), Vec::new(), 0);
+        for (index, database) in keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty()) {
+            self.sweeps.resize_with(self.sweeps.len().max(index + 1), Sweep::default);
+            samples.clear();
+            samples.reserve(count + count / 8);
+            database.sample(&mut self.sweeps[index], count, policy.volatile_only, &mut samples);
+            most_samples = most_samples.max(samples.len());
+            best.extend(samples.iter().map(|&Sample { slot, spot, ref entry }| Candidate {
+                order: score(entry, context) << TIE_BITS | context.rng.next_u64() >> (64 - TIE_BITS),
+                stamp: stamp(entry, policy),
+                database: index as u32,
+                slot,
+                spot,
+            }));
+            if let Some(worse) = best.len().checked_sub(CANDIDATES_MAX) {
+                best.select_nth_unstable_by_key(worse, |candidate| candidate.order);
+                best.drain(..worse);
             }
         }
-        has_keys
-    }
-
-    /// Adds a key to the pool if the pool has space, or if the key is better than the worst candidate.
-    fn offer(&mut self, score: u64, database: usize, key: &[u8]) {
-        let place = self.candidates.partition_point(|candidate| candidate.score < score);
-        let is_known = self.candidates[place..]
-            .iter()
-            .take_while(|candidate| candidate.score == score)
-            .any(|candidate| candidate.database == database && candidate.key == key);
-        if is_known {
-            return;
-        }
-        let candidate = Candidate { score, database, key: key.to_vec() };
-        if self.candidates.len() < POOL_SIZE {
-            self.candidates.insert(place, candidate);
-        } else if place > 0 {
-            // Remove the worst candidate and move down all candidates that are worse than the new one.
-            self.candidates[..place].rotate_left(1);
-            self.candidates[place - 1] = candidate;
-        }
+        best.sort_unstable_by_key(|candidate| candidate.order);
+        let wanted = most_samples.div_ceil(per_eviction);
+        self.candidates.extend_from_slice(&best[best.len().saturating_sub(wanted)..]);
     }
 }
 
+/// Keys with a higher score are evicted first. The highest score is [`SCORE_MAX`].
+#[inline]
 fn score(entry: &Entry, context: &EvictionContext<'_>) -> u64 {
     match context.policy.ranking {
         Ranking::LeastRecentlyUsed => access::lru_idle_s(entry.access(), context.now),
         Ranking::LeastFrequentlyUsed => {
             u64::from(255 - access::lfu_counter(entry.access(), context.now, context.options))
         }
-        Ranking::EarliestExpiry => u64::MAX - entry.expiry_ms().unwrap_or(u64::MAX),
+        Ranking::EarliestExpiry => SCORE_MAX.saturating_sub(entry.expiry_ms().unwrap_or(u64::MAX)),
+        Ranking::Random => 0,
+    }
+}
+
+/// The part of an entry that its score comes from.
+#[inline]
+fn stamp(entry: &Entry, policy: EvictionPolicy) -> u32 {
+    match policy.ranking {
+        Ranking::LeastRecentlyUsed | Ranking::LeastFrequentlyUsed => entry.access(),
+        Ranking::EarliestExpiry => entry.expiry_ms().unwrap_or(0) as u32,
         Ranking::Random => 0,
     }
 }
@@ -167,7 +174,9 @@ fn score(entry: &Entry, context: &EvictionContext<'_>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::database::Layout;
     use crate::testing::Fixture;
+    use shoal_protocol::slot::key_slot;
 
     /// Evicts `count` keys and returns how many of them `is_good` would have chosen.
     fn evict(
@@ -179,15 +188,20 @@ mod tests {
         let mut pool = EvictionPool::default();
         let mut good = 0;
         for _ in 0..count {
-            let now = fixture.now();
-            let mut context =
-                EvictionContext { policy, samples: 5, now, options: &fixture.options, rng: &mut fixture.rng };
-            let (database, key) = pool.choose(&fixture.keyspace, &mut context).unwrap();
-            let found = fixture.keyspace.database(database).find(&key).unwrap();
-            fixture.keyspace.database_mut(database).remove(found, false);
-            good += usize::from(is_good(database, String::from_utf8(key).unwrap().parse().unwrap()));
+            let (database, key) = evict_one(fixture, &mut pool, policy).unwrap();
+            good += usize::from(is_good(database, key.rsplit('}').next().unwrap().parse().unwrap()));
         }
         good
+    }
+
+    fn evict_one(fixture: &mut Fixture, pool: &mut EvictionPool, policy: EvictionPolicy) -> Option<(usize, String)> {
+        let now = fixture.now();
+        let mut context =
+            EvictionContext { policy, samples: 5, now, options: &fixture.options, rng: &mut fixture.rng };
+        let Victim { database, key, .. } = pool.choose(&fixture.keyspace, &mut context)?;
+        let found = fixture.keyspace.database(database).find(&key).unwrap();
+        fixture.keyspace.database_mut(database).remove(found, false);
+        Some((database, String::from_utf8(key).unwrap()))
     }
 
     fn policy(ranking: Ranking, volatile_only: bool) -> EvictionPolicy {
@@ -251,14 +265,54 @@ mod tests {
             let policy = policy(ranking, true);
             let good = evict(&mut fixture, policy, 100, |database, key| key % 2 == 1 && database == key % 4);
             assert_eq!(good, 100, "{ranking:?}");
-            let mut context = EvictionContext {
-                policy,
-                samples: 5,
-                now: fixture.now(),
-                options: &fixture.options,
-                rng: &mut fixture.rng,
-            };
-            assert_eq!(EvictionPool::default().choose(&fixture.keyspace, &mut context), None);
+            assert_eq!(evict_one(&mut fixture, &mut EvictionPool::default(), policy), None);
+        }
+    }
+
+    #[test]
+    fn a_candidate_stays_if_it_was_used_or_has_lost_its_expiry() {
+        for (policy, command) in [
+            (policy(Ranking::LeastRecentlyUsed, false), "GET 1"),
+            (policy(Ranking::EarliestExpiry, true), "EXPIRE 1 9000"),
+            (policy(Ranking::EarliestExpiry, true), "PERSIST 1"),
+        ] {
+            let (mut fixture, mut pool) = (Fixture::default(), EvictionPool::default());
+            for number in 0..50 {
+                fixture.run(&format!("SET {number} x EX 1000"));
+                fixture.now_ms += 1000;
+            }
+            assert_eq!(evict_one(&mut fixture, &mut pool, policy).unwrap().1, "0");
+            fixture.run(command);
+            assert_eq!(evict_one(&mut fixture, &mut pool, policy).unwrap().1, "2", "{command}");
+        }
+    }
+
+    #[test]
+    fn a_large_slot_is_compared_with_the_others() {
+        for tags in [["{large}", ""], ["", "{large}"]] {
+            let mut fixture = Fixture::new(Layout::PerSlot);
+            for number in 0..4000 {
+                fixture.run(&format!("SET {}{number} x", tags[number / 2000]));
+                fixture.now_ms += 1000;
+            }
+            let good = evict(&mut fixture, policy(Ranking::LeastRecentlyUsed, false), 1000, |_, key| key < 2000);
+            assert!(good > 950, "{good} of 1000 keys were in the older half with {tags:?}");
+        }
+    }
+
+    #[test]
+    fn all_keys_can_be_evicted_except_those_of_hidden_slots() {
+        for volatile_only in [false, true] {
+            let (mut fixture, mut pool) = (Fixture::new(Layout::PerSlot), EvictionPool::default());
+            for number in 0..900 {
+                fixture.run(&format!("SET {}{number} x EX 100", ["{hidden}", "{large}", ""][number % 3]));
+            }
+            let (policy, slot) = (policy(Ranking::Random, volatile_only), key_slot(b"hidden"));
+            evict_one(&mut fixture, &mut pool, policy).unwrap();
+            let hidden = fixture.keyspace.database(0).slot_len(slot);
+            fixture.keyspace.database_mut(0).hide_slots(&[(slot, slot)]);
+            while evict_one(&mut fixture, &mut pool, policy).is_some() {}
+            assert_eq!((fixture.keyspace.len(), fixture.keyspace.database(0).slot_len(slot)), (hidden, hidden));
         }
     }
 }

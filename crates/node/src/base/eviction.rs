@@ -14,10 +14,15 @@ use crate::clients::{Own, reborrow};
 use shoal_config::{Config, MaxmemoryPolicy};
 use shoal_state_machine::Monotonic;
 use shoal_store::context::EventClass;
-use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Ranking};
+use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Ranking, Victim};
 
 /// The node checks the time and the used memory after this number of keys.
 const KEYS_PER_LOOK: usize = 16;
+
+/// The node frees this part of `maxmemory` more than it must, but at most [`AHEAD_MAX_BYTES`]. Then most commands on a full
+/// cache need no eviction, and several keys share the cost of one.
+const AHEAD_SHARE: u64 = 4096;
+const AHEAD_MAX_BYTES: u64 = 4096;
 
 /// The length of one wait for memory that another thread frees.
 const WAIT_STEP_US: u64 = 100;
@@ -93,10 +98,11 @@ impl Eviction {
     ) -> Pressure {
         let began_us = below.host.stopwatch_us();
         let limit_us = time_limit_us(below.core.config.maxmemory_eviction_tenacity);
+        let ahead_bytes = (below.core.config.maxmemory_bytes / AHEAD_SHARE).min(AHEAD_MAX_BYTES);
         let mut freed_bytes = 0;
         let mut keys = 0;
         let mut pressure = Pressure::Fine;
-        while freed_bytes < excess_bytes {
+        while freed_bytes < excess_bytes + ahead_bytes {
             let mut context = EvictionContext {
                 policy,
                 samples: below.core.config.maxmemory_samples as usize,
@@ -104,11 +110,14 @@ impl Eviction {
                 options: below.base.dataset.options(),
                 rng: &mut below.base.rng,
             };
-            let Some((database, key)) = self.pool.choose(below.base.dataset.keys(), &mut context) else {
-                pressure = wait_for_freeing(below, began_us, limit_us);
+            let Some(victim) = self.pool.choose(below.base.dataset.keys(), &mut context) else {
+                if freed_bytes < excess_bytes {
+                    pressure = wait_for_freeing(below, began_us, limit_us);
+                }
                 break;
             };
-            freed_bytes += evict_key(below, database, &key, reborrow(&mut own));
+            evict_key(below, &victim, reborrow(&mut own));
+            freed_bytes += victim.size_bytes as u64;
             keys += 1;
             if keys % KEYS_PER_LOOK != 0 {
                 continue;
@@ -145,12 +154,7 @@ fn is_within_limit(below: &mut Below<'_>) -> bool {
     excess_bytes(below.base, below.host.used_memory_bytes()) == 0
 }
 
-/// Deletes a key. Returns an estimate of the freed bytes.
-fn evict_key(below: &mut Below<'_>, database: usize, key: &[u8], own: Own<'_>) -> u64 {
-    /// The number of elements that are measured to estimate the size of a collection.
-    const SAMPLES: usize = 5;
-    let keys = below.dataset.keys().database(database);
-    let bytes = keys.find(key).map_or(0, |found| keys.memory_usage(found, SAMPLES));
+fn evict_key(below: &mut Below<'_>, victim: &Victim, own: Own<'_>) {
     below.stats.evicted_keys += 1;
     let deletion = Deletion {
         class: EventClass::Evicted,
@@ -158,8 +162,7 @@ fn evict_key(below: &mut Below<'_>, database: usize, key: &[u8], own: Own<'_>) -
         is_lazy: below.core.config.lazyfree_lazy_eviction,
         frees_elsewhere: below.core.config.lazyfree_lazy_eviction,
     };
-    delete_by_server(below, database, key, deletion, own);
-    bytes as u64
+    delete_by_server(below, victim.database, &victim.key, deletion, own);
 }
 
 /// Waits for memory that another thread is still freeing. The node calls this function when no keys are left to

@@ -1,1 +1,82 @@
-//! Samples the keys of a database for eviction.
+//! Samples the keys of a database for eviction. A sweep visits each key about once per round.
+//!
+//! The keys of one slot can be alike, because clients choose slots with hash tags. So a sample mixes several tables, and a large
+//! table has at least the share that it has in the database.
+
+use super::Database;
+use crate::entry::Entry;
+use crate::table::{Hand, ItemRef, Spot, Table};
+
+/// The number of tables that a sweep is in at the same time.
+const HANDS: usize = 8;
+
+/// The progress of sampling in one database.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sweep {
+    /// Each hand is in a different slot.
+    hands: [Option<(u16, Hand)>; HANDS],
+    /// The index of the hand that has moved last.
+    turn: usize,
+    /// The slot at which a hand continues after the end of its table.
+    next_slot: usize,
+}
+
+/// A sampled entry. The processor is still loading it, so collect many samples before you read the first one.
+#[derive(Debug)]
+pub(crate) struct Sample<'a> {
+    pub slot: u16,
+    pub spot: Spot,
+    pub entry: ItemRef<'a, Entry>,
+}
+
+impl Database {
+    /// Adds about `count` visible entries to the empty list `samples`, or all if there are fewer. With `expiring_only`, only
+    /// entries with an expiry count. Adds nothing only if there is no such entry.
+    pub(crate) fn sample<'a>(
+        &'a self,
+        sweep: &mut Sweep,
+        count: usize,
+        expiring_only: bool,
+        samples: &mut Vec<Sample<'a>>,
+    ) {
+        let (keys, expiring) = self.visible_len();
+        let total = if expiring_only { expiring } else { keys };
+        let count = count.min(total);
+        // The hands reach every visible table, so the loop finds enough entries.
+        while samples.len() < count {
+            sweep.turn = (sweep.turn + 1) % HANDS;
+            let hand = sweep.hands[sweep.turn].take().or_else(|| self.enter_next_table(sweep));
+            let Some((slot, hand)) = hand else { continue };
+            let Some(table) = self.visible_table(slot) else { continue };
+            let size = if expiring_only { table.marked_len() } else { table.len() };
+            if size > 0 {
+                let share = (count * size / total).max(count.div_ceil(HANDS)).min(count - samples.len());
+                let add = |spot, entry| samples.push(Sample { slot, spot, entry });
+                sweep.hands[sweep.turn] = table.sweep(hand, share, expiring_only, add).map(|hand| (slot, hand));
+            }
+        }
+    }
+
+    /// Finds a sampled entry again, if it is still visible and `is_wanted` accepts it.
+    #[inline]
+    pub(crate) fn sampled(
+        &self,
+        slot: u16,
+        spot: Spot,
+        is_wanted: impl Fn(&Entry) -> bool,
+    ) -> Option<ItemRef<'_, Entry>> {
+        self.visible_table(slot)?.item_at(spot, is_wanted)
+    }
+
+    /// Returns a hand at the start of the next table, unless that table has one.
+    fn enter_next_table(&self, sweep: &mut Sweep) -> Option<(u16, Hand)> {
+        let slot = self.next_visible(sweep.next_slot).or_else(|| self.next_visible(0))?;
+        sweep.next_slot = slot + 1;
+        let is_free = sweep.hands.iter().flatten().all(|&(other, _)| usize::from(other) != slot);
+        is_free.then(|| (slot as u16, Hand::default()))
+    }
+
+    fn visible_table(&self, slot: u16) -> Option<&Table<Entry>> {
+        self.table(slot).filter(|_| !self.is_hidden(slot))
+    }
+}

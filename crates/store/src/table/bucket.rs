@@ -125,6 +125,16 @@ impl Bucket {
     /// The bucket's items are of type `T`.
     #[inline]
     pub unsafe fn find<T: Item>(&self, fingerprint: u32, key: &[u8]) -> Option<u8> {
+        // SAFETY: the caller guarantees the type.
+        unsafe { self.find_where::<T>(fingerprint, |item| item.key() == key) }
+    }
+
+    /// Finds an item with these 24 hash bits that `is_wanted` accepts.
+    ///
+    /// # Safety
+    /// The bucket's items are of type `T`.
+    #[inline]
+    pub unsafe fn find_where<T: Item>(&self, fingerprint: u32, is_wanted: impl Fn(&T) -> bool) -> Option<u8> {
         let mut candidates = self.tag_matches(fingerprint as u8);
         while candidates != 0 {
             let slot = candidates.trailing_zeros() as usize / 8;
@@ -133,7 +143,7 @@ impl Bucket {
             if hash_bits(pointer) == (fingerprint >> 8) as u16 && untagged(pointer).is_some() {
                 // SAFETY: the slot is not empty. The caller guarantees that it holds a `T`.
                 let item = unsafe { self.item::<T>(slot as u8) };
-                if item.key() == key {
+                if is_wanted(&item) {
                     return Some(slot as u8);
                 }
             }

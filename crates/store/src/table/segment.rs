@@ -247,6 +247,10 @@ impl<T: Item> Segment<T> {
         self.earliest
     }
 
+    pub fn has_marks(&self) -> bool {
+        self.marked > 0
+    }
+
     pub fn is_full(&self) -> bool {
         usize::from(self.count) >= full_at(self.buckets.len())
     }
@@ -290,6 +294,23 @@ impl<T: Item> Segment<T> {
         let bucket = self.buckets.get(usize::from(bucket))?;
         // SAFETY: the slot holds a `T`.
         bucket.is_occupied(slot).then(|| unsafe { bucket.item(slot) })
+    }
+
+    /// The first item with these kept hash bits that `is_wanted` accepts.
+    #[inline]
+    pub fn find_by_fingerprint(&self, fingerprint: u32, is_wanted: impl Fn(&T) -> bool) -> Option<ItemRef<'_, T>> {
+        let home = self.home(fingerprint);
+        for index in (home..self.buckets.len()).chain(0..home) {
+            let bucket = &self.buckets[index];
+            // SAFETY: the bucket's items are of type `T`.
+            if let Some(slot) = unsafe { bucket.find_where::<T>(fingerprint, &is_wanted) } {
+                return self.get(index as u8, slot);
+            }
+            if !bucket.has_overflowed() {
+                break;
+            }
+        }
+        None
     }
 
     pub fn item_mut(&mut self, bucket: u8, slot: u8) -> ItemMut<'_, T> {
