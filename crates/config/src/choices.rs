@@ -74,6 +74,8 @@ choices! {
         AllkeysRandom = "allkeys-random",
         /// No key. The server refuses writes instead.
         NoEviction = "noeviction",
+        /// The key that is least likely to be used again, judged by the recent hits of similar keys.
+        AllkeysAdaptive = "allkeys-adaptive",
     }
 
     /// How a background snapshot keeps the data of its first moment.

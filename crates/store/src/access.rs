@@ -1,6 +1,8 @@
-//! The access clocks of entries. LRU policies use seconds, LFU policies use a logarithmic counter.
+//! The access clocks of entries. LRU policies use seconds, LFU policies use a logarithmic counter. The adaptive
+//! policy has [its own clock](crate::eviction::Adaptive), with the counter in the same place.
 
 use crate::context::StoreOptions;
+use crate::keyspace::Keyspace;
 use shoal_state_machine::{Now, Rng};
 
 /// The clock's 24 bits.
@@ -45,7 +47,10 @@ pub fn lfu_after_access(access: u32, now: Now, options: &StoreOptions, rng: &mut
 
 /// The access clock of an entry from a file or payload. Uses the stored idle time or frequency if it fits the current
 /// policy. Otherwise the entry gets the clock of a new entry.
-pub fn restored(now: Now, lfu: bool, idle_s: Option<u64>, frequency: Option<u8>) -> u32 {
+pub fn restored(keyspace: &Keyspace, now: Now, lfu: bool, idle_s: Option<u64>, frequency: Option<u8>) -> u32 {
+    if let Some(adaptive) = &keyspace.adaptive {
+        return adaptive.clock(frequency.unwrap_or(1));
+    }
     match (lfu, idle_s, frequency) {
         (true, _, Some(frequency)) => minutes(now) << 8 | u32::from(frequency),
         (true, _, None) => lfu_initial(now),

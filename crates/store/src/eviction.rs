@@ -6,6 +6,10 @@
 //!
 //! Redis samples at random. A sweep reaches every key in each round, so it comes closer to the true order.
 
+mod adaptive;
+
+pub use adaptive::Adaptive;
+
 use crate::access;
 use crate::context::StoreOptions;
 use crate::database::{Sample, Sweep};
@@ -34,6 +38,8 @@ pub enum Ranking {
     LeastFrequentlyUsed,
     /// The key that expires first.
     EarliestExpiry,
+    /// The key with the lowest expected rate of hits. The keyspace must have an [`Adaptive`].
+    Adaptive,
     Random,
 }
 
@@ -91,15 +97,21 @@ pub struct Victim {
 
 impl EvictionPool {
     /// Chooses a key. Returns `None` if the policy allows no key.
-    pub fn choose(&mut self, keyspace: &Keyspace, context: &mut EvictionContext<'_>) -> Option<Victim> {
+    pub fn choose(&mut self, keyspace: &mut Keyspace, context: &mut EvictionContext<'_>) -> Option<Victim> {
         if self.policy != Some(context.policy) {
             self.policy = Some(context.policy);
             self.candidates.clear();
         }
-        self.take_candidate(keyspace, context.policy).or_else(|| {
-            self.find_candidates(keyspace, context);
+        let mut adaptive = keyspace.adaptive.take();
+        let victim = self.take_candidate(keyspace, context.policy).or_else(|| {
+            self.find_candidates(keyspace, adaptive.as_deref_mut(), context);
             self.take_candidate(keyspace, context.policy)
-        })
+        });
+        if let (Some(adaptive), Some(victim)) = (&mut adaptive, &victim) {
+            adaptive.record_eviction(keyspace.hasher().hash(&victim.key));
+        }
+        keyspace.adaptive = adaptive;
+        victim
     }
 
     /// Returns the best candidate that has not changed since it was sampled.
@@ -119,7 +131,7 @@ impl EvictionPool {
 
     /// Samples every database, and keeps the best keys.
     #[inline(never)]
-    fn find_candidates(&mut self, keyspace: &Keyspace, context: &mut EvictionContext<'_>) {
+    fn find_candidates(&mut self, keyspace: &Keyspace, mut adaptive: Option<&mut Adaptive>, context: &mut EvictionContext<'_>) {
         let policy = context.policy;
         let per_eviction = context.samples.clamp(SAMPLES_MIN, SAMPLES_MAX);
         let count = per_eviction * CANDIDATES_MAX;
@@ -130,12 +142,14 @@ impl EvictionPool {
             samples.reserve(count + count / 8);
             database.sample(&mut self.sweeps[index], count, policy.volatile_only, &mut samples);
             most_samples = most_samples.max(samples.len());
-            best.extend(samples.iter().map(|&Sample { slot, spot, ref entry }| Candidate {
-                order: score(entry, context) << TIE_BITS | context.rng.next_u64() >> (64 - TIE_BITS),
-                stamp: stamp(entry, policy),
-                database: index as u32,
-                slot,
-                spot,
+            let keys_per_sample = database.len() as f32 / samples.len() as f32;
+            best.extend(samples.iter().map(|&Sample { slot, spot, ref entry }| {
+                let score = match &mut adaptive {
+                    Some(adaptive) => adaptive.rate_sample(entry.access(), keys_per_sample),
+                    None => score(entry, context),
+                };
+                let order = score << TIE_BITS | context.rng.next_u64() >> (64 - TIE_BITS);
+                Candidate { order, stamp: stamp(entry, policy), database: index as u32, slot, spot }
             }));
             if let Some(worse) = best.len().checked_sub(CANDIDATES_MAX) {
                 best.select_nth_unstable_by_key(worse, |candidate| candidate.order);
@@ -145,6 +159,9 @@ impl EvictionPool {
         best.sort_unstable_by_key(|candidate| candidate.order);
         let wanted = most_samples.div_ceil(per_eviction);
         self.candidates.extend_from_slice(&best[best.len().saturating_sub(wanted)..]);
+        if let Some(adaptive) = adaptive {
+            adaptive.advance(keyspace.len());
+        }
     }
 }
 
@@ -157,7 +174,7 @@ fn score(entry: &Entry, context: &EvictionContext<'_>) -> u64 {
             u64::from(255 - access::lfu_counter(entry.access(), context.now, context.options))
         }
         Ranking::EarliestExpiry => SCORE_MAX.saturating_sub(entry.expiry_ms().unwrap_or(u64::MAX)),
-        Ranking::Random => 0,
+        Ranking::Random | Ranking::Adaptive => 0,
     }
 }
 
@@ -165,7 +182,7 @@ fn score(entry: &Entry, context: &EvictionContext<'_>) -> u64 {
 #[inline]
 fn stamp(entry: &Entry, policy: EvictionPolicy) -> u32 {
     match policy.ranking {
-        Ranking::LeastRecentlyUsed | Ranking::LeastFrequentlyUsed => entry.access(),
+        Ranking::LeastRecentlyUsed | Ranking::LeastFrequentlyUsed | Ranking::Adaptive => entry.access(),
         Ranking::EarliestExpiry => entry.expiry_ms().unwrap_or(0) as u32,
         Ranking::Random => 0,
     }
@@ -194,17 +211,17 @@ mod tests {
         good
     }
 
-    fn evict_one(fixture: &mut Fixture, pool: &mut EvictionPool, policy: EvictionPolicy) -> Option<(usize, String)> {
+    pub(super) fn evict_one(fixture: &mut Fixture, pool: &mut EvictionPool, policy: EvictionPolicy) -> Option<(usize, String)> {
         let now = fixture.now();
         let mut context =
             EvictionContext { policy, samples: 5, now, options: &fixture.options, rng: &mut fixture.rng };
-        let Victim { database, key, .. } = pool.choose(&fixture.keyspace, &mut context)?;
+        let Victim { database, key, .. } = pool.choose(&mut fixture.keyspace, &mut context)?;
         let found = fixture.keyspace.database(database).find(&key).unwrap();
         fixture.keyspace.database_mut(database).remove(found, false);
         Some((database, String::from_utf8(key).unwrap()))
     }
 
-    fn policy(ranking: Ranking, volatile_only: bool) -> EvictionPolicy {
+    pub(super) fn policy(ranking: Ranking, volatile_only: bool) -> EvictionPolicy {
         EvictionPolicy { ranking, volatile_only }
     }
 

@@ -103,14 +103,15 @@ impl Eviction {
         let mut keys = 0;
         let mut pressure = Pressure::Fine;
         while freed_bytes < excess_bytes + ahead_bytes {
+            let (keyspace, options) = below.base.dataset.keys_and_options();
             let mut context = EvictionContext {
                 policy,
-                samples: below.core.config.maxmemory_samples as usize,
+                samples: below.base.core.config.maxmemory_samples as usize,
                 now: below.now,
-                options: below.base.dataset.options(),
+                options,
                 rng: &mut below.base.rng,
             };
-            let Some(victim) = self.pool.choose(below.base.dataset.keys(), &mut context) else {
+            let Some(victim) = self.pool.choose(keyspace, &mut context) else {
                 if freed_bytes < excess_bytes {
                     pressure = wait_for_freeing(below, began_us, limit_us);
                 }
@@ -186,6 +187,7 @@ fn policy_of(policy: MaxmemoryPolicy) -> Option<EvictionPolicy> {
         MaxmemoryPolicy::NoEviction => return None,
         MaxmemoryPolicy::AllkeysLru => (Ranking::LeastRecentlyUsed, false),
         MaxmemoryPolicy::AllkeysLfu => (Ranking::LeastFrequentlyUsed, false),
+        MaxmemoryPolicy::AllkeysAdaptive => (Ranking::Adaptive, false),
         MaxmemoryPolicy::AllkeysRandom => (Ranking::Random, false),
         MaxmemoryPolicy::VolatileLru => (Ranking::LeastRecentlyUsed, true),
         MaxmemoryPolicy::VolatileLfu => (Ranking::LeastFrequentlyUsed, true),

@@ -117,6 +117,8 @@ impl Dataset {
         let old = std::mem::replace(&mut self.keyspace, keyspace);
         self.keyspace.frozen_pages = old.frozen_pages;
         self.keyspace.forbids_shrinking = old.forbids_shrinking;
+        // The policy may have changed while the new keys were loaded.
+        self.use_adaptive(old.adaptive.is_some());
         self.own_keys = OwnKeys::default();
         self.unsaved_changes += 1;
         old
@@ -214,21 +216,17 @@ impl Dataset {
         use shoal_config::{MaxmemoryPolicy, SanitizePayload};
 
         let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        let policy = config.maxmemory_policy;
+        let is_adaptive = policy == MaxmemoryPolicy::AllkeysAdaptive;
+        let lfu = is_adaptive || matches!(policy, MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu);
+        let lru = matches!(policy, MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru);
+        self.use_adaptive(is_adaptive);
         self.options = StoreOptions {
-            lfu: matches!(
-                config.maxmemory_policy,
-                MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu
-            ),
-            own_integers: config.maxmemory_bytes > 0
-                && matches!(
-                    config.maxmemory_policy,
-                    MaxmemoryPolicy::AllkeysLru
-                        | MaxmemoryPolicy::AllkeysLfu
-                        | MaxmemoryPolicy::VolatileLru
-                        | MaxmemoryPolicy::VolatileLfu
-                ),
+            lfu,
+            own_integers: config.maxmemory_bytes > 0 && (lfu || lru),
             lfu_log_factor: config.lfu_log_factor,
-            lfu_decay_minutes: config.lfu_decay_time_minutes,
+            // The clocks of the adaptive policy have no minutes.
+            lfu_decay_minutes: if is_adaptive { 0 } else { config.lfu_decay_time_minutes },
             max_string_bytes: size(config.proto_max_bulk_len_bytes),
             rdb_version: self.newest_rdb_version(config),
             sanitize_payload: config.sanitize_dump_payload != SanitizePayload::No,
@@ -254,6 +252,10 @@ impl Dataset {
                 quicklist_packed_threshold_bytes: self.options.limits.quicklist_packed_threshold_bytes,
             },
         };
+    }
+
+    fn use_adaptive(&mut self, is_used: bool) {
+        self.keyspace.adaptive = is_used.then(|| self.keyspace.adaptive.take().unwrap_or_default());
     }
 
     /// The newest RDB version that files and payloads may have. Redis 7.4 and Valkey 9 have different formats for expiring hash

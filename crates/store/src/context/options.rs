@@ -3,7 +3,7 @@
 /// Settings of the store that commands need.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreOptions {
-    /// `maxmemory-policy` is one of the LFU policies. The access clock holds a counter.
+    /// `maxmemory-policy` is an LFU policy or `allkeys-adaptive`. The access clock holds a counter.
     pub lfu: bool,
     /// `maxmemory` is set, with an LRU or LFU policy. Redis does not share integer objects then, because each needs its own
     /// access clock.

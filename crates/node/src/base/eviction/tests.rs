@@ -36,6 +36,7 @@ fn every_policy_keeps_to_the_limit() {
     for policy in [
         "allkeys-lru",
         "allkeys-lfu",
+        "allkeys-adaptive",
         "allkeys-random",
         "volatile-lru",
         "volatile-lfu",
@@ -101,6 +102,27 @@ fn volatile_policies_evict_only_keys_with_an_expiry() {
     for number in 0..40 {
         fixture.check(&format!("EXISTS kept:{number}"), ":1");
     }
+}
+
+#[test]
+fn the_adaptive_policy_shows_and_saves_its_counters_like_lfu() {
+    let mut fixture = fixture("allkeys-adaptive");
+    fixture.check_all(&[("SET k v", "+OK"), ("OBJECT FREQ k", ":1"), ("GET k", "\"v\""), ("SET k w", "+OK")]);
+    fixture.advance_ms(600_000);
+    fixture.check("OBJECT FREQ k", ":3");
+    assert!(fixture.run("OBJECT IDLETIME k").starts_with("-ERR An LFU maxmemory policy is selected"));
+    fixture.check_all(&[("DEBUG RELOAD", "+OK"), ("GET k", "\"w\""), ("OBJECT FREQ k", ":4")]);
+    fixture.configure(&["maxmemory-policy", "allkeys-lfu"]);
+    fixture.check_all(&[("SET new v", "+OK"), ("OBJECT FREQ new", ":5")]);
+}
+
+#[test]
+fn a_full_cache_frees_a_little_more_than_it_must() {
+    let mut fixture = fixture("allkeys-lru");
+    (0..100).for_each(|number| drop(fixture.run(&format!("SET {number:08} 1"))));
+    let limit = used_bytes(&mut fixture) - 1;
+    fixture.check(&format!("CONFIG SET maxmemory {limit}"), "+OK");
+    assert!((200..400).contains(&(limit - used_bytes(&mut fixture))));
 }
 
 #[test]
