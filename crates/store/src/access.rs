@@ -47,6 +47,7 @@ pub fn lfu_after_access(access: u32, now: Now, options: &StoreOptions, rng: &mut
 
 /// The access clock of an entry from a file or payload. Uses the stored idle time or frequency if it fits the current
 /// policy. Otherwise the entry gets the clock of a new entry.
+#[inline]
 pub fn restored(keyspace: &Keyspace, now: Now, lfu: bool, idle_s: Option<u64>, frequency: Option<u8>) -> u32 {
     if let Some(adaptive) = &keyspace.adaptive {
         return adaptive.clock(frequency.unwrap_or(1));

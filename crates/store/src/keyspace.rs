@@ -3,6 +3,7 @@
 use crate::batch::{Batch, Weight};
 use crate::database::{Database, Found, Garbage, Layout};
 use crate::entry::{Entry, Text};
+use crate::eviction::Adaptive;
 use crate::hasher::Hasher;
 use crate::table::{ItemMut, ItemRef};
 use crate::types::Collection;
@@ -34,18 +35,21 @@ pub struct Keyspace {
     pub frozen_pages: bool,
     /// Tables do not shrink. This is for debugging.
     pub forbids_shrinking: bool,
+    /// The state of `allkeys-adaptive`, while it is the policy.
+    pub adaptive: Option<Box<Adaptive>>,
 }
 
 impl Keyspace {
     /// `count` empty databases.
     pub fn new(count: usize, layout: Layout, hasher: Hasher) -> Self {
         let databases = (0..count.max(1)).map(|_| Database::new(layout, hasher)).collect();
-        Self { databases, hasher, layout, garbage: Vec::new(), frozen_pages: false, forbids_shrinking: false }
+        Self { databases, hasher, layout, garbage: Vec::new(), frozen_pages: false, forbids_shrinking: false, adaptive: None }
     }
 
     /// An empty keyspace with the same databases. It can be loaded while this one is in use.
     pub fn empty_like(&self) -> Self {
-        Self::new(self.databases.len(), self.layout, self.hasher)
+        let adaptive = self.adaptive.is_some().then(Box::default);
+        Self { adaptive, ..Self::new(self.databases.len(), self.layout, self.hasher) }
     }
 
     /// Whether tables keep their size when items are removed.

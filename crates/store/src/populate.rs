@@ -17,7 +17,7 @@ pub struct Populate<'a> {
 
 /// Creates the missing keys in database `index`. Returns the number of created keys.
 pub fn populate(keyspace: &mut Keyspace, index: usize, now: Now, lfu: bool, keys: Populate<'_>) -> u64 {
-    let clock = access::restored(now, lfu, None, None);
+    let clock = access::restored(keyspace, now, lfu, None, None);
     let database = keyspace.database_mut(index);
     let mut made = 0;
     let mut value = Vec::new();

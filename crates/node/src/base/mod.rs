@@ -294,7 +294,7 @@ impl Below<'_> {
         options.imports = self.dataset.imports().to_vec();
         options.access = match self.core.config.maxmemory_policy {
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => AccessNotes::Idle,
-            MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu => AccessNotes::Frequency,
+            _ if self.dataset.options().lfu => AccessNotes::Frequency,
             _ => AccessNotes::None,
         };
         let key_delay_us = u64::try_from(self.core.config.rdb_key_save_delay_us).unwrap_or(0);

@@ -199,10 +199,12 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         if self.access.no_touch || self.keyspace.frozen_pages {
             return;
         }
-        let clock = if self.options.lfu {
-            crate::access::lfu_after_access(before, self.now, self.options, self.rng)
-        } else {
+        let clock = if !self.options.lfu {
             crate::access::lru_clock(self.now)
+        } else if let Some(adaptive) = &mut self.keyspace.0.adaptive {
+            adaptive.hit(before, self.options.lfu_log_factor, self.rng)
+        } else {
+            crate::access::lfu_after_access(before, self.now, self.options, self.rng)
         };
         // Most reads happen in the same second as the previous read. They do not write to memory.
         if before != clock {
@@ -212,11 +214,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     /// The access clock that a new entry begins with.
     pub fn initial_access(&self) -> u32 {
-        if self.options.lfu {
-            crate::access::lfu_initial(self.now)
-        } else {
-            crate::access::lru_clock(self.now)
-        }
+        crate::access::restored(&self.keyspace, self.now, self.options.lfu, None, None)
     }
 
     /// The value of an entry as a string.
@@ -545,7 +543,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     fn insert(&mut self, key: &[u8], value: NewValue<'_>, expiry_ms: Option<u64>) -> Found {
         let mut entry = Entry::new(key, value, expiry_ms);
-        entry.set_access(self.initial_access());
+        let hasher = self.keyspace.hasher();
+        let admitted = self.keyspace.0.adaptive.as_mut().map(|adaptive| adaptive.admit(hasher.hash(key)));
+        entry.set_access(admitted.unwrap_or_else(|| self.initial_access()));
         self.insert_entry(self.database_index, key, entry)
     }
 

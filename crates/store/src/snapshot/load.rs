@@ -357,7 +357,7 @@ impl Target {
         };
         let options = &self.options;
         let mut entry = Entry::new(key, value, notes.expiry_ms);
-        entry.set_access(access::restored(options.now, options.lfu, notes.idle_s, notes.frequency));
+        entry.set_access(access::restored(keyspace, options.now, options.lfu, notes.idle_s, notes.frequency));
         let database = keyspace.database(self.database);
         let place = database.hashed(key);
         database.prefetch_directory(place);
