@@ -50,8 +50,10 @@ macro_rules! choices {
     )+};
 }
 
-/// The error for a word that is not in `words`.
+/// The error for a word that is not in `words`. The text is that of Redis, so it leaves out the policy that only Shoal has.
 pub(crate) fn not_listed(words: &[&str]) -> String {
+    let words: Vec<_> =
+        words.iter().copied().filter(|&word| word != MaxmemoryPolicy::AllkeysAdaptive.name()).collect();
     format!("argument(s) must be one of the following: {}", words.join(", "))
 }
 

@@ -114,6 +114,7 @@ fn the_adaptive_policy_shows_and_saves_its_counters_like_lfu() {
     fixture.check_all(&[("DEBUG RELOAD", "+OK"), ("GET k", "\"w\""), ("OBJECT FREQ k", ":4")]);
     fixture.configure(&["maxmemory-policy", "allkeys-lfu"]);
     fixture.check_all(&[("SET new v", "+OK"), ("OBJECT FREQ new", ":5")]);
+    assert!(fixture.run("CONFIG SET maxmemory-policy none").ends_with("allkeys-random, noeviction"));
 }
 
 #[test]
