@@ -120,9 +120,12 @@ impl EvictionPool {
             let candidate = self.candidates.pop()?;
             let database = candidate.database as usize;
             let is_unchanged = |entry: &Entry| {
-                stamp(entry, policy) == candidate.stamp && (!policy.volatile_only || entry.expiry_ms().is_some())
+                stamp(entry, policy) == candidate.stamp
+                    && (!policy.volatile_only || entry.expiry_ms().is_some())
             };
-            if let Some(entry) = keyspace.database(database).sampled(candidate.slot, candidate.spot, is_unchanged) {
+            if let Some(entry) =
+                keyspace.database(database).sampled(candidate.slot, candidate.spot, is_unchanged)
+            {
                 let size_bytes = entry.size_bytes(MEASURED_ELEMENTS);
                 return Some(Victim { database, key: entry.key().to_vec(), size_bytes });
             }
@@ -131,12 +134,18 @@ impl EvictionPool {
 
     /// Samples every database, and keeps the best keys.
     #[inline(never)]
-    fn find_candidates(&mut self, keyspace: &Keyspace, mut adaptive: Option<&mut Adaptive>, context: &mut EvictionContext<'_>) {
+    fn find_candidates(
+        &mut self,
+        keyspace: &Keyspace,
+        mut adaptive: Option<&mut Adaptive>,
+        context: &mut EvictionContext<'_>,
+    ) {
         let policy = context.policy;
         let per_eviction = context.samples.clamp(SAMPLES_MIN, SAMPLES_MAX);
         let count = per_eviction * CANDIDATES_MAX;
         let (mut samples, mut best, mut most_samples) = (Vec::new(), Vec::new(), 0);
-        for (index, database) in keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty()) {
+        for (index, database) in keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty())
+        {
             self.sweeps.resize_with(self.sweeps.len().max(index + 1), Sweep::default);
             samples.clear();
             samples.reserve(count + count / 8);
@@ -211,7 +220,11 @@ mod tests {
         good
     }
 
-    pub(super) fn evict_one(fixture: &mut Fixture, pool: &mut EvictionPool, policy: EvictionPolicy) -> Option<(usize, String)> {
+    pub(super) fn evict_one(
+        fixture: &mut Fixture,
+        pool: &mut EvictionPool,
+        policy: EvictionPolicy,
+    ) -> Option<(usize, String)> {
         let now = fixture.now();
         let mut context =
             EvictionContext { policy, samples: 5, now, options: &fixture.options, rng: &mut fixture.rng };
@@ -312,7 +325,8 @@ mod tests {
                 fixture.run(&format!("SET {}{number} x", tags[number / 2000]));
                 fixture.now_ms += 1000;
             }
-            let good = evict(&mut fixture, policy(Ranking::LeastRecentlyUsed, false), 1000, |_, key| key < 2000);
+            let good =
+                evict(&mut fixture, policy(Ranking::LeastRecentlyUsed, false), 1000, |_, key| key < 2000);
             assert!(good > 950, "{good} of 1000 keys were in the older half with {tags:?}");
         }
     }
@@ -329,7 +343,10 @@ mod tests {
             let hidden = fixture.keyspace.database(0).slot_len(slot);
             fixture.keyspace.database_mut(0).hide_slots(&[(slot, slot)]);
             while evict_one(&mut fixture, &mut pool, policy).is_some() {}
-            assert_eq!((fixture.keyspace.len(), fixture.keyspace.database(0).slot_len(slot)), (hidden, hidden));
+            assert_eq!(
+                (fixture.keyspace.len(), fixture.keyspace.database(0).slot_len(slot)),
+                (hidden, hidden)
+            );
         }
     }
 }

@@ -43,7 +43,15 @@ impl Keyspace {
     /// `count` empty databases.
     pub fn new(count: usize, layout: Layout, hasher: Hasher) -> Self {
         let databases = (0..count.max(1)).map(|_| Database::new(layout, hasher)).collect();
-        Self { databases, hasher, layout, garbage: Vec::new(), frozen_pages: false, forbids_shrinking: false, adaptive: None }
+        Self {
+            databases,
+            hasher,
+            layout,
+            garbage: Vec::new(),
+            frozen_pages: false,
+            forbids_shrinking: false,
+            adaptive: None,
+        }
     }
 
     /// An empty keyspace with the same databases. It can be loaded while this one is in use.

@@ -14,7 +14,9 @@ const UNLIMITED_MIN_BYTES: u64 = 1 << 62;
 pub fn memory_limit_bytes() -> Option<u64> {
     static FILES: OnceLock<Vec<PathBuf>> = OnceLock::new();
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    smallest_limit(FILES.get_or_init(|| limit_files(&read("/proc/self/cgroup"), &read("/proc/self/mountinfo"))))
+    smallest_limit(
+        FILES.get_or_init(|| limit_files(&read("/proc/self/cgroup"), &read("/proc/self/mountinfo"))),
+    )
 }
 
 fn smallest_limit(files: &[PathBuf]) -> Option<u64> {

@@ -136,8 +136,11 @@ impl Suite {
             let path = tree.path().join("tests/assets/default.conf");
             let own = std::fs::read_to_string(&path).map_err(|error| error.to_string())?;
             let ours = workspace::text(DIRECTIVES)?.unwrap_or_default();
-            std::fs::write(path, format!("{own}\n{ours}\nio-threads {io_threads}\nio-threads-beyond-cores yes\n"))
-                .map_err(|error| error.to_string())?;
+            std::fs::write(
+                path,
+                format!("{own}\n{ours}\nio-threads {io_threads}\nio-threads-beyond-cores yes\n"),
+            )
+            .map_err(|error| error.to_string())?;
         }
         Ok(tree)
     }

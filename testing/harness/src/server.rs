@@ -353,7 +353,9 @@ impl Server {
             self.port(),
             self.host(),
             log.display(),
-            io_threads.map(|count| format!("io-threads {count}\nio-threads-beyond-cores yes\n")).unwrap_or_default(),
+            io_threads
+                .map(|count| format!("io-threads {count}\nio-threads-beyond-cores yes\n"))
+                .unwrap_or_default(),
             self.setup
                 .configuration
                 .replace(TLS_PORT, &tls_port)

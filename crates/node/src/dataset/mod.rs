@@ -100,8 +100,9 @@ impl Dataset {
     /// Like [`Dataset::table_bytes`], but reuses a result for a second, while the number of keys hardly changes.
     pub fn recent_table_bytes(&mut self, now: Monotonic) -> u64 {
         let keys = self.keyspace.len();
-        let recent =
-            self.measured_tables.filter(|&(at, then, _)| now.ms_since(at) < 1000 && then.abs_diff(keys) <= keys / 256);
+        let recent = self
+            .measured_tables
+            .filter(|&(at, then, _)| now.ms_since(at) < 1000 && then.abs_diff(keys) <= keys / 256);
         let measured = recent.unwrap_or_else(|| (now, keys, self.table_bytes()));
         self.measured_tables.insert(measured).2
     }

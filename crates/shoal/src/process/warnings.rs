@@ -52,7 +52,8 @@ pub fn warn_of_maxmemory(maxmemory_bytes: u64) {
 
 /// Logs a warning if `maxmemory` does not fit into the memory limit of the control group.
 pub fn warn_of_cgroup_limit(maxmemory_bytes: u64) {
-    if let Some(text) = cgroup::memory_limit_bytes().and_then(|limit| cgroup_warning(maxmemory_bytes, limit)) {
+    if let Some(text) = cgroup::memory_limit_bytes().and_then(|limit| cgroup_warning(maxmemory_bytes, limit))
+    {
         log_line!(Warning, "{text}");
     }
 }

@@ -52,7 +52,8 @@ impl Database {
             if size > 0 {
                 let share = (count * size / total).max(count.div_ceil(HANDS)).min(count - samples.len());
                 let add = |spot, entry| samples.push(Sample { slot, spot, entry });
-                sweep.hands[sweep.turn] = table.sweep(hand, share, expiring_only, add).map(|hand| (slot, hand));
+                sweep.hands[sweep.turn] =
+                    table.sweep(hand, share, expiring_only, add).map(|hand| (slot, hand));
             }
         }
     }

@@ -215,8 +215,9 @@ mod tests {
         let mut rng = Rng::new(1);
         let mut rank = || (KEYS as f64).powf(rng.below(1 << 32) as f64 / (1_u64 << 32) as f64) as usize;
         let trace: Vec<usize> = (0..REQUESTS).map(|request| key_of(request, rank())).collect();
-        let [adaptive, lru, lfu] = [Ranking::Adaptive, Ranking::LeastRecentlyUsed, Ranking::LeastFrequentlyUsed]
-            .map(|ranking| misses(ranking, &trace));
+        let [adaptive, lru, lfu] =
+            [Ranking::Adaptive, Ranking::LeastRecentlyUsed, Ranking::LeastFrequentlyUsed]
+                .map(|ranking| misses(ranking, &trace));
         println!("misses: adaptive {adaptive}, LRU {lru}, LFU {lfu}");
         assert!(adaptive < lru.min(lfu));
     }

@@ -298,7 +298,11 @@ impl<T: Item> Segment<T> {
 
     /// The first item with these kept hash bits that `is_wanted` accepts.
     #[inline]
-    pub fn find_by_fingerprint(&self, fingerprint: u32, is_wanted: impl Fn(&T) -> bool) -> Option<ItemRef<'_, T>> {
+    pub fn find_by_fingerprint(
+        &self,
+        fingerprint: u32,
+        is_wanted: impl Fn(&T) -> bool,
+    ) -> Option<ItemRef<'_, T>> {
         let home = self.home(fingerprint);
         for index in (home..self.buckets.len()).chain(0..home) {
             let bucket = &self.buckets[index];

@@ -92,7 +92,13 @@ pub(crate) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         context.reply.ok();
         return Ok(());
     }
-    entry.set_access(access::restored(&context.keyspace, context.now, context.options.lfu, options.idle_s, options.frequency));
+    entry.set_access(access::restored(
+        &context.keyspace,
+        context.now,
+        context.options.lfu,
+        options.idle_s,
+        options.frequency,
+    ));
     context.put((context.database_index, key), before, entry, Change::new(EventClass::Generic, "restore"));
     if let Some(at) = expiry_ms.filter(|_| !options.absolute) {
         propagate_absolute(context, arguments, at);
