@@ -284,3 +284,16 @@ fn a_file_that_cannot_be_written_is_named() {
     assert!(!left.iter().any(|name| name.to_string_lossy().starts_with("temp-")), "{left:?}");
     server.stop();
 }
+
+#[test]
+fn the_cores_limit_the_io_threads() {
+    let cores = std::thread::available_parallelism().unwrap().get();
+    if cores >= 128 {
+        return;
+    }
+    let configured = (cores + 1).to_string();
+    let server = Server::shoal(&format!("io-threads {configured}\nio-threads-beyond-cores no"));
+    server.wait_for_log(&format!("io-threads is {configured}, but the server uses only {cores},"));
+    assert_eq!(server.cli(&["CONFIG", "GET", "io-threads"]), format!("io-threads\n{configured}"));
+    server.wait_for_info("server", "io_threads_active", if cores > 1 { "1" } else { "0" });
+}
