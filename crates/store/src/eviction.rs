@@ -319,7 +319,9 @@ mod tests {
 
     #[test]
     fn a_large_slot_is_compared_with_the_others() {
-        for tags in [["{large}", ""], ["", "{large}"]] {
+        // The sweep begins at the slot of this tag.
+        assert_eq!(key_slot(b"06S"), 0);
+        for tags in [["{06S}", ""], ["", "{06S}"]] {
             let mut fixture = Fixture::new(Layout::PerSlot);
             for number in 0..4000 {
                 fixture.run(&format!("SET {}{number} x", tags[number / 2000]));

@@ -1,7 +1,7 @@
 //! Samples the keys of a database for eviction. A sweep visits each key about once per round.
 //!
-//! The keys of one slot can be alike, because clients choose slots with hash tags. So a sample mixes several tables, and a large
-//! table has at least the share that it has in the database.
+//! The keys of one slot can be alike, because clients choose slots with hash tags. So a sample mixes several tables. A large
+//! table keeps its hand, and has about the share of each sample that it has in the database.
 
 use super::Database;
 use crate::entry::Entry;
@@ -42,19 +42,30 @@ impl Database {
         let (keys, expiring) = self.visible_len();
         let total = if expiring_only { expiring } else { keys };
         let count = count.min(total);
+        let size_of = |table: &Table<Entry>| if expiring_only { table.marked_len() } else { table.len() };
+        let is_large = |size: &usize| size * HANDS > total;
+        let entered = sweep.hands.iter().flatten().filter_map(|&(slot, _)| self.visible_table(slot));
+        let in_large_tables: usize = entered.map(size_of).filter(is_large).sum();
+        let small_share = (count * (total - in_large_tables) / total.max(1) / HANDS).max(1);
+        let mut turn_end = 0;
         // The hands reach every visible table, so the loop finds enough entries.
         while samples.len() < count {
-            sweep.turn = (sweep.turn + 1) % HANDS;
-            let hand = sweep.hands[sweep.turn].take().or_else(|| self.enter_next_table(sweep));
-            let Some((slot, hand)) = hand else { continue };
-            let Some(table) = self.visible_table(slot) else { continue };
-            let size = if expiring_only { table.marked_len() } else { table.len() };
-            if size > 0 {
-                let share = (count * size / total).max(count.div_ceil(HANDS)).min(count - samples.len());
-                let add = |spot, entry| samples.push(Sample { slot, spot, entry });
-                sweep.hands[sweep.turn] =
-                    table.sweep(hand, share, expiring_only, add).map(|hand| (slot, hand));
+            if samples.len() >= turn_end {
+                sweep.turn = (sweep.turn + 1) % HANDS;
+                turn_end = samples.len() + small_share;
             }
+            let hand = sweep.hands[sweep.turn].take().or_else(|| self.enter_next_table(sweep));
+            let Some((slot, hand)) = hand else {
+                turn_end = 0;
+                continue;
+            };
+            let Some(table) = self.visible_table(slot).filter(|table| size_of(table) > 0) else { continue };
+            let size = size_of(table);
+            let share = (count * size / total).max(turn_end - samples.len()).min(count - samples.len());
+            let add = |spot, entry| samples.push(Sample { slot, spot, entry });
+            let next = table.sweep(hand, share, expiring_only, add);
+            let next = next.or_else(|| is_large(&size).then(Hand::default));
+            sweep.hands[sweep.turn] = next.map(|hand| (slot, hand));
         }
     }
 
