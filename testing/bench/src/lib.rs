@@ -15,6 +15,7 @@ mod commands;
 mod elements;
 mod everysec;
 mod failover;
+mod fragments;
 mod headline;
 pub mod hostile;
 mod idle;
@@ -22,6 +23,7 @@ mod latency;
 mod launched;
 mod loader;
 mod memory;
+mod misses;
 mod modes;
 mod page;
 mod persistence;
@@ -33,13 +35,17 @@ mod scale;
 mod scripts;
 mod security;
 mod server;
+mod settings;
+mod sizes;
+mod snapshots;
 mod speed;
+mod sweep;
 mod tails;
 mod threads;
 mod types;
 
 use report::Row;
-use server::Core;
+use server::{Core, Server, Settings};
 use shoal_harness::{Kind, Outcome, workspace};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -64,6 +70,25 @@ pub struct Size {
     pub failovers: usize,
     /// Keys of the row with many keys in `threads`.
     pub many_keys: u64,
+    /// The first words of the rows of `commands` that are measured. An empty list selects all.
+    pub commands: &'static [String],
+    /// The time that a server gets in one round of one row of `commands`.
+    pub command_round: Duration,
+    /// The CPU time of one wave of such a round, with its preparation. Slow commands get fewer connections.
+    pub command_wave: Duration,
+    /// `sizes` takes one of this many size classes, and loads about this much data for each value.
+    pub class_step: usize,
+    pub class_mib: u64,
+    /// The keys of `defrag`, and the time after their deletion.
+    pub defrag_keys: u64,
+    pub defrag_seconds: u64,
+    /// The sizes of the datasets of `snapshots`.
+    pub snapshot_mib: &'static [u64],
+    /// The length of a trace of `misses`.
+    pub trace_reads: u64,
+    /// The duration of `churn`, and its `maxmemory`.
+    pub churn: Duration,
+    pub churn_mib: u64,
 }
 
 const FULL: Size = Size {
@@ -76,6 +101,17 @@ const FULL: Size = Size {
     idle_seconds: 60,
     failovers: 20,
     many_keys: 5_000_000,
+    commands: &[],
+    command_round: Duration::from_millis(20),
+    command_wave: Duration::from_millis(10),
+    class_step: 1,
+    class_mib: 48,
+    defrag_keys: 1_400_000,
+    defrag_seconds: 25,
+    snapshot_mib: &[1024],
+    trace_reads: 2_000_000,
+    churn: Duration::from_secs(30 * 60),
+    churn_mib: 1024,
 };
 const QUICK: Size = Size {
     rounds: 3,
@@ -87,6 +123,18 @@ const QUICK: Size = Size {
     idle_seconds: 10,
     failovers: 3,
     many_keys: 500_000,
+    commands: &[],
+    command_round: Duration::ZERO,
+    command_wave: Duration::from_millis(2),
+    class_step: 12,
+    class_mib: 16,
+    // Fewer keys would waste less than `active-defrag-ignore-bytes`.
+    defrag_keys: 700_000,
+    defrag_seconds: 10,
+    snapshot_mib: &[64],
+    trace_reads: 200_000,
+    churn: Duration::from_secs(20),
+    churn_mib: 128,
 };
 
 /// The programs that a part compares Shoal with, in the order of the figures in its rows.
@@ -108,11 +156,13 @@ const NONE: Peers = Peers::Servers(&[]);
 enum Measure {
     /// Takes the path of Shoal's program.
     One(fn(&str, Size) -> Outcome<Vec<Row>>),
+    /// Like `One`, but so slow that only `--only` runs the part.
+    Long(fn(&str, Size) -> Outcome<Vec<Row>>),
     /// Takes the programs of the profiles `release` and `dist`. The second build is slow, so only `--only` runs the part.
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 21] = [
+const PARTS: [(&str, Measure, Peers); 28] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -132,6 +182,13 @@ const PARTS: [(&str, Measure, Peers); 21] = [
     ("failover", Measure::One(failover::measure), REDIS),
     ("proxy", Measure::One(proxy::measure), Peers::Twemproxy),
     ("threads", Measure::One(threads::measure), NEWEST),
+    ("settings", Measure::One(settings::measure), NEWEST),
+    ("commands", Measure::One(sweep::measure), NEWEST),
+    ("sizes", Measure::One(sizes::measure), NEWEST),
+    ("defrag", Measure::One(fragments::measure_deletions), NEWEST),
+    ("snapshots", Measure::One(snapshots::measure), NEWEST),
+    ("misses", Measure::One(misses::measure), NEWEST),
+    ("churn", Measure::Long(fragments::measure_churn), NEWEST),
     ("hostile", Measure::One(hostile::measure), REDIS),
     ("profiles", Measure::Both(profiles::measure), Peers::Dist),
 ];
@@ -144,9 +201,18 @@ pub struct Options {
     /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
-    /// Run only these parts, and renew only their rows. The part `profiles` runs only if it is named here.
+    /// Run only these parts, and renew only their rows. The parts `churn` and `profiles` run only if they are named here.
     #[arg(long, value_name = "PART,PART", value_delimiter = ',', value_parser = PARTS.map(|(name, ..)| name))]
     only: Vec<String>,
+    /// Measure only these commands in the part `commands`. Does not change the documents.
+    #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
+    commands: Vec<String>,
+    /// The sizes of the datasets in the part `snapshots` [default: 1]. The machine needs twice as much memory.
+    #[arg(long, value_name = "GIB,GIB", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
+    snapshot_gib: Vec<u16>,
+    /// The duration of the part `churn` [default: 30]
+    #[arg(long, value_name = "MINUTES")]
+    churn_minutes: Option<u16>,
     /// The cargo profile to build and measure. With --binary, the profile that built this program.
     #[arg(long, default_value = "release", value_parser = ["release", "dist"])]
     profile: String,
@@ -163,7 +229,8 @@ pub struct Options {
 
 /// Runs the measurements and prints their rows. After each part, renews the data file, the charts and the documents.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { quick, json, only, profile, binary, dist_binary, render } = options;
+    let (size, renews_documents) = (options.size(), !options.quick && options.commands.is_empty());
+    let Options { json, only, profile, binary, dist_binary, render, .. } = options;
     if render {
         return page::write(&results::read()?);
     }
@@ -174,7 +241,6 @@ pub fn run(options: Options) -> Outcome<()> {
     // Builds come first, because the measurements pin this process to one core.
     let binary = program(binary, &profile)?;
     let dist = is_named("profiles").then(|| program(dist_binary, "dist")).transpose()?;
-    let size = if quick { QUICK } else { FULL };
     let mut rows = Vec::new();
     for (name, measure, peers) in PARTS {
         if !(is_named(name) || only.is_empty() && matches!(measure, Measure::One(_))) {
@@ -184,10 +250,10 @@ pub fn run(options: Options) -> Outcome<()> {
         eprintln!("measuring {name}…");
         Core::Load.enter();
         let measured = match measure {
-            Measure::One(measure) => measure(&binary, size)?,
+            Measure::One(measure) | Measure::Long(measure) => measure(&binary, size)?,
             Measure::Both(measure) => measure(&binary, dist.as_deref().unwrap_or_default(), size)?,
         };
-        if !quick {
+        if renews_documents {
             let (order, origin) = (PARTS.map(|(name, ..)| name), results::origin(&profile)?);
             page::write(&results::replace(&results::read()?, &order, name, &measured, &peers, &origin))?;
         }
@@ -200,7 +266,25 @@ pub fn run(options: Options) -> Outcome<()> {
     }
     let missed: Vec<&str> =
         rows.iter().filter(|(_, row)| !row.is_met()).map(|(_, row)| row.name.as_str()).collect();
-    if missed.is_empty() { Ok(()) } else { Err(format!("above the limit: {}", missed.join("; "))) }
+    if missed.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("failed, or not within the limit: {}", missed.join("; ")))
+    }
+}
+
+impl Options {
+    fn size(&self) -> Size {
+        let mut size = if self.quick { QUICK } else { FULL };
+        size.commands = self.commands.clone().leak();
+        if !self.snapshot_gib.is_empty() {
+            size.snapshot_mib =
+                Vec::leak(self.snapshot_gib.iter().map(|&gib| u64::from(gib) << 10).collect());
+        }
+        size.churn =
+            self.churn_minutes.map_or(size.churn, |minutes| Duration::from_secs(u64::from(minutes) * 60));
+        size
+    }
 }
 
 impl Peers {
@@ -224,7 +308,19 @@ fn program(named: Option<PathBuf>, profile: &str) -> Outcome<String> {
 
 /// The figures of [`ALL_PEERS`].
 fn of_all_peers(measure: impl Fn(Kind) -> Outcome<f64>) -> Outcome<report::Theirs> {
-    ALL_PEERS.into_iter().map(measure).collect::<Outcome<_>>().map(report::Theirs)
+    ALL_PEERS.into_iter().map(|kind| measure(kind).map(Some)).collect::<Outcome<_>>().map(report::Theirs)
+}
+
+/// Measures Shoal and its newest peers, one after another. A server that refuses a setting has no result.
+fn of_newest<T>(
+    binary: &str,
+    settings: Settings<'_>,
+    measure: impl Fn(&Server) -> Outcome<T>,
+) -> Outcome<[Option<T>; 3]> {
+    let one =
+        |kind| Server::start_set(kind, binary, Core::Server, settings)?.as_ref().map(&measure).transpose();
+    let [shoal, valkey, redis] = server::KINDS;
+    Ok([one(shoal)?, one(valkey)?, one(redis)?])
 }
 
 /// The 99.9th percentile, in microseconds.

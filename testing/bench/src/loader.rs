@@ -1,15 +1,21 @@
 //! Fills a server over one connection with pipelines.
 
+use super::server::Server;
 use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_harness::{Outcome, process};
 use shoal_protocol::value::Value;
 use std::ops::Range;
+use std::process::Command;
 
 /// The number of requests in flight.
 const PIPELINE: u64 = 64;
+/// The bytes of the values in flight in [`fill`]. More would enlarge the buffers of the server.
+const FILL_BYTES: u64 = 32 << 10;
 
 /// A value of 64 bytes.
 pub const VALUE: &str = "a value of exactly sixty-four bytes, as many as the texts say...";
-const _: () = assert!(VALUE.len() == 64);
+pub const VALUE_BYTES: u64 = 64;
+const _: () = assert!(VALUE.len() as u64 == VALUE_BYTES);
 
 /// The request that sets a key. The load generators name the same keys `key:__rand_int__`.
 pub fn set(number: u64) -> Vec<String> {
@@ -19,6 +25,22 @@ pub fn set(number: u64) -> Vec<String> {
 /// Connects to a server of this machine. A busy server may take any time for a reply.
 pub fn connect(port: u16) -> Result<Client, ClientError> {
     Ok(Client::connect(&Address::local(port), Timeouts::NONE)?)
+}
+
+/// `shoal benchmark` for a server. Its random numbers are below `keys`, and `__data__` has `value_bytes` random letters.
+pub fn generator(binary: &str, server: &Server, keys: u64, value_bytes: u64) -> Command {
+    let mut command = Command::new(binary);
+    command.args(["benchmark", "--csv", "-p", &server.port.to_string()]);
+    command.args(["-r", &keys.to_string(), "-d", &value_bytes.to_string()]);
+    command
+}
+
+/// Sets the keys with the numbers below `keys`, in their order. This is faster than [`load`].
+pub fn fill(binary: &str, server: &Server, keys: u64, value_bytes: u64) -> Outcome<()> {
+    let pipeline = (FILL_BYTES / value_bytes).clamp(1, PIPELINE);
+    let mut command = generator(binary, server, keys, value_bytes);
+    command.args(["--sequential", "-c", "1", "-P", &pipeline.to_string(), "-n", &keys.to_string()]);
+    server.named(process::output(command.args(["SET", "key:__rand_int__", "__data__"])).map(drop))
 }
 
 /// Sends one request for each number. Stops at the first error reply.

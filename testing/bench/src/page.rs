@@ -3,7 +3,7 @@
 //! A passage is between the lines `<!-- begin NAME -->` and `<!-- end NAME -->`. People write the rest of a document.
 
 use crate::chart::{self, grouped};
-use crate::report::RATE;
+use crate::report::is_higher_better;
 use crate::results::{self, Record};
 use shoal_harness::{Outcome, workspace};
 use std::collections::BTreeSet;
@@ -151,7 +151,7 @@ fn behind(records: &[Record<'_>]) -> String {
         text.push_str(&format!("| {figure} | {} {unit} | {} ({peer}) |\n", grouped(ours), grouped(theirs)));
     }
     let limited = records.iter().filter(|record| !record.verdict.is_empty()).count();
-    let missed: Vec<_> = records.iter().filter(|record| record.verdict == "missed").collect();
+    let missed: Vec<_> = records.iter().filter(|record| !["", "kept"].contains(&record.verdict)).collect();
     let parts: BTreeSet<String> = missed.iter().map(|record| format!("`{}`", record.part)).collect();
     let parts =
         if parts.is_empty() { String::new() } else { format!(", in {}", Vec::from_iter(parts).join(", ")) };
@@ -166,7 +166,7 @@ fn is_behind(record: &Record<'_>) -> bool {
     }
     let is_tail = ["p99", "longest", "slowest"].iter().any(|word| record.figure.contains(word));
     let factor = 1.0 + if is_tail { TAIL_NOISE_PERCENT } else { NOISE_PERCENT } / 100.0;
-    if record.unit == RATE { ratio * factor < 1.0 } else { ratio > factor }
+    if is_higher_better(record.unit) { ratio * factor < 1.0 } else { ratio > factor }
 }
 
 #[cfg(test)]

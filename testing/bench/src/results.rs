@@ -5,11 +5,12 @@
 //! | `peer_figures`, `peers` | lists in the same order, separated by ` / `. `best of A, B` is one entry |
 //! | `ratio` | Shoal's figure divided by that of the best peer. For CPU time in `threads` and `profiles`, it is the median of the ratios of single rounds |
 //! | `limit` | `0.8 ×` is at most 0.8 times the best peer. `65.00` is at most this value. `65.00, 1 ×` is both |
+//! | `verdict` | `kept`, `missed`, or `failed: ` with the reason why the row has no figures |
 //! | `profile` | the cargo profile of the measured program |
 //!
 //! Figures stay texts, so rows that are not renewed keep their digits.
 
-use crate::report::{OF_BEST_PEER, RATE, Row, number};
+use crate::report::{OF_BEST_PEER, Row, figure_text, is_higher_better};
 use shoal_harness::{Outcome, process, workspace};
 use std::process::Command;
 
@@ -52,7 +53,7 @@ impl<'a> Record<'a> {
 
     /// The name and the figure of the best peer.
     pub fn best_peer(self) -> Option<(&'a str, &'a str)> {
-        let sign = if self.unit == RATE { -1.0 } else { 1.0 };
+        let sign = if is_higher_better(self.unit) { -1.0 } else { 1.0 };
         let cost =
             |(_, figure): &(&str, &str)| figure.parse().map_or(f64::INFINITY, |value: f64| sign * value);
         self.peers().min_by(|one, other| cost(one).total_cmp(&cost(other)))
@@ -111,10 +112,10 @@ pub fn replace(
     origin: &str,
 ) -> String {
     let line = |row: &Row| {
-        let theirs: Vec<String> = row.theirs.0.iter().copied().map(number).collect();
+        let theirs: Vec<String> = row.theirs.0.iter().copied().map(figure_text).collect();
         let peers = if theirs.is_empty() && row.unit != OF_BEST_PEER { &[] } else { peers };
         let (theirs, peers) = (theirs.join(LIST_SEPARATOR), peers.join(LIST_SEPARATOR));
-        let (ours, judgement) = (number(row.ours), row.judgement().join("\t"));
+        let (ours, judgement) = (row.our_text(), row.judgement().join("\t"));
         [part, &row.name, row.unit, &ours, &theirs, &peers, &judgement, origin].join("\t")
     };
     let is_of = |line: &str, part: &str| line.split('\t').next() == Some(part);

@@ -1,17 +1,23 @@
 //! A server process to measure, with its CPU time and its memory.
 
-use shoal_client::Address;
+use super::loader::connect;
+use shoal_client::{Address, ClientError};
 use shoal_harness::process::{caught, succeeds};
-use shoal_harness::{Certificates, Daemon, Kind, Outcome, Port, SOON};
+use shoal_harness::{Certificates, Daemon, Kind, LATER, Outcome, Port, SOON};
 use std::ffi::OsStr;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Shoal and its newest peers.
 pub const KINDS: [Kind; 3] = [Kind::Shoal, Kind::Valkey, Kind::Redis8];
 /// How long a server may take to load its data.
 const LOADING_LIMIT: Duration = Duration::from_secs(300);
+/// The pause between two looks at the threads of a busy server.
+const REST_INTERVAL: Duration = Duration::from_micros(100);
+
+/// Directives with their values.
+pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
 /// The core on which a server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +125,28 @@ impl Server {
         Ok([shoal?, valkey?, redis?])
     }
 
+    /// Starts a server and applies the settings. Returns `None` if it refuses one.
+    pub fn start_set(kind: Kind, binary: &str, core: Core, settings: Settings<'_>) -> Outcome<Option<Self>> {
+        let server = Self::start_on(kind, binary, core)?;
+        let mut client = connect(server.port)?;
+        for (name, value) in settings {
+            match client.run(&["CONFIG", "SET", name, value]) {
+                Err(ClientError::Refused(text)) => {
+                    eprintln!("  {kind:?} refuses {name} {value}: {text}");
+                    return Ok(None);
+                }
+                reply => reply?,
+            };
+        }
+        Ok(Some(server))
+    }
+
+    /// Calls [`Self::start_set`] for each of [`KINDS`].
+    pub fn start_newest_set(binary: &str, core: Core, settings: Settings<'_>) -> Outcome<[Option<Self>; 3]> {
+        let [shoal, valkey, redis] = KINDS.map(|kind| Self::start_set(kind, binary, core, settings));
+        Ok([shoal?, valkey?, redis?])
+    }
+
     pub fn start_with(kind: Kind, binary: &str, core: Core, arguments: &[&str]) -> Outcome<Self> {
         let reserved = Port::reserve()?;
         let port = reserved.number();
@@ -148,6 +176,17 @@ impl Server {
         Ok(())
     }
 
+    /// Adds the name of the server to an error.
+    pub fn named<T>(&self, outcome: Outcome<T>) -> Outcome<T> {
+        outcome.map_err(|error| format!("{:?}: {error}", self.kind))
+    }
+
+    /// A number in INFO.
+    pub fn info(&self, field: &str) -> Outcome<f64> {
+        let text = connect(self.port)?.info(field)?;
+        self.named(text.parse().map_err(|_| format!("INFO has no number {field}")))
+    }
+
     /// The size of one of its files, in bytes.
     pub fn file_bytes(&self, name: &str) -> f64 {
         std::fs::metadata(self.directory.path().join(name)).map_or(f64::NAN, |metadata| metadata.len() as f64)
@@ -156,6 +195,20 @@ impl Server {
     /// CPU time of all its threads so far.
     pub fn cpu(&self) -> Duration {
         cpu_of(self.process.id())
+    }
+
+    /// Waits until no thread runs, and returns [`Self::cpu`]. The kernel's figure for a running thread is up to a tick old.
+    pub fn cpu_at_rest(&self) -> Outcome<Duration> {
+        let began = Instant::now();
+        // The name of a thread can contain anything. The state follows it.
+        let is_running = |stat: String| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('R'));
+        while of_threads(self.process.id(), "stat").flatten().any(is_running) {
+            if began.elapsed() > LATER {
+                return Err("the server stays busy without requests".to_owned());
+            }
+            std::thread::sleep(REST_INTERVAL);
+        }
+        Ok(self.cpu())
     }
 
     /// CPU time of its main thread and of all its threads so far.
@@ -167,6 +220,21 @@ impl Server {
     /// Resident memory in bytes.
     pub fn resident_bytes(&self) -> u64 {
         resident_bytes(self.process.id())
+    }
+
+    /// Resident memory of the server and its child processes in bytes. Shared pages count once.
+    pub fn resident_bytes_with_children(&self) -> Outcome<u64> {
+        let lists: Vec<String> = of_threads(self.process.id(), "children").flatten().collect();
+        if lists.is_empty() {
+            return Err("the kernel does not list the children of the server".to_owned());
+        }
+        let private_bytes = |child: &str| {
+            // A child can end at any time.
+            let text = std::fs::read_to_string(format!("/proc/{child}/smaps_rollup")).unwrap_or_default();
+            bytes_in(&text, "Private_Dirty:") + bytes_in(&text, "Private_Clean:")
+        };
+        let children: u64 = lists.iter().flat_map(|list| list.split_whitespace()).map(private_bytes).sum();
+        Ok(self.resident_bytes() + children)
     }
 
     /// The highest value of its resident memory so far, in bytes.
@@ -181,8 +249,12 @@ pub fn resident_bytes(process: u32) -> u64 {
 }
 
 fn memory_of(process: u32, field: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix(field));
+    bytes_in(&std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default(), field)
+}
+
+/// Reads a figure in kB from a file of the kernel.
+fn bytes_in(text: &str, field: &str) -> u64 {
+    let line = text.lines().find_map(|line| line.strip_prefix(field));
     let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
     kilobytes.unwrap_or(0) * 1024
 }
@@ -199,6 +271,12 @@ pub fn cpu_of(process: u32) -> Duration {
     let threads = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     let numbers = threads.filter_map(|thread| thread.file_name().to_str()?.parse().ok());
     numbers.map(|thread| cpu_of_thread(process, thread)).sum()
+}
+
+/// Reads a file of each thread of a process.
+fn of_threads(process: u32, file: &str) -> impl Iterator<Item = std::io::Result<String>> {
+    let threads = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+    threads.map(move |thread| std::fs::read_to_string(thread.path().join(file)))
 }
 
 fn cpu_of_thread(process: u32, thread: u32) -> Duration {
