@@ -23,11 +23,11 @@ pub struct Pattern {
 #[derive(Clone, Copy)]
 enum Delivery {
     /// Each consumer subscribes once with this request, and gets all messages.
-    ToAll(&'static str),
+    Broadcast(&'static str),
     /// Each consumer blocks in this request, and gets one message.
-    ToOne(&'static str),
+    Queue(&'static str),
     /// Each consumer reads one message as a member of a group, and acknowledges it.
-    ToGroup,
+    Group,
 }
 
 pub const PATTERNS: [Pattern; 4] = [
@@ -35,25 +35,25 @@ pub const PATTERNS: [Pattern; 4] = [
         name: "PUBLISH to 100 subscribers",
         consumers: 100,
         produce: "PUBLISH news",
-        delivery: Delivery::ToAll("SUBSCRIBE news"),
+        delivery: Delivery::Broadcast("SUBSCRIBE news"),
     },
     Pattern {
         name: "SPUBLISH to 100 subscribers",
         consumers: 100,
         produce: "SPUBLISH news",
-        delivery: Delivery::ToAll("SSUBSCRIBE news"),
+        delivery: Delivery::Broadcast("SSUBSCRIBE news"),
     },
     Pattern {
         name: "BLPOP of 50 waiting clients, with RPUSH",
         consumers: 50,
         produce: "RPUSH jobs",
-        delivery: Delivery::ToOne("BLPOP jobs 0"),
+        delivery: Delivery::Queue("BLPOP jobs 0"),
     },
     Pattern {
         name: "XREADGROUP of 50 waiting clients, with XADD and XACK",
         consumers: 50,
         produce: "XADD events MAXLEN ~ 1000 * field",
-        delivery: Delivery::ToGroup,
+        delivery: Delivery::Group,
     },
 ];
 
@@ -76,7 +76,7 @@ impl<'a> Exchange<'a> {
         producer.run(&words("XGROUP CREATE events group $ MKSTREAM"))?;
         let consumer = |_| {
             let mut client = connect(server)?;
-            client.run(&words(if let Delivery::ToAll(request) = pattern.delivery {
+            client.run(&words(if let Delivery::Broadcast(request) = pattern.delivery {
                 request
             } else {
                 "PING"
@@ -93,9 +93,9 @@ impl<'a> Exchange<'a> {
         let delivery = self.pattern.delivery;
         for (number, consumer) in self.consumers.iter_mut().enumerate() {
             match delivery {
-                Delivery::ToAll(_) => {}
-                Delivery::ToOne(request) => consumer.send(&words(request))?,
-                Delivery::ToGroup => consumer.send(&words(&format!(
+                Delivery::Broadcast(_) => {}
+                Delivery::Queue(request) => consumer.send(&words(request))?,
+                Delivery::Group => consumer.send(&words(&format!(
                     "XREADGROUP GROUP group c{number} COUNT 1 BLOCK 0 STREAMS events >"
                 )))?,
             }
@@ -103,7 +103,7 @@ impl<'a> Exchange<'a> {
         // When the server rests, all consumers are blocked. Asking the server would cost CPU time.
         self.server.cpu_at_rest()?;
         let (messages, each) = match delivery {
-            Delivery::ToAll(_) => (PUBLICATIONS, PUBLICATIONS),
+            Delivery::Broadcast(_) => (PUBLICATIONS, PUBLICATIONS),
             _ => (self.consumers.len(), 1),
         };
         let request = [words(self.pattern.produce), vec![&self.message]].concat();
@@ -115,13 +115,13 @@ impl<'a> Exchange<'a> {
             for _ in 0..each {
                 let reply = consumer.receive()?;
                 check_reply(&reply, false)?;
-                if let Delivery::ToGroup = delivery {
+                if let Delivery::Group = delivery {
                     let id = first_id(&reply).ok_or("XREADGROUP has returned no entry")?;
                     consumer.queue(&[b"XACK".as_slice(), b"events", b"group", id]);
                 }
             }
         }
-        if let Delivery::ToGroup = delivery {
+        if let Delivery::Group = delivery {
             self.consumers.iter_mut().try_for_each(Client::flush)?;
             self.consumers.iter_mut().try_for_each(|consumer| check_reply(&consumer.receive()?, false))?;
         }
