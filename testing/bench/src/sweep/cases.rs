@@ -213,8 +213,8 @@ mod tests {
     use shoal_protocol::command::{Categories, Command};
     use std::collections::BTreeSet;
 
-    /// Data commands without a row. MIGRATE needs a second server, and the others only test the implementation.
-    const EXCEPTIONS: [&str; 3] = ["migrate", "pfdebug", "pfselftest"];
+    /// Data commands without a row. Two need a cluster or a second server, LOLWUT reads no key, and PFDEBUG is for tests.
+    const EXCEPTIONS: [&str; 4] = ["cluster|flushslot", "migrate", "lolwut", "pfdebug"];
 
     #[test]
     fn every_data_command_has_a_row() {
