@@ -63,11 +63,8 @@ fn parse_digits(digits: &[u8]) -> Option<u64> {
 ///
 /// `nan` and surrounding spaces are rejected. So are finite numbers that a double can only represent as infinity or zero.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
-    /// Integers with up to this many digits convert exactly to a double.
-    const EXACT_DIGITS: usize = 15;
-    if (1..=EXACT_DIGITS).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
-        let integer = text.iter().fold(0u64, |value, byte| value * 10 + u64::from(byte - b'0'));
-        return Some(integer as f64);
+    if let Some(value) = parse_short_decimal(text) {
+        return Some(value);
     }
     let text = std::str::from_utf8(text).ok()?;
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -77,11 +74,43 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
         }
         _ => text.parse().ok()?,
     };
+    if value.is_normal() {
+        return Some(value);
+    }
     let is_named = !unsigned.starts_with(|first: char| first.is_ascii_digit() || first == '.');
     let mantissa = unsigned.split(['e', 'E']).next().unwrap_or(unsigned);
     let lost_all = value == 0.0 && mantissa.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
     (!value.is_nan() && (is_named || (value.is_finite() && !lost_all))).then_some(value)
 }
+
+/// Reads a number of at most 15 characters that has only digits and perhaps a point. The digits and the power of ten are then
+/// exact doubles, so their quotient is rounded correctly (Clinger, 1990).
+#[inline]
+fn parse_short_decimal(text: &[u8]) -> Option<f64> {
+    const EXACT_DIGITS: usize = 15;
+    if text.len() > EXACT_DIGITS || !text.first()?.is_ascii_digit() {
+        return None;
+    }
+    let (mut digits, mut decimals) = (0_i64, None);
+    for (index, byte) in text.iter().enumerate() {
+        match byte {
+            b'0'..=b'9' => digits = digits * 10 + i64::from(byte - b'0'),
+            b'.' if decimals.is_none() => decimals = Some(text.len() - 1 - index),
+            _ => return None,
+        }
+    }
+    Some(decimals.map_or(digits as f64, |decimals| digits as f64 / POWERS_OF_TEN[decimals] as i64 as f64))
+}
+
+/// The powers of ten whose product with the mantissa of a double has less than 128 bits.
+const POWERS_OF_TEN: [u128; 22] = {
+    let (mut powers, mut index) = ([1; 22], 1);
+    while index < powers.len() {
+        powers[index] = powers[index - 1] * 10;
+        index += 1;
+    }
+    powers
+};
 
 /// Reads a bound of a score range as `strtod` does. Leading spaces are skipped, and an empty text is zero. Numbers that are
 /// too large become infinite, and numbers that are too small become zero.
@@ -304,20 +333,28 @@ impl DoubleText {
         (0..count).for_each(|_| self.push(b"0"));
     }
 
-    /// Appends a number by the rule of the conversion routine in Redis 7.2. The digits and the power of ten of the last digit
-    /// decide which of three forms is used.
     fn push_shortest(&mut self, value: f64) {
-        let (negative, digits, count, exponent) = decompose(format_args!("{value:e}"));
-        let last_power = exponent - (count as i32 - 1);
-        if negative {
+        if value < 0.0 {
             self.push(b"-");
         }
-        let whole_is_short = last_power >= 0 && exponent.abs() < count as i32 + 7;
+        if let Some((digits, last_power)) = shortest_fraction(value) {
+            return self.push_digits(itoa::Buffer::new().format(digits).as_bytes(), last_power);
+        }
+        let (_, digits, count, exponent) = decompose(format_args!("{value:e}"));
+        self.push_digits(&digits[..count], exponent - (count as i32 - 1));
+    }
+
+    /// Appends digits by the rule of the conversion routine in Redis 7.2. The digits and the power of ten of the last digit
+    /// decide which of three forms is used.
+    fn push_digits(&mut self, digits: &[u8], last_power: i32) {
+        let count = digits.len() as i32;
+        let exponent = last_power + count - 1;
+        let whole_is_short = last_power >= 0 && exponent.abs() < count + 7;
         let fraction_is_short = last_power < 0 && (last_power > -7 || exponent.abs() < 4);
         if whole_is_short || fraction_is_short {
-            self.push_fixed(&digits[..count], last_power);
+            self.push_fixed(digits, last_power);
         } else {
-            self.push_scientific(&digits[..count], exponent, 1);
+            self.push_scientific(digits, exponent, 1);
         }
     }
 
@@ -361,10 +398,45 @@ impl fmt::Debug for DoubleText {
 }
 
 /// The double as an integer, if it is a whole number of at most 62 bits.
+#[inline]
 pub fn whole(value: f64) -> Option<i64> {
     const BOUND: f64 = (i64::MAX / 2) as f64;
     let integer = value as i64;
     ((-BOUND..=BOUND).contains(&value) && integer as f64 == value).then_some(integer)
+}
+
+/// The fewest digits that give the magnitude of this double again, and the power of ten of the last digit. `None` unless the
+/// magnitude is between about 2^-17 and 2^52. In this range, integers of 128 bits compute the digits exactly.
+///
+/// The double is scaled so that its neighbours are 1 to 10 away. The numbers that round to it then include at most one
+/// multiple of ten, which has the fewest digits. Otherwise the nearest integer has. Source: Raffaello Giulietti, "The
+/// Schubfach way to render doubles" (2020). Ties round up, as in the standard library.
+fn shortest_fraction(value: f64) -> Option<(u64, i32)> {
+    const FRACTION_BITS: u32 = 52;
+    const EXPONENT_BIAS: u32 = 1023;
+    /// The base 10 logarithm of 2, in units of 1/4096.
+    const LOG10_OF_2: u32 = 1233;
+    let bits = value.abs().to_bits();
+    // The magnitude is `mantissa / 2^shift`.
+    let mantissa = bits & ((1 << FRACTION_BITS) - 1) | 1 << FRACTION_BITS;
+    let shift = (EXPONENT_BIAS + FRACTION_BITS)
+        .checked_sub((bits >> FRACTION_BITS) as u32)
+        .filter(|shift| *shift > 0)?;
+    let decimals = shift * LOG10_OF_2 / 4096 + 1;
+    let power = *POWERS_OF_TEN.get(decimals as usize)?;
+    let scaled = u128::from(mantissa) * power;
+    let (lowest, highest) =
+        (((scaled - power / 2) >> shift) as u64 + 1, ((scaled + power / 2) >> shift) as u64);
+    let (mut digits, mut last_power) = (highest / 10, 1 - decimals as i32);
+    if digits * 10 < lowest {
+        return Some((((scaled >> (shift - 1)) as u64).div_ceil(2), last_power - 1));
+    }
+    for (zeros, factor) in [(8, 100_000_000), (4, 10_000), (2, 100), (1, 10)] {
+        if digits.is_multiple_of(factor) {
+            (digits, last_power) = (digits / factor, last_power + zeros);
+        }
+    }
+    Some((digits, last_power))
 }
 
 fn not_finite(value: f64) -> &'static [u8] {
@@ -425,6 +497,32 @@ fn decompose(scientific: fmt::Arguments<'_>) -> (bool, [u8; SIGNIFICANT_MAX], us
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(5000))]
+
+        #[test]
+        fn fractions_have_the_digits_of_the_standard_library(
+            value in prop_oneof![
+                // Mantissas that end with many zeros give ties and powers of two.
+                (1006..1075_u64, 0..1_u64 << 52, 0..53).prop_map(|(exponent, mantissa, zeros)| {
+                    f64::from_bits(exponent << 52 | mantissa >> zeros << zeros)
+                }),
+                (1..1_000_000, 0..6).prop_map(|(digits, decimals)| f64::from(digits) / 10_f64.powi(decimals)),
+            ],
+        ) {
+            let (digits, last_power) = shortest_fraction(value).unwrap();
+            let (_, expected, count, exponent) = decompose(format_args!("{value:e}"));
+            prop_assert_eq!(digits.to_string().into_bytes(), &expected[..count]);
+            prop_assert_eq!(last_power, exponent - (count as i32 - 1));
+        }
+
+        #[test]
+        fn decimals_are_read_as_in_the_standard_library(text in "[0-9]{0,9}\\.{0,2}[0-9]{0,9}") {
+            prop_assert_eq!(parse_f64(text.as_bytes()), text.parse().ok());
+        }
+    }
 
     #[test]
     fn integers_have_one_form() {

@@ -7,7 +7,7 @@
 //!
 //! Short replies are written into the tail. Large values are not copied. The buffer keeps a reference to them.
 
-use crate::number::DoubleText;
+use crate::number::{self, DoubleText};
 use crate::request::SharedBytes;
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -499,8 +499,12 @@ impl<'a> Reply<'a> {
 
     /// Writes a floating point number in its shortest form. In RESP2 it is a bulk string.
     pub fn double(&mut self, value: f64) {
-        let text = DoubleText::shortest(value);
-        self.double_text(text.as_bytes());
+        match number::whole(value) {
+            // A zero can have a sign.
+            None | Some(0) => self.double_text(DoubleText::shortest(value).as_bytes()),
+            Some(integer) if self.resp3 => self.header(b',', integer),
+            Some(integer) => self.bulk_integer(integer),
+        }
     }
 
     /// Writes a floating point number that is already formatted. In RESP2 it is a bulk string.
@@ -610,6 +614,11 @@ impl<'a> Reply<'a> {
         if let digit @ 0..=9 = value {
             // Most integers in replies have one digit, for example counts.
             tail.extend_from_slice(&[kind, b'0' + digit as u8, b'\r', b'\n']);
+            return;
+        }
+        if let Ok(small @ 10..=99) = u8::try_from(value) {
+            // Most lengths of strings have two digits.
+            tail.extend_from_slice(&[kind, b'0' + small / 10, b'0' + small % 10, b'\r', b'\n']);
             return;
         }
         let mut buffer = itoa::Buffer::new();
