@@ -31,6 +31,32 @@ impl Intset {
         Self { bytes: ThinBytes::new(&[2, 0, 0, 0, 0, 0, 0, 0]) }
     }
 
+    /// Creates a set of integers in any order, which may repeat.
+    ///
+    /// # Panics
+    /// The set would be longer than [`MAX_BYTES`].
+    pub fn from_integers(mut integers: Vec<i64>) -> Self {
+        integers.sort();
+        integers.dedup();
+        let ends = [integers.first(), integers.last()];
+        let width = ends.into_iter().flatten().map(|integer| width_of(*integer)).max().unwrap_or(2);
+        Self::with_width(width, integers.into_iter())
+    }
+
+    /// Creates a set of ascending integers that fit into `width` bytes.
+    fn with_width(width: usize, integers: impl ExactSizeIterator<Item = i64>) -> Self {
+        let (count, length) = (integers.len(), HEADER_BYTES + integers.len() * width);
+        assert!(length <= MAX_BYTES, "an intset of {count} integers");
+        // Each integer is written with eight bytes, and the next one overwrites those beyond the width.
+        let mut bytes = vec![0; length + 8];
+        bytes[0] = width as u8;
+        bytes[4..HEADER_BYTES].copy_from_slice(&(count as u32).to_le_bytes());
+        for (index, integer) in integers.enumerate() {
+            bytes[HEADER_BYTES + index * width..][..8].copy_from_slice(&integer.to_le_bytes());
+        }
+        Self { bytes: ThinBytes::new(&bytes[..length]) }
+    }
+
     /// Copies an intset from a file or a payload. All integers are checked for ascending order.
     ///
     /// # Errors
@@ -63,6 +89,7 @@ impl Intset {
         self.bytes.size_bytes()
     }
 
+    #[inline]
     fn width(&self) -> usize {
         usize::from(self.bytes[0])
     }
@@ -81,36 +108,31 @@ impl Intset {
     pub fn get(&self, index: usize) -> Option<i64> {
         let width = self.width();
         let at = HEADER_BYTES + index.checked_mul(width)?;
-        let bytes = self.bytes.get(at..at + width)?;
-        Some(match *bytes {
-            [a, b] => i64::from(i16::from_le_bytes([a, b])),
-            [a, b, c, d] => i64::from(i32::from_le_bytes([a, b, c, d])),
-            [a, b, c, d, e, f, g, h] => i64::from_le_bytes([a, b, c, d, e, f, g, h]),
-            _ => return None,
-        })
+        self.bytes.get(at..at + width).map(decode)
     }
 
     /// All integers in ascending order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = i64> + '_ {
-        (0..self.len()).filter_map(|index| self.get(index))
+    #[inline]
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = i64> + ExactSizeIterator + '_ {
+        self.bytes[HEADER_BYTES..].chunks_exact(self.width()).map(decode)
     }
 
     /// The index of an integer, or the index at which to insert it.
     fn search(&self, integer: i64) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
-        // Integers often come in ascending order.
-        if high > 0 && self.get(high - 1).is_some_and(|last| last < integer) {
-            return Err(high);
-        }
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.get(middle).map(|found| found.cmp(&integer)) {
-                Some(std::cmp::Ordering::Less) => low = middle + 1,
-                Some(std::cmp::Ordering::Equal) => return Ok(middle),
-                _ => high = middle,
+        fn among<const WIDTH: usize>(bytes: &[u8], integer: i64) -> Result<usize, usize> {
+            let integers = bytes.as_chunks::<WIDTH>().0;
+            // Integers often come in ascending order.
+            if integers.last().is_some_and(|last| decode(last) < integer) {
+                return Err(integers.len());
             }
+            integers.binary_search_by_key(&integer, |bytes| decode(bytes))
         }
-        Err(low)
+        let bytes = &self.bytes[HEADER_BYTES..];
+        match self.width() {
+            2 => among::<2>(bytes, integer),
+            4 => among::<4>(bytes, integer),
+            _ => among::<8>(bytes, integer),
+        }
     }
 
     pub fn contains(&self, integer: i64) -> bool {
@@ -123,7 +145,7 @@ impl Intset {
     /// The set would be longer than [`MAX_BYTES`]. Callers keep sets far smaller.
     pub fn insert(&mut self, integer: i64) -> bool {
         if width_of(integer) > self.width() {
-            self.widen(width_of(integer));
+            *self = Self::with_width(width_of(integer), self.iter());
         }
         let Err(index) = self.search(integer) else { return false };
         let width = self.width();
@@ -145,16 +167,6 @@ impl Intset {
         true
     }
 
-    fn widen(&mut self, width: usize) {
-        let mut bytes = vec![0; HEADER_BYTES];
-        bytes[0] = width as u8;
-        for integer in self.iter() {
-            bytes.extend_from_slice(&integer.to_le_bytes()[..width]);
-        }
-        self.bytes = ThinBytes::new(&bytes);
-        self.write_count();
-    }
-
     fn write_count(&mut self) {
         let count = self.len() as u32;
         self.bytes[4..HEADER_BYTES].copy_from_slice(&count.to_le_bytes());
@@ -164,6 +176,16 @@ impl Intset {
 impl fmt::Debug for Intset {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_set().entries(self.iter()).finish()
+    }
+}
+
+/// Reads an integer of 2, 4 or 8 bytes.
+#[inline]
+fn decode(bytes: &[u8]) -> i64 {
+    match *bytes {
+        [a, b] => i64::from(i16::from_le_bytes([a, b])),
+        [a, b, c, d] => i64::from(i32::from_le_bytes([a, b, c, d])),
+        _ => bytes.first_chunk().copied().map_or(0, i64::from_le_bytes),
     }
 }
 
@@ -229,6 +251,14 @@ mod tests {
             prop_assert!(set.iter().eq(model.iter().copied()));
             let copy = Intset::from_bytes(set.as_bytes());
             prop_assert!(copy.is_ok_and(|copy| copy.iter().eq(model)));
+        }
+
+        #[test]
+        fn integers_at_once_give_the_same_bytes(integers in prop::collection::vec(integer(), 0..20)) {
+            let mut set = Intset::new();
+            integers.iter().for_each(|integer| _ = set.insert(*integer));
+            let at_once = Intset::from_integers(integers);
+            prop_assert_eq!(at_once.as_bytes(), set.as_bytes());
         }
 
         #[test]

@@ -121,6 +121,16 @@ pub(super) fn short_string(bytes: &[u8]) -> Option<(&[u8], usize)> {
     }
 }
 
+/// The valid element at the start of `bytes`, and its size with the backward length.
+#[inline(always)]
+pub(super) fn read_entry(bytes: &[u8]) -> (Element<'_>, usize) {
+    match (short_string(bytes), bytes) {
+        (Some((text, size)), _) => (Element::Bytes(text), size),
+        (None, [integer @ 0..=0x7f, ..]) => (Element::Integer(i64::from(*integer)), 2),
+        (None, _) => (read(bytes), size_of_entry(bytes)),
+    }
+}
+
 /// The valid element at the start of `bytes`.
 #[inline]
 pub(super) fn read(bytes: &[u8]) -> Element<'_> {

@@ -43,6 +43,7 @@ pub enum Element<'a> {
 
 impl<'a> Element<'a> {
     /// Converts a string to an element. A string in the canonical form of an integer becomes an integer.
+    #[inline]
     pub fn of(text: &'a [u8]) -> Self {
         const INTEGER_TEXT_MAX: usize = 20;
         if text.len() <= INTEGER_TEXT_MAX
@@ -53,7 +54,17 @@ impl<'a> Element<'a> {
         Self::Bytes(text)
     }
 
+    /// The element in the form that listpacks store. Bytes in the canonical form of an integer become an integer.
+    #[inline]
+    pub fn canonical(self) -> Self {
+        match self {
+            Self::Integer(_) => self,
+            Self::Bytes(text) => Self::of(text),
+        }
+    }
+
     /// Calls `use_text` with the element as a string.
+    #[inline]
     pub fn with_text<R>(self, use_text: impl FnOnce(&[u8]) -> R) -> R {
         match self {
             Self::Integer(integer) => use_text(itoa::Buffer::new().format(integer).as_bytes()),
@@ -65,6 +76,7 @@ impl<'a> Element<'a> {
         self.with_text(<[u8]>::to_vec)
     }
 
+    #[inline]
     pub fn text_length(self) -> usize {
         self.with_text(<[u8]>::len)
     }
@@ -237,6 +249,14 @@ impl Listpack {
     #[inline]
     pub fn get(&self, at: At) -> Element<'_> {
         encoding::read(&self.bytes[at.0 as usize..])
+    }
+
+    /// The element at a place, and the place after it.
+    #[inline]
+    pub fn read(&self, at: At) -> (Element<'_>, Option<At>) {
+        let bytes = &self.bytes[at.0 as usize..];
+        let (element, size) = encoding::read_entry(bytes);
+        (element, (size + 1 < bytes.len()).then_some(At(at.0 + size as u32)))
     }
 
     /// All elements in order.
@@ -419,6 +439,46 @@ impl Listpack {
     }
 }
 
+/// Builds a listpack from many elements, with one final copy.
+#[derive(Debug)]
+pub struct Builder {
+    /// The header, which is written last, and the elements.
+    bytes: Vec<u8>,
+    count: usize,
+}
+
+impl Builder {
+    /// Creates a builder for at most `count` elements with `bytes` bytes in total. `None` if they may not fit into a listpack.
+    pub fn with_room(count: usize, bytes: usize) -> Option<Self> {
+        let room = EMPTY.len() + bytes + count * ELEMENT_OVERHEAD_MAX_BYTES;
+        (room <= MAX_BYTES).then(|| {
+            let mut bytes = Vec::with_capacity(room);
+            bytes.extend_from_slice(&[0; HEADER_BYTES]);
+            Self { bytes, count: 0 }
+        })
+    }
+
+    pub fn push(&mut self, element: Element<'_>) {
+        let (head, content) = (Encoded::of(element), content_of(element));
+        let length = head.as_slice().len() + content.len();
+        // Single bytes are pushed, because a call to copy them takes longer.
+        head.as_slice().iter().for_each(|byte| self.bytes.push(*byte));
+        self.bytes.extend_from_slice(content);
+        write_back_length(length, &mut [0; BACK_LENGTH_MAX]).iter().for_each(|byte| self.bytes.push(*byte));
+        self.count += 1;
+    }
+
+    /// # Panics
+    /// The elements are longer than [`MAX_BYTES`].
+    pub fn finish(mut self) -> Listpack {
+        self.bytes.push(END);
+        assert!(self.bytes.len() <= MAX_BYTES, "a listpack of {} bytes", self.bytes.len());
+        let mut listpack = Listpack { bytes: ThinBytes::new(&self.bytes) };
+        listpack.write_header(self.count.min(usize::from(UNCOUNTED)) as u16);
+        listpack
+    }
+}
+
 /// A buffer for encoded elements before they are inserted. A few short elements need no allocation.
 struct Scratch {
     small: [u8; SCRATCH_BYTES],
@@ -506,9 +566,9 @@ impl<'a> Iterator for Iter<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Element<'a>> {
-        let at = self.at?;
-        self.at = self.listpack.next(at);
-        Some(self.listpack.get(at))
+        let element;
+        (element, self.at) = self.listpack.read(self.at?);
+        Some(element)
     }
 }
 
