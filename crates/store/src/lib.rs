@@ -33,6 +33,7 @@ pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod types;
+mod vector;
 
 pub use context::{Access, Block, Change, Effects, EncodingLimits, KeyContext, StoreOptions, TimeoutReply};
 pub use database::{ChangeCost, Database, Found, Garbage, Layout};
