@@ -20,7 +20,7 @@ pub mod timeout;
 use crate::context::{Change, Edited, Editor, KeyContext};
 use crate::database::Found;
 use crate::entry::NewValue;
-use crate::types::Collection;
+use crate::types::{Collection, Type};
 use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply};
 use std::ops::Range;
@@ -62,6 +62,30 @@ fn reply_empty(context: &mut KeyContext<'_, '_>) -> Outcome {
 fn begin_members(reply: &mut Reply<'_>, length: usize, with_values: bool) {
     let is_flat = with_values && !reply.is_resp3();
     reply.array(if is_flat { length.saturating_mul(2) } else { length });
+}
+
+/// Finds keys for a read, in order.
+///
+/// # Errors
+/// A key holds another type.
+fn find_all<'q>(
+    context: &mut KeyContext<'_, '_>,
+    keys: impl Iterator<Item = &'q [u8]> + Clone,
+    wanted: Type,
+) -> Result<Vec<Option<Found>>, ErrorReply> {
+    let expired_before = context.effects.expired;
+    let mut all = Vec::with_capacity(keys.size_hint().0);
+    for key in keys.clone() {
+        let found = context.find_for_read(key);
+        all.push(context.check_type(found, wanted)?);
+    }
+    if context.effects.expired != expired_before {
+        // The deletion of expired keys may have moved the keys found before.
+        for (found, key) in all.iter_mut().zip(keys).filter(|(found, _)| found.is_some()) {
+            *found = context.database().find(key);
+        }
+    }
+    Ok(all)
 }
 
 /// Edits a collection, or replies 0 if the key does not exist.

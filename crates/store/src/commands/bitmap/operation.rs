@@ -1,9 +1,17 @@
 //! BITOP, which combines whole strings with a logical operation.
 
+use crate::commands::find_all;
 use crate::context::{Change, EventClass, KeyContext};
-use crate::keyspace::StringRef;
+use crate::database::Found;
+use crate::entry::Text;
 use crate::types::Type;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
+use crate::vector::{self, Logic};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, SharedBytes, errors};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// The result is computed in blocks of this size. A block stays in the processor's cache while all sources are combined.
+const BLOCK_BYTES: usize = 8 * 1024;
 
 const TOO_MANY_SOURCES: ErrorReply =
     ErrorReply::new("ERR BITOP NOT must be called with a single source key.");
@@ -54,56 +62,75 @@ impl Operation {
         Ok(())
     }
 
-    /// Combines the sources. `None` is a missing source. The result is as long as the longest source.
-    fn combine_all(self, sources: &[Option<StringRef<'_>>]) -> Vec<u8> {
-        let length = sources.iter().flatten().map(|source| source.text().len()).max().unwrap_or(0);
-        let mut result = vec![0; length];
-        // The bits that more than one source has.
-        let mut repeated = vec![0; if self == Self::One { length } else { 0 }];
-        let special = usize::from(self.has_special_source());
+    /// Appends the result to an empty vector. It is as long as the longest source, and the others are extended with zeros.
+    fn combine_all(self, sources: &mut [Cow<'_, [u8]>], result: &mut Vec<u8>) {
+        let length = sources.iter().map(|source| source.len()).max().unwrap_or(0);
+        result.reserve_exact(length);
         // The special source comes last.
-        let ordered = sources[special..].iter().chain(&sources[..special]);
-        for (index, source) in ordered.enumerate() {
-            let is_last = index + 1 == sources.len();
-            let step = match self {
-                Self::Not | Self::One => self,
-                _ if index == 0 || (self.has_special_source() && !is_last) => Self::Or,
-                _ => self,
-            };
-            match source {
-                None => step.combine(&mut result, &mut repeated, b""),
-                Some(source) => {
-                    source.text().with_bytes(|bytes| step.combine(&mut result, &mut repeated, bytes));
-                }
-            }
+        sources.rotate_left(usize::from(self.has_special_source()));
+        for start in (0..length).step_by(BLOCK_BYTES) {
+            let end = length.min(start + BLOCK_BYTES);
+            let parts =
+                sources.iter().map(|source| source.get(start..end.min(source.len())).unwrap_or_default());
+            self.append_block(parts, end - start, result);
         }
-        result
     }
 
-    /// Combines one more source with the result, which must be at least as long. Missing bytes of the source are zero.
-    fn combine(self, result: &mut [u8], repeated: &mut [u8], source: &[u8]) {
-        let (common, beyond) = result.split_at_mut(source.len());
-        let pairs = common.iter_mut().zip(source);
-        match self {
-            Self::And | Self::AndOr => {
-                pairs.for_each(|(result, byte)| *result &= byte);
-                beyond.fill(0);
-            }
-            Self::Or => pairs.for_each(|(result, byte)| *result |= byte),
-            Self::Xor => pairs.for_each(|(result, byte)| *result ^= byte),
-            Self::Not => pairs.for_each(|(result, byte)| *result = !byte),
-            Self::Diff => {
-                pairs.for_each(|(result, byte)| *result = byte & !*result);
-                beyond.fill(0);
-            }
-            Self::Diff1 => pairs.for_each(|(result, byte)| *result &= !byte),
-            Self::One => {
-                for ((result, byte), repeated) in pairs.zip(repeated) {
-                    *repeated |= *result & byte;
-                    *result = (*result | byte) & !*repeated;
-                }
-            }
+    /// Appends `length` bytes of the result. `parts` are the bytes of each source at this place.
+    fn append_block<'s>(
+        self,
+        mut parts: impl ExactSizeIterator<Item = &'s [u8]>,
+        length: usize,
+        result: &mut Vec<u8>,
+    ) {
+        let start = result.len();
+        let first = parts.next().unwrap_or_default();
+        let Some(second) = parts.next() else {
+            let logic = if self == Self::Not { Logic::Nor } else { Logic::Or };
+            return vector::append_combined(logic, first, first, result);
+        };
+        let (logic, common) = (self.logic(parts.len() == 0), first.len().min(second.len()));
+        vector::append_combined(logic, first, second, result);
+        result.extend_from_slice(&first[common..]);
+        result.resize(start + length, 0);
+        let block = &mut result[start..];
+        combine_extended(logic, &mut block[common..], &second[common..]);
+        // The bits that more than one source has.
+        let (mut repeated, mut both) = (Vec::new(), Vec::new());
+        if self == Self::One && parts.len() > 0 {
+            vector::append_combined(Logic::And, first, second, &mut repeated);
+            repeated.resize(length, 0);
         }
+        while let Some(part) = parts.next() {
+            if self == Self::One {
+                both.clear();
+                vector::append_combined(Logic::And, block, part, &mut both);
+                vector::combine(Logic::Or, &mut repeated, &both);
+            }
+            combine_extended(self.logic(parts.len() == 0), block, part);
+        }
+        vector::combine(Logic::LeftOnly, block, &repeated);
+    }
+
+    /// The operation that combines the result so far with the next source.
+    fn logic(self, is_last: bool) -> Logic {
+        match self {
+            Self::Diff | Self::Diff1 | Self::AndOr if !is_last => Logic::Or,
+            Self::And | Self::AndOr => Logic::And,
+            Self::Or => Logic::Or,
+            Self::Xor | Self::One => Logic::Xor,
+            Self::Not => Logic::Nor,
+            Self::Diff => Logic::RightOnly,
+            Self::Diff1 => Logic::LeftOnly,
+        }
+    }
+}
+
+/// Combines a block with a source that may be shorter. Missing bytes of the source are zero.
+fn combine_extended(logic: Logic, block: &mut [u8], source: &[u8]) {
+    vector::combine(logic, block, source);
+    if matches!(logic, Logic::And | Logic::RightOnly) {
+        block[source.len()..].fill(0);
     }
 }
 
@@ -111,26 +138,102 @@ pub(crate) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let operation = arguments.take_choice(Operation::NAMES).ok_or(errors::SYNTAX)?;
     let target = arguments.take()?;
     operation.check_sources(arguments.remaining())?;
-    let mut present = Vec::with_capacity(arguments.remaining());
-    for source in arguments.rest() {
-        let place = context.find_for_read(source);
-        present.push(context.check_type(place, Type::String)?.map(|_| source));
+    let found = find_all(context, arguments.rest(), Type::String)?;
+    let change = Change::new(EventClass::String, "set");
+    if let Some(sources) = sources_for_overwriting(context, target, &found) {
+        let found = context.find_for_write(target);
+        let mut sources: Vec<_> = sources.iter().map(|source| Cow::Borrowed(source.as_slice())).collect();
+        context.reply.integer(sources.iter().map(|source| source.len()).max().unwrap_or(0) as i64);
+        return context.edit_string(found, target, |result| {
+            result.clear();
+            operation.combine_all(&mut sources, result);
+            Ok(change)
+        });
     }
-    // The deletion of an expired source can move those found before it.
-    let string = |key| Some(context.keyspace.string(context.database_index, context.database().find(key)?));
-    let sources: Vec<_> = present.into_iter().map(|key| key.and_then(string)).collect();
-    let result = operation.combine_all(&sources);
-    drop(sources);
+    let string = |place| context.keyspace.string(context.database_index, place);
+    let strings: Vec<_> = found.into_iter().map(|place| place.map(string)).collect();
+    let sources = strings.iter().map(|string| match string.as_ref().map(|string| string.text()) {
+        None => Cow::default(),
+        Some(Text::Bytes(bytes)) => Cow::Borrowed(bytes),
+        Some(Text::Shared(bytes)) => Cow::Borrowed(bytes.as_slice()),
+        Some(integer @ Text::Integer(_)) => Cow::Owned(integer.to_vec()),
+    });
+    let mut result = Vec::new();
+    operation.combine_all(&mut sources.collect::<Vec<_>>(), &mut result);
+    drop(strings);
     context.reply.integer(result.len() as i64);
-    store_string(context, target, result);
-    Ok(())
-}
-
-/// Replaces the target with the result. An empty result deletes the target.
-fn store_string(context: &mut KeyContext<'_, '_>, target: &[u8], result: Vec<u8>) {
     match context.find_for_write(target) {
         None if result.is_empty() => {}
         Some(found) if result.is_empty() => context.remove(found, target, Change::DELETION),
-        found => context.store_raw(found, target, result, Some(None), Change::new(EventClass::String, "set")),
+        found => context.store_raw(found, target, result, Some(None), change),
     }
+    Ok(())
+}
+
+/// Returns the sources if they are all long strings and the result can use the memory of the target. New memory and the
+/// freeing of the old one take longer than the operation itself.
+fn sources_for_overwriting(
+    context: &KeyContext<'_, '_>,
+    target: &[u8],
+    sources: &[Option<Found>],
+) -> Option<Vec<SharedBytes>> {
+    let database = context.database();
+    let share = |found: &Option<Found>| match database.entry((*found)?).text()? {
+        Text::Shared(bytes) => Some(bytes.clone()),
+        _ => None,
+    };
+    let sources: Vec<_> = sources.iter().map(share).collect::<Option<_>>()?;
+    let length = sources.iter().map(|source| source.len()).max().filter(|length| *length > 0)?;
+    let target = database.entry(database.find(target)?);
+    let Text::Shared(bytes) = target.text()? else { return None };
+    // The bytes have another owner if the target is a source, or if a reply still refers to them.
+    (Arc::strong_count(bytes) == 1 && bytes.capacity() == length && target.expiry_ms().is_none())
+        .then_some(sources)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use shoal_state_machine::Rng;
+
+    /// The byte of the result for these bytes of the sources.
+    fn expected(operation: Operation, bytes: &[u8]) -> u8 {
+        let (first, others) = (bytes[0], bytes[1..].iter().fold(0, |all, byte| all | byte));
+        let is_single = |bit: &u8| bytes.iter().filter(|byte| *byte & bit != 0).count() == 1;
+        match operation {
+            Operation::And => bytes.iter().fold(0xff, |all, byte| all & byte),
+            Operation::Or => first | others,
+            Operation::Xor => bytes.iter().fold(0, |all, byte| all ^ byte),
+            Operation::Not => !first,
+            Operation::Diff => first & !others,
+            Operation::Diff1 => others & !first,
+            Operation::AndOr => first & others,
+            Operation::One => (0..8).map(|bit| 1 << bit).filter(is_single).sum(),
+        }
+    }
+
+    proptest! {
+            #![proptest_config(ProptestConfig::with_cases(16))]
+
+            #[test]
+            fn sources_of_different_lengths_are_combined_across_blocks(
+                lengths in prop::collection::vec(prop_oneof![0..3_usize, Just(BLOCK_BYTES), 0..2 * BLOCK_BYTES + 100], 1..5),
+                seed: u64,
+            ) {
+                let mut rng = Rng::new(seed);
+                let mut source = |length: &usize| (0..*length).map(|_| rng.next_u64() as u8).collect();
+                let sources: Vec<Cow<'_, [u8]>> = lengths.iter().map(&mut source).collect();
+                let column = |index| sources.iter().map(|source| source.get(index).copied().unwrap_or(0)).collect();
+                let columns: Vec<Vec<u8>> = (0..*lengths.iter().max().unwrap()).map(column).collect();
+                for (name, operation) in Operation::NAMES {
+                    if operation.check_sources(sources.len()).is_ok() {
+                        let expected = columns.iter().map(|bytes| expected(operation, bytes));
+                        let mut result = Vec::new();
+    operation.combine_all(&mut sources.clone(), &mut result);
+    prop_assert!(result.into_iter().eq(expected), "{}", name);
+                    }
+                }
+            }
+        }
 }

@@ -1,5 +1,7 @@
 //! Functions that count and search bits in a part of a string.
 
+use crate::vector;
+
 /// A range of bits in a string, both ends inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BitRange {
@@ -28,14 +30,6 @@ impl BitRange {
     }
 }
 
-/// Counts the set bits of bytes.
-fn count_bytes(bytes: &[u8]) -> u64 {
-    let (words, rest) = bytes.as_chunks::<8>();
-    let in_words: u64 = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum();
-    let in_rest: u64 = rest.iter().map(|byte| u64::from(byte.count_ones())).sum();
-    in_words + in_rest
-}
-
 /// Counts the set bits in a range that ends inside `bytes`.
 pub fn count(bytes: &[u8], range: BitRange) -> u64 {
     let (indexes, first_mask, last_mask) = range.parts();
@@ -45,7 +39,7 @@ pub fn count(bytes: &[u8], range: BitRange) -> u64 {
         [only] => (only & !(first_mask & last_mask)).count_ones(),
         [first, .., last] => (first & !first_mask).count_ones() + (last & !last_mask).count_ones(),
     };
-    count_bytes(bytes) - u64::from(left_out)
+    vector::count_ones(bytes) - u64::from(left_out)
 }
 
 /// Finds the first bit with this value in a range that ends inside `bytes`.
@@ -67,12 +61,7 @@ pub fn find(bytes: &[u8], wanted: bool, range: BitRange) -> Option<u64> {
     if start == end {
         return None;
     }
-    let inner = &bytes[start + 1..end];
-    let (words, _) = inner.as_chunks::<8>();
-    let blank = u64::from_ne_bytes([invert; 8]);
-    let skipped = words.iter().position(|word| u64::from_ne_bytes(*word) != blank).unwrap_or(words.len()) * 8;
-    let found = inner[skipped..].iter().position(|byte| *byte != invert);
-    let index = found.map_or(end, |further| start + 1 + skipped + further);
+    let index = start + 1 + vector::run_length(&bytes[start + 1..end], invert);
     let byte = masked(index);
     (byte != 0).then(|| position(index, byte))
 }

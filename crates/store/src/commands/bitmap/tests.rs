@@ -146,6 +146,23 @@ fn operations() {
 }
 
 #[test]
+fn a_long_result_replaces_one_of_the_same_length() {
+    let mut fixture =
+        Fixture::after(&["SETBIT a 39999 1", "SETBIT b 39998 1", "BITOP OR r a b", "COPY r copy"]);
+    fixture.check_change("BITOP AND r a b", ":5000", 1, &["set 0 r"]);
+    fixture.check_all(&[("BITCOUNT r", ":0"), ("BITCOUNT copy", ":2")]);
+    fixture.check_change("BITOP NOT r a", ":5000", 1, &["set 0 r"]);
+    fixture.check_all(&[
+        ("BITCOUNT r", ":39999"),
+        ("BITOP XOR r r b", ":5000"),
+        ("BITCOUNT r", ":39998"),
+        ("EXPIRE r 100", ":1"),
+        ("BITOP OR r a b", ":5000"),
+        ("TTL r", ":-1"),
+    ]);
+}
+
+#[test]
 fn sources_are_found_after_the_deletion_of_expired_ones() {
     let mut fixture = Fixture::after(&["SET a x"]);
     let expiring: Vec<_> = (0..200).map(|number| format!("expiring:{number}")).collect();
