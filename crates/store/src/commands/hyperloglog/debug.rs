@@ -51,9 +51,8 @@ fn registers(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8]) -> Outc
     let found = context.find(key).ok_or(NO_KEY)?;
     let string = context.keyspace.string(context.database_index, found);
     context.reply.array(sketch::REGISTERS);
-    string.text().with_bytes(|bytes| {
-        dense::for_each(&bytes[sketch::HEADER_BYTES..], |_, value| context.reply.integer(i64::from(value)));
-    });
+    let registers = string.text().with_bytes(|bytes| dense::unpack(&bytes[sketch::HEADER_BYTES..]));
+    registers.iter().for_each(|value| context.reply.integer(i64::from(*value)));
     Ok(())
 }
 

@@ -1,29 +1,18 @@
 //! Dense registers. Each register has six bits, and the first one is in the lowest bits of the first byte. Four registers
 //! fill three bytes.
 
-use super::estimate::Histogram;
-use super::sketch::REGISTERS;
+use super::sketch::{REGISTERS, Registers};
+use crate::vector;
 
 const REGISTER_BITS: usize = 6;
 const REGISTER_MASK: u32 = (1 << REGISTER_BITS) - 1;
 pub const REGISTER_BYTES: usize = REGISTERS * REGISTER_BITS / 8;
 
-/// Calls `visit` with the index and the value of each register.
-pub fn for_each(bytes: &[u8], mut visit: impl FnMut(usize, u8)) {
-    let (groups, _) = bytes.as_chunks::<3>();
-    for (group, &[low, middle, high]) in groups.iter().enumerate() {
-        let word = u32::from_le_bytes([low, middle, high, 0]);
-        for within in 0..4 {
-            visit(group * 4 + within, (word >> (within * REGISTER_BITS) & REGISTER_MASK) as u8);
-        }
-    }
-}
-
-/// Counts the registers with each value.
-pub fn histogram(bytes: &[u8]) -> Histogram {
-    let mut histogram = [0; _];
-    for_each(bytes, |_, value| histogram[usize::from(value)] += 1);
-    histogram
+/// The value of each register.
+pub fn unpack(bytes: &[u8]) -> Registers {
+    let mut registers = [0; _];
+    vector::raise_registers(&mut registers, bytes);
+    registers
 }
 
 /// Increases a register to `value` if it is lower. True if it has changed.
@@ -54,11 +43,6 @@ mod tests {
             assert_eq!(raise(&mut bytes, index, value), value > model[index]);
             model[index] = model[index].max(value);
         }
-        let mut seen = 0;
-        for_each(&bytes, |index, value| {
-            assert_eq!((index, value), (seen, model[index]));
-            seen += 1;
-        });
-        assert_eq!(seen, REGISTERS);
+        assert_eq!(unpack(&bytes)[..], model);
     }
 }

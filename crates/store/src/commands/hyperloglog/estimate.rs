@@ -4,20 +4,10 @@
 //! arXiv:1702.01284), section 4. Its steps are computed in the same order as in Redis, so that the counts agree to the last
 //! digit.
 
-use super::sketch::{REGISTERS, RUN_BITS, Registers};
+use super::sketch::{REGISTERS, RUN_BITS};
+use crate::vector::Histogram;
 
-/// The number of registers with each value. Data from clients can have values that no hash produces.
-pub type Histogram = [u32; 64];
-
-pub fn of_registers(registers: &Registers) -> Histogram {
-    let mut histogram = [0; _];
-    for &value in registers {
-        histogram[usize::from(value)] += 1;
-    }
-    histogram
-}
-
-/// The estimate of the number of different elements.
+/// The estimate of the number of different elements. Data from clients can have values that no hash produces.
 pub fn count(histogram: &Histogram) -> u64 {
     /// 1 / (2 ln 2).
     const ALPHA: f64 = 0.721_347_520_444_481_7;

@@ -10,6 +10,7 @@ mod sparse;
 use crate::commands::reply_zero;
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
+use crate::vector;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use sketch::{Corrupted, Encoding, Registers};
 
@@ -83,8 +84,9 @@ fn add_to_dense(bytes: &mut [u8], elements: Arguments<'_>) -> u64 {
 
 pub(super) fn pfcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     if arguments.remaining() > 1 {
-        let (registers, _) = union(context, arguments)?;
-        context.reply.integer(estimate::count(&estimate::of_registers(&registers)).cast_signed());
+        let mut registers = [0; _];
+        unite(context, arguments, &mut registers)?;
+        context.reply.integer(estimate::count(&vector::histogram(&registers)).cast_signed());
         return Ok(());
     }
     let key = arguments.take()?;
@@ -107,23 +109,24 @@ pub(super) fn pfcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-/// Returns the merged registers of all keys, and whether one of them is dense.
-fn union(
+/// Increases the registers to those of all keys. Returns whether one of the keys is dense.
+fn unite(
     context: &mut KeyContext<'_, '_>,
     keys: Arguments<'_>,
-) -> Result<(Box<Registers>, bool), ErrorReply> {
-    let mut registers = Box::new([0; sketch::REGISTERS]);
+    registers: &mut Registers,
+) -> Result<bool, ErrorReply> {
     let mut has_dense = false;
     for key in keys.rest() {
         let Some(found) = context.find_for_read(key) else { continue };
         has_dense |= encoding_of(context, found)? == Encoding::Dense;
-        context.string(found)?.text().with_bytes(|bytes| sketch::raise(bytes, &mut registers))?;
+        context.string(found)?.text().with_bytes(|bytes| sketch::raise(bytes, registers))?;
     }
-    Ok((registers, has_dense))
+    Ok(has_dense)
 }
 
 pub(super) fn pfmerge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (registers, wants_dense) = union(context, arguments)?;
+    let mut registers = [0; _];
+    let wants_dense = unite(context, arguments, &mut registers)?;
     let key = arguments.take()?;
     let max_bytes = context.options.limits.hll_sparse_max_bytes;
     let found = context.find_for_write(key);
@@ -134,7 +137,7 @@ pub(super) fn pfmerge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         if wants_dense {
             sketch::make_dense(bytes)?;
         }
-        sketch::set_registers(bytes, &registers, max_bytes)?;
+        sketch::set_registers(bytes, &mut registers, max_bytes)?;
         sketch::forget_count(bytes);
         Ok(Change::new(EventClass::String, "pfadd"))
     })?;

@@ -12,6 +12,7 @@
 //! The hash is MurmurHash2 in its 64-bit form (Austin Appleby, public domain) with the seed that Redis uses.
 
 use super::{dense, estimate, sparse};
+use crate::vector;
 use sparse::{Change, Cursor};
 
 pub const REGISTERS: usize = 1 << INDEX_BITS;
@@ -85,7 +86,7 @@ pub fn forget_count(bytes: &mut [u8]) {
 /// # Errors
 /// The sketch is invalid.
 pub fn check_sparse(bytes: &[u8]) -> Result<(), Corrupted> {
-    sparse::runs(bytes, |_, _, _| {})
+    if sparse::register_count(bytes) == REGISTERS { Ok(()) } else { Err(Corrupted) }
 }
 
 /// Estimates the number of different elements.
@@ -94,7 +95,7 @@ pub fn check_sparse(bytes: &[u8]) -> Result<(), Corrupted> {
 /// The bytes are not a valid sketch.
 pub fn count(bytes: &[u8]) -> Result<u64, Corrupted> {
     let histogram = match encoding(bytes).ok_or(Corrupted)? {
-        Encoding::Dense => dense::histogram(&bytes[HEADER_BYTES..]),
+        Encoding::Dense => vector::histogram(&dense::unpack(&bytes[HEADER_BYTES..])),
         Encoding::Sparse => {
             let mut histogram = [0; _];
             sparse::runs(bytes, |_, run, value| histogram[usize::from(value)] += run as u32)?;
@@ -111,9 +112,7 @@ pub fn count(bytes: &[u8]) -> Result<u64, Corrupted> {
 pub fn raise(bytes: &[u8], registers: &mut Registers) -> Result<(), Corrupted> {
     match encoding(bytes).ok_or(Corrupted)? {
         Encoding::Dense => {
-            dense::for_each(&bytes[HEADER_BYTES..], |index, value| {
-                registers[index] = registers[index].max(value);
-            });
+            vector::raise_registers(registers, &bytes[HEADER_BYTES..]);
             Ok(())
         }
         Encoding::Sparse => sparse::runs(bytes, |first, run, value| {
@@ -134,12 +133,9 @@ pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupted> {
     if encoding(bytes).ok_or(Corrupted)? == Encoding::Dense {
         return Ok(());
     }
-    let mut result = vec![0; DENSE_BYTES];
-    sparse::runs(bytes, |first, run, value| {
-        for index in first..first + run {
-            dense::raise(&mut result[HEADER_BYTES..], index, value);
-        }
-    })?;
+    let (mut registers, mut result) = ([0; _], vec![0; DENSE_BYTES]);
+    raise(bytes, &mut registers)?;
+    vector::pack_registers(&registers, &mut result[HEADER_BYTES..]);
     result[..HEADER_BYTES].copy_from_slice(&bytes[..HEADER_BYTES]);
     result[ENCODING_AT] = 0;
     *bytes = result;
@@ -168,18 +164,20 @@ pub fn add_to_dense(bytes: &mut [u8], element: &[u8]) -> bool {
 ///
 /// # Errors
 /// The bytes are not a valid sketch.
-pub fn set_registers(bytes: &mut Vec<u8>, registers: &Registers, max_bytes: usize) -> Result<(), Corrupted> {
-    let mut cursor = Cursor::default();
-    for (index, &value) in registers.iter().enumerate() {
-        if value == 0 {
-            continue;
-        }
-        if encoding(bytes).ok_or(Corrupted)? == Encoding::Dense {
-            dense::raise(&mut bytes[HEADER_BYTES..], index, value);
-        } else {
-            set(bytes, index, value, max_bytes, &mut cursor)?;
-        }
+pub fn set_registers(
+    bytes: &mut Vec<u8>,
+    registers: &mut Registers,
+    max_bytes: usize,
+) -> Result<(), Corrupted> {
+    let (mut cursor, mut index) = (Cursor::default(), 0);
+    while encoding(bytes).ok_or(Corrupted)? == Encoding::Sparse {
+        index += vector::run_length(&registers[index..], 0);
+        let Some(&value) = registers.get(index) else { return Ok(()) };
+        set(bytes, index, value, max_bytes, &mut cursor)?;
+        index += 1;
     }
+    raise(bytes, registers)?;
+    vector::pack_registers(registers, &mut bytes[HEADER_BYTES..]);
     Ok(())
 }
 

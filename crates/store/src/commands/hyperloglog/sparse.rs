@@ -88,6 +88,31 @@ pub fn runs(bytes: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> Result<(),
     if first == REGISTERS { Ok(()) } else { Err(Corrupted) }
 }
 
+/// The number of registers that the runs describe. This loop has no branches, so it is much faster than [`runs`].
+pub fn register_count(bytes: &[u8]) -> usize {
+    /// The number of registers for each first byte of an opcode.
+    const RUNS: [u16; 256] = {
+        let (mut runs, mut first) = ([0; 256], 0);
+        while first < 256 {
+            runs[first] = match first as u8 {
+                VALUE_BIT.. => first & 3,
+                XZERO_BIT.. => (first & 0x3f) << 8,
+                _ => first,
+            } as u16
+                + 1;
+            first += 1;
+        }
+        runs
+    };
+    let (mut count, mut is_second) = (0, false);
+    for &byte in bytes.get(HEADER_BYTES..).unwrap_or_default() {
+        count +=
+            usize::from(std::hint::select_unpredictable(is_second, u16::from(byte), RUNS[usize::from(byte)]));
+        is_second = !is_second & (byte & (VALUE_BIT | XZERO_BIT) == XZERO_BIT);
+    }
+    count
+}
+
 /// Formats the runs for `PFDEBUG DECODE`.
 pub fn describe(bytes: &[u8]) -> String {
     let (mut words, mut place) = (Vec::new(), HEADER_BYTES);
@@ -189,6 +214,23 @@ fn join(bytes: &mut Vec<u8>, mut place: usize) {
                 bytes.remove(place);
             }
             None => place = next,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn registers_are_counted_as_the_opcodes_describe_them(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+            let (mut place, mut expected) = (HEADER_BYTES, 0);
+            while let Some(opcode) = Opcode::at(&bytes, place) {
+                (place, expected) = (place + opcode.bytes, expected + opcode.run);
+            }
+            prop_assert_eq!(register_count(&bytes), expected);
         }
     }
 }

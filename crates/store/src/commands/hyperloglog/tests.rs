@@ -56,6 +56,24 @@ fn merging_takes_what_is_highest() {
 }
 
 #[test]
+fn a_merge_has_the_registers_of_all_elements() {
+    // The result stays sparse, becomes dense during the merge, or has dense sources.
+    for (count, encoding) in [(20, "+sparse"), (1200, "+dense"), (4000, "+dense")] {
+        let elements = |key: &str| (0..count).map(|number| format!(" {key}{number}")).collect::<String>();
+        let (a, b) = (elements("a"), elements("b"));
+        let mut fixture =
+            Fixture::after(&[&format!("PFADD a{a}"), &format!("PFADD b{b}"), &format!("PFADD all{a}{b}")]);
+        let estimate = fixture.run("PFCOUNT all");
+        fixture.check_all(&[
+            ("PFCOUNT a b", &estimate),
+            ("PFMERGE a b", "+OK"),
+            ("PFDEBUG ENCODING a", encoding),
+        ]);
+        assert!(fixture.run("PFDEBUG GETREG a") == fixture.run("PFDEBUG GETREG all"), "{count} elements");
+    }
+}
+
+#[test]
 fn sparse_becomes_dense() {
     let mut fixture = Fixture::default();
     fixture.options.limits.hll_sparse_max_bytes = 100;
