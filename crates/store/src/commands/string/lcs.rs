@@ -111,18 +111,22 @@ impl Table {
         let mut cells = Vec::new();
         cells.try_reserve_exact(count).map_err(|_| NO_MEMORY)?;
         cells.resize(count, 0);
-        let mut table = Self { cells, width };
         for (row, byte) in first.iter().enumerate() {
-            for (column, other) in second.iter().enumerate() {
-                let longest = if byte == other {
-                    table.at(row, column) + 1
-                } else {
-                    table.at(row, column + 1).max(table.at(row + 1, column))
-                };
-                table.cells[(row + 1) * width + column + 1] = longest;
+            let (above, current) = cells[row * width..].split_at_mut(width);
+            // The first loop becomes vector instructions. Only the second one depends on the cell to the left.
+            let current = &mut current[1..width];
+            for (((cell, diagonal), up), other) in
+                current.iter_mut().zip(&*above).zip(&above[1..]).zip(second)
+            {
+                *cell = (*up).max(diagonal + u32::from(byte == other));
+            }
+            let mut left = 0;
+            for cell in current {
+                left = left.max(*cell);
+                *cell = left;
             }
         }
-        Ok(table)
+        Ok(Self { cells, width })
     }
 
     fn at(&self, first: usize, second: usize) -> u32 {
