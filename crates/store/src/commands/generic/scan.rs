@@ -167,6 +167,12 @@ pub(in crate::commands) struct Texts {
 impl Texts {
     /// Appends a copy of a string.
     pub fn push(&mut self, key: &[u8]) {
+        /// The number of texts and bytes that a usual page has at most. Growing to this size would take many allocations.
+        const USUAL: (usize, usize) = (128, 2048);
+        if self.ends.is_empty() {
+            self.ends.reserve(USUAL.0);
+            self.bytes.reserve(USUAL.1);
+        }
         self.bytes.extend_from_slice(key);
         self.ends.push(self.bytes.len());
     }
