@@ -9,6 +9,7 @@ mod geo;
 mod hash;
 mod hyperloglog;
 mod list;
+mod operand;
 mod pop;
 mod random;
 mod set;

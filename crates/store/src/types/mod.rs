@@ -4,6 +4,7 @@
 //! same format as in files. Large collections have their own structures.
 
 mod block;
+pub mod draft;
 pub mod hash;
 pub mod list;
 pub mod set;

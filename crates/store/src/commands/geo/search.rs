@@ -6,6 +6,7 @@ use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::geohash::{Area, Point, Shape, cells_to_search};
 use crate::types::SortedSet;
+use crate::types::draft::Draft;
 use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
 use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors, number};
@@ -363,11 +364,11 @@ fn write_place(reply: &mut Reply<'_>, place: &Place<'_>, query: &Query<'_>) {
 fn collect(context: &KeyContext<'_, '_>, found: Found, query: &Query<'_>) -> SortedSet {
     let settings = context.settings();
     let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-    let mut result = SortedSet::with_expected(usize::MAX, 0, settings);
+    let mut draft = Draft::with_capacity(0, settings.hasher);
+    // A large area can have a cell twice, and with it its places.
     for place in query.places(&set) {
         let score = if query.store_distance { place.distance_m / query.unit_m } else { place.score };
-        place.member.with_text(|member| result.insert(member, score, settings));
+        draft.insert(place.member, score, |_, score| score);
     }
-    result.shrink(settings);
-    result
+    SortedSet::from_distinct(draft.into_members(), settings)
 }

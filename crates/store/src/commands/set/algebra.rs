@@ -1,20 +1,24 @@
 //! Intersections, unions and differences of several sets.
 
+use crate::commands::operand::{self, Finder, Operand, SET_SCORE};
 use crate::commands::pop::NO_KEYS;
-use crate::commands::{reply_with_element, store_result};
+use crate::commands::{find_all, reply_with_element, store_result};
 use crate::context::{Change, EventClass, KeyContext};
-use crate::types::{Collection, Set, Settings};
-use shoal_formats::listpack::{Element, Listpack};
+use crate::hasher::Hasher;
+use crate::types::draft::Drafted;
+use crate::types::{Collection, Set, Settings, Type};
+use shoal_formats::intset::Intset;
+use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply};
-use std::cmp::Reverse;
 
 const TOO_MANY_KEYS: ErrorReply = ErrorReply::new("ERR Number of keys can't be greater than number of args");
 const NEGATIVE_LIMIT: ErrorReply = ErrorReply::new("ERR LIMIT can't be negative");
 
 pub(crate) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    let hasher = context.settings().hasher;
     with_sets(context, arguments.rest(), |sets, reply| {
         let (length, mut count) = (reply.deferred(), 0);
-        intersect(&ascending(sets), |member| {
+        intersect(&ascending(sets), hasher, |member| {
             reply_with_element(reply, member);
             count += 1;
             true
@@ -31,9 +35,10 @@ pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Argume
         limit = arguments.take_count(0, NEGATIVE_LIMIT)?;
     }
     arguments.finish()?;
+    let hasher = context.settings().hasher;
     with_sets(context, keys.into_iter(), |sets, reply| {
         let mut count = 0;
-        intersect(&ascending(sets), |_| {
+        intersect(&ascending(sets), hasher, |_| {
             count += 1;
             count != limit
         });
@@ -44,59 +49,68 @@ pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Argume
 pub(crate) fn sinterstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     store(context, arguments, "sinterstore", |sets, settings| {
         let sets = ascending(sets);
-        let mut result = match sets.first() {
-            Some(Set::Integers(_)) => Set::default(),
-            _ => Set::Packed(Listpack::new()),
-        };
-        intersect(&sets, |member| {
-            insert_compact(&mut result, member, settings);
+        let mut members = Vec::new();
+        intersect(&sets, settings.hasher, |member| {
+            members.push(Drafted::new(member, SET_SCORE));
             true
         });
-        result.become_integers_if_possible(settings);
-        result
+        Set::from_distinct(&members, !matches!(sets.first(), Some(Set::Integers(_))), settings)
     })
 }
 
 pub(crate) fn sunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let settings = context.settings();
     with_sets(context, arguments.rest(), |sets, reply| {
-        let mut present = sets.iter().flatten();
-        let all = match (present.next(), present.next()) {
-            (Some(only), None) => *only,
-            _ => &unite(&sets, Some(settings.limits.set_max_listpack_entries), settings),
-        };
-        reply.set(all.len());
-        all.iter().for_each(|member| reply_with_element(reply, member));
+        let sets: Vec<_> = sets.into_iter().flatten().collect();
+        let total: usize = sets.iter().map(|set| set.len()).sum();
+        match sets[..] {
+            [only] => reply_with_set(reply, only),
+            // A small result has the order of its encoding, as in Redis.
+            _ if total <= settings.limits.set_max_listpack_entries => {
+                reply_with_set(reply, &united_set(&sets, settings));
+            }
+            _ => reply_with_members(reply, &unite(&sets, settings.hasher)),
+        }
     })
 }
 
 pub(crate) fn sunionstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    store(context, arguments, "sunionstore", |sets, settings| unite(&sets, None, settings))
+    store(context, arguments, "sunionstore", |sets, settings| {
+        united_set(&sets.into_iter().flatten().collect::<Vec<_>>(), settings)
+    })
 }
 
 pub(crate) fn sdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let settings = context.settings();
-    with_sets(context, arguments.rest(), |sets, reply| {
-        let (length, mut count) = (reply.deferred(), 0);
-        subtract(Subtraction::of(arguments.rest(), sets), settings, |member| {
-            reply_with_element(reply, member);
-            count += 1;
-        });
-        reply.finish_set(length, count);
+    with_sets(context, arguments.rest(), |sets, reply| match Subtraction::of(arguments.rest(), sets) {
+        Subtraction::Empty => reply.set(0),
+        Subtraction::Each(first, others) => {
+            reply_with_members(reply, &subtract_each(first, &others, settings));
+        }
+        Subtraction::Whole(first, others) => reply_with_set(reply, &subtract_whole(first, &others, settings)),
     })
 }
 
 pub(crate) fn sdiffstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     store(context, arguments, "sdiffstore", |sets, settings| {
         match Subtraction::of(arguments.rest().skip(1), sets) {
-            Subtraction::Whole(first, others) => subtract_whole(first, &others, settings),
-            subtraction => {
-                let mut result = Set::default();
-                subtract(subtraction, settings, |member| insert_compact(&mut result, member, settings));
-                result
+            Subtraction::Empty => Set::default(),
+            Subtraction::Each(first, others) => {
+                Set::from_distinct(&subtract_each(first, &others, settings), false, settings)
             }
+            Subtraction::Whole(first, others) => subtract_whole(first, &others, settings),
         }
     })
+}
+
+fn reply_with_set(reply: &mut Reply<'_>, set: &Set) {
+    reply.set(set.len());
+    set.iter().for_each(|member| reply_with_element(reply, member));
+}
+
+fn reply_with_members(reply: &mut Reply<'_>, members: &[Drafted<'_>]) {
+    reply.set(members.len());
+    members.iter().for_each(|drafted| reply_with_element(reply, drafted.member));
 }
 
 /// Finds all keys in order, and passes their sets to `use_sets`. A missing key is an empty set.
@@ -105,15 +119,7 @@ fn with_sets<'q, R>(
     keys: impl Iterator<Item = &'q [u8]> + Clone,
     use_sets: impl FnOnce(Vec<Option<&Set>>, &mut Reply<'_>) -> R,
 ) -> Result<R, ErrorReply> {
-    let expired_before = context.effects.expired;
-    let mut found: Vec<_> =
-        keys.clone().map(|key| context.find_collection::<Set>(key)).collect::<Result<_, _>>()?;
-    if context.effects.expired != expired_before {
-        // The deletion of expired keys may have moved the keys found before.
-        for (found, key) in found.iter_mut().zip(keys).filter(|(found, _)| found.is_some()) {
-            *found = context.database().find(key);
-        }
-    }
+    let found = find_all(context, keys, Type::Set)?;
     let set = |found| context.keyspace.collection::<Set>(context.database_index, found);
     let sets: Vec<_> = found.into_iter().map(|found| found.map(set)).collect();
     Ok(use_sets(sets.iter().map(Option::as_deref).collect(), context.reply))
@@ -127,41 +133,44 @@ fn ascending(sets: Vec<Option<&Set>>) -> Vec<&Set> {
 }
 
 /// Visits the members that are in all sets, until `visit` returns false. The first set must be the smallest.
-fn intersect(sets: &[&Set], mut visit: impl FnMut(Element<'_>) -> bool) {
+fn intersect<'a>(sets: &[&'a Set], hasher: Hasher, mut visit: impl FnMut(Element<'a>) -> bool) {
     let Some((smallest, others)) = sets.split_first() else { return };
+    let mut others: Vec<_> = others.iter().map(|set| Finder::new(Operand::Set(set), hasher)).collect();
     for member in smallest.iter() {
-        if others.iter().all(|set| set.contains_element(member)) && !visit(member) {
+        if others.iter_mut().all(|set| set.score(member).is_some()) && !visit(member) {
             return;
         }
     }
 }
 
-/// Inserts a member. Tables return all members as bytes, even integers, so these are parsed again.
-fn insert_compact(set: &mut Set, member: Element<'_>, settings: Settings<'_>) {
-    match member {
-        Element::Bytes(bytes) => set.insert(bytes, settings),
-        integer => set.insert_element(integer, settings),
-    };
+/// The members of all sets, in the order in which they first occur.
+fn unite<'a>(sets: &[&'a Set], hasher: Hasher) -> Vec<Drafted<'a>> {
+    let mut draft = operand::draft_for_union(sets.iter().map(|set| set.len()), hasher);
+    for set in sets {
+        set.iter().for_each(|member| draft.insert(member, SET_SCORE, |score, _| score));
+    }
+    draft.into_members()
 }
 
-/// Returns the union of all sets. `table_from` is for callers that need only the members and not the right encoding. If the
-/// sets have more members than this in total, the result is a table from the start, which is faster.
-fn unite(sets: &[Option<&Set>], table_from: Option<usize>, settings: Settings<'_>) -> Set {
-    let mut result = Set::default();
-    let most: usize = sets.iter().flatten().map(|set| set.len()).sum();
-    if table_from.is_some_and(|limit| most > limit) {
-        result.expect(usize::MAX, settings);
+fn united_set(sets: &[&Set], settings: Settings<'_>) -> Set {
+    /// Intsets with up to this many integers in total are united by sorting, which needs no hashes.
+    const SORTED_MAX: usize = 4096;
+    let mut integers = Vec::new();
+    for set in sets {
+        match set {
+            Set::Integers(intset) if integers.len() + intset.len() <= SORTED_MAX => {
+                integers.extend(intset.iter());
+            }
+            _ => return Set::from_distinct(&unite(sets, settings.hasher), false, settings),
+        }
     }
-    for set in sets.iter().flatten() {
-        set.iter().for_each(|member| insert_compact(&mut result, member, settings));
-    }
-    result
+    Set::from_intset(Intset::from_integers(integers), settings)
 }
 
 /// The method for computing a difference.
 enum Subtraction<'k> {
     Empty,
-    /// Each member of the first set is searched in the others, the largest first.
+    /// Each member of the first set is searched in the others.
     Each(&'k Set, Vec<&'k Set>),
     /// The members of the other sets are removed from a copy of the first.
     Whole(&'k Set, Vec<&'k Set>),
@@ -174,38 +183,20 @@ impl<'k> Subtraction<'k> {
         if keys.next().is_some_and(|first| keys.any(|key| key == first)) {
             return Self::Empty;
         }
-        let mut others: Vec<_> = sets.flatten().collect();
+        let others: Vec<_> = sets.flatten().collect();
         let each = first.len() * (others.len() + 1);
         let whole = first.len() + others.iter().map(|set| set.len()).sum::<usize>();
         // A search ends early if one of the first sets has the member. So its estimated cost is halved.
-        if each / 2 <= whole {
-            others.sort_by_key(|set| Reverse(set.len()));
-            Self::Each(first, others)
-        } else {
-            Self::Whole(first, others)
-        }
+        if each / 2 <= whole { Self::Each(first, others) } else { Self::Whole(first, others) }
     }
 }
 
-/// Calls `visit` with each member of the difference.
-fn subtract(subtraction: Subtraction<'_>, settings: Settings<'_>, visit: impl FnMut(Element<'_>)) {
-    match subtraction {
-        Subtraction::Empty => {}
-        Subtraction::Each(first, others) => {
-            first
-                .iter()
-                .filter(|member| !others.iter().any(|set| set.contains_element(*member)))
-                .for_each(visit);
-        }
-        Subtraction::Whole(first, others) => {
-            subtract_whole(first, &others, settings).iter().for_each(visit);
-        }
-    }
+fn subtract_each<'a>(first: &'a Set, others: &[&'a Set], settings: Settings<'_>) -> Vec<Drafted<'a>> {
+    operand::difference(Operand::Set(first), others.iter().map(|set| Operand::Set(set)), settings.hasher)
 }
 
 fn subtract_whole(first: &Set, others: &[&Set], settings: Settings<'_>) -> Set {
-    let mut result = Set::default();
-    first.iter().for_each(|member| insert_compact(&mut result, member, settings));
+    let mut result = Set::from_distinct(&subtract_each(first, &[], settings), false, settings);
     for set in others {
         if result.is_empty() {
             break;

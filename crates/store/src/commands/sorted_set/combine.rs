@@ -2,11 +2,15 @@
 
 use super::{store, write_scored};
 use crate::commands::begin_members;
+use crate::commands::operand::{self, Finder, Operand};
 use crate::context::{Change, EventClass, KeyContext};
+use crate::database::Found;
+use crate::hasher::Hasher;
 use crate::keyspace::CollectionRef;
-use crate::types::{Collection, Set, SortedSet, Type};
+use crate::types::draft::{self, Drafted};
+use crate::types::{Set, SortedSet, Type};
 use shoal_formats::listpack::Element;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors, number};
 
 const NEGATIVE_LIMIT: ErrorReply = ErrorReply::new("ERR LIMIT can't be negative");
 const WEIGHT_NOT_A_FLOAT: ErrorReply = ErrorReply::new("ERR weight value is not a float");
@@ -105,64 +109,44 @@ impl<'q> Query<'q> {
         Ok(query)
     }
 
-    fn inputs<'a>(&self, context: &'a KeyContext<'_, '_>) -> Vec<Input<'a>> {
-        let source = |key: &[u8]| {
+    /// Passes the values of the keys to `use_inputs`.
+    fn with_inputs<R>(
+        &self,
+        context: &mut KeyContext<'_, '_>,
+        use_inputs: impl FnOnce(Vec<Input<'_>>, &mut Reply<'_>) -> R,
+    ) -> R {
+        let (keyspace, index) = (&context.keyspace, context.database_index);
+        let mut sources = Vec::with_capacity(self.keys.len());
+        for key in &self.keys {
             // All keys were looked up before. So expired keys have been deleted, or are hidden on a replica.
-            let Some(found) = context.database().find(key) else { return Source::Missing };
-            let (entry, index) = (context.database().entry(found), context.database_index);
-            match entry.kind() {
-                _ if context.is_expired(entry.expiry_ms()) => Source::Missing,
-                Type::SortedSet => Source::SortedSet(context.keyspace.collection(index, found)),
-                _ => Source::Set(context.keyspace.collection(index, found)),
-            }
-        };
-        self.keys
-            .iter()
-            .zip(&self.weights)
-            .map(|(key, &weight)| Input { source: source(key), weight })
-            .collect()
+            let is_live = |found: &Found| !context.is_expired(context.database().entry(*found).expiry_ms());
+            let found = context.database().find(key).filter(is_live);
+            sources.push(found.map(|found| match keyspace.database(index).entry(found).kind() {
+                Type::SortedSet => Source::SortedSet(keyspace.collection(index, found)),
+                _ => Source::Set(keyspace.collection(index, found)),
+            }));
+        }
+        let inputs = sources.iter().zip(&self.weights).map(|(source, &weight)| {
+            let operand = match source {
+                None => Operand::Missing,
+                Some(Source::SortedSet(set)) => Operand::SortedSet(set),
+                Some(Source::Set(set)) => Operand::Set(set),
+            };
+            Input { operand, weight }
+        });
+        use_inputs(inputs.collect(), context.reply)
     }
 }
 
 /// The value of an input key, with its weight.
 struct Input<'a> {
-    source: Source<'a>,
+    operand: Operand<'a>,
     weight: f64,
 }
 
 enum Source<'a> {
-    Missing,
     SortedSet(CollectionRef<'a, SortedSet>),
     Set(CollectionRef<'a, Set>),
-}
-
-const SET_SCORE: f64 = 1.0;
-
-impl Input<'_> {
-    fn len(&self) -> usize {
-        match &self.source {
-            Source::Missing => 0,
-            Source::SortedSet(set) => set.len(),
-            Source::Set(set) => set.len(),
-        }
-    }
-
-    /// Calls `visit` with each member and its score, until `visit` returns false.
-    fn visit(&self, mut visit: impl FnMut(Element<'_>, f64) -> bool) {
-        let _ = match &self.source {
-            Source::Missing => true,
-            Source::SortedSet(set) => set.iter().all(|(member, score)| visit(member, score)),
-            Source::Set(set) => set.iter().all(|member| visit(member, SET_SCORE)),
-        };
-    }
-
-    fn score(&self, member: &[u8]) -> Option<f64> {
-        match &self.source {
-            Source::Missing => None,
-            Source::SortedSet(set) => set.score(member),
-            Source::Set(set) => set.contains(member).then_some(SET_SCORE),
-        }
-    }
 }
 
 pub(crate) fn zunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
@@ -184,10 +168,15 @@ fn reply_with_members(
     name: &str,
 ) -> Outcome {
     let query = Query::take(context, &mut arguments, operation, Outlet::Members, name)?;
-    let result = combine(context, &query, operation);
-    let reply = &mut *context.reply;
-    begin_members(reply, result.len(), query.with_scores);
-    result.iter().for_each(|(member, score)| write_scored(reply, member, score, query.with_scores));
+    let hasher = context.settings().hasher;
+    query.with_inputs(context, |inputs, reply| {
+        let mut members = combine(inputs, operation, query.aggregate, hasher);
+        draft::sort(&mut members);
+        begin_members(reply, members.len(), query.with_scores);
+        members
+            .iter()
+            .for_each(|drafted| write_scored(reply, drafted.member, drafted.score, query.with_scores));
+    });
     Ok(())
 }
 
@@ -211,77 +200,80 @@ fn store_members(
 ) -> Outcome {
     let destination = arguments.take()?;
     let query = Query::take(context, &mut arguments, operation, Outlet::Store, name)?;
-    let mut result = combine(context, &query, operation);
-    result.shrink(context.settings());
+    let settings = context.settings();
+    let result = query.with_inputs(context, |inputs, _| {
+        SortedSet::from_distinct(combine(inputs, operation, query.aggregate, settings.hasher), settings)
+    });
     store(context, destination, result, Change::new(EventClass::SortedSet, name));
     Ok(())
 }
 
 pub(crate) fn zintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let query = Query::take(context, &mut arguments, Operation::Intersection, Outlet::Count, "zintercard")?;
-    let mut count = 0;
-    intersect(&mut query.inputs(context), query.aggregate, |_, _| {
-        count += 1;
-        query.limit == 0 || count < query.limit
+    let hasher = context.settings().hasher;
+    query.with_inputs(context, |inputs, reply| {
+        let mut count = 0;
+        intersect(inputs, query.aggregate, hasher, |_, _| {
+            count += 1;
+            query.limit == 0 || count < query.limit
+        });
+        reply.integer(count as i64);
     });
-    context.reply.integer(count as i64);
     Ok(())
 }
 
-/// Returns the result in the encoding of large sets, independent of its size.
-fn combine(context: &KeyContext<'_, '_>, query: &Query<'_>, operation: Operation) -> SortedSet {
-    let settings = context.settings();
-    let mut result = SortedSet::with_expected(usize::MAX, 0, settings);
-    let mut inputs = query.inputs(context);
+/// Returns the members of the result, in arbitrary order.
+fn combine(
+    mut inputs: Vec<Input<'_>>,
+    operation: Operation,
+    aggregate: Aggregate,
+    hasher: Hasher,
+) -> Vec<Drafted<'_>> {
     match operation {
         Operation::Union => {
-            inputs.sort_by_key(Input::len);
-            for input in &inputs {
-                input.visit(|member, score| {
-                    let score = or_zero(input.weight * score);
-                    let aggregate = |before: Option<f64>| {
-                        Some(before.map_or(score, |before| query.aggregate.apply(before, score)))
-                    };
-                    member.with_text(|member| result.update(member, settings, aggregate));
-                    true
-                });
-            }
-        }
-        Operation::Intersection => intersect(&mut inputs, query.aggregate, |member, score| {
-            result.insert(member, score, settings);
-            true
-        }),
-        Operation::Difference => {
-            if let Some((first, others)) = inputs.split_first_mut() {
-                // The largest set comes first, because it is the most likely to have the member.
-                others.sort_by_key(|input| std::cmp::Reverse(input.len()));
-                first.visit(|member, score| {
-                    member.with_text(|member| {
-                        if others.iter().all(|other| other.score(member).is_none()) {
-                            result.insert(member, score, settings);
-                        }
+            // The order of the inputs decides how a sum is rounded.
+            inputs.sort_by_key(|input| input.operand.len());
+            let mut draft = operand::draft_for_union(inputs.iter().map(|input| input.operand.len()), hasher);
+            for Input { operand, weight } in inputs {
+                operand.visit(|member, score| {
+                    draft.insert(member, or_zero(weight * score), |before, score| {
+                        aggregate.apply(before, score)
                     });
                     true
                 });
             }
+            draft.into_members()
+        }
+        Operation::Intersection => {
+            let mut members = Vec::new();
+            intersect(inputs, aggregate, hasher, |member, score| {
+                members.push(Drafted::new(member, score));
+                true
+            });
+            members
+        }
+        Operation::Difference => {
+            let mut operands = inputs.into_iter().map(|input| input.operand);
+            operand::difference(operands.next().unwrap_or(Operand::Missing), operands, hasher)
         }
     }
-    result
 }
 
 /// Calls `visit` with each member that all inputs have, and with its aggregated score, until `visit` returns false.
-fn intersect(inputs: &mut [Input<'_>], aggregate: Aggregate, mut visit: impl FnMut(&[u8], f64) -> bool) {
-    inputs.sort_by_key(Input::len);
+fn intersect<'a>(
+    mut inputs: Vec<Input<'a>>,
+    aggregate: Aggregate,
+    hasher: Hasher,
+    mut visit: impl FnMut(Element<'a>, f64) -> bool,
+) {
+    inputs.sort_by_key(|input| input.operand.len());
     let Some((first, others)) = inputs.split_first() else { return };
-    first.visit(|member, score| {
-        let mut total = Some(or_zero(first.weight * score));
-        member.with_text(|member| {
-            for other in others {
-                total = total.and_then(|total| {
-                    other.score(member).map(|score| aggregate.apply(total, score * other.weight))
-                });
-            }
-            total.is_none_or(|total| visit(member, total))
-        })
+    let mut others: Vec<_> =
+        others.iter().map(|other| (Finder::new(other.operand, hasher), other.weight)).collect();
+    first.operand.visit(|member, score| {
+        let total = others.iter_mut().try_fold(or_zero(first.weight * score), |total, (other, weight)| {
+            other.score(member).map(|score| aggregate.apply(total, score * *weight))
+        });
+        total.is_none_or(|total| visit(member, total))
     });
 }

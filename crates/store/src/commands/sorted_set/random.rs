@@ -35,11 +35,8 @@ pub(crate) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
             set.iter().for_each(|(member, score)| write_scored(reply, member, score, with_scores));
         }
         RandomCount::Distinct(_) => {
-            for index in distinct_indexes(set.len(), length, rng) {
-                if let Some((member, score)) = set.range(index..index + 1).next() {
-                    write_scored(reply, member, score, with_scores);
-                }
-            }
+            let indexes = distinct_indexes(set.len(), length, rng).into_iter();
+            set.visit_indexes(indexes, |member, score| write_scored(reply, member, score, with_scores));
         }
     }
     Ok(())

@@ -1,8 +1,9 @@
 //! ZRANGE, the commands it replaces, and ZRANGESTORE.
 
 use super::{lex_interval, score_interval, store, write_scored};
-use crate::commands::{begin_members, index_range};
+use crate::commands::{begin_members, index_range, reply_with_element};
 use crate::context::{Change, EventClass, KeyContext};
+use crate::types::draft::Drafted;
 use crate::types::sorted_set::Interval;
 use crate::types::{Collection, SortedSet};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
@@ -142,11 +143,15 @@ fn reply_with_range(
         let Some(set) = set else { return reply.array(0) };
         let range = query.indexes(set);
         begin_members(reply, range.len(), query.with_scores);
-        let write = |(member, score)| write_scored(reply, member, score, query.with_scores);
-        if query.backwards {
-            set.range(range).rev().for_each(write);
+        let mut members = set.range(range);
+        if !query.with_scores {
+            while let Some(member) = members.next_member(query.backwards) {
+                reply_with_element(reply, member);
+            }
+        } else if query.backwards {
+            members.rev().for_each(|(member, score)| write_scored(reply, member, score, true));
         } else {
-            set.range(range).for_each(write);
+            members.for_each(|(member, score)| write_scored(reply, member, score, true));
         }
     })
 }
@@ -158,11 +163,8 @@ pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     let mut result = SortedSet::default();
     if let Some(found) = context.find_collection::<SortedSet>(source)? {
         let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-        let range = query.indexes(&set);
-        result = SortedSet::with_expected(range.len(), 0, settings);
-        for (member, score) in set.range(range) {
-            member.with_text(|member| result.insert(member, score, settings));
-        }
+        let members = set.range(query.indexes(&set)).map(|(member, score)| Drafted::new(member, score));
+        result = SortedSet::from_distinct(members.collect(), settings);
     }
     store(context, destination, result, Change::new(EventClass::SortedSet, "zrangestore"));
     Ok(())

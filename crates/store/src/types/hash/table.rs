@@ -91,6 +91,7 @@ impl Fields {
 impl Clone for Fields {
     fn clone(&self) -> Self {
         let mut copy = Self::new(self.hasher);
+        copy.table.reserve(self.table.len());
         for (name, value) in self.iter() {
             copy.table.insert(&self.hasher, self.hasher.hash(name), Field::new(name, value));
         }

@@ -1,11 +1,11 @@
 //! Sets. A set is an intset, a listpack or a table. The directives `set-max-…` set the limits.
 //!
 //! A set begins as an intset or as a listpack. An intset becomes a listpack with the first member that is not an integer.
-//! Both become a table beyond their limits. Only [`Set::become_integers_if_possible`] reverses a change. Source of the
-//! rules: Redis 7.2.
+//! Both become a table beyond their limits. No change is reversed. Source of the rules: Redis 7.2.
 
 mod table;
 
+use super::draft::Drafted;
 use super::{Collection, Settings, are_distinct, collection_of};
 use crate::digest::Digest;
 use crate::sample;
@@ -43,11 +43,39 @@ impl Set {
         }
     }
 
-    /// Creates a set from the intset of a file.
+    /// Creates a set of distinct members. Its encoding and order are those after inserting the members one by one into an
+    /// intset, or into a listpack with `begins_packed`. Integers alone are an intset in both cases, if they are within the limit.
+    pub fn from_distinct(members: &[Drafted<'_>], begins_packed: bool, settings: Settings<'_>) -> Self {
+        let integers_max = intset_max(settings);
+        let integer = |drafted: &Drafted<'_>| match drafted.member.canonical() {
+            Element::Integer(integer) => Some(integer),
+            Element::Bytes(_) => None,
+        };
+        let mut leading: Vec<i64> = members.iter().take(integers_max + 1).map_while(integer).collect();
+        if leading.len() == members.len() && members.len() <= integers_max {
+            return Self::Integers(Intset::from_integers(leading));
+        }
+        if begins_packed {
+            leading.clear();
+        }
+        if leading.len() <= integers_max
+            && let Some(mut builder) = listpack_builder(members, settings)
+        {
+            leading.sort_unstable();
+            leading.iter().for_each(|integer| builder.push(Element::Integer(*integer)));
+            members[leading.len()..].iter().for_each(|drafted| builder.push(drafted.member.canonical()));
+            return Self::Packed(builder.finish());
+        }
+        Self::Table(Box::new(Members::from_distinct(members.iter().copied(), settings.hasher)))
+    }
+
+    /// Creates a set from an intset of any size.
     pub fn from_intset(intset: Intset, settings: Settings<'_>) -> Self {
-        let mut set = Self::Integers(intset);
-        set.check_integers(settings);
-        set
+        if intset.len() <= intset_max(settings) {
+            return Self::Integers(intset);
+        }
+        let members = intset.iter().map(|integer| Drafted::new(Element::Integer(integer), 0.0));
+        Self::Table(Box::new(Members::from_distinct(members, settings.hasher)))
     }
 
     /// Creates a set from the listpack of a file. With `check_duplicates`, returns `None` for duplicate members.
@@ -224,27 +252,6 @@ impl Set {
         }
     }
 
-    /// Becomes an intset again if all members are integers and their number is within the limit. Commands that store an
-    /// intersection do this.
-    pub fn become_integers_if_possible(&mut self, settings: Settings<'_>) {
-        if matches!(self, Self::Integers(_)) || self.len() > intset_max(settings) {
-            return;
-        }
-        let mut integers = Vec::with_capacity(self.len());
-        for member in self.iter() {
-            match member.with_text(number::parse_i64) {
-                Some(integer) => integers.push(integer),
-                None => return,
-            }
-        }
-        integers.sort_unstable();
-        let mut intset = Intset::new();
-        integers.into_iter().for_each(|integer| {
-            intset.insert(integer);
-        });
-        *self = Self::Integers(intset);
-    }
-
     pub fn table(&self) -> Option<&Members> {
         match self {
             Self::Table(members) => Some(members),
@@ -282,6 +289,16 @@ fn fits_listpack(count: usize, bytes: usize, settings: Settings<'_>) -> bool {
     count < limits.set_max_listpack_entries
         && bytes <= limits.set_max_listpack_value_bytes
         && count < listpack::MAX_BYTES / (2 * ELEMENT_OVERHEAD_MAX_BYTES)
+}
+
+/// A builder with space for these members, if the limits allow a listpack.
+fn listpack_builder(members: &[Drafted<'_>], settings: Settings<'_>) -> Option<listpack::Builder> {
+    let mut all_bytes = 0;
+    for drafted in members {
+        let bytes = drafted.member.text_length();
+        all_bytes += fits_listpack(members.len() - 1, bytes, settings).then_some(bytes)?;
+    }
+    listpack::Builder::with_room(members.len(), all_bytes)
 }
 
 /// The number of characters of the longest integer.

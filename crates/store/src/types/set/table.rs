@@ -4,6 +4,7 @@ use crate::hasher::Hasher;
 use crate::sample;
 use crate::table::Table;
 use crate::types::block::Member;
+use crate::types::draft::{self, Drafted};
 use crate::types::scaled;
 use shoal_state_machine::Rng;
 
@@ -17,6 +18,13 @@ pub struct Members {
 impl Members {
     pub(super) fn new(hasher: Hasher) -> Self {
         Self { table: Table::new(), hasher }
+    }
+
+    pub(super) fn from_distinct<'a>(
+        members: impl ExactSizeIterator<Item = Drafted<'a>>,
+        hasher: Hasher,
+    ) -> Self {
+        Self { table: draft::table_of(members, hasher, |member, _| Member::new(member)), hasher }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -79,6 +87,7 @@ impl Members {
 impl Clone for Members {
     fn clone(&self) -> Self {
         let mut copy = Self::new(self.hasher);
+        copy.table.reserve(self.len());
         for member in self.iter() {
             copy.table.insert(&self.hasher, self.hasher.hash(member), Member::new(member));
         }

@@ -86,14 +86,38 @@ fn sets_of_files_respect_the_limits() {
     assert_eq!(Set::from_intset(intset, settings()).encoding(), "hashtable");
 }
 
+proptest! {
+    #[test]
+    fn members_at_once_give_the_same_set_as_one_by_one(
+        members in prop::collection::btree_set("-?[1-9][0-9]?|[0-9]|[1-9]{9,11}|[a-c]{0,2}", 0..11)
+            .prop_map(Vec::from_iter)
+            .prop_shuffle(),
+        integers_max in 0..10_usize,
+    ) {
+        let limits = EncodingLimits { set_max_intset_entries: integers_max, ..*LIMITS };
+        let settings = Settings { limits: &limits, ..settings() };
+        let mut expected = Set::default();
+        members.iter().for_each(|member| assert!(expected.insert(member.as_bytes(), settings)));
+        let drafted: Vec<_> = members.iter().map(|member| Drafted::new(Element::Bytes(member.as_bytes()), 0.0)).collect();
+        let set = Set::from_distinct(&drafted, false, settings);
+        prop_assert_eq!((set.encoding(), texts(&set)), (expected.encoding(), texts(&expected)));
+        prop_assert!(members.iter().all(|member| set.contains(member.as_bytes())));
+        if let (Set::Packed(listpack), Set::Packed(expected)) = (&set, &expected) {
+            prop_assert_eq!(listpack, expected);
+        }
+    }
+}
+
 #[test]
-fn a_set_of_integers_becomes_an_intset_again() {
-    let mut set = set_of(&["1", "2", "a"]);
-    set.become_integers_if_possible(settings());
-    assert_eq!(set.encoding(), "listpack");
-    set.remove(b"a", settings());
-    set.become_integers_if_possible(settings());
-    assert_eq!((set.encoding(), texts(&set).len()), ("intset", 2));
+fn a_set_that_begins_packed_keeps_its_order_unless_it_has_only_integers() {
+    for (members, encoding, order) in
+        [(["2", "1", "a"], "listpack", ["2", "1", "a"]), (["2", "1", "0"], "intset", ["0", "1", "2"])]
+    {
+        let members = members.map(|member| Drafted::new(Element::Bytes(member.as_bytes()), 0.0));
+        let set = Set::from_distinct(&members, true, settings());
+        assert_eq!(set.encoding(), encoding);
+        assert!(set.iter().eq(order.map(|member| Element::of(member.as_bytes()))));
+    }
 }
 
 /// A set of `count` members in each encoding, with limits that allow it.

@@ -14,6 +14,7 @@ mod tree;
 pub use bounds::{Interval, LexBound, LexRange, ScoreBound, ScoreRange};
 pub use scored::MEMBER_MAX_BYTES;
 
+use super::draft::{self, Drafted};
 use super::{Collection, Settings, are_distinct, collection_of};
 use crate::digest::Digest;
 use crate::hasher::Hasher;
@@ -47,6 +48,20 @@ impl SortedSet {
         }
     }
 
+    /// Creates a sorted set of members in any order, in the smallest encoding that the limits allow. The members must be
+    /// distinct, and no score may be NaN.
+    pub fn from_distinct(mut members: Vec<Drafted<'_>>, settings: Settings<'_>) -> Self {
+        draft::sort(&mut members);
+        let fits =
+            |drafted: &Drafted<'_>| allows_packed(settings, members.len(), drafted.member.text_length());
+        if members.iter().all(fits)
+            && let Some(listpack) = packed::from_sorted(&members)
+        {
+            return Self::Packed(listpack);
+        }
+        Self::Tree(Box::new(Tree::from_sorted(members.into_iter(), settings.hasher)))
+    }
+
     /// Creates a sorted set from the listpack of a file, which has alternating members and scores. Sorts the elements if they
     /// are out of order.
     ///
@@ -64,7 +79,7 @@ impl SortedSet {
         }
         let mut set = Self::with_expected(count, longest_bytes, settings);
         for pair in packed::pairs(&listpack) {
-            pair.member.with_text(|member| set.update(member, settings, |_| Some(pair.score)));
+            pair.member.with_text(|member| set.update(member, settings, |_| Some(pair.score())));
         }
         Some(set)
     }
@@ -87,7 +102,7 @@ impl SortedSet {
     #[inline]
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         match self {
-            Self::Packed(listpack) => packed::find(listpack, member).map(|pair| pair.score),
+            Self::Packed(listpack) => packed::find(listpack, member).map(|pair| pair.score()),
             Self::Tree(tree) => tree.score(member),
         }
     }
@@ -109,7 +124,7 @@ impl SortedSet {
             Self::Packed(listpack) => listpack,
             Self::Tree(tree) => return tree.update(member, decide),
         };
-        let found = packed::find(listpack, member).map(|pair| (pair.at, pair.score));
+        let found = packed::find(listpack, member).map(|pair| (pair.at, pair.score()));
         let before = found.map(|(_, score)| score);
         let Some(score) = decide(before) else { return before };
         match found {
@@ -119,11 +134,9 @@ impl SortedSet {
                 packed::insert(listpack, member, score);
             }
             None => {
-                /// The longest text of a score.
-                const SCORE_MAX_BYTES: usize = 40;
                 let count = listpack.len() / 2 + 1;
                 if allows_packed(settings, count, member.len())
-                    && listpack.fits(2, member.len() + SCORE_MAX_BYTES)
+                    && listpack.fits(2, member.len() + packed::SCORE_MAX_BYTES)
                 {
                     packed::insert(listpack, member, score);
                 } else {
@@ -139,32 +152,13 @@ impl SortedSet {
         if let Self::Packed(listpack) = self {
             let mut tree = Box::new(Tree::new(hasher));
             for pair in packed::pairs(listpack) {
-                pair.member.with_text(|member| tree.update(member, |_| Some(pair.score)));
+                pair.member.with_text(|member| tree.update(member, |_| Some(pair.score())));
             }
             *self = Self::Tree(tree);
         }
         match self {
             Self::Tree(tree) => tree,
             Self::Packed(_) => unreachable!("it has just become a tree"),
-        }
-    }
-
-    /// Becomes a small set if the limits allow it. Use it for complete sets, before they are stored.
-    pub fn shrink(&mut self, settings: Settings<'_>) {
-        let Self::Tree(tree) = self else { return };
-        if tree.len() > settings.limits.zset_max_listpack_entries {
-            return;
-        }
-        let (mut longest_bytes, mut all_bytes) = (0, 0);
-        for (member, _) in tree.range(0..tree.len()) {
-            longest_bytes = longest_bytes.max(member.len());
-            all_bytes += member.len();
-        }
-        let mut listpack = Listpack::new();
-        if allows_packed(settings, tree.len(), longest_bytes) && listpack.fits(tree.len() * 8, all_bytes) {
-            tree.range(0..tree.len())
-                .for_each(|(member, score)| packed::insert(&mut listpack, member, score));
-            *self = Self::Packed(listpack);
         }
     }
 
@@ -178,7 +172,7 @@ impl SortedSet {
     pub fn remove(&mut self, member: &[u8], settings: Settings<'_>) -> Option<f64> {
         match self {
             Self::Packed(listpack) => {
-                let (at, score) = packed::find(listpack, member).map(|pair| (pair.at, pair.score))?;
+                let (at, score) = packed::find(listpack, member).map(|pair| (pair.at, pair.score()))?;
                 listpack.remove(at, 2);
                 Some(score)
             }
@@ -242,6 +236,25 @@ impl SortedSet {
         self.range(0..self.len())
     }
 
+    /// Visits the members with these indexes, which must ascend.
+    pub fn visit_indexes(
+        &self,
+        indexes: impl Iterator<Item = usize>,
+        mut visit: impl FnMut(Element<'_>, f64),
+    ) {
+        let Self::Packed(listpack) = self else {
+            return indexes
+                .flat_map(|index| self.range(index..index + 1))
+                .for_each(|(member, score)| visit(member, score));
+        };
+        let (mut pairs, mut next) = (packed::pairs(listpack), 0);
+        for index in indexes {
+            let Some(pair) = pairs.nth(index - next) else { return };
+            visit(pair.member, pair.score());
+            next = index + 1;
+        }
+    }
+
     /// A random member with its score. `random` returns 64 random bits.
     pub fn random(&self, mut random: impl FnMut() -> u64) -> Option<(Element<'_>, f64)> {
         match self {
@@ -249,7 +262,7 @@ impl SortedSet {
                 let index = (u128::from(random()) * (listpack.len() / 2) as u128) >> 64;
                 packed::range(listpack, index as usize..index as usize + 1)
                     .next()
-                    .map(|pair| (pair.member, pair.score))
+                    .map(|pair| (pair.member, pair.score()))
             }
             Self::Tree(tree) => tree.random(random).map(|(member, score)| (Element::Bytes(member), score)),
         }
@@ -260,7 +273,7 @@ impl SortedSet {
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Element<'_>, f64)) -> u64 {
         match self {
             Self::Packed(listpack) => {
-                packed::pairs(listpack).for_each(|pair| visit(pair.member, pair.score));
+                packed::pairs(listpack).for_each(|pair| visit(pair.member, pair.score()));
                 0
             }
             Self::Tree(tree) => {
@@ -286,13 +299,27 @@ enum Inner<'a> {
     Tree(tree::Iter<'a>),
 }
 
+impl<'a> Iter<'a> {
+    /// The next member from either end. Its score is not converted.
+    #[inline]
+    pub fn next_member(&mut self, backwards: bool) -> Option<Element<'a>> {
+        match &mut self.0 {
+            Inner::Packed(pairs) => {
+                if backwards { pairs.next_back() } else { pairs.next() }.map(|pair| pair.member)
+            }
+            Inner::Tree(iter) => if backwards { iter.next_back() } else { iter.next() }
+                .map(|(member, _)| Element::Bytes(member)),
+        }
+    }
+}
+
 impl<'a> Iterator for Iter<'a> {
     type Item = (Element<'a>, f64);
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            Inner::Packed(pairs) => pairs.next().map(|pair| (pair.member, pair.score)),
+            Inner::Packed(pairs) => pairs.next().map(|pair| (pair.member, pair.score())),
             Inner::Tree(iter) => iter.next().map(|(member, score)| (Element::Bytes(member), score)),
         }
     }
@@ -309,7 +336,7 @@ impl DoubleEndedIterator for Iter<'_> {
     #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            Inner::Packed(pairs) => pairs.next_back().map(|pair| (pair.member, pair.score)),
+            Inner::Packed(pairs) => pairs.next_back().map(|pair| (pair.member, pair.score())),
             Inner::Tree(iter) => iter.next_back().map(|(member, score)| (Element::Bytes(member), score)),
         }
     }

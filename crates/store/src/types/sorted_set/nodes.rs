@@ -18,6 +18,7 @@
 use super::scored::Link;
 use arrayvec::ArrayVec;
 use std::cmp::Ordering;
+use std::ops::Range;
 
 /// The maximum number of elements in a leaf. With their counts they fill 768 bytes, which is a size class of the allocator.
 pub const LEAF_MAX: usize = 63;
@@ -91,6 +92,37 @@ impl Default for Node {
 }
 
 impl Node {
+    /// Builds a tree of full nodes from elements in order.
+    ///
+    /// # Panics
+    /// The elements are out of order. A removal would not find their links, which would then outlive the elements.
+    pub fn from_sorted(links: &[Link]) -> Self {
+        let ascend = |left: &Link, right: &Link| {
+            ElementTarget { score: right.score(), member: right.member(), behind: false }.is_behind(left)
+        };
+        assert!(links.is_sorted_by(ascend), "the elements of a sorted set are out of order");
+        let leaf = |links: &[Link]| {
+            let mut leaf = Box::<Leaf>::default();
+            leaf.prefixes.extend(links.iter().map(|link| prefix_of(link.score())));
+            leaf.links.extend(links.iter().copied());
+            Self::Leaf(leaf)
+        };
+        let mut level: Vec<Self> = links.chunks(LEAF_MAX).map(leaf).collect();
+        while level.len() > 1 {
+            let mut children = std::mem::take(&mut level).into_iter();
+            while children.len() > 0 {
+                let mut inner = Box::<Inner>::default();
+                children
+                    .by_ref()
+                    .take(INNER_MAX)
+                    .enumerate()
+                    .for_each(|(index, child)| inner.put(index, child));
+                level.push(Self::Inner(inner));
+            }
+        }
+        level.pop().unwrap_or_default()
+    }
+
     fn is_full(&self) -> bool {
         match self {
             Self::Leaf(leaf) => leaf.links.is_full(),
@@ -148,6 +180,35 @@ impl Node {
 
     pub fn remove_at_root(&mut self, target: &ElementTarget<'_>) -> Option<Link> {
         let (link, _) = self.remove(target)?;
+        self.lower_root();
+        Some(link)
+    }
+
+    /// Removes the elements with these indexes, up to the end of the first leaf. This node is the root.
+    pub fn remove_leading_at_root(&mut self, range: Range<usize>) -> ArrayVec<Link, LEAF_MAX> {
+        let mut removed = ArrayVec::new();
+        self.remove_leading(range, &mut removed);
+        self.lower_root();
+        removed
+    }
+
+    fn remove_leading(&mut self, range: Range<usize>, removed: &mut ArrayVec<Link, LEAF_MAX>) {
+        match self {
+            Self::Leaf(leaf) => {
+                let range = range.start.min(leaf.links.len())..range.end.min(leaf.links.len());
+                leaf.prefixes.drain(range.clone());
+                removed.extend(leaf.links.drain(range));
+            }
+            Self::Inner(inner) => {
+                let (child, start) = inner.child_at(range.start);
+                inner.children[child].remove_leading(start..start + range.len(), removed);
+                inner.repair(child, removed.len(), start == 0);
+            }
+        }
+    }
+
+    /// Replaces the root with its child while it has only one.
+    fn lower_root(&mut self) {
         while let Self::Inner(inner) = self {
             match inner.children.len() {
                 0 => *self = Self::default(),
@@ -158,7 +219,6 @@ impl Node {
                 _ => break,
             }
         }
-        Some(link)
     }
 
     /// Removes an element. `target` is the place after it. Also returns whether the element was the first.
@@ -202,11 +262,8 @@ impl Node {
             match node {
                 Self::Leaf(leaf) => return (leaf, left.min(leaf.links.len())),
                 Self::Inner(inner) => {
-                    let mut child = 0;
-                    while child + 1 < inner.counts.len() && left >= inner.counts[child] {
-                        left -= inner.counts[child];
-                        child += 1;
-                    }
+                    let child;
+                    (child, left) = inner.child_at(left);
                     node = &inner.children[child];
                 }
             }
@@ -346,6 +403,17 @@ impl Inner {
         begun.saturating_sub(1)
     }
 
+    /// The child that has the element with this index, and the index in this child.
+    #[inline]
+    fn child_at(&self, index: usize) -> (usize, usize) {
+        let (mut child, mut left) = (0, index);
+        while child + 1 < self.counts.len() && left >= self.counts[child] {
+            left -= self.counts[child];
+            child += 1;
+        }
+        (child, left)
+    }
+
     fn put(&mut self, index: usize, child: Node) {
         let (score, first) = child.first();
         self.scores.insert(index, score);
@@ -452,7 +520,14 @@ impl Inner {
     fn remove(&mut self, target: &ElementTarget<'_>) -> Option<(Link, bool)> {
         let index = self.child_for(target);
         let (link, was_first) = self.children[index].remove(target)?;
-        self.counts[index] -= 1;
+        self.repair(index, 1, was_first);
+        Some((link, was_first && index == 0))
+    }
+
+    /// Updates this node after the removal of `count` elements from a child. With `was_first`, they include its first one.
+    #[inline]
+    fn repair(&mut self, index: usize, count: usize, was_first: bool) {
+        self.counts[index] -= count;
         let child = &self.children[index];
         if child.is_empty() {
             self.take(index);
@@ -464,7 +539,6 @@ impl Inner {
                 self.join(index);
             }
         }
-        Some((link, was_first && index == 0))
     }
 
     /// Merges a child of few elements with a neighbour, or moves elements between them.

@@ -1,9 +1,13 @@
 //! Small sorted sets: a listpack of alternating members and scores, in the order of the scores.
 
 use super::bounds::Interval;
-use shoal_formats::listpack::{At, Element, Listpack};
+use crate::types::draft::Drafted;
+use shoal_formats::listpack::{At, Builder, Element, Listpack};
 use shoal_protocol::number::{self, DoubleText};
 use std::ops::Range;
+
+/// The longest text of a score.
+pub const SCORE_MAX_BYTES: usize = 40;
 
 /// An element in the listpack.
 #[derive(Clone, Copy, Debug)]
@@ -11,16 +15,24 @@ pub struct Pair<'a> {
     /// The place of the member.
     pub at: At,
     pub member: Element<'a>,
-    pub score: f64,
+    score: Element<'a>,
 }
 
 impl Pair<'_> {
+    /// Converts the score. A score with a fraction is a text, so this takes longer than reading the pair.
+    #[inline]
+    pub fn score(&self) -> f64 {
+        score_of(self.score).unwrap_or(0.0)
+    }
+
     fn is_before(&self, member: &[u8], score: f64) -> bool {
-        self.score < score || self.score == score && self.member.with_text(|own| own < member)
+        let own = self.score();
+        own < score || own == score && self.member.with_text(|own| own < member)
     }
 }
 
 /// The score in an element of a listpack, or `None` if the element is not a number.
+#[inline]
 pub fn score_of(element: Element<'_>) -> Option<f64> {
     match element {
         Element::Integer(integer) => Some(integer as f64),
@@ -28,12 +40,26 @@ pub fn score_of(element: Element<'_>) -> Option<f64> {
     }
 }
 
-/// The pair whose member is at this place. Also returns the place of its score.
-#[inline]
-fn pair(listpack: &Listpack, at: At) -> Option<(Pair<'_>, At)> {
-    let score_at = listpack.next(at)?;
-    let score = score_of(listpack.get(score_at)).unwrap_or(0.0);
-    Some((Pair { at, member: listpack.get(at), score }, score_at))
+/// The pair whose member is at this place. Also returns the place of the next member.
+#[inline(always)]
+fn pair(listpack: &Listpack, at: At) -> Option<(Pair<'_>, Option<At>)> {
+    let (member, score_at) = listpack.read(at);
+    let (score, next) = listpack.read(score_at?);
+    Some((Pair { at, member, score }, next))
+}
+
+/// Creates a listpack of members in order. `None` if they may not fit.
+pub fn from_sorted(members: &[Drafted<'_>]) -> Option<Listpack> {
+    let bytes = members.iter().map(|drafted| drafted.member.text_length() + SCORE_MAX_BYTES).sum();
+    let mut builder = Builder::with_room(2 * members.len(), bytes)?;
+    for drafted in members {
+        builder.push(drafted.member.canonical());
+        match number::whole(drafted.score) {
+            Some(integer) => builder.push(Element::Integer(integer)),
+            None => builder.push(Element::of(DoubleText::shortest(drafted.score).as_bytes())),
+        }
+    }
+    Some(builder.finish())
 }
 
 /// All pairs in order, from either end.
@@ -68,7 +94,11 @@ pub fn insert(listpack: &mut Listpack, member: &[u8], score: f64) {
     // New elements are often the last.
     let is_before = |pair: &Pair<'_>| pair.is_before(member, score);
     let behind = match pairs(listpack).next_back() {
-        Some(last) if !is_before(&last) => pairs(listpack).find(|pair| !is_before(pair)),
+        Some(last) if !is_before(&last) => {
+            let mut all = pairs(listpack);
+            all.skip_strides(false, is_before);
+            all.find(|pair| !is_before(pair))
+        }
         _ => None,
     };
     match behind.map(|pair| pair.at) {
@@ -85,9 +115,8 @@ pub fn insert(listpack: &mut Listpack, member: &[u8], score: f64) {
 
 /// The index and score of a member.
 pub fn rank(listpack: &Listpack, member: &[u8]) -> Option<(usize, f64)> {
-    let wanted = Element::of(member);
-    let found = pairs(listpack).enumerate().find(|(_, pair)| pair.member == wanted);
-    found.map(|(index, pair)| (index, pair.score))
+    let found = find(listpack, member)?;
+    Some((listpack.places().take_while(|at| *at < found.at).count() / 2, found.score()))
 }
 
 /// The indexes of the elements in an interval, without the first `offset` ones. With `backwards`, the `offset` counts from
@@ -102,33 +131,35 @@ pub fn interval(
     backwards: bool,
     offset: usize,
 ) -> Range<usize> {
-    let reached = |pair: &Pair<'_>| interval.is_reached_by(pair.member, pair.score);
-    let passed = |pair: &Pair<'_>| interval.is_passed_by(pair.member, pair.score);
+    let reached = |pair: &Pair<'_>| interval.is_reached_by(pair.member, pair.score());
+    let passed = |pair: &Pair<'_>| interval.is_passed_by(pair.member, pair.score());
     let mut all = pairs(listpack);
     let touches = all.clone().next_back().is_some_and(|last| reached(&last))
         && all.clone().next().is_some_and(|first| !passed(&first));
     if interval.is_empty() || !touches {
         return 0..0;
     }
-    let length = listpack.len() / 2;
-    if backwards {
-        let Some(from_end) = all.clone().rev().position(|pair| !passed(&pair)) else { return 0..0 };
-        let end = (length - from_end).saturating_sub(offset);
-        let inside = all.rev().skip(length - end).take_while(reached).count();
-        end - inside..end
-    } else {
-        let Some(start) = all.clone().position(|pair| reached(&pair)) else { return 0..0 };
-        let start = start.saturating_add(offset).min(length);
-        let inside = all.by_ref().skip(start).take_while(|pair| !passed(pair)).count();
-        start..start + inside
+    let length = all.left;
+    let skip_while = |pairs: &mut Pairs<'_>, condition: &dyn Fn(&Pair<'_>) -> bool| {
+        if matches!(interval, Interval::Score(_)) {
+            pairs.skip_strides(backwards, condition);
+        }
+        pairs.skip_steps(1, backwards, condition);
+    };
+    skip_while(&mut all, &|pair| if backwards { passed(pair) } else { !reached(pair) });
+    if let Some(last) = offset.checked_sub(1) {
+        all.nth_towards(last, backwards);
     }
+    let before = all.left;
+    skip_while(&mut all, &|pair| if backwards { reached(pair) } else { !passed(pair) });
+    if backwards { all.left..before } else { length - before..length - all.left }
 }
 
 /// Whether the listpack has pairs of members and scores in the right order. All scores must be numbers. Duplicate members
 /// are not detected.
 pub fn is_in_order(listpack: &Listpack) -> bool {
     let ascends = |(left, right): (Pair<'_>, Pair<'_>)| {
-        right.member.with_text(|member| left.is_before(member, right.score))
+        right.member.with_text(|member| left.is_before(member, right.score()))
     };
     pairs(listpack).zip(pairs(listpack).skip(1)).all(ascends) && has_scores(listpack)
 }
@@ -148,13 +179,40 @@ pub struct Pairs<'a> {
     left: usize,
 }
 
+impl<'a> Pairs<'a> {
+    /// Skips pairs for which `condition` is true, except the last few. It reads only some of the scores, so the condition must
+    /// stay false from the first pair for which it is false.
+    #[inline]
+    fn skip_strides(&mut self, backwards: bool, condition: impl Fn(&Pair<'_>) -> bool) {
+        const STRIDE: usize = 8;
+        self.skip_steps(STRIDE, backwards, condition);
+    }
+
+    /// Skips `step` pairs at a time, while `condition` is true for the last of them.
+    #[inline]
+    fn skip_steps(&mut self, step: usize, backwards: bool, condition: impl Fn(&Pair<'_>) -> bool) {
+        let mut ahead = self.clone();
+        while ahead.left >= step
+            && ahead.nth_towards(step - 1, backwards).is_some_and(|pair| condition(&pair))
+        {
+            *self = ahead.clone();
+        }
+    }
+
+    #[inline]
+    fn nth_towards(&mut self, index: usize, backwards: bool) -> Option<Pair<'a>> {
+        if backwards { self.nth_back(index) } else { self.nth(index) }
+    }
+}
+
 impl<'a> Iterator for Pairs<'a> {
     type Item = Pair<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Pair<'a>> {
         self.left = self.left.checked_sub(1)?;
-        let (pair, score_at) = pair(self.listpack, self.front?)?;
-        self.front = self.listpack.next(score_at);
+        let (pair, next) = pair(self.listpack, self.front?)?;
+        self.front = next;
         Some(pair)
     }
 
@@ -164,6 +222,7 @@ impl<'a> Iterator for Pairs<'a> {
 }
 
 impl DoubleEndedIterator for Pairs<'_> {
+    #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
         let at = self.listpack.previous(self.back?)?;

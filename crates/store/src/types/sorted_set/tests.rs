@@ -318,3 +318,53 @@ fn listpacks_of_files_are_accepted_or_corrected() {
         assert_eq!(shown.as_deref(), expected, "{texts:?}");
     }
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(miri) { 4 } else { 32 }))]
+
+    #[test]
+    fn members_at_once_give_the_same_set_as_one_by_one(
+        // The last two counts fill one inner node exactly, and give another one a single element.
+        count in prop::sample::select(if cfg!(miri) { &[9_u16, 64][..] } else { &[0, 1, 9, 63, 64, 100, 101, 2520, 2521] }),
+        scores in prop::collection::vec(score(), 1..50),
+        steps in prop::collection::vec(step(2600), 20),
+    ) {
+        let limits = EncodingLimits { zset_max_listpack_value_bytes: 400, ..limits(100) };
+        let settings = Settings { limits: &limits, hasher: HASHER, keep_size: false };
+        let scored: Vec<_> = (0..count).map(name).zip(scores.into_iter().cycle()).collect();
+        let (mut expected, mut model) = (SortedSet::default(), Model::default());
+        for (member, score) in &scored {
+            expected.insert(member, *score, settings);
+            model.insert(member, *score);
+        }
+        let drafted = scored.iter().map(|(member, score)| Drafted::new(Element::Bytes(member), *score));
+        let mut set = SortedSet::from_distinct(drafted.collect(), settings);
+        prop_assert_eq!(set.as_listpack(), expected.as_listpack());
+        check(&set, &model);
+        steps.iter().for_each(|step| run(&mut set, &mut model, settings, step));
+        check(&set, &model);
+        while let Some((_, member)) = model.order.last().cloned() {
+            prop_assert_eq!(set.remove(&member, settings), model.remove(&member));
+        }
+        check(&set, &model);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(4))]
+
+    #[test]
+    fn long_ranges_leave_a_tree_of_three_levels(ranges in prop::collection::vec((0..=100_usize, 0..=100_usize), 6)) {
+        let limits = limits(0);
+        let settings = Settings { limits: &limits, hasher: HASHER, keep_size: false };
+        let (mut set, mut model) = (SortedSet::default(), Model::default());
+        for number in 0..(MANY / 5) as u16 {
+            run(&mut set, &mut model, settings, &Step::Insert(number, f64::from(number % 1000)));
+        }
+        for (start_percent, length_percent) in ranges.into_iter().chain([(0, 100)]) {
+            let step = Step::RemoveRange(set.len() * start_percent / 100, set.len() * length_percent / 100);
+            run(&mut set, &mut model, settings, &step);
+            check(&set, &model);
+        }
+    }
+}

@@ -6,6 +6,8 @@ use super::nodes::{ElementTarget, Leaf, Node, Target};
 use super::scored::{Link, Scored};
 use crate::hasher::Hasher;
 use crate::table::{Position, Statistics, Table};
+use crate::types::draft::{self, Drafted};
+use shoal_formats::listpack::Element;
 use std::ops::Range;
 
 /// Elements by score and by member.
@@ -22,6 +24,21 @@ impl Tree {
     /// Creates an empty tree that hashes its members with `hasher`.
     pub fn new(hasher: Hasher) -> Self {
         Self { hasher, table: Table::new(), root: Node::default() }
+    }
+
+    /// Creates a tree of distinct members in order.
+    pub(super) fn from_sorted<'a>(
+        members: impl ExactSizeIterator<Item = Drafted<'a>>,
+        hasher: Hasher,
+    ) -> Self {
+        let mut links = Vec::with_capacity(members.len());
+        let table = draft::table_of(members, hasher, |member, score| {
+            let scored = Scored::new(score, member);
+            // SAFETY: the same as in `update`.
+            links.push(unsafe { scored.link() });
+            scored
+        });
+        Self { hasher, table, root: Node::from_sorted(&links) }
     }
 
     #[inline]
@@ -95,14 +112,16 @@ impl Tree {
 
     /// Removes the elements with these indexes. With `keep_size`, the table does not shrink.
     pub fn remove_range(&mut self, range: Range<usize>, keep_size: bool) {
-        for _ in range.clone() {
-            let (leaf, index) = self.root.leaf_at(range.start);
-            let Some(link) = leaf.links().get(index).copied() else { return };
-            let (score, member) = (link.score(), link.member());
-            let hash = self.hasher.hash(member);
-            self.root.remove_at_root(&ElementTarget { score, member, behind: true });
-            let Some(position) = self.table.find(hash, member) else { return };
-            drop(self.table.remove(&self.hasher, position, hash, keep_size));
+        let mut range = range.start..range.end.min(self.len());
+        while !range.is_empty() {
+            let links = self.root.remove_leading_at_root(range.clone());
+            range.end -= links.len().max(1);
+            links.iter().for_each(|link| link.prefetch());
+            for link in links {
+                let hash = self.hasher.hash(link.member());
+                let Some(position) = self.table.find(hash, link.member()) else { continue };
+                drop(self.table.remove(&self.hasher, position, hash, keep_size));
+            }
         }
     }
 
@@ -178,11 +197,9 @@ impl Tree {
 
 impl Clone for Tree {
     fn clone(&self) -> Self {
-        let mut clone = Self::new(self.hasher);
-        for (member, score) in self.range(0..self.len()) {
-            clone.update(member, |_| Some(score));
-        }
-        clone
+        let members =
+            self.range(0..self.len()).map(|(member, score)| Drafted::new(Element::Bytes(member), score));
+        Self::from_sorted(members, self.hasher)
     }
 }
 
