@@ -1,0 +1,140 @@
+//! The forms in which commands read, change and store the value of a key.
+
+use crate::types::{Collection, Hash, List, Object, Set, SortedSet, Stream, Type};
+use shoal_protocol::{Reply, SharedBytes};
+
+/// A string as readers see it.
+#[derive(Clone, Copy, Debug)]
+pub enum Text<'a> {
+    /// An integer in its canonical form.
+    Integer(i64),
+    Bytes(&'a [u8]),
+    /// A long string that readers can share.
+    Shared(&'a SharedBytes),
+}
+
+impl Text<'_> {
+    /// Passes the bytes to `use_bytes`. An integer is converted to decimal.
+    pub fn with_bytes<R>(self, use_bytes: impl FnOnce(&[u8]) -> R) -> R {
+        match self {
+            Self::Integer(integer) => use_bytes(itoa::Buffer::new().format(integer).as_bytes()),
+            Self::Bytes(bytes) => use_bytes(bytes),
+            Self::Shared(bytes) => use_bytes(bytes),
+        }
+    }
+
+    /// Writes the string as a bulk string. A long shared string is not copied.
+    #[inline]
+    pub fn write_to(self, reply: &mut Reply<'_>) {
+        match self {
+            Self::Integer(integer) => reply.bulk_integer(integer),
+            Self::Bytes(bytes) => reply.bulk(bytes),
+            Self::Shared(bytes) => reply.bulk_shared(bytes),
+        }
+    }
+
+    /// The number of bytes.
+    pub fn len(self) -> usize {
+        self.with_bytes(<[u8]>::len)
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.len() == 0
+    }
+
+    /// A copy of the bytes.
+    pub fn to_vec(self) -> Vec<u8> {
+        self.with_bytes(<[u8]>::to_vec)
+    }
+}
+
+/// A key's value as readers see it.
+#[derive(Clone, Copy, Debug)]
+pub enum Value<'a> {
+    String(Text<'a>),
+    List(&'a List),
+    Set(&'a Set),
+    Hash(&'a Hash),
+    SortedSet(&'a SortedSet),
+    Stream(&'a Stream),
+}
+
+impl Value<'_> {
+    pub const fn kind(&self) -> Type {
+        match self {
+            Self::String(_) => Type::String,
+            Self::List(_) => Type::List,
+            Self::Set(_) => Type::Set,
+            Self::Hash(_) => Type::Hash,
+            Self::SortedSet(_) => Type::SortedSet,
+            Self::Stream(_) => Type::Stream,
+        }
+    }
+
+    /// A copy of a collection.
+    pub(crate) fn to_object(self) -> Object {
+        match self {
+            Self::String(_) => unreachable!("callers have looked at the type"),
+            Self::List(list) => list.clone().into(),
+            Self::Set(set) => set.clone().into(),
+            Self::Hash(hash) => hash.clone().into(),
+            Self::SortedSet(set) => set.clone().into(),
+            Self::Stream(stream) => stream.clone().into(),
+        }
+    }
+}
+
+impl Object {
+    pub(crate) fn value(&self) -> Value<'_> {
+        match self {
+            Self::List(list) => Value::List(list),
+            Self::Set(set) => Value::Set(set),
+            Self::Hash(hash) => Value::Hash(hash),
+            Self::SortedSet(set) => Value::SortedSet(set),
+            Self::Stream(stream) => Value::Stream(stream),
+        }
+    }
+}
+
+/// A value that can be changed in place. Short strings are replaced instead.
+#[derive(Debug)]
+pub enum ValueMut<'a> {
+    /// A string that is an integer or kept in the block.
+    Fixed,
+    /// A long string.
+    Shared(&'a mut SharedBytes),
+    List(&'a mut List),
+    Set(&'a mut Set),
+    Hash(&'a mut Hash),
+    SortedSet(&'a mut SortedSet),
+    Stream(&'a mut Stream),
+}
+
+#[derive(Clone, Debug)]
+pub enum NewValue<'a> {
+    /// A string that is an integer in its canonical form.
+    Integer(i64),
+    /// A string that is copied into its place.
+    Bytes(&'a [u8]),
+    /// A string that is copied into its place and reports the encoding `raw`.
+    RawBytes(&'a [u8]),
+    /// A long string that is not copied.
+    Shared(SharedBytes),
+    Object(Object),
+}
+
+impl<T: Collection> From<T> for NewValue<'_> {
+    fn from(collection: T) -> Self {
+        Self::Object(collection.into())
+    }
+}
+
+impl NewValue<'_> {
+    /// The most compact form of a string: an integer if possible.
+    pub fn compact(bytes: &[u8]) -> NewValue<'_> {
+        match shoal_protocol::number::parse_i64(bytes) {
+            Some(integer) => NewValue::Integer(integer),
+            None => NewValue::Bytes(bytes),
+        }
+    }
+}
