@@ -1,7 +1,7 @@
 //! The entry of a key: one heap block with header, expiry, value word, key and small value.
 //!
 //! ```text
-//! ┌ kind 4 ┬ flags 4 ┬ access 24 ┬ key length 16 ┬ inline length 16 ┐  8 bytes
+//! ┌ kind 4 ┬ flags 4 ┬ access 24 ┬ key length 16 ┬ string length 16 ┐  8 bytes
 //! ├ expiry in ms, if HAS_EXPIRY ────────────────────────────────────┤  8 bytes
 //! ├ key length, if LONG_KEY ────────────────────────────────────────┤  8 bytes
 //! ├ integer, pointer or collection, unless the value is inline ─────┤  8 bytes, 16 for collections
@@ -9,8 +9,11 @@
 //! └ value bytes, if inline ─────────────────────────────────────────┘
 //! ```
 //!
-//! The layout assumes an allocator with size classes of 8 bytes for small blocks. Rounding then wastes little memory. The
-//! `unsafe` code relies on three rules. The length of a block follows from its header. The value word matches the kind in
+//! The layout assumes an allocator with size classes of 8 bytes for small blocks. Larger classes are further apart, so a string
+//! has a block of its own if that needs less memory: 500 bytes and their key need 512 + 32 bytes instead of 640. The header
+//! then still has its length. Long and growing strings are shared with replies.
+//!
+//! The `unsafe` code relies on three rules. The length of a block follows from its header. The value word matches the kind in
 //! the header. An [`Entry`] owns its block and the data behind the value word.
 
 #![allow(unsafe_code, reason = "one heap block per key: header, key and value")]
@@ -25,11 +28,17 @@ use shoal_formats::thin_bytes::size_class;
 use shoal_protocol::SharedBytes;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
+use std::mem::MaybeUninit;
 use std::ptr::NonNull;
 use std::sync::Arc;
 
 /// The longest string that is kept inside the block.
 pub const INLINE_MAX_BYTES: usize = 1024;
+/// A shorter string never saves memory in a block of its own.
+const APART_MIN_BYTES: usize = 192;
+/// Replies copy strings up to this length, so sharing them would only cost memory.
+const APART_MAX_BYTES: usize = shoal_protocol::reply::SHARE_FROM_BYTES - 1;
+const _: () = assert!(APART_MAX_BYTES <= u16::MAX as usize);
 /// The longest string that reports the encoding `embstr`.
 pub const EMBEDDED_MAX_BYTES: usize = 44;
 
@@ -40,13 +49,15 @@ const EXPIRY_OFFSET: usize = HEADER_BYTES;
 const KIND_INTEGER: u8 = 0;
 const KIND_INLINE: u8 = 1;
 const KIND_SHARED: u8 = 2;
-const KIND_LIST: u8 = 3;
-const KIND_SET: u8 = 4;
-const KIND_HASH: u8 = 5;
-const KIND_SORTED_SET: u8 = 6;
-const KIND_STREAM: u8 = 7;
+/// A string in a block of its own.
+const KIND_APART: u8 = 3;
+const KIND_LIST: u8 = 4;
+const KIND_SET: u8 = 5;
+const KIND_HASH: u8 = 6;
+const KIND_SORTED_SET: u8 = 7;
+const KIND_STREAM: u8 = 8;
 /// A collection that a snapshot reads, or has read.
-const KIND_LENT: u8 = 8;
+const KIND_LENT: u8 = 9;
 
 const HAS_EXPIRY: u8 = 1;
 const LONG_KEY: u8 = 2;
@@ -62,7 +73,8 @@ struct Header {
     kind_and_flags: u8,
     access: [u8; 3],
     key_length: u16,
-    inline_length: u16,
+    /// The length of a string that is inline or apart.
+    string_length: u16,
 }
 
 impl Header {
@@ -89,10 +101,14 @@ impl Header {
     fn key_offset(self) -> usize {
         let word_bytes = match self.kind() {
             KIND_INLINE => 0,
-            KIND_INTEGER | KIND_SHARED => WORD_BYTES,
+            KIND_INTEGER | KIND_SHARED | KIND_APART => WORD_BYTES,
             _ => types::WORD_BYTES,
         };
         self.word_offset() + word_bytes
+    }
+
+    fn inline_length(self) -> usize {
+        if self.kind() == KIND_INLINE { usize::from(self.string_length) } else { 0 }
     }
 }
 
@@ -124,16 +140,26 @@ enum Word {
     None,
     Integer(i64),
     Shared(SharedBytes),
+    /// A block with the size class of the length. Its first bytes are the string.
+    Apart(Box<[MaybeUninit<u8>]>, u16),
     Object(Object),
     Lent(Lent),
 }
 
 impl Word {
+    /// A copy of a string of at most [`APART_MAX_BYTES`].
+    fn apart(bytes: &[u8]) -> Self {
+        let mut block = Box::new_uninit_slice(size_class(bytes.len()));
+        block[..bytes.len()].write_copy_of_slice(bytes);
+        Self::Apart(block, bytes.len() as u16)
+    }
+
     fn kind(&self) -> u8 {
         match self {
             Self::None => KIND_INLINE,
             Self::Integer(_) => KIND_INTEGER,
             Self::Shared(_) => KIND_SHARED,
+            Self::Apart(..) => KIND_APART,
             Self::Object(Object::List(_)) => KIND_LIST,
             Self::Object(Object::Set(_)) => KIND_SET,
             Self::Object(Object::Hash(_)) => KIND_HASH,
@@ -154,6 +180,7 @@ impl Word {
                 Self::None => {}
                 Self::Integer(integer) => at.cast().write(integer),
                 Self::Shared(bytes) => at.cast().write(bytes),
+                Self::Apart(block, _) => at.cast().write(Box::into_raw(block).cast::<u8>()),
                 Self::Object(Object::List(list)) => at.cast().write(list),
                 Self::Object(Object::Set(set)) => at.cast().write(set),
                 Self::Object(Object::Hash(hash)) => at.cast().write(hash),
@@ -167,14 +194,20 @@ impl Word {
     /// Moves a word out of its block.
     ///
     /// # Safety
-    /// `at` is the value word of a block whose header names this kind. The caller does not use the word again.
-    unsafe fn read(kind: u8, at: NonNull<u8>) -> Self {
+    /// `at` is the value word of a block with this header. The caller does not use the word again.
+    unsafe fn read(header: Header, at: NonNull<u8>) -> Self {
         // SAFETY: the word matches the kind.
         unsafe {
-            match kind {
+            match header.kind() {
                 KIND_INLINE => Self::None,
                 KIND_INTEGER => Self::Integer(at.cast().read()),
                 KIND_SHARED => Self::Shared(at.cast().read()),
+                KIND_APART => {
+                    let size = size_class(header.string_length.into());
+                    let block =
+                        std::ptr::slice_from_raw_parts_mut(at.cast::<*mut MaybeUninit<u8>>().read(), size);
+                    Self::Apart(Box::from_raw(block), header.string_length)
+                }
                 KIND_LIST => Self::Object(Object::List(at.cast().read())),
                 KIND_SET => Self::Object(Object::Set(at.cast().read())),
                 KIND_HASH => Self::Object(Object::Hash(at.cast().read())),
@@ -191,17 +224,29 @@ impl Entry {
     pub fn new(key: &[u8], value: NewValue<'_>, expiry_ms: Option<u64>) -> Self {
         match value {
             NewValue::Integer(integer) => Self::build(key, 0, expiry_ms, Word::Integer(integer), &[]),
-            NewValue::Bytes(bytes) if bytes.len() <= INLINE_MAX_BYTES => {
-                Self::build(key, 0, expiry_ms, Word::None, bytes)
+            NewValue::Bytes(bytes) if bytes.len() <= APART_MAX_BYTES => {
+                Self::of_bytes(key, 0, expiry_ms, bytes)
             }
-            NewValue::RawBytes(bytes) if bytes.len() <= INLINE_MAX_BYTES => {
-                Self::build(key, RAW, expiry_ms, Word::None, bytes)
+            NewValue::RawBytes(bytes) if bytes.len() <= APART_MAX_BYTES => {
+                Self::of_bytes(key, RAW, expiry_ms, bytes)
             }
             NewValue::Bytes(bytes) | NewValue::RawBytes(bytes) => {
                 Self::build(key, RAW, expiry_ms, Word::Shared(Arc::new(bytes.to_vec())), &[])
             }
             NewValue::Shared(bytes) => Self::build(key, RAW, expiry_ms, Word::Shared(bytes), &[]),
             NewValue::Object(object) => Self::build(key, 0, expiry_ms, Word::Object(object), &[]),
+        }
+    }
+
+    #[inline]
+    fn of_bytes(key: &[u8], flags: u8, expiry_ms: Option<u64>, bytes: &[u8]) -> Self {
+        let head = HEADER_BYTES + if expiry_ms.is_some() { WORD_BYTES } else { 0 } + key.len();
+        let saves_memory =
+            || size_class(head + WORD_BYTES) + size_class(bytes.len()) < size_class(head + bytes.len());
+        if bytes.len() >= APART_MIN_BYTES && (bytes.len() > INLINE_MAX_BYTES || saves_memory()) {
+            Self::build(key, flags, expiry_ms, Word::apart(bytes), &[])
+        } else {
+            Self::build(key, flags, expiry_ms, Word::None, bytes)
         }
     }
 
@@ -214,7 +259,7 @@ impl Entry {
             kind_and_flags: kind | flags << 4,
             access: [0; 3],
             key_length: if long_key { u16::MAX } else { key.len() as u16 },
-            inline_length: inline.len() as u16,
+            string_length: if let Word::Apart(_, length) = word { length } else { inline.len() as u16 },
         };
         let layout = layout_for(header.key_offset() + key.len() + inline.len());
         // SAFETY: the layout is not empty, because it includes the header.
@@ -265,13 +310,29 @@ impl Entry {
 
     fn block_length(&self) -> usize {
         let header = self.header();
-        header.key_offset() + self.key_length(header) + usize::from(header.inline_length)
+        header.key_offset() + self.key_length(header) + header.inline_length()
+    }
+
+    /// The bytes of a string that is inline or apart.
+    #[inline]
+    fn fixed_bytes(&self, header: Header) -> NonNull<[u8]> {
+        // SAFETY: an inline string follows the key. The word of the other kind is the address of its block.
+        let start = unsafe {
+            match header.kind() {
+                KIND_APART => self.block.add(header.word_offset()).cast().read(),
+                _ => self.block.add(header.key_offset() + self.key_length(header)),
+            }
+        };
+        NonNull::slice_from_raw_parts(start, header.string_length.into())
     }
 
     /// The number of heap bytes. A shared value counts completely. The size of a collection is estimated from `samples`
     /// elements; 0 measures all.
     pub fn size_bytes(&self, samples: usize) -> usize {
         let outside = match self.value() {
+            Value::String(Text::Bytes(bytes)) if self.header().kind() == KIND_APART => {
+                size_class(bytes.len())
+            }
             Value::String(Text::Integer(_) | Text::Bytes(_)) => 0,
             Value::String(Text::Shared(bytes)) => {
                 bytes.capacity() + size_of::<Vec<u8>>() + 2 * size_of::<usize>()
@@ -306,12 +367,7 @@ impl Entry {
         unsafe {
             match header.kind() {
                 KIND_INTEGER => Value::String(Text::Integer(word.cast().read())),
-                KIND_INLINE => {
-                    let at = header.key_offset() + self.key_length(header);
-                    let length = usize::from(header.inline_length);
-                    let bytes = std::slice::from_raw_parts(self.block.add(at).as_ptr(), length);
-                    Value::String(Text::Bytes(bytes))
-                }
+                KIND_INLINE | KIND_APART => Value::String(Text::Bytes(self.fixed_bytes(header).as_ref())),
                 KIND_SHARED => Value::String(Text::Shared(word.cast().as_ref())),
                 KIND_LIST => Value::List(word.cast().as_ref()),
                 KIND_SET => Value::Set(word.cast().as_ref()),
@@ -369,7 +425,7 @@ impl Entry {
         // SAFETY: the old word matches the old kind, and the new one the new kind. Both have the same place in the block.
         unsafe {
             let at = self.block.add(header.word_offset());
-            let old = Word::read(header.kind(), at);
+            let old = Word::read(header, at);
             word.write(at);
             old
         }
@@ -399,7 +455,7 @@ impl Entry {
         // SAFETY: the word matches the kind, and the entry is borrowed mutably.
         unsafe {
             match header.kind() {
-                KIND_INTEGER | KIND_INLINE => ValueMut::Fixed,
+                KIND_INTEGER | KIND_INLINE | KIND_APART => ValueMut::Fixed,
                 KIND_SHARED => ValueMut::Shared(word.cast().as_mut()),
                 KIND_LIST => ValueMut::List(word.cast().as_mut()),
                 KIND_SET => ValueMut::Set(word.cast().as_mut()),
@@ -423,12 +479,10 @@ impl Entry {
     pub fn bytes_mut(&mut self) -> Option<&mut [u8]> {
         let header = self.header();
         match header.kind() {
-            KIND_INLINE => {
-                let at = header.key_offset() + self.key_length(header);
+            KIND_INLINE | KIND_APART => {
                 self.header_mut().kind_and_flags |= RAW << 4;
-                let length = usize::from(header.inline_length);
-                // SAFETY: an inline value follows the key and ends with the block, and the entry is borrowed mutably.
-                Some(unsafe { std::slice::from_raw_parts_mut(self.block.add(at).as_ptr(), length) })
+                // SAFETY: the entry owns the bytes, and is borrowed mutably.
+                Some(unsafe { self.fixed_bytes(header).as_mut() })
             }
             _ => self.shared_mut().map(|bytes| Arc::make_mut(bytes).as_mut_slice()),
         }
@@ -442,9 +496,9 @@ impl Entry {
                 // SAFETY: the value word of this kind is an integer.
                 unsafe { self.block.add(header.word_offset()).cast::<i64>().write(integer) };
             }
-            NewValue::Bytes(bytes) if self.fits_in_place(header, bytes) => self.overwrite_inline(0, bytes),
+            NewValue::Bytes(bytes) if self.fits_in_place(header, bytes) => self.overwrite(0, bytes),
             NewValue::RawBytes(bytes) if self.fits_in_place(header, bytes) => {
-                self.overwrite_inline(RAW, bytes);
+                self.overwrite(RAW, bytes);
             }
             value => {
                 let mut replacement = Self::new(self.key(), value, self.expiry_ms());
@@ -456,24 +510,26 @@ impl Entry {
     }
 
     fn fits_in_place(&self, header: Header, bytes: &[u8]) -> bool {
-        let before = self.block_length();
-        let after = before - usize::from(header.inline_length) + bytes.len();
-        header.kind() == KIND_INLINE
-            && bytes.len() <= INLINE_MAX_BYTES
-            && layout_for(before).size() == layout_for(after).size()
+        let (head, max_bytes) = match header.kind() {
+            KIND_INLINE => (header.key_offset() + self.key_length(header), INLINE_MAX_BYTES),
+            KIND_APART => (0, APART_MAX_BYTES),
+            _ => return false,
+        };
+        bytes.len() <= max_bytes
+            && size_class(head + usize::from(header.string_length)) == size_class(head + bytes.len())
     }
 
-    fn overwrite_inline(&mut self, raw: u8, bytes: &[u8]) {
+    fn overwrite(&mut self, raw: u8, bytes: &[u8]) {
         let header = self.header();
-        let at = header.key_offset() + self.key_length(header);
+        let at = self.fixed_bytes(header).cast::<u8>();
         let flags = header.flags() & !RAW | raw;
         *self.header_mut() = Header {
             kind_and_flags: header.kind() | flags << 4,
-            inline_length: bytes.len() as u16,
+            string_length: bytes.len() as u16,
             ..header
         };
         // SAFETY: the new value gives the same block size after rounding to the size class.
-        unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), self.block.add(at).as_ptr(), bytes.len()) };
+        unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), at.as_ptr(), bytes.len()) };
     }
 
     /// The expiry in milliseconds since 1970.
@@ -508,28 +564,18 @@ impl Entry {
         let layout = layout_for(self.block_length());
         // SAFETY: the offset is inside the block. The word moves out of the old block. The code below frees the old block
         // without reading its word again.
-        let word = unsafe { Word::read(header.kind(), self.block.add(header.word_offset())) };
-        let inline = match self.value_if_inline(header) {
-            Some(bytes) => bytes,
-            None => &[],
+        let word = unsafe { Word::read(header, self.block.add(header.word_offset())) };
+        let (key, flags) = (key.unwrap_or(self.key()), header.flags() & (RAW | IS_SAVED));
+        let mut replacement = match word {
+            // SAFETY: the string is in the old block, which is freed only below.
+            Word::None => Self::of_bytes(key, flags, expiry_ms, unsafe { self.fixed_bytes(header).as_ref() }),
+            word => Self::build(key, flags, expiry_ms, word, &[]),
         };
-        let flags = header.flags() & (RAW | IS_SAVED);
-        let mut replacement = Self::build(key.unwrap_or(self.key()), flags, expiry_ms, word, inline);
         replacement.header_mut().access = header.access;
         let old = std::mem::replace(&mut self.block, replacement.block);
         std::mem::forget(replacement);
         // SAFETY: the block was allocated with this layout, and no reference to it remains.
         unsafe { dealloc(old.as_ptr(), layout) };
-    }
-
-    fn value_if_inline(&self, header: Header) -> Option<&[u8]> {
-        match header.kind() {
-            KIND_INLINE => match self.text() {
-                Some(Text::Bytes(bytes)) => Some(bytes),
-                _ => None,
-            },
-            _ => None,
-        }
     }
 
     /// A copy of the value and expiry with another key. A long string is shared, not copied. The access clock is zero.
@@ -610,7 +656,7 @@ impl Drop for Entry {
         let layout = layout_for(self.block_length());
         // SAFETY: the entry owns its block and the data of its value word. The block was allocated with this layout.
         unsafe {
-            drop(Word::read(header.kind(), self.block.add(header.word_offset())));
+            drop(Word::read(header, self.block.add(header.word_offset())));
             dealloc(self.block.as_ptr(), layout);
         }
     }

@@ -8,16 +8,17 @@ fn text(entry: &Entry) -> String {
 
 #[test]
 fn every_kind_keeps_key_value_and_expiry() {
-    let long = "x".repeat(INLINE_MAX_BYTES + 1);
+    let (long, shared) = ("x".repeat(INLINE_MAX_BYTES + 1), "s".repeat(APART_MAX_BYTES + 1));
+    let (apart, in_place) = ("a".repeat(510), "b".repeat(512));
     let long_key = "k".repeat(70_000);
     for key in ["", "k", "a longer key than eight", &long_key] {
         for expiry_ms in [None, Some(7)] {
-            for value in ["", "v", "12", "-9223372036854775808", "0x10", &long] {
+            for value in ["", "v", "12", "-9223372036854775808", "0x10", &apart, &long, &shared] {
                 let mut entry = Entry::new(key.as_bytes(), NewValue::compact(value.as_bytes()), expiry_ms);
                 entry.set_access(0x00ab_cdef);
                 assert_eq!((entry.key(), text(&entry).as_str()), (key.as_bytes(), value));
                 assert_eq!(entry.expiry_ms(), expiry_ms);
-                for changed in ["", "other", "99", &long] {
+                for changed in ["", "other", "99", &apart, &in_place, &shared, &long] {
                     entry.set_value(NewValue::compact(changed.as_bytes()));
                     assert_eq!((entry.key(), text(&entry).as_str()), (key.as_bytes(), changed));
                     assert_eq!(entry.expiry_ms(), expiry_ms);
@@ -54,6 +55,9 @@ fn blocks_are_small() {
     assert_eq!(Entry::new(sixteen, NewValue::Bytes(&[b'v'; 64]), None).size_bytes(0), 96);
     assert_eq!(Entry::new(sixteen, NewValue::Integer(1), None).size_bytes(0), 32);
     assert_eq!(Entry::new(sixteen, NewValue::Integer(1), Some(1)).size_bytes(0), 40);
+    for (length, size) in [(200, 224), (256, 256 + 32), (500, 512 + 32), (600, 640), (4096, 4096 + 32)] {
+        assert_eq!(Entry::new(sixteen, NewValue::Bytes(&vec![b'v'; length]), None).size_bytes(0), size);
+    }
 }
 
 #[test]

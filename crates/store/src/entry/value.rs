@@ -99,7 +99,7 @@ impl Object {
 /// A value that can be changed in place. Short strings are replaced instead.
 #[derive(Debug)]
 pub enum ValueMut<'a> {
-    /// A string that is an integer or kept in the block.
+    /// A string that is an integer, or whose block cannot grow.
     Fixed,
     /// A long string.
     Shared(&'a mut SharedBytes),
