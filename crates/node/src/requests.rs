@@ -8,11 +8,20 @@ use shoal_protocol::command::{Flags, fold_short};
 use shoal_protocol::{Command, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Names, Session};
 
+/// The way that the key commands of a batch take. `dispatch/fast_path.rs` describes them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Path {
+    #[default]
+    Full,
+    Guarded,
+    Fast,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     /// The client whose requests run directly after each other.
     client: Option<Handle>,
-    uses_fast_path: bool,
+    path: Path,
     /// Shorter commands of the fast path are not recorded in the slow log or the latency monitor.
     recorded_from_us: u64,
     /// The last command on the fast path, with its folded name. Clients often repeat the same command.
@@ -26,21 +35,21 @@ impl Requests {
     /// Starts the batch of a client, or ends the batch. The next request does not directly follow the previous one.
     #[inline]
     pub fn set_batch(&mut self, client: Option<Handle>) {
-        (self.client, self.uses_fast_path, self.stopwatch_us) = (client, false, None);
+        (self.client, self.path, self.stopwatch_us) = (client, Path::Full, None);
     }
 
     pub fn is_in_batch(&self, client: Handle) -> bool {
         self.client == Some(client)
     }
 
-    pub fn allow_fast_path(&mut self, core: &ClientCore, is_allowed: bool) {
-        (self.uses_fast_path, self.recorded_from_us) = (is_allowed, core.recorded_from_us());
+    pub fn set_path(&mut self, core: &ClientCore, path: Path) {
+        (self.path, self.recorded_from_us) = (path, core.recorded_from_us());
     }
 
-    /// Whether the key commands of a client can use the fast path.
+    /// The path for the key commands of a client.
     #[inline]
-    pub fn uses_fast_path(&self, client: Handle) -> bool {
-        self.uses_fast_path && self.client == Some(client)
+    pub fn path(&self, client: Handle) -> Path {
+        if self.is_in_batch(client) { self.path } else { Path::Full }
     }
 
     /// The command of a request, if it can use the fast path.
@@ -134,9 +143,9 @@ mod tests {
     fn the_fast_path_is_allowed_for_one_batch_of_one_client() {
         let mut requests = Requests::default();
         requests.set_batch(Some(Handle(1)));
-        requests.allow_fast_path(&Ground::new("").base.core, true);
-        assert!(requests.uses_fast_path(Handle(1)) && !requests.uses_fast_path(Handle(2)));
+        requests.set_path(&Ground::new("").base.core, Path::Fast);
+        assert_eq!((requests.path(Handle(1)), requests.path(Handle(2))), (Path::Fast, Path::Full));
         requests.set_batch(Some(Handle(1)));
-        assert!(!requests.uses_fast_path(Handle(1)));
+        assert_eq!(requests.path(Handle(1)), Path::Full);
     }
 }

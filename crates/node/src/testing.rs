@@ -259,7 +259,7 @@ impl Fixture {
         if is_batch {
             self.node.requests_begin(self.host.clock, &mut self.host, client);
         }
-        let uses_fast_path = self.node.requests.uses_fast_path(client);
+        let uses_fast_path = self.node.requests.path(client) != crate::requests::Path::Full;
         for request in requests {
             let status = self.node.execute(self.host.clock, &mut self.host, client, request.as_request());
             if status != RequestStatus::Done {

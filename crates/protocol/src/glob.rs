@@ -31,7 +31,8 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
     loop {
         let rest = pattern.get(pattern_at..).unwrap_or_default();
         if let [b'*', behind @ ..] = rest {
-            stars += usize::from(behind.first().is_some_and(|&byte| byte != b'*'));
+            let Some(&next) = behind.first() else { return true };
+            stars += usize::from(next != b'*');
             if stars > STARS_MAX {
                 return false;
             }

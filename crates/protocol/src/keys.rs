@@ -31,6 +31,21 @@ pub fn find(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPos
     command.key_specs.iter().all(|spec| find_by_spec(spec, request, positions))
 }
 
+/// The key of a request whose command always has one key, as its first argument. It needs no list, unlike [`find`].
+#[inline]
+pub fn only_key(command: &Command, request: &Request<'_>) -> Option<KeyPosition> {
+    let [spec] = command.key_specs else { return None };
+    let is_first =
+        matches!((spec.begin, spec.find), (BeginSearch::Index(1), FindKeys::Range { last_key: 0, .. }));
+    (is_first && request.len() > 1 && !spec.flags.contains(KeyFlags::NOT_KEY)).then(|| {
+        let has_options = matches!(command.id, CommandId::Set | CommandId::Bitfield);
+        KeyPosition {
+            index: 1,
+            flags: if has_options { flags_by_options(command, request) } else { spec.flags },
+        }
+    })
+}
+
 /// Calls `visit` with each key of a request. Common commands need only a simple loop.
 pub fn for_each<'a>(command: &Command, request: &Request<'a>, mut visit: impl FnMut(&'a [u8])) {
     if command.first_key > 0 && !command.flags.contains(crate::command::Flags::MOVABLEKEYS) {

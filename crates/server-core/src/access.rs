@@ -97,6 +97,7 @@ impl ClientCore {
     }
 
     /// The reason why the user of a client does not allow a request.
+    #[inline]
     pub fn find_denial(
         &self,
         session: &Session,
@@ -109,7 +110,10 @@ impl ClientCore {
         let Some(user) = self.users.user(session.user) else {
             return Some(Denial { reason: DenialReason::Command, position: 0 });
         };
-        user.check(command, request, &keys_of(command, request)).err()
+        match keys::only_key(command, request) {
+            Some(key) => user.check(command, request, &[key]).err(),
+            None => user.check(command, request, &keys_of(command, request)).err(),
+        }
     }
 
     /// Whether a request may also read keys that its arguments do not name, as SORT does with BY and GET.

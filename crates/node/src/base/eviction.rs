@@ -11,6 +11,7 @@
 use super::expiry::{Deletion, delete_by_server};
 use super::{Base, Below};
 use crate::clients::{Own, reborrow};
+use crate::host::Host;
 use shoal_config::{Config, MaxmemoryPolicy};
 use shoal_state_machine::Monotonic;
 use shoal_store::context::EventClass;
@@ -61,6 +62,13 @@ impl Eviction {
     pub fn exceeded_us(&self, below: &Below<'_>) -> (u64, u64) {
         let current = self.exceeded_since.map_or(0, |since| below.now.monotonic.0.saturating_sub(since.0));
         (below.stats.eviction_exceeded_us + current, current)
+    }
+
+    /// Whether [`Eviction::evict`] has anything to do.
+    #[inline]
+    pub fn is_due(&self, base: &Base, host: &mut dyn Host) -> bool {
+        let limit = base.core.config.maxmemory_bytes;
+        limit > 0 && (self.exceeded_since.is_some() || host.used_memory_bytes() > limit)
     }
 
     /// Frees memory if the limit is exceeded. `own` is the client whose command is about to run.

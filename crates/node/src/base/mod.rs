@@ -111,15 +111,15 @@ impl Base {
         self.core.client_limit_changed();
     }
 
-    /// Whether a command on keys needs no step beyond those of the fast path.
+    /// Whether a command on keys needs no step beyond those of the guarded path.
     pub fn is_idle(&self) -> bool {
         let Self {
             core,
             dataset,
             changes,
-            observers,
             pauses,
-            snapshots,
+            observers: _,
+            snapshots: _,
             stats: _,
             rng: _,
             effects: _,
@@ -129,15 +129,17 @@ impl Base {
             events: _,
             last_ticket: _,
         } = self;
-        let counts_little = core.config.maxmemory_bytes == 0 && !core.client_memory_is_limited();
-        let is_unobserved =
-            observers.is_idle() && core.monitors.is_empty() && core.pushes_after_reply.is_empty();
-        counts_little
-            && is_unobserved
+        let is_unobserved = core.monitors.is_empty() && core.pushes_after_reply.is_empty();
+        is_unobserved
+            && !core.client_memory_is_limited()
             && !dataset.is_loading()
             && !changes.is_collecting()
             && !pauses.holds_data()
-            && !snapshots.is_walking()
+    }
+
+    /// Whether a command on keys needs the checks of the guarded path.
+    pub fn needs_guards(&self) -> bool {
+        self.core.config.maxmemory_bytes > 0 || !self.observers.is_idle() || self.snapshots.is_walking()
     }
 
     #[inline]

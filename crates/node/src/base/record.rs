@@ -3,8 +3,9 @@
 use super::Base;
 use crate::clients::{Own, reborrow};
 use crate::key_observers::{Audience, KeyObservers, publish_events};
+use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, OutputBuffer, Reply, Request};
-use shoal_server_core::{ClientKind, Session};
+use shoal_server_core::{ClientKind, Session, TrackingSummary};
 use shoal_state_machine::Now;
 use shoal_store::context::Effects;
 use shoal_store::{Access, KeyContext};
@@ -33,11 +34,14 @@ impl Base {
         self.stats.expired_keys += self.effects.expired;
         self.stats.expired_fields += self.effects.expired_fields;
         self.dataset.count_changes(self.effects.dirty);
-        if self.effects.track_changed_keys || !self.observers.tracking.is_empty() {
+        if (self.effects.track_changed_keys || !self.observers.tracking.is_empty())
+            && !self.is_plain_read(cause, &own)
+        {
             self.inform_observers(cause, reborrow(&mut own));
         }
         if !self.effects.events.is_empty() {
-            publish_events(&mut self.core, &mut own, &std::mem::take(&mut self.effects.events));
+            publish_events(&mut self.core, &mut own, &self.effects.events);
+            self.effects.events.clear();
         }
         match (cause, own) {
             (Cause::Command(command, request), Some((_, session))) => {
@@ -147,6 +151,16 @@ impl Base {
         self.spare_effects.push(inner);
     }
 
+    /// Whether a command has only read keys, for a client that does not track them.
+    #[inline]
+    fn is_plain_read(&self, cause: Cause<'_>, own: &Own<'_>) -> bool {
+        matches!(cause, Cause::Command(command, _) if may_only_read(command))
+            && self.effects.changed_keys.is_empty()
+            && own
+                .as_ref()
+                .is_some_and(|(_, session)| !session.is_script && session.tracking == TrackingSummary::OFF)
+    }
+
     fn inform_observers(&mut self, cause: Cause<'_>, own: Own<'_>) {
         if own
             .as_ref()
@@ -192,6 +206,11 @@ impl Base {
     fn makes_own_keys(&self, session: &Session) -> bool {
         self.is_replica() && !self.core.config.replica_read_only && session.kind != ClientKind::Primary
     }
+}
+
+/// A script that only reads is not among these commands, because messages can wait for its end.
+fn may_only_read(command: &Command) -> bool {
+    command.flags.contains(Flags::READONLY) && !command.has(Properties::SCRIPT)
 }
 
 /// Whether a client is a primary whose commands run unchanged.

@@ -8,6 +8,7 @@ use crate::context::{Caller, Source};
 use crate::dataset::Libraries;
 use crate::host::{Crash, Host};
 use crate::node::Node;
+use crate::requests::Path;
 use shoal_config::{LogLevel, PropagationErrorBehavior};
 use shoal_protocol::{CommandId, Request};
 use shoal_server_core::{ClientKind, Close, Handle, RequestStatus, Session};
@@ -31,12 +32,24 @@ impl Node {
         request: Request<'_>,
     ) -> RequestStatus {
         let Some(mut session) = self.base.core.clients.take(handle) else { return RequestStatus::Done };
-        if self.requests.uses_fast_path(handle)
-            && let Some(command) = self.requests.fast_path_command(&self.base.core.names, &request)
-        {
+        let path = self.requests.path(handle);
+        let key_command = (path != Path::Full)
+            .then(|| self.requests.fast_path_command(&self.base.core.names, &request))
+            .flatten();
+        if let (Path::Fast, Some(command)) = (path, key_command) {
             return self.execute_on_fast_path(now, host, handle, session, command, request);
         }
         let mark = session.output.mark();
+        if let Some(command) = key_command
+            && self.run_guarded(now, host, (handle, &mut session), command, request)
+        {
+            let is_closing = self.base.core.put_back(now, host, handle, session, mark);
+            if is_closing || self.base.observers.blocking.has_ready() {
+                self.settle(now, host);
+                self.check_fast_path(handle);
+            }
+            return if is_closing { RequestStatus::Blocked } else { RequestStatus::Done };
+        }
         let status = match session.kind {
             ClientKind::Normal => self.dispatch(now, host, connection(handle, &mut session), request),
             ClientKind::Import => self.process_import(now, host, handle, &mut session, request),
@@ -59,13 +72,16 @@ impl Node {
     ) -> RequestStatus {
         let mark = session.output.mark();
         let kind = session.kind;
-        let command = self.base.core.names.find(&request).ok().map_or("<unknown>", |command| command.name);
         let verdict = self.dispatch(now, host, connection(handle, session), request);
         let reply = session.output.written_after(mark);
         if reply.is_empty() {
             return verdict;
         }
         let error = error_in(reply);
+        if kind != ClientKind::Replica && error.is_none() {
+            return verdict;
+        }
+        let command = self.base.core.names.find(&request).ok().map_or("<unknown>", |command| command.name);
         if kind == ClientKind::Replica {
             session.output.truncate(mark);
             session.close = Close::Now;

@@ -4,11 +4,13 @@ use crate::base::{Base, Below};
 use crate::host::Host;
 use crate::node::Node;
 use crate::persistence::Aof;
+use crate::prefetch::prefetch_next_keys;
 use crate::replication::{Stop, Upstream};
 use shoal_protocol::request::Limits;
 use shoal_protocol::{CommandId, Request};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
+use shoal_store::prefetch::REQUESTS_MAX;
 
 impl Node {
     /// Runs the commands that have arrived, and adds their bytes to this node's own stream. During a pause, the commands wait in
@@ -20,7 +22,12 @@ impl Node {
         let limits = Limits { max_bulk_bytes, max_buffer_bytes: usize::MAX, authenticated: true };
         // The number of bytes that were left after the last complete request or transaction.
         let mut incomplete = None;
+        let mut count = 0;
         let outcome = loop {
+            if count % REQUESTS_MAX == 1 && !reader.is_idle() {
+                prefetch_next_keys(&mut self.base, handle, &reader);
+            }
+            count += 1;
             let request = match reader.next(&limits) {
                 Ok(Some(request)) => request,
                 Ok(None) => break Ok(false),

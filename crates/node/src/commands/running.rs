@@ -7,6 +7,7 @@ use crate::context::{Caller, Dispatch, NodeContext, Source};
 use crate::dataset::{configured_limit, log_of_script};
 use crate::host::Host;
 use crate::node::Node;
+use crate::requests::Path;
 use crate::scripts::{Conditions, Rest, Rules, Run, ScriptName, Suspended};
 use shoal_config::LogLevel;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
@@ -127,7 +128,7 @@ fn begin_script(
         (session, &keys),
         flags.ok_or(errors::NO_SCRIPT)?,
     )?;
-    rules.allow_fast_path(requests.uses_fast_path(context.handle));
+    rules.allow_fast_path(requests.path(context.handle) == Path::Fast);
     let words = arguments.rest();
     let invocation = Invocation {
         keys: words.clone().take(key_count),

@@ -208,7 +208,7 @@ fn check_protected(config: &Config, session: &Session, command: &Command) -> Res
 
 /// Applies the limit of the table of tracked keys before a command, because `CONFIG SET` may have lowered it. As in Redis, the messages
 /// about keys that were removed by this step or by eviction precede the reply.
-fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Session, command: &Command) {
+pub(super) fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Session, command: &Command) {
     let (observers, mut audience) = base.observers(Some((handle, session)));
     observers.tracking.apply_limit(&mut audience);
     // A suppressed reply takes all output since the beginning of the command with it. Then the messages follow later.
@@ -242,7 +242,13 @@ fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags)
 
 /// Whether a command must wait because a running snapshot still needs its keys. A script can change keys that it has not named.
 /// These are copied without waiting.
-fn waits_for_snapshot(base: &mut Base, now: Now, session: &Session, keys: &RequestKeys<'_>) -> bool {
+#[inline]
+pub(super) fn waits_for_snapshot(
+    base: &mut Base,
+    now: Now,
+    session: &Session,
+    keys: &RequestKeys<'_>,
+) -> bool {
     let mut must_wait = false;
     if base.snapshots.is_walking() {
         keys.for_each(session, false, |key| {

@@ -1,17 +1,27 @@
-//! The fast path for key commands of ordinary clients. The node uses it only while no special state applies. There must be
-//! no transaction, pause, watched key, client-side caching, MONITOR or waiting client. The node must be a primary, must not
-//! be loading data, and must have no memory limit.
+//! The short ways for key commands of ordinary clients.
 //!
-//! The node checks these conditions once for each batch of requests. It checks them again after each command that did not
-//! use the fast path. Commands on the fast path do not change the conditions.
+//! | path | is used | adds |
+//! |---|---|---|
+//! | fast | if no special state applies | nothing |
+//! | guarded | with a memory limit, limited rights, observers of keys, a snapshot without fork, or on a replica | their own checks |
+//! | full | in a transaction, with a pause or MONITOR, while data is loaded, and for a client that tracks keys | all checks |
+//!
+//! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
+//!
+//! The node chooses the path once for each batch of requests, and again after each command on the full path. The other commands
+//! do not change the conditions.
 
 use super::Refusal;
+use super::checks::{prepare_tracking, waits_for_snapshot};
+use crate::base::{Pressure, may_write};
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
+use crate::replication::LoadKind;
+use crate::requests::Path;
 use shoal_protocol::{Command, CommandId, Request};
-use shoal_server_core::{Close, Handle, RequestStatus, Session, UNCHECKED_OUTPUT_BYTES};
+use shoal_server_core::{Close, Handle, RequestStatus, Session, TrackingSummary, UNCHECKED_OUTPUT_BYTES};
 use shoal_state_machine::Now;
 use shoal_store::Access;
 
@@ -20,34 +30,74 @@ impl Node {
     /// them.
     pub(crate) fn check_fast_path(&mut self, handle: Handle) {
         if self.requests.is_in_batch(handle) {
-            let is_allowed =
-                self.base.core.clients.session(handle).is_some_and(|session| self.can_use_fast_path(session));
-            self.requests.allow_fast_path(&self.base.core, is_allowed);
+            let path =
+                self.base.core.clients.session(handle).map_or(Path::Full, |session| self.path_for(session));
+            self.requests.set_path(&self.base.core, path);
         }
     }
 
     /// A new subsystem needs a decision here before the node compiles.
-    fn can_use_fast_path(&self, session: &Session) -> bool {
+    fn path_for(&self, session: &Session) -> Path {
         let Self {
             base,
             persistence,
             replication,
             cluster,
             expiry: _,
+            defragmentation: _,
             eviction: _,
             shutdown: _,
             cron: _,
             requests: _,
             scripts: _,
         } = self;
-        let is_free = base.core.is_admitted(session) && base.core.is_unrestricted(session);
         let config = &base.core.config;
-        session.is_idle()
-            && is_free
-            && base.is_idle()
-            && persistence.is_idle(config)
-            && replication.is_idle(config)
-            && cluster.is_idle()
+        let serves = !replication.is_stale(config) && replication.load_kind() == LoadKind::Hidden;
+        let is_ordinary =
+            session.is_idle() && session.tracking == TrackingSummary::OFF && base.core.is_admitted(session);
+        if !(is_ordinary && serves && base.is_idle() && persistence.is_idle(config) && cluster.is_idle()) {
+            Path::Full
+        } else if base.needs_guards() || !base.core.is_unrestricted(session) || !replication.is_idle(config) {
+            Path::Guarded
+        } else {
+            Path::Fast
+        }
+    }
+
+    /// Runs a command on the guarded path. Returns false if it must take the full path.
+    #[inline(never)]
+    pub(crate) fn run_guarded(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        (handle, session): (Handle, &mut Session),
+        command: &'static Command,
+        request: Request<'_>,
+    ) -> bool {
+        // Rights and watches concern keys that these commands do not name.
+        if matches!(command.id, CommandId::Sort | CommandId::SortRo | CommandId::Swapdb) {
+            return false;
+        }
+        let base = &mut self.base;
+        if self.eviction.is_due(base, host)
+            && self.eviction.evict(&mut base.below(now, host), Some((handle, session))) == Pressure::Failed
+        {
+            return false;
+        }
+        if !base.observers.tracking.is_empty() {
+            prepare_tracking(base, handle, session, command);
+        }
+        let keys = RequestKeys::new(command, request);
+        let is_refused = base.core.find_denial(session, command, &request).is_some()
+            || base.is_cluster()
+                && self.cluster.router.check(base, now, session, &keys, command.flags).is_err()
+            || may_write(command, command.flags)
+                && (self.replication.check_writable(&base.core.config).is_err()
+                    || waits_for_snapshot(base, now, session, &keys));
+        if !is_refused {
+            self.run_on_fast_path::<true>(now, host, (handle, session), command, request);
+        }
+        !is_refused
     }
 
     /// Runs a command on the fast path, and puts the session back.
@@ -60,7 +110,7 @@ impl Node {
         command: &'static Command,
         request: Request<'_>,
     ) -> RequestStatus {
-        debug_assert!(self.can_use_fast_path(&session), "since the batch began: {session:?}");
+        debug_assert_eq!(self.path_for(&session), Path::Fast, "since the batch began: {session:?}");
         let check = || {
             self.cluster.router.check(
                 &self.base,
@@ -77,7 +127,7 @@ impl Node {
                 Refusal::Route(misroute),
             );
         } else {
-            self.run_on_fast_path(now, host, (handle, &mut session), command, request);
+            self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request);
         }
         if session.output.len() > UNCHECKED_OUTPUT_BYTES {
             self.base.core.check_own_output(now, host, &mut session);
@@ -88,14 +138,14 @@ impl Node {
         let is_closing = session.close != Close::No;
         self.base.core.clients.put_back(handle, session);
         if is_closing {
-            self.requests.allow_fast_path(&self.base.core, false);
+            self.requests.set_path(&self.base.core, Path::Full);
             return RequestStatus::Blocked;
         }
         RequestStatus::Done
     }
 
     /// Runs a key command without the steps that only special state needs.
-    pub(super) fn run_on_fast_path(
+    pub(super) fn run_on_fast_path<const IS_GUARDED: bool>(
         &mut self,
         now: Now,
         host: &mut dyn Host,
@@ -110,9 +160,9 @@ impl Node {
             base.changes.positions()
         });
         base.effects.reset();
-        base.effects.track_changed_keys = false;
+        base.effects.track_changed_keys = IS_GUARDED && base.needs_changed_keys(session);
         let respects_no_touch = command.id != CommandId::Touch;
-        let access = if session.is_script {
+        let access = if session.is_script || IS_GUARDED && base.is_replica() {
             base.access(session, respects_no_touch)
         } else {
             let reply_max_bytes = base.core.output_limit(session).hard_bytes as usize;

@@ -1,5 +1,5 @@
-//! Compares the fast path with the full path. Two nodes run the same random commands, several in each batch. One of them
-//! never uses the fast path.
+//! Compares the fast and the guarded path with the full path. Two nodes run the same random commands, several in each batch.
+//! One of them always takes the full path.
 
 use crate::testing::Fixture;
 use shoal_protocol::OwnedRequest;
@@ -7,9 +7,21 @@ use shoal_protocol::quoting::split_arguments;
 use shoal_server_core::Handle;
 use shoal_state_machine::Rng;
 
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 24;
 const BATCHES: usize = 150;
 const BATCH_MAX: u64 = 12;
+
+/// The requests of another client before each batch. All but the first lead to the guarded path.
+const SITUATIONS: [&[&str]; 8] = [
+    &[],
+    &["CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lru"],
+    &["CONFIG SET maxmemory 100mb"],
+    &["ACL SETUSER default resetkeys ~key:[0-3] %R~key:4 -hset"],
+    &["MULTI", "EXEC", "WATCH key:1 key:2"],
+    &["HELLO 3", "CLIENT TRACKING ON", "MGET key:1 key:2 key:3"],
+    &["BLPOP key:1 key:2 0.005"],
+    &["CONFIG SET min-replicas-to-write N"],
+];
 
 /// Commands with placeholders: `K` is a key, `V` a value, `F` a field or member, and `N` a small number.
 const COMMANDS: &[&str] = &[
@@ -67,6 +79,8 @@ const COMMANDS: &[&str] = &[
     "RANDOMKEY",
     "DBSIZE",
     "FLUSHDB",
+    "SWAPDB 0 N",
+    "SORT K BY K*",
     "GET",
     "INCR K K",
     "UNKNOWN K",
@@ -85,6 +99,10 @@ const COMMANDS: &[&str] = &[
 
 fn random_request(rng: &mut Rng) -> OwnedRequest {
     let template = COMMANDS[rng.index(COMMANDS.len())];
+    filled(template, rng)
+}
+
+fn filled(template: &str, rng: &mut Rng) -> OwnedRequest {
     let words = split_arguments(template.as_bytes()).expect("the quotes match");
     OwnedRequest::new(words.into_iter().map(|word| match word.as_slice() {
         b"K" => format!("key:{}", rng.below(6)).into_bytes(),
@@ -142,15 +160,26 @@ fn counters(fixture: &Fixture) -> String {
 }
 
 #[test]
-fn both_paths_have_the_same_effects() {
+fn all_paths_have_the_same_effects() {
     for seed in 0..SEEDS {
         let mut rng = Rng::new(seed);
         let mut nodes = [observed_node(seed), observed_node(seed)];
+        let others = nodes.each_mut().map(|(fixture, _)| fixture.connect());
         let mut fast_batches = 0;
         for batch in 0..BATCHES {
             let requests: Vec<_> = (0..=rng.below(BATCH_MAX)).map(|_| random_request(&mut rng)).collect();
             // BLPOP ends before the next batch.
             let pause_ms = 10 + if rng.chance(1, 4) { rng.below(3000) } else { 0 };
+            let situation = SITUATIONS[seed as usize % SITUATIONS.len()];
+            let lines: Vec<_> = situation.iter().map(|line| filled(line, &mut rng)).collect();
+            let used_bytes = if rng.chance(1, 4) { 1 << 30 } else { 0 };
+            for ((fixture, _), other) in nodes.iter_mut().zip(others) {
+                fixture.host.facts.used_memory_bytes = 0;
+                lines
+                    .iter()
+                    .for_each(|line| fixture.send_as(other, &line.as_request().iter().collect::<Vec<_>>()));
+                fixture.host.facts.used_memory_bytes = used_bytes;
+            }
             let [fast, full] = &mut nodes;
             fast_batches += usize::from(fast.0.send_batch(&requests, true));
             assert!(!full.0.send_batch(&requests, false));
@@ -161,6 +190,7 @@ fn both_paths_have_the_same_effects() {
             let (fast_client, full_client) = (fast.0.first(), full.0.first());
             assert_eq!(fast.0.received(fast_client), full.0.received(full_client), "replies of {shown}");
             assert_eq!(fast.0.received(fast.1), full.0.received(full.1), "events of {shown}");
+            assert_eq!(fast.0.received(others[0]), full.0.received(others[1]), "observer of {shown}");
             assert_eq!(counters(&fast.0), counters(&full.0), "statistics after {shown}");
             assert_eq!(stream_bytes(&fast.0), stream_bytes(&full.0), "replication stream after {shown}");
         }

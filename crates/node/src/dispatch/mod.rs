@@ -98,7 +98,7 @@ impl Node {
                     false
                 };
                 if is_fast {
-                    self.run_on_fast_path(
+                    self.run_on_fast_path::<false>(
                         now,
                         host,
                         (caller.handle, caller.session),

@@ -2,21 +2,24 @@
 
 use crate::clients::{Own, reborrow};
 use shoal_config::KeyspaceEvents;
-use shoal_server_core::ClientCore;
+use shoal_server_core::{Channel, ClientCore};
 use shoal_store::context::{EventClass, KeyEvent};
 
 /// Publishes the events that `notify-keyspace-events` chooses.
 pub(crate) fn publish_events(core: &mut ClientCore, own: &mut Own<'_>, events: &[KeyEvent]) {
-    let wanted = core.config.notify_keyspace_events;
+    if [Channel::Plain, Channel::Pattern].into_iter().all(|kind| core.subscribers.name_count(kind) == 0) {
+        return;
+    }
+    let (wanted, mut digits) = (core.config.notify_keyspace_events, itoa::Buffer::new());
     for KeyEvent { database, key, name, .. } in
         events.iter().filter(|event| wanted.contains(class_bit(event.class)))
     {
+        let (database, name) = (digits.format(*database).as_bytes(), name.as_bytes());
         if wanted.contains(KeyspaceEvents::KEYSPACE) {
-            let channel = [format!("__keyspace@{database}__:").as_bytes(), key].concat();
-            core.deliver(&channel, name.as_bytes(), false, reborrow(own));
+            core.deliver(&[b"__keyspace@", database, b"__:", key].concat(), name, false, reborrow(own));
         }
         if wanted.contains(KeyspaceEvents::KEYEVENT) {
-            core.deliver(format!("__keyevent@{database}__:{name}").as_bytes(), key, false, reborrow(own));
+            core.deliver(&[b"__keyevent@", database, b"__:", name].concat(), key, false, reborrow(own));
         }
     }
 }

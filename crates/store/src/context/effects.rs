@@ -112,9 +112,20 @@ pub struct Effects {
     pub block: Option<Block>,
     /// The reason why a payload was refused, for the log. The client receives a shorter message.
     pub refusal: Option<BadValue>,
+    /// The memory of an earlier changed key, for the next one.
+    spare_key: Vec<u8>,
 }
 
+/// The memory of a longer key is not kept.
+const SPARE_KEY_MAX_BYTES: usize = 1024;
+
 impl Effects {
+    pub(super) fn add_changed_key(&mut self, database: usize, key: &[u8]) {
+        let mut copy = std::mem::take(&mut self.spare_key);
+        key.clone_into(&mut copy);
+        self.changed_keys.push((database, copy));
+    }
+
     /// Clears the effects of the last command. Keeps the settings and the allocated memory.
     #[inline(always)]
     pub fn reset(&mut self) {
@@ -129,6 +140,11 @@ impl Effects {
             | self.events.len();
         if kept > 0 {
             self.expired_deletions.clear();
+            if let Some((_, key)) =
+                self.changed_keys.pop().filter(|(_, key)| key.capacity() <= SPARE_KEY_MAX_BYTES)
+            {
+                self.spare_key = key;
+            }
             self.changed_keys.clear();
             self.changed_databases.clear();
             self.events.clear();

@@ -723,7 +723,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     fn record_in(&mut self, database_index: usize, key: &[u8], change: Change) {
         self.effects.0.dirty += change.count;
         if change.is_observed && self.effects.track_changed_keys {
-            self.effects.0.changed_keys.push((database_index, key.to_vec()));
+            self.effects.0.add_changed_key(database_index, key);
         }
         if let Some((class, name)) = change.event {
             self.event_in(database_index, class, name, key);
