@@ -406,7 +406,7 @@ directives! {
     /// Fragmentation in percent at which it runs at full speed.
     active_defrag_threshold_upper: u32 = 100, "active-defrag-threshold-upper", integer(0, 1000), [];
     /// Whether memory is defragmented.
-    activedefrag: bool = false, "activedefrag", Kind::Bool, [];
+    activedefrag: bool = true, "activedefrag", Kind::Bool, [];
     /// The effort to find expired keys, from 1 to 10.
     active_expire_effort: u32 = 1, "active-expire-effort", integer(1, 10), [];
     /// The seed of the hash function (Valkey 9).

@@ -3,7 +3,6 @@
 //! `docs/configuration.md` shows this list. `cargo xtask tidy` finds directives that are missing here although nothing reads
 //! them, and directives that are listed although something reads them.
 
-const DEFRAGMENTATION: &str = "Shoal does not move values in memory.";
 const COMMAND_LOG: &str = "Shoal has only the slow log.";
 const PROCESSORS: &str = "The system chooses the processors. Use `taskset`.";
 const RDMA: &str = "Shoal does not support RDMA.";
@@ -16,14 +15,6 @@ const TESTS: &str = "The directive exists for tests of Redis.";
 
 /// The names of the directives, and the reasons.
 pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
-    ("active-defrag-cycle-max", DEFRAGMENTATION),
-    ("active-defrag-cycle-min", DEFRAGMENTATION),
-    ("active-defrag-cycle-us", DEFRAGMENTATION),
-    ("active-defrag-ignore-bytes", DEFRAGMENTATION),
-    ("active-defrag-max-scan-fields", DEFRAGMENTATION),
-    ("active-defrag-threshold-lower", DEFRAGMENTATION),
-    ("active-defrag-threshold-upper", DEFRAGMENTATION),
-    ("activedefrag", DEFRAGMENTATION),
     ("activerehashing", "Tables grow in small steps, without a rehash."),
     ("aof-load-corrupt-tail-max-size", "A damaged file stops the start."),
     ("aof_rewrite_cpulist", PROCESSORS),

@@ -1,6 +1,6 @@
 //! The subsystems of a node. Each owns its state, and receives only those below it.
 
-use crate::base::{Base, Below, Eviction, Expiry, NodeStats};
+use crate::base::{Base, Below, Defragmentation, Eviction, Expiry, NodeStats};
 use crate::cluster::ClusterState;
 use crate::cron::Cron;
 use crate::host::Host;
@@ -30,6 +30,7 @@ pub struct Node {
     pub(crate) base: Base,
     pub(crate) expiry: Expiry,
     pub(crate) eviction: Eviction,
+    pub(crate) defragmentation: Defragmentation,
     pub(crate) persistence: Persistence,
     pub(crate) replication: Replication,
     pub(crate) cluster: ClusterState,

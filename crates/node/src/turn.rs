@@ -1,6 +1,6 @@
 //! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
 
-use crate::base::{Base, Eviction, Expiry, end_blocking};
+use crate::base::{Base, Defragmentation, Eviction, Expiry, end_blocking};
 use crate::cluster::ClusterState;
 use crate::commands::info;
 use crate::commands::is_implemented;
@@ -46,6 +46,9 @@ impl Service for Node {
         }
         self.cluster.migrations.drop_keys(below);
         below.continue_snapshot();
+        if self.defragmentation.has_work() {
+            self.defragmentation.run_slice(below);
+        }
         self.settle(now, host);
         if self.has_piece_to_load() {
             // The piece may take a while, so the cluster state machine must know that this node is alive.
@@ -73,6 +76,7 @@ impl Service for Node {
     fn has_more(&self) -> bool {
         self.expiry.has_work()
             || self.eviction.has_work()
+            || self.defragmentation.has_work()
             || self.base.snapshots.has_work()
             || self.cluster.migrations.has_keys_to_drop()
             || self.has_piece_to_load()
@@ -270,6 +274,7 @@ impl Node {
         Ok(Self {
             expiry: Expiry::default(),
             eviction: Eviction::default(),
+            defragmentation: Defragmentation::default(),
             persistence: Persistence::new(&base, now),
             replication: Replication::new(&base, now.monotonic),
             cluster: ClusterState::default(),
@@ -423,6 +428,7 @@ impl Node {
             let period_us = 1_000_000 / u64::from(self.config().hz.max(1));
             self.cron.run_at(Monotonic(now.monotonic.0 + period_us));
             self.expiry.begin_period(&self.base.core.config, period_us);
+            self.defragmentation.begin_period(&mut self.base.below(now, host), period_us);
         }
     }
 

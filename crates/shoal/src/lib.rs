@@ -11,3 +11,4 @@ pub mod program;
 pub mod proxy;
 pub mod sentinel;
 pub mod server;
+mod slabs;

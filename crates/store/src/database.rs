@@ -11,6 +11,7 @@ use crate::entry::{Entry, Value};
 use crate::field_expiry::FieldExpiry;
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
+use crate::mover::Mover;
 use crate::table::{
     CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Position, Statistics, Table,
 };
@@ -369,6 +370,26 @@ impl Database {
     /// The size of the saved keys that were not handed out yet.
     pub(crate) fn saved_weight(&self) -> Weight {
         self.walk.as_ref().map(|walk| walk.weight()).unwrap_or_default()
+    }
+
+    /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not save it first.
+    pub(crate) fn entry_to_move(&mut self, key: &[u8]) -> Option<ItemMut<'_, Entry>> {
+        let found = self.find(key)?;
+        Some(self.table_mut(found.place.slot).item_mut(found.position))
+    }
+
+    /// Moves the first segment from a slot and hash on, and passes its entries to `visit`. Returns the place of the next one.
+    pub(crate) fn move_segment(
+        &mut self,
+        (from, hash): (u16, u64),
+        mover: &mut Mover<'_>,
+        visit: impl FnMut(&mut Entry, &mut Mover<'_>),
+    ) -> Option<(u16, u64)> {
+        let slot = self.next_visible(from.into())?;
+        let hash = if slot == usize::from(from) { hash } else { 0 };
+        let table = self.tables[slot].as_mut()?;
+        mover.boxed(table);
+        Some(table.move_segment(hash, mover, visit).map_or((slot as u16 + 1, 0), |next| (slot as u16, next)))
     }
 
     /// Reserves space for `keys` keys. Does nothing if the database has keys or has one table per slot.

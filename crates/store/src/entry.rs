@@ -22,6 +22,7 @@ mod value;
 
 pub use value::{NewValue, Text, Value, ValueMut};
 
+use crate::mover::Mover;
 use crate::table::Item;
 use crate::types::{self, Collection, Object, Set, Type};
 use shoal_formats::thin_bytes::size_class;
@@ -576,6 +577,27 @@ impl Entry {
         std::mem::forget(replacement);
         // SAFETY: the block was allocated with this layout, and no reference to it remains.
         unsafe { dealloc(old.as_ptr(), layout) };
+    }
+
+    /// Moves the entry's own block, and those of a string.
+    pub(crate) fn move_blocks(&mut self, mover: &mut Mover<'_>) {
+        if mover.wants(self.address(), self.block_length()) {
+            self.rebuild(None, self.expiry_ms());
+        }
+        let header = self.header();
+        if header.kind() == KIND_SHARED {
+            self.shared_mut().into_iter().for_each(|bytes| mover.shared(bytes));
+        } else if header.kind() == KIND_APART {
+            let bytes = self.fixed_bytes(header);
+            if mover.wants(bytes.as_ptr().cast::<u8>(), bytes.len()) {
+                // SAFETY: the old word is dropped after its bytes are copied. The new word has the same kind and length.
+                unsafe {
+                    let (at, copy) = (self.block.add(header.word_offset()), Word::apart(bytes.as_ref()));
+                    drop(Word::read(header, at));
+                    copy.write(at);
+                }
+            }
+        }
     }
 
     /// A copy of the value and expiry with another key. A long string is shared, not copied. The access clock is zero.

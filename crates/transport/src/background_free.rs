@@ -77,12 +77,17 @@ impl BackgroundFree {
         self.looked_at = now;
         if used_bytes.abs_diff(self.used_bytes) >= CHANGE_MIN_BYTES {
             self.used_bytes = used_bytes;
-            self.looks_left = LOOKS_AFTER_CHANGE;
+            self.expect_unused_pages();
         }
         if let Some(left) = self.looks_left.checked_sub(1) {
             self.looks_left = left;
             let _ = self.sender.as_ref().map(|sender| sender.send(Task::ReturnPages));
         }
+    }
+
+    /// Lets the next looks return pages, even if the used memory stays the same.
+    pub fn expect_unused_pages(&mut self) {
+        self.looks_left = LOOKS_AFTER_CHANGE;
     }
 
     /// The number of waiting objects.

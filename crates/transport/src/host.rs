@@ -21,6 +21,7 @@ use shoal_node::{
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::Census;
 use shoal_store::batch::Batch;
+use shoal_store::mover::Heap;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -39,6 +40,7 @@ pub struct ShellHost {
     pub log: Arc<dyn Log>,
     pub disk: SharedDisk,
     pub used_memory: fn() -> u64,
+    pub heap: Option<&'static dyn Heap>,
     pub recent_stats: process_stats::RecentStats,
     pub freeing: BackgroundFree,
     pub snapshots: SnapshotWriter,
@@ -301,6 +303,11 @@ impl Process for ShellHost {
         let pending_objects = self.freeing.pending() as u64;
         let exchange_connections = self.exchanges.count();
         ProcessStats { cluster_link_bytes, pending_objects, exchange_connections, ..facts }
+    }
+
+    fn heap(&mut self) -> Option<&'static dyn Heap> {
+        self.freeing.expect_unused_pages();
+        self.heap
     }
 
     fn certificates(&mut self) -> Vec<CertificateInfo> {

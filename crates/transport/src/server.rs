@@ -21,6 +21,7 @@ use shoal_event_loop::{
 use shoal_node::{Action, Host, Node, NodeLink};
 use shoal_server_core::{ClientService, Committed, Io, Turn, run_turn};
 use shoal_state_machine::Monotonic;
+use shoal_store::mover::Heap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +44,8 @@ pub struct ServerSettings {
     pub disk: SharedDisk,
     /// Returns the number of allocated bytes. The call must be cheap. The result is 0 if the allocator does not count them.
     pub used_memory: fn() -> u64,
+    /// The allocator, if it supports defragmentation.
+    pub heap: Option<&'static dyn Heap>,
     /// A socket that becomes readable when a signal arrives, and the function that returns the requests.
     pub signals: Option<(std::os::unix::net::UnixStream, TakeSignals)>,
     /// Applies configuration changes in the binary.
@@ -107,6 +110,7 @@ impl Server {
             log,
             disk: Arc::clone(&disk),
             used_memory: settings.used_memory,
+            heap: settings.heap,
             recent_stats: Default::default(),
             freeing: BackgroundFree::start(),
             received_snapshot: ReceivedSnapshot::new(Arc::clone(&disk), file_name.clone()),

@@ -3,6 +3,7 @@
 //! A subsystem receives them as [`Below`], together with the shell and the time. It never calls a subsystem above itself. It
 //! raises an [`Event`] instead, or the other one reads the change log.
 
+mod defragmentation;
 mod eviction;
 mod expiry;
 mod pause;
@@ -10,6 +11,7 @@ mod record;
 mod stats;
 mod unblocking;
 
+pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Pressure};
 pub(crate) use expiry::Expiry;
 pub(crate) use pause::{Hold, PauseKind, PauseReason, is_paused, may_write};

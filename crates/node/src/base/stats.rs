@@ -27,6 +27,14 @@ pub struct NodeStats {
     pub expired_time_cap_reached: u64,
     /// Time spent in the cycle.
     pub expire_cycle_us: u64,
+    /// Blocks that defragmentation has moved, and those that it has left.
+    pub moved_blocks: u64,
+    pub kept_blocks: u64,
+    /// Keys in which defragmentation has moved a block, and the others.
+    pub moved_keys: u64,
+    pub kept_keys: u64,
+    /// The duration of the finished runs of defragmentation.
+    pub defragmentation_us: u64,
     /// Errors that were answered on links between primaries and replicas.
     pub unexpected_errors: u64,
     /// Full synchronisations served.

@@ -14,6 +14,7 @@ use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
 use shoal_store::Census;
 use shoal_store::batch::{Batch, Weight};
+use shoal_store::mover::Heap;
 use shoal_store::snapshot::SnapshotOptions;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
@@ -523,6 +524,10 @@ pub trait Process {
 
     /// Returns unused pages from the allocator to the system, if the allocator supports this.
     fn purge_memory(&mut self) {}
+
+    /// The allocator, before blocks are moved. The pages that become empty return to the system later. `None` if the allocator
+    /// cannot tell which blocks should move.
+    fn heap(&mut self) -> Option<&'static dyn Heap>;
 
     /// Frees memory on another thread.
     fn free(&mut self, garbage: Vec<Garbage>);

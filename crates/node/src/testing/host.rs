@@ -13,6 +13,7 @@ use shoal_protocol::value::Value;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::Census;
 use shoal_store::batch::Batch;
+use shoal_store::mover::{Block, Heap};
 use shoal_store::snapshot::Snapshot;
 use shoal_store::snapshot::SnapshotOptions;
 use shoal_store::{Garbage, Keyspace};
@@ -424,7 +425,22 @@ impl Remote for TestHost {
     }
 }
 
+/// Wants to move every block.
+struct RestlessHeap;
+
+impl Heap for RestlessHeap {
+    fn is_worth_moving(&self, _block: Block) -> bool {
+        true
+    }
+
+    fn set_cache(&self, _is_on: bool) {}
+}
+
 impl Process for TestHost {
+    fn heap(&mut self) -> Option<&'static dyn Heap> {
+        Some(&RestlessHeap)
+    }
+
     fn stats(&mut self) -> ProcessStats {
         self.facts.clone()
     }

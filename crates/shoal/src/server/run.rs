@@ -118,6 +118,7 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Server, String> {
             move || signals.stop_was_aborted()
         }),
         used_memory: crate::allocator::used_bytes,
+        heap: crate::slabs::heap(),
         signals: Some((wakes, take_signals(signals, Arc::clone(&stop_options)))),
         tick: Box::new({
             let certificates = Arc::clone(&certificates);

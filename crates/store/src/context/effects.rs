@@ -113,7 +113,7 @@ pub struct Effects {
     /// The reason why a payload was refused, for the log. The client receives a shorter message.
     pub refusal: Option<BadValue>,
     /// The memory of an earlier changed key, for the next one.
-    spare_key: Vec<u8>,
+    pub(crate) spare_key: Vec<u8>,
 }
 
 /// The memory of a longer key is not kept.

@@ -1,5 +1,7 @@
 //! A list that moves only a limited number of items when it grows.
 
+use crate::mover::Mover;
+
 const CHUNK_ITEMS: usize = 1024;
 
 /// A list of parts. The first part grows like a vector. The other parts have a fixed size, and their items do not move when
@@ -90,6 +92,11 @@ impl<T> Chunks<T> {
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.first.iter().chain(self.others.iter().flatten())
+    }
+
+    /// Moves the first part. The others are so large that they have pages of their own.
+    pub fn move_first(&mut self, mover: &mut Mover<'_>) {
+        mover.vector(&mut self.first);
     }
 }
 

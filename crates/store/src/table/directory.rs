@@ -5,6 +5,7 @@
 //! copy.
 
 use super::segment::{Shortcut, prefetch};
+use crate::mover::Mover;
 
 /// Smaller directories are doubled or halved at once, which takes microseconds.
 const AHEAD_MIN: usize = 4096;
@@ -207,6 +208,14 @@ impl Directory {
                 let entries = std::mem::replace(&mut many.entries, Entries::new());
                 self.put(0, entries);
             }
+        }
+    }
+
+    pub fn move_blocks(&mut self, mover: &mut Mover<'_>) {
+        if let Ranges::Many(many) = &mut self.ranges {
+            mover.boxed(many);
+            mover.vector(&mut many.entries.places);
+            mover.vector(&mut many.entries.shortcuts);
         }
     }
 }

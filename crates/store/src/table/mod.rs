@@ -40,6 +40,7 @@ pub use segment::{prefetch, prefetch_item};
 pub use statistics::Statistics;
 
 use crate::hasher::{Hasher, spread};
+use crate::mover::Mover;
 use bucket::SLOTS;
 use chunks::Chunks;
 use directory::Directory;
@@ -434,6 +435,29 @@ impl<T: Item> Table<T> {
             }
         }
         true
+    }
+
+    /// Moves the segment that owns `hash`, and passes its items to `visit`. Returns the first hash of the next segment.
+    pub(crate) fn move_segment(
+        &mut self,
+        hash: u64,
+        mover: &mut Mover<'_>,
+        mut visit: impl FnMut(&mut T, &mut Mover<'_>),
+    ) -> Option<u64> {
+        self.prefetch_segment(hash);
+        if hash == 0 {
+            self.directory.move_blocks(mover);
+            self.segments.move_first(mover);
+        }
+        let place = self.directory.place(hash)?;
+        if self.segments[place as usize].move_buckets(mover) {
+            self.enter(place);
+        }
+        self.visit_segment(hash, |item| {
+            visit(item, mover);
+            true
+        });
+        self.segment_end(hash)
     }
 
     /// The first hash of the segment after the one that owns `hash`.

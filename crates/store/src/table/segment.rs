@@ -5,6 +5,7 @@
 use super::bucket::{Bucket, Item, ItemMut, ItemRef, SLOTS};
 use super::{CURSOR_BITS, NO_DEADLINE};
 use crate::hasher::Hasher;
+use crate::mover::Mover;
 use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
@@ -241,6 +242,17 @@ impl<T: Item> Segment<T> {
 
     pub fn size_bytes(&self) -> usize {
         self.buckets.len() * size_of::<Bucket>()
+    }
+
+    /// Returns true if the buckets have moved. The shortcut is outdated then.
+    pub fn move_buckets(&mut self, mover: &mut Mover<'_>) -> bool {
+        let is_wanted = mover.wants(self.buckets.as_ptr(), self.size_bytes());
+        if is_wanted {
+            let mut fresh = Buckets::new(self.buckets.len());
+            fresh.swap_with_slice(&mut self.buckets);
+            self.buckets = fresh;
+        }
+        is_wanted
     }
 
     pub fn earliest(&self) -> u64 {

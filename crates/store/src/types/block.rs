@@ -11,6 +11,7 @@
 
 #![allow(unsafe_code, reason = "members and fields of tables behind one thin pointer")]
 
+use crate::mover::Mover;
 use crate::table::{Item, ItemRef};
 use shoal_formats::thin_bytes::size_class;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
@@ -121,6 +122,12 @@ impl Member {
         // SAFETY: the bytes follow the prefix. The table owns the block and is borrowed for `'a`. So the block is not changed
         // or freed during this time.
         unsafe { std::slice::from_raw_parts(item.block.as_ptr().add(prefix.own), prefix.length) }
+    }
+
+    pub fn move_block(&mut self, mover: &mut Mover<'_>) {
+        if mover.wants(self.block.as_ptr(), self.size_bytes()) {
+            *self = Self::new(self.key());
+        }
     }
 }
 
@@ -259,6 +266,12 @@ impl Field {
     /// Bytes taken from the allocator.
     pub fn size_bytes(&self) -> usize {
         layout_for(self.parts().length()).size()
+    }
+
+    pub fn move_block(&mut self, mover: &mut Mover<'_>) {
+        if mover.wants(self.block.as_ptr(), self.size_bytes()) {
+            *self = Self::new(self.key(), self.value());
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use crate::context::EncodingLimits;
 use crate::digest::Digest;
 use crate::entry::{Value, ValueMut};
 use crate::hasher::Hasher;
+use crate::mover::{Mover, Next};
 use shoal_formats::listpack::Element;
 use std::fmt;
 
@@ -78,6 +79,9 @@ pub trait Collection: Default + Clone + fmt::Debug + Into<Object> {
 
     /// The approximate number of allocations to free. Large collections should be freed on another thread.
     fn free_effort(&self) -> usize;
+
+    /// Moves some of the blocks, for defragmentation. The first call has part 0 and position 0.
+    fn move_blocks(&mut self, part: usize, at: u64, mover: &mut Mover<'_>) -> Next;
 }
 
 /// The settings with which a collection chooses its encoding. [`crate::KeyContext::settings`] returns them.

@@ -127,7 +127,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_cluster_links", process.cluster_link_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
     lines.field("mem_allocator", &process.allocator);
-    lines.field("active_defrag_running", 0);
+    lines.field("active_defrag_running", node.defragmentation.state(now.monotonic).0);
     lines.field("lazyfree_pending_objects", process.pending_objects);
     lines.field(
         "lazyfreed_objects",

@@ -60,16 +60,13 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("total_forks", stats.forks);
     lines.field("migrate_cached_sockets", exchange_connections);
     lines.field("slave_expires_tracked_keys", own_keys);
-    for name in [
-        "active_defrag_hits",
-        "active_defrag_misses",
-        "active_defrag_key_hits",
-        "active_defrag_key_misses",
-        "total_active_defrag_time",
-        "current_active_defrag_time",
-    ] {
-        lines.field(name, 0);
-    }
+    let defragmenting_us = node.defragmentation.state(facts.now.monotonic).1;
+    lines.field("active_defrag_hits", stats.moved_blocks);
+    lines.field("active_defrag_misses", stats.kept_blocks);
+    lines.field("active_defrag_key_hits", stats.moved_keys);
+    lines.field("active_defrag_key_misses", stats.kept_keys);
+    lines.field("total_active_defrag_time", (stats.defragmentation_us + defragmenting_us) / 1000);
+    lines.field("current_active_defrag_time", defragmenting_us / 1000);
     let (keys, items, prefixes) = node.base.observers.tracking.counts();
     lines.field("tracking_total_keys", keys);
     lines.field("tracking_total_items", items);

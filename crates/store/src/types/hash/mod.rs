@@ -11,6 +11,7 @@ pub use timed::{EXPIRY_MAX_MS, Live};
 
 use super::{Collection, Settings, are_distinct, collection_of};
 use crate::digest::Digest;
+use crate::mover::{Mover, Next};
 use crate::sample;
 use shoal_formats::listpack::{At, Element, Listpack};
 use shoal_state_machine::Rng;
@@ -350,6 +351,23 @@ impl Collection for Hash {
             Self::Packed(_) => 1,
             Self::Table(fields) => fields.len(),
             Self::Timed(timed) => timed.free_effort(),
+        }
+    }
+
+    fn move_blocks(&mut self, part: usize, at: u64, mover: &mut Mover<'_>) -> Next {
+        match self {
+            Self::Packed(listpack) => {
+                mover.flat(listpack, Listpack::as_bytes);
+                Next::End
+            }
+            Self::Table(fields) => {
+                mover.boxed(fields);
+                Next::or_end(fields.move_blocks(at, mover))
+            }
+            Self::Timed(timed) => {
+                mover.boxed(timed);
+                timed.move_blocks(part, at, mover)
+            }
         }
     }
 }

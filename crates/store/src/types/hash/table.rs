@@ -1,6 +1,7 @@
 //! The fields of a large hash.
 
 use crate::hasher::Hasher;
+use crate::mover::Mover;
 use crate::sample;
 use crate::table::Table;
 use crate::types::block::Field;
@@ -85,6 +86,10 @@ impl Fields {
         let sizes = self.table.iter().take(samples).map(|field| field.size_bytes());
         let (count, bytes) = sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
         size_of::<Self>() + self.table.size_bytes() + scaled(bytes, count, self.len())
+    }
+
+    pub(super) fn move_blocks(&mut self, hash: u64, mover: &mut Mover<'_>) -> Option<u64> {
+        self.table.move_segment(hash, mover, Field::move_block)
     }
 }
 

@@ -10,6 +10,7 @@
 //! are floating point numbers, which are exact far beyond [`EXPIRY_MAX_MS`]. Hashes without expiries have no extra cost.
 
 use super::Hash;
+use crate::mover::{Mover, Next};
 use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
 use crate::types::{Collection, Settings, SortedSet};
 use shoal_formats::listpack::Element;
@@ -96,6 +97,17 @@ impl Timed {
 
     pub(super) fn free_effort(&self) -> usize {
         self.fields.free_effort() + self.deadlines.free_effort()
+    }
+
+    /// The fields are the first part. The parts of the deadlines follow.
+    pub(super) fn move_blocks(&mut self, part: usize, at: u64, mover: &mut Mover<'_>) -> Next {
+        match part.checked_sub(1) {
+            Some(part) => self.deadlines.move_blocks(part, at, mover),
+            None => match self.fields.move_blocks(0, at, mover) {
+                Next::End => Next::Part,
+                next => next,
+            },
+        }
     }
 }
 

@@ -16,6 +16,7 @@ use super::{Collection, collection_of};
 use crate::context::EncodingLimits;
 use crate::digest::Digest;
 use crate::entry::Text;
+use crate::mover::{Mover, Next};
 use shoal_formats::listpack::{Element, Listpack};
 use shoal_protocol::SharedBytes;
 use std::borrow::Cow;
@@ -265,6 +266,21 @@ impl Collection for List {
         match self {
             Self::Packed(_) => 1,
             Self::Quick(quicklist) => quicklist.node_count(),
+        }
+    }
+
+    fn move_blocks(&mut self, _part: usize, at: u64, mover: &mut Mover<'_>) -> Next {
+        match self {
+            Self::Packed(listpack) => {
+                mover.flat(listpack, Listpack::as_bytes);
+                Next::End
+            }
+            Self::Quick(quicklist) => {
+                if at == 0 {
+                    mover.boxed(quicklist);
+                }
+                Next::or_end(quicklist.move_node(at, mover))
+            }
         }
     }
 }

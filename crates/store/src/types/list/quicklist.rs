@@ -17,6 +17,7 @@ use super::packed::{self, Needle};
 use super::{End, Fill, NewElement, Part};
 use crate::context::EncodingLimits;
 use crate::entry::Text;
+use crate::mover::Mover;
 use shoal_formats::listpack::Listpack;
 use shoal_formats::lzf;
 use shoal_protocol::SharedBytes;
@@ -66,6 +67,19 @@ impl Quicklist {
 
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter()
+    }
+
+    /// Moves the node with an index. Returns the next index.
+    pub(super) fn move_node(&mut self, index: u64, mover: &mut Mover<'_>) -> Option<u64> {
+        if index == 0 {
+            mover.ring(&mut self.nodes);
+        }
+        match self.nodes.get_mut(index as usize)? {
+            Node::Packed { listpack, .. } => mover.flat(listpack, Listpack::as_bytes),
+            Node::Compressed { bytes, .. } => mover.flat(bytes, |bytes| bytes),
+            Node::Plain(bytes) => mover.shared(bytes),
+        }
+        Some(index + 1)
     }
 
     /// The properties that `DEBUG OBJECT` prints.

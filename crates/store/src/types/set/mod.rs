@@ -8,6 +8,7 @@ mod table;
 use super::draft::Drafted;
 use super::{Collection, Settings, are_distinct, collection_of};
 use crate::digest::Digest;
+use crate::mover::{Mover, Next};
 use crate::sample;
 use shoal_formats::intset::{self, Intset};
 use shoal_formats::listpack::{self, ELEMENT_OVERHEAD_MAX_BYTES, Element, Listpack};
@@ -344,6 +345,18 @@ impl Collection for Set {
             Self::Integers(_) | Self::Packed(_) => 1,
             Self::Table(members) => members.len(),
         }
+    }
+
+    fn move_blocks(&mut self, _part: usize, at: u64, mover: &mut Mover<'_>) -> Next {
+        match self {
+            Self::Integers(intset) => mover.flat(intset, Intset::as_bytes),
+            Self::Packed(listpack) => mover.flat(listpack, Listpack::as_bytes),
+            Self::Table(members) => {
+                mover.boxed(members);
+                return Next::or_end(members.move_blocks(at, mover));
+            }
+        }
+        Next::End
     }
 }
 

@@ -18,6 +18,7 @@ use super::draft::{self, Drafted};
 use super::{Collection, Settings, are_distinct, collection_of};
 use crate::digest::Digest;
 use crate::hasher::Hasher;
+use crate::mover::{Mover, Next};
 use bounds::Edge;
 use shoal_formats::listpack::{Element, Listpack};
 use shoal_protocol::number::DoubleText;
@@ -381,6 +382,20 @@ impl Collection for SortedSet {
         match self {
             Self::Packed(_) => 1,
             Self::Tree(tree) => tree.len(),
+        }
+    }
+
+    fn move_blocks(&mut self, part: usize, at: u64, mover: &mut Mover<'_>) -> Next {
+        match self {
+            Self::Packed(listpack) => {
+                mover.flat(listpack, Listpack::as_bytes);
+                Next::End
+            }
+            Self::Tree(tree) if part == 0 => {
+                mover.boxed(tree);
+                Next::or_part(tree.move_elements(at, mover))
+            }
+            Self::Tree(tree) => Next::or_end(tree.move_nodes(at, mover)),
         }
     }
 }

@@ -16,6 +16,7 @@
 //! Elements are [`Link`]s. Nodes own only other nodes and no elements. This module has no `unsafe` code.
 
 use super::scored::Link;
+use crate::mover::Mover;
 use arrayvec::ArrayVec;
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -234,6 +235,42 @@ impl Node {
                 })
             }
             Self::Inner(inner) => inner.remove(target),
+        }
+    }
+
+    /// Replaces the link of an element by one to its copy. `target` is the place after it. Returns the old link.
+    pub fn relink(&mut self, target: &ElementTarget<'_>, link: Link) -> Option<Link> {
+        match self {
+            Self::Leaf(leaf) => {
+                let index = leaf.position(target).checked_sub(1)?;
+                let found = &mut leaf.links[index];
+                (found.member() == target.member).then(|| std::mem::replace(found, link))
+            }
+            Self::Inner(inner) => {
+                let index = inner.child_for(target);
+                let old = inner.children[index].relink(target, link)?;
+                if inner.firsts[index] == old {
+                    inner.firsts[index] = link;
+                }
+                Some(old)
+            }
+        }
+    }
+
+    /// Moves the nodes on the way to an index. Returns the number of elements from there to the end of the leaf, at least 1.
+    pub fn move_nodes(&mut self, index: usize, mover: &mut Mover<'_>) -> usize {
+        match self {
+            Self::Leaf(leaf) => {
+                mover.boxed(leaf);
+                leaf.links.len().saturating_sub(index).max(1)
+            }
+            Self::Inner(inner) => {
+                if index == 0 {
+                    mover.boxed(inner);
+                }
+                let (child, index) = inner.child_at(index);
+                inner.children[child].move_nodes(index, mover)
+            }
         }
     }
 

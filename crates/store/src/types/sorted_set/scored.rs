@@ -87,6 +87,10 @@ impl Scored {
         }
     }
 
+    pub fn address(&self) -> *const u8 {
+        self.block.as_ptr()
+    }
+
     /// Bytes taken from the allocator.
     pub fn size_bytes(&self) -> usize {
         layout_for(self.member().len()).size()

@@ -5,6 +5,7 @@
 use super::nodes::{ElementTarget, Leaf, Node, Target};
 use super::scored::{Link, Scored};
 use crate::hasher::Hasher;
+use crate::mover::Mover;
 use crate::table::{Position, Statistics, Table};
 use crate::types::draft::{self, Drafted};
 use shoal_formats::listpack::Element;
@@ -192,6 +193,27 @@ impl Tree {
     pub fn check(&self) {
         self.root.check();
         assert_eq!(self.range(0..usize::MAX).count(), self.len());
+    }
+
+    /// Moves the elements of one segment of the table. Returns the first hash of the next one.
+    pub(super) fn move_elements(&mut self, hash: u64, mover: &mut Mover<'_>) -> Option<u64> {
+        self.table.move_segment(hash, mover, |scored, mover| {
+            let (score, member) = (scored.score(), scored.member());
+            if mover.wants(scored.address(), scored.size_bytes()) {
+                let copy = Scored::new(score, member);
+                // SAFETY: the link stays in the nodes only if the copy goes into the table. The old link leaves them then.
+                let link = unsafe { copy.link() };
+                if self.root.relink(&ElementTarget { score, member, behind: true }, link).is_some() {
+                    *scored = copy;
+                }
+            }
+        })
+    }
+
+    /// Moves the leaf with an index, and the nodes above it. Returns the first index of the next leaf.
+    pub(super) fn move_nodes(&mut self, index: u64, mover: &mut Mover<'_>) -> Option<u64> {
+        let next = index + self.root.move_nodes(index as usize, mover) as u64;
+        (next < self.len() as u64).then_some(next)
     }
 }
 

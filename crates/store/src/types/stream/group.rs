@@ -5,6 +5,7 @@
 
 use super::id_map::IdMap;
 use super::log::Log;
+use crate::mover::Mover;
 use shoal_formats::stream_id::StreamId;
 use std::collections::BTreeMap;
 
@@ -190,6 +191,21 @@ impl Group {
             + self.consumers.capacity() * size_of::<Option<Consumer>>()
             + self.names.len() * size_of::<(Box<[u8]>, ConsumerId)>() * SHARE
             + self.pending.size_bytes()
+    }
+
+    /// Moves one run of pending entries. The upper half of a position is 0 for the group's list, or else 1 more than the id of a
+    /// consumer. The lower half is the index of the run.
+    pub(super) fn move_blocks(&mut self, at: u64, mover: &mut Mover<'_>) -> Option<u64> {
+        let (list, run) = (at >> u32::BITS, at & u64::from(u32::MAX));
+        let next = match (list as usize).checked_sub(1) {
+            None => self.pending.move_run(run, mover, |_, _| ()),
+            Some(id) => self
+                .consumers
+                .get_mut(id)?
+                .as_mut()
+                .and_then(|consumer| consumer.pending.move_run(run, mover, |(), _| ())),
+        };
+        Some(next.map_or((list + 1) << u32::BITS, |run| list << u32::BITS | run))
     }
 }
 

@@ -3,6 +3,7 @@
 //! With ascending keys, a B-tree leaves its nodes half empty. This map stores its items in sorted runs, and finds a run by a
 //! lower bound of its ids. If the next id comes after a full run, the run stays full.
 
+use crate::mover::Mover;
 use shoal_formats::stream_id::StreamId;
 use std::collections::{VecDeque, vec_deque};
 use std::slice;
@@ -147,6 +148,22 @@ impl<V> IdMap<V> {
     pub(super) fn size_bytes(&self) -> usize {
         let items: usize = self.runs.iter().map(|run| run.items.capacity()).sum();
         items * size_of::<(StreamId, V)>() + self.runs.capacity() * size_of::<Run<V>>()
+    }
+
+    /// Moves the run with an index, and passes its values to `visit`. Returns the next index.
+    pub(super) fn move_run(
+        &mut self,
+        index: u64,
+        mover: &mut Mover<'_>,
+        mut visit: impl FnMut(&mut V, &mut Mover<'_>),
+    ) -> Option<u64> {
+        if index == 0 {
+            mover.ring(&mut self.runs);
+        }
+        let items = &mut self.runs.get_mut(index as usize)?.items;
+        mover.vector(items);
+        items.iter_mut().for_each(|(_, value)| visit(value, mover));
+        Some(index + 1)
     }
 }
 

@@ -5,6 +5,7 @@ use super::node::{Choice, Node, StreamEntry, Walk};
 use super::packing::Packing;
 use super::tree::Tree;
 use crate::context::EncodingLimits;
+use crate::mover::Mover;
 use shoal_formats::listpack::{Listpack, MAX_BYTES, Malformed};
 use shoal_formats::rdb::StreamHistory;
 use shoal_formats::stream_id::StreamId;
@@ -349,6 +350,10 @@ impl Log {
             sample
         };
         listpacks + self.tree.size_bytes()
+    }
+
+    pub(super) fn move_blocks(&mut self, at: u64, mover: &mut Mover<'_>) -> Option<u64> {
+        self.tree.move_blocks(at, mover)
     }
 }
 

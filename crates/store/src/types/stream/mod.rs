@@ -21,6 +21,7 @@ pub use shoal_formats::stream_id::{IdText, StreamId};
 
 use super::{Collection, collection_of};
 use crate::digest::Digest;
+use crate::mover::{Mover, Next};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]
@@ -130,6 +131,19 @@ impl Collection for Stream {
         // Estimate the other groups from the first one, so that this function stays fast.
         let pending = self.groups().next().map_or(0, |(_, group)| group.pending_len());
         self.log().node_count() + self.group_count() * (1 + pending)
+    }
+
+    /// The log is the first part. Each group is a further one.
+    fn move_blocks(&mut self, part: usize, at: u64, mover: &mut Mover<'_>) -> Next {
+        let Some(index) = part.checked_sub(1) else {
+            mover.boxed(&mut self.0);
+            return Next::or_part(self.0.log.move_blocks(at, mover));
+        };
+        self.0
+            .groups
+            .values_mut()
+            .nth(index)
+            .map_or(Next::End, |group| Next::or_part(group.move_blocks(at, mover)))
     }
 }
 

@@ -11,6 +11,7 @@
 //! be read backwards. The 0 at the end of the master stops such a read. Source of the layout: Redis 7.0 uses it in memory
 //! and in files.
 
+use crate::mover::Mover;
 use shoal_formats::listpack::{At, ELEMENT_OVERHEAD_MAX_BYTES, Element, Listpack, MAX_BYTES, Malformed};
 use shoal_formats::stream_id::StreamId;
 use shoal_formats::thin_bytes::Pack;
@@ -239,6 +240,13 @@ impl Node {
         }
         let is_whole = live == seen_live && deleted == seen_deleted && live + deleted > 0;
         is_whole.then_some(last.unwrap_or(base))
+    }
+
+    /// Moves a node that has a block of its own.
+    pub(super) fn move_block(&mut self, mover: &mut Mover<'_>) {
+        if !self.0.is_packed() {
+            mover.flat(&mut self.0, Listpack::as_bytes);
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::id_map::{IdMap, Range};
 use super::node::Node;
+use crate::mover::Mover;
 use shoal_formats::stream_id::StreamId;
 
 const KEY_BYTES: u32 = 16;
@@ -125,6 +126,10 @@ impl Tree {
             (Some(least), Some(greatest)) => common_bytes(least, greatest),
             _ => KEY_BYTES,
         }
+    }
+
+    pub(super) fn move_blocks(&mut self, at: u64, mover: &mut Mover<'_>) -> Option<u64> {
+        self.nodes.move_run(at, mover, Node::move_block)
     }
 }
 

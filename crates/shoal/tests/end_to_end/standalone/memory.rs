@@ -1,0 +1,27 @@
+//! Memory that returns to the system.
+
+use crate::support::{SOON, Server, wait_for};
+
+#[test]
+fn defragmentation_frees_pages_and_keeps_the_data() {
+    let server = Server::shoal(
+        "activedefrag no\nactive-defrag-ignore-bytes 1mb\nactive-defrag-cycle-min 50\nactive-defrag-cycle-max 75",
+    );
+    let script = "local value = string.rep('v', 300)
+        for n = 1, 10000 do
+            redis.call('SET', n, value .. value) redis.call('RPUSH', 'list:' .. n, value) redis.call('XADD', 'log:' .. n, '*', 'f', value)
+            redis.call('HSET', 'hash', n, value) redis.call('SADD', 'set', value .. n) redis.call('ZADD', 'zset', n, value .. n)
+        end
+        for n = 1, 10000 do if n % 5 ~= 0 then
+            redis.call('DEL', n, 'list:' .. n, 'log:' .. n)
+            redis.call('HDEL', 'hash', n) redis.call('SREM', 'set', value .. n) redis.call('ZREM', 'zset', value .. n)
+        end end
+        return 'done'";
+    assert_eq!(server.call(&["EVAL", script, "0"]), "done");
+    let digest = server.call(&["DEBUG", "DIGEST"]);
+    let waste_mib = || server.info("memory", "allocator_frag_bytes").unwrap().parse::<i64>().unwrap() >> 20;
+    wait_for("the deletions have left gaps", SOON, || waste_mib() >= 15);
+    assert_eq!(server.call(&["CONFIG", "SET", "activedefrag", "yes"]), "OK");
+    wait_for("the gaps are closed", SOON, || waste_mib() < 4);
+    assert_eq!(server.call(&["DEBUG", "DIGEST"]), digest);
+}
