@@ -85,16 +85,18 @@ impl Surroundings<'_> {
         }
 
         self.measure_memory(node);
-        let before = (small_digest(node.keyspace()), recorded_changes(node));
-        node.requests.set_batch(Some(client));
-        node.check_fast_path(client);
-        let status = node.execute(self.host.clock, self.host, client, request.as_request());
-        node.requests.set_batch(None);
         let name = request.as_request().argument(0).to_ascii_uppercase();
         // These commands replace the dataset or reset the counter.
         let is_special =
             matches!(name.as_slice(), b"DEBUG" | b"CLUSTER" | b"SAVE" | b"SHUTDOWN" | b"REPLICAOF");
-        if before.0.is_some() && before.1 == recorded_changes(node) && !is_special {
+        // Simulations ask INFO after every step.
+        let is_checked = !is_special && name != b"INFO";
+        let before = (is_checked.then(|| small_digest(node.keyspace())).flatten(), recorded_changes(node));
+        node.requests.set_batch(Some(client));
+        node.check_fast_path(client);
+        let status = node.execute(self.host.clock, self.host, client, request.as_request());
+        node.requests.set_batch(None);
+        if before.0.is_some() && before.1 == recorded_changes(node) {
             let name = String::from_utf8_lossy(&name);
             assert_eq!(small_digest(node.keyspace()), before.0, "{name} changes data without recording it");
         }

@@ -159,8 +159,10 @@ fn take(
         return;
     }
     let room = IN_FLIGHT_MAX_BYTES.saturating_sub(in_flight);
-    let mut bytes: Vec<u8> = node.output_slices(handle, 8).iter().flat_map(|slice| slice.to_vec()).collect();
-    bytes.truncate(room);
+    let mut bytes = Vec::new();
+    for slice in node.output_slices(handle, 8) {
+        bytes.extend_from_slice(&slice[..slice.len().min(room - bytes.len())]);
+    }
     if !bytes.is_empty() {
         node.output_sent(handle, bytes.len());
         change(&mut bytes);
