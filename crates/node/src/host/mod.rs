@@ -19,6 +19,9 @@ use shoal_store::snapshot::SnapshotOptions;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
 
+/// A walk copies this many bytes in much less than a millisecond.
+pub(crate) const SLICE_BYTES: u64 = 128 * 1024;
+
 /// Facts about the process that only the shell knows.
 #[derive(Clone, Debug, Default)]
 pub struct ProcessStats {
@@ -312,6 +315,11 @@ pub trait Snapshots {
     fn close(&mut self);
 
     fn backlog(&self) -> Backlog;
+
+    /// The work of a walk in one turn, in copied bytes.
+    fn slice_bytes(&self) -> u64 {
+        SLICE_BYTES
+    }
 
     /// The progress of the background snapshot. After its end, this is the last progress.
     fn progress(&self) -> SnapshotProgress {

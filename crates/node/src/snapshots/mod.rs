@@ -5,12 +5,12 @@ mod walk;
 
 pub(crate) use walk::Step;
 
-use crate::host::{Host, SnapshotContext, SnapshotStart, SnapshotTarget};
+use crate::host::{Host, SLICE_BYTES, SnapshotContext, SnapshotStart, SnapshotTarget};
 use shoal_config::{LogLevel, SnapshotMethod};
 use shoal_formats::rdb::version_to_write;
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
-use walk::{SLICE_BYTES, Walk};
+use walk::Walk;
 
 /// A snapshot that is being written.
 #[derive(Clone, Copy, Debug)]

@@ -12,8 +12,6 @@ use crate::host::{Backlog, Host, SnapshotContext, SnapshotTarget};
 use shoal_state_machine::Monotonic;
 use shoal_store::{ChangeCost, Keyspace};
 
-/// The work of the walk in one turn.
-pub(super) const SLICE_BYTES: u64 = 128 * 1024;
 /// The walk stops while the thread has this much work.
 const AHEAD_BYTES: u64 = 4 * 1024 * 1024;
 /// The old values of changed keys can take this share of the used memory (1/20), and at least `CHANGED_MIN_BYTES`.
@@ -62,13 +60,14 @@ impl Walk {
     pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, keys: &mut Keyspace) -> Step {
         let (shell, before) = (host.snapshots(), self.backlog);
         self.backlog = shell.backlog();
+        let slice_bytes = shell.slice_bytes();
         let has_moved = self.backlog.batches != before.batches;
         if has_moved || self.backlog.bytes != before.bytes || self.backlog.weight.work == 0 {
             self.moved_at = now;
         }
         // While the thread is behind, the values of many turns go into one batch.
-        if self.has_work() || self.is_visiting && keys.saved_weight().work >= SLICE_BYTES {
-            let budget_bytes = if self.has_work() { SLICE_BYTES } else { 0 };
+        if self.has_work() || self.is_visiting && keys.saved_weight().work >= slice_bytes {
+            let budget_bytes = if self.has_work() { slice_bytes } else { 0 };
             self.is_visiting = !keys.continue_walk(budget_bytes, &mut |batch| shell.write(batch));
             self.backlog.weight = shell.backlog().weight;
             if !self.is_visiting {

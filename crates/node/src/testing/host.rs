@@ -1,12 +1,12 @@
 //! A host for tests. It only records the calls.
 
 use super::{START_UNIX_US, TestAof, TestReceivedSnapshot};
-use crate::host::Backlog;
 use crate::host::{
     AofHealth, AppendOnlyFiles, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash, Host, LogLevel,
     Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SnapshotContext, SnapshotFile,
     SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
 };
+use crate::host::{Backlog, SLICE_BYTES};
 use shoal_cluster::{ClusterCommand, CommandReply, CommandResult, MachineMessage, NodeMessage};
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
@@ -47,6 +47,8 @@ pub struct TestHost {
     /// Batches stay in the backlog until the test changes it.
     pub is_disk_slow: bool,
     pub backlog: Backlog,
+    /// With few bytes, a walk over few keys takes many turns.
+    pub slice_bytes: u64,
     pub progress: SnapshotProgress,
     /// The number of times that the snapshot file was removed.
     pub removed_snapshots: usize,
@@ -112,6 +114,7 @@ impl Default for TestHost {
             walk: None,
             is_disk_slow: false,
             backlog: Backlog::default(),
+            slice_bytes: SLICE_BYTES,
             images: Vec::new(),
             progress: SnapshotProgress::default(),
             removed_snapshots: 0,
@@ -243,6 +246,10 @@ impl Snapshots for TestHost {
         self.backlog
     }
 
+    fn slice_bytes(&self) -> u64 {
+        self.slice_bytes
+    }
+
     fn progress(&self) -> SnapshotProgress {
         self.progress
     }
@@ -253,6 +260,7 @@ impl Snapshots for TestHost {
     }
 
     fn cancel(&mut self) {
+        self.images.extend(self.walk.take().map(|_| Vec::new()));
         self.cancelled_snapshots += 1;
     }
 }

@@ -58,6 +58,7 @@ fn run_random(fixture: &mut Fixture, rng: &mut Rng) {
 
 fn filled(layout: Layout, rng: &mut Rng) -> Fixture {
     let mut fixture = Fixture::new(layout);
+    fixture.keyspace = Keyspace::new(2, layout, fixture.keyspace.hasher());
     (0..3 * KEYS).for_each(|_| run_random(&mut fixture, rng));
     fixture
 }
@@ -114,7 +115,7 @@ fn a_walk_over_slots_saves_no_other_keys() {
     let mut batches = Vec::new();
     assert!(fixture.keyspace.continue_walk(u64::MAX, &mut |batch| batches.push(batch)));
     fixture.keyspace = load(&fixture, census, batches).unwrap();
-    fixture.check("MGET {a}1 {a}2 {a}3 {b}1", "[\"old\", \"old\", nil, nil]");
+    fixture.check("MGET {a}1 {a}2 {a}3 {b}1", "[\"old\" \"old\" nil nil]");
 }
 
 #[test]

@@ -74,6 +74,7 @@ impl Member {
         words.extend(primary.iter().map(|primary| ("replicaof", primary.as_str())));
         let mut fixture = Fixture::with_configuration_and_seed(&words, seed);
         fixture.host.clock = now;
+        fixture.host.slice_bytes = 500 << (seed % 8);
         if !self.file.is_empty() {
             let Fixture { node, host, .. } = &mut fixture;
             node.begin_startup_load(now, self.file.len() as u64);
@@ -160,7 +161,9 @@ impl Member {
 
     fn write_snapshot(&mut self, rng: &mut Rng) {
         let Some(Fixture { node, host, .. }) = &mut self.fixture else { return };
-        if let (Some(image), Some(target)) = (host.images.pop(), host.snapshots.pop()) {
+        if host.walk.is_none()
+            && let (Some(image), Some(target)) = (host.images.pop(), host.snapshots.pop())
+        {
             let pace = rng.choose(&[100, 1000, 100_000]).copied().unwrap_or(1000);
             self.writing = Some(Writing { target, image, sent: 0, pace });
         }

@@ -6,6 +6,9 @@ use shoal_node::{SnapshotFile, SnapshotTarget};
 use shoal_state_machine::Rng;
 use std::sync::Arc;
 
+/// The work of a walk in one turn: about two keys.
+const WALKED_BYTES: u64 = 200;
+
 /// The time after which the shell syncs a nodes.conf that the machine does not need to be durable.
 const NODES_CONF_SYNC_US: u64 = 200_000;
 
@@ -52,6 +55,11 @@ impl Files {
 
     /// Returns the target and the contents of a background snapshot that the node has begun since the last call.
     pub fn take_snapshot(&mut self) -> Option<(SnapshotTarget, Vec<u8>)> {
+        // Clients then change keys that a walk has not reached.
+        self.host.slice_bytes = WALKED_BYTES;
+        if self.host.walk.is_some() {
+            return None;
+        }
         // The host needs the image again if it becomes the base of the append-only file.
         Some((self.host.snapshots.pop()?, self.host.images.last()?.clone()))
     }

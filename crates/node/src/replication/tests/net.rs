@@ -284,7 +284,7 @@ impl Net {
 
     fn carry_out_actions(&mut self, index: usize) -> bool {
         let fixture = &mut self.members[index].fixture;
-        let loads = fixture.node.has_piece_to_load();
+        let loads = fixture.node.has_piece_to_load() || fixture.host.walk.is_some();
         fixture.settle();
         let actions = std::mem::take(&mut fixture.actions);
         let is_busy = loads || !actions.is_empty();
@@ -348,7 +348,9 @@ impl Net {
         let piece = self.piece();
         let member = &mut self.members[index];
         let Fixture { node, host, .. } = &mut member.fixture;
-        if let (Some(image), Some(target)) = (host.images.pop(), host.snapshots.pop()) {
+        if host.walk.is_none()
+            && let (Some(image), Some(target)) = (host.images.pop(), host.snapshots.pop())
+        {
             member.writing = Some(Writing { target, image, sent: 0 });
         }
         if std::mem::take(&mut host.cancelled_snapshots) > 0 {

@@ -91,8 +91,9 @@ fn writes_during_the_snapshot_are_not_lost() {
         assert_equal(&mut net, 0, 1);
         assert_equal(&mut net, 0, 2);
         let full_syncs = net.node(0).node.stats().full_syncs;
-        let forks = net.node(0).node.stats().forks;
-        assert_eq!((full_syncs, forks), (2, if seed % 2 == 0 { 2 } else { 1 }));
+        let log = &net.node(0).host.log;
+        let snapshots = log.iter().filter(|(_, line)| line.contains("Starting BGSAVE for SYNC")).count();
+        assert_eq!((full_syncs, snapshots), (2, if seed % 2 == 0 { 2 } else { 1 }));
     }
 }
 
