@@ -46,7 +46,8 @@ const BYTES_SENT: usize = 96 * 1024;
 /// Sends the input repeatedly to a node that needs a password. The first byte is the length of the pieces.
 pub fn first_bytes(data: &[u8]) {
     let Some((&first, data)) = data.split_first() else { return };
-    let sent: Vec<u8> = data.iter().copied().cycle().take(BYTES_SENT).collect();
+    let mut sent = data.repeat(BYTES_SENT.div_ceil(data.len().max(1)));
+    sent.truncate(BYTES_SENT);
     let mut fixture = Fixture::with_configuration(&[("requirepass", "secret")]);
     let client = fixture.first();
     let mut reader = RequestReader::new();

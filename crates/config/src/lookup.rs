@@ -97,6 +97,8 @@ mod tests {
     fn defaults_are_those_of_redis() {
         let mut config = Config::default();
         config.dir.0 = "<cwd>".into();
+        // The only deliberate difference.
+        assert!(std::mem::take(&mut config.activedefrag));
         let shown: BTreeMap<String, String> = config
             .matching(&["*"])
             .into_iter()

@@ -70,6 +70,7 @@ impl Limit {
 }
 
 impl ClientCore {
+    #[inline]
     fn client_limit(&self) -> Limit {
         let maxmemory = self.config.maxmemory_bytes;
         match self.config.maxmemory_clients.bytes(maxmemory) {
@@ -80,6 +81,7 @@ impl ClientCore {
     }
 
     /// Whether the memory of clients is counted.
+    #[inline]
     pub fn client_memory_is_limited(&self) -> bool {
         self.client_limit() != Limit::None
     }
@@ -100,6 +102,7 @@ impl ClientCore {
     }
 
     /// Updates the size of a client whose command is running or has just run.
+    #[inline]
     pub fn record_own_memory(&mut self, session: &mut Session) {
         if self.client_memory_is_limited() {
             self.client_memory.count(session);
@@ -134,17 +137,23 @@ impl ClientCore {
 
     /// Disconnects the largest clients if they use more than their limit. `own` is the client whose command is about to run.
     /// This client can be disconnected too.
-    pub fn evict_clients(
+    #[inline]
+    pub fn evict_clients(&mut self, now: Now, host: &mut dyn CoreHost, own: Option<(Handle, &mut Session)>) {
+        let (limit, memory) = (self.client_limit(), &self.client_memory);
+        if (memory.may_exceed(limit) || memory.is_outdated)
+            && memory.in_vain_until.is_none_or(|until| now.monotonic >= until)
+        {
+            self.evict_largest_clients(now, host, own, limit);
+        }
+    }
+
+    fn evict_largest_clients(
         &mut self,
         now: Now,
         host: &mut dyn CoreHost,
         mut own: Option<(Handle, &mut Session)>,
+        limit: Limit,
     ) {
-        let limit = self.client_limit();
-        let is_in_vain = self.client_memory.in_vain_until.is_some_and(|until| now.monotonic < until);
-        if is_in_vain || !self.client_memory.may_exceed(limit) && !self.client_memory.is_outdated {
-            return;
-        }
         if matches!(limit, Limit::Data(_)) {
             // Values that clients share with keys do not count, so the limit may not be exceeded for long.
             self.measure_clients(now, own.as_mut());

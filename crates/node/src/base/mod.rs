@@ -132,16 +132,15 @@ impl Base {
             last_ticket: _,
         } = self;
         let is_unobserved = core.monitors.is_empty() && core.pushes_after_reply.is_empty();
-        is_unobserved
-            && !core.client_memory_is_limited()
-            && !dataset.is_loading()
-            && !changes.is_collecting()
-            && !pauses.holds_data()
+        is_unobserved && !dataset.is_loading() && !changes.is_collecting() && !pauses.holds_data()
     }
 
     /// Whether a command on keys needs the checks of the guarded path.
     pub fn needs_guards(&self) -> bool {
-        self.core.config.maxmemory_bytes > 0 || !self.observers.is_idle() || self.snapshots.is_walking()
+        self.core.config.maxmemory_bytes > 0
+            || self.core.client_memory_is_limited()
+            || !self.observers.is_idle()
+            || self.snapshots.is_walking()
     }
 
     #[inline]

@@ -79,6 +79,16 @@ impl Node {
             return false;
         }
         let base = &mut self.base;
+        if base.core.client_memory_is_limited() {
+            // The end of each command records the memory of its client.
+            if self.requests.ended_us().is_none() {
+                base.core.record_own_memory(session);
+            }
+            base.core.evict_clients(now, host, Some((handle, session)));
+            if session.close != Close::No {
+                return false;
+            }
+        }
         if self.eviction.is_due(base, host)
             && self.eviction.evict(&mut base.below(now, host), Some((handle, session))) == Pressure::Failed
         {

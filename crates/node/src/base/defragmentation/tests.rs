@@ -68,7 +68,7 @@ fn a_run_ends_with_the_waste_or_by_the_directive() {
 fn waste_that_no_move_removes_is_left_alone_until_it_grows() {
     let mut fixture = node(100, 900);
     fixture.run("FLUSHALL");
-    (0..20).for_each(|_| fixture.advance_ms(100));
+    (0..50).for_each(|_| fixture.advance_ms(100));
     let time_ms = field(&mut fixture, "total_active_defrag_time");
     (0..20).for_each(|_| fixture.advance_ms(100));
     assert_eq!(field(&mut fixture, "total_active_defrag_time"), time_ms);

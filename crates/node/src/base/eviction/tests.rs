@@ -121,9 +121,12 @@ fn the_adaptive_policy_shows_and_saves_its_counters_like_lfu() {
 fn a_full_cache_frees_a_little_more_than_it_must() {
     let mut fixture = fixture("allkeys-lru");
     (0..100).for_each(|number| drop(fixture.run(&format!("SET {number:08} 1"))));
-    let limit = used_bytes(&mut fixture) - 1;
-    fixture.check(&format!("CONFIG SET maxmemory {limit}"), "+OK");
-    assert!((200..400).contains(&(limit - used_bytes(&mut fixture))));
+    let mut limits = (BASE_BYTES..used_bytes(&mut fixture)).rev().step_by(8);
+    while info(&mut fixture, "evicted_keys") == 0 {
+        fixture.check(&format!("CONFIG SET maxmemory {}", limits.next().unwrap()), "+OK");
+    }
+    // One key has 24 bytes, and the share of the limit is 244 bytes.
+    assert_eq!(info(&mut fixture, "evicted_keys"), 11);
 }
 
 #[test]
