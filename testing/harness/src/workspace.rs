@@ -92,3 +92,9 @@ pub fn text(path: &str) -> Outcome<Option<String>> {
     let bytes = std::fs::read(root().join(path)).map_err(|error| format!("{path}: {error}"))?;
     Ok(String::from_utf8(bytes).ok())
 }
+
+/// The path of a program in the package of the running test. Cargo builds it one directory above the tests.
+pub fn own_program(name: &str) -> PathBuf {
+    let test = std::env::current_exe().unwrap_or_default();
+    test.parent().unwrap_or(&test).with_file_name(name)
+}

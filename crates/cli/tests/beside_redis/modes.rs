@@ -194,7 +194,8 @@ fn hot_keys_are_found() {
 fn the_prompt_shows_where_one_is() {
     let server = Server::start(&[]);
     let history = server.path("history");
-    let client = format!("{} -p {}", env!("CARGO_BIN_EXE_shoal-cli"), server.port);
+    let client =
+        format!("{} -p {}", shoal_harness::workspace::own_program("shoal-cli").display(), server.port);
     let mut terminal = Command::new("script")
         .args(["-q", "-c", &client, "/dev/null"])
         .env("TERM", "xterm")

@@ -59,7 +59,7 @@ pub fn real_client() -> Command {
 }
 
 pub fn our_client() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_shoal-cli"))
+    Command::new(shoal_harness::workspace::own_program("shoal-cli"))
 }
 
 /// Runs a client to its end.

@@ -4,12 +4,11 @@ mod nodes_file;
 
 use shoal_crash::faults::SCENARIOS;
 use shoal_crash::run::{DiskKind, Settings, run};
-use std::path::PathBuf;
 
 const RUNS: u64 = 10;
 
 fn settings() -> Settings {
-    Settings::new(PathBuf::from(env!("CARGO_BIN_EXE_shoal-crash")))
+    Settings::new(shoal_harness::workspace::own_program("shoal-crash"))
 }
 
 /// Most of a run is a load of a given duration, so two run side by side.
