@@ -199,7 +199,6 @@ const PURE_LIBRARIES: &[&str] = &[
     "num-bigint",
     "saphyr-parser",
     "sha1",
-    "sha1_smol",
     "sha2",
     "siphasher",
     "toml",
