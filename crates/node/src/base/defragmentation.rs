@@ -1,7 +1,7 @@
 //! Decides when memory is defragmented, and how much time that gets.
 //!
-//! Waste is the free space in the allocator's pages. A run begins when the waste exceeds both limits of the directives. It repeats
-//! passes over all keys while they help. Between two slices of a pass, clients are served.
+//! Waste is the free space in the allocator's pages. A run begins when the waste exceeds both limits of the directives. It goes
+//! through all keys, again and again while that helps. Between two slices of a pass, clients are served.
 
 use super::Below;
 use crate::host::ProcessStats;
@@ -106,8 +106,8 @@ impl Defragmentation {
             || below.pauses.is_script_running();
         let Some(run) = self.run.as_mut().filter(|_| budget_us > 0 && !must_wait) else { return };
         let (Some(pass), Some(heap)) = (&mut run.pass, below.host.process().heap()) else { return };
-        let Config { active_defrag_cycle_us: slice_us, active_defrag_max_scan_fields: blocks_max, .. } =
-            below.core.config;
+        let config = &below.core.config;
+        let (slice_us, blocks_max) = (config.active_defrag_cycle_us, config.active_defrag_max_scan_fields);
         let (began_us, mut mover, mut keys) =
             (below.host.stopwatch_us(), Mover::new(heap), KeyCounts::default());
         heap.set_cache(false);

@@ -27,7 +27,7 @@ use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{RunningSnapshot, Snapshots, Step};
 use pause::Pauses;
 use shoal_cluster::ClusterView;
-use shoal_config::{Config, LogLevel, MaxmemoryPolicy};
+use shoal_config::{LogLevel, MaxmemoryPolicy};
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::ReplicationId;
 use shoal_server_core::{ClientCore, Close, Handle};
@@ -301,7 +301,8 @@ impl Below<'_> {
             _ => AccessNotes::None,
         };
         let key_delay_us = u64::try_from(self.core.config.rdb_key_save_delay_us).unwrap_or(0);
-        let Config { snapshot_method: method, rdb_save_incremental_fsync: sync_often, .. } = self.core.config;
+        let (method, sync_often) =
+            (self.core.config.snapshot_method, self.core.config.rdb_save_incremental_fsync);
         SnapshotContext { method, options, key_delay_us, sync_often }
     }
 

@@ -39,7 +39,7 @@ impl<'a> Operand<'a> {
     }
 }
 
-/// Finds the members of an operand. A listpack gets an index after a few searches, so many searches take linear time in total.
+/// Finds the members of an operand. A listpack gets an index after a few searches. So all searches together take linear time.
 #[derive(Debug)]
 pub(super) struct Finder<'a> {
     operand: Operand<'a>,

@@ -31,7 +31,7 @@ pub(crate) struct Sample<'a> {
 
 impl Database {
     /// Adds about `count` visible entries to the empty list `samples`, or all if there are fewer. With `expiring_only`, only
-    /// entries with an expiry count. Adds nothing only if there is no such entry.
+    /// entries with an expiry count. Adds nothing only if no such entry exists.
     pub(crate) fn sample<'a>(
         &'a self,
         sweep: &mut Sweep,

@@ -8,7 +8,7 @@
 //! samples of eviction show its size. While popularity is stable, old keys with many accesses still have hits, so the policy
 //! acts like LFU. When popularity changes, they have none, so it acts like LRU. The keys of a scan have one access and no hits.
 //!
-//! Ticks follow evictions, not the wall clock. So the rate of requests does not matter. Ticks are slower while there are no
+//! Ticks follow evictions, not the wall clock. So the rate of requests does not matter. Ticks are slower without
 //! hits, so a scan does not make the other keys old.
 //!
 //! The ranking comes from LHD (Beckmann et al., 2018), the ghosts from S3-FIFO (Yang et al., 2023), and the halving of counters
