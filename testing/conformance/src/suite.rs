@@ -22,6 +22,17 @@ const DIRECTIVES: &str = "conformance/directives.conf";
 /// The files for which the suite does not check encodings when it tests Shoal. Redis 7.0 has one encoding for lists. 7.2
 /// keeps small lists as a listpack, and no directive can turn this off.
 const WITHOUT_ENCODINGS: &[&str] = &["unit/type/list", "unit/type/list-2", "unit/type/list-3", "unit/sort"];
+/// The files with tests that count forks, or look for the child process. Shoal runs them with `snapshot-method fork`.
+const WITH_CHILDREN: &[&str] = &[
+    "integration/aof-multi-part",
+    "integration/rdb",
+    "integration/replication",
+    "unit/aofrw",
+    "unit/multi",
+    "unit/oom-score-adj",
+    "unit/other",
+    "unit/shutdown",
+];
 /// This file starts the script debugger outside of a test, which ends the whole file without a debugger. The block
 /// contains no test and is removed.
 const WITH_DEBUGGER: &str = "unit/scripting";
@@ -110,6 +121,9 @@ impl Suite {
         }
         if matches!(server, Server::Ours { .. }) && WITHOUT_ENCODINGS.contains(&file) {
             command.arg("--ignore-encoding");
+        }
+        if matches!(server, Server::Ours { .. }) && WITH_CHILDREN.contains(&file) {
+            command.args(["--config", "snapshot-method", "fork"]);
         }
         let began = Instant::now();
         let finished = process::caught(&mut command, limit)?;

@@ -73,7 +73,7 @@ impl Defragmentation {
                     run.percent.max(percent.unwrap_or(0)).min(config.active_defrag_cycle_max.into());
             }
             (Some(run), Some(percent)) if run.moved > run.seen / USEFUL_SHARE => {
-                *run = Run::new(run.began_at, percent)
+                *run = Run::new(run.began_at, percent);
             }
             (Some(_), _) => {
                 self.stubborn_bytes = if percent.is_some() { waste } else { 0 };
