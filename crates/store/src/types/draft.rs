@@ -92,7 +92,9 @@ pub fn sort(members: &mut [Drafted<'_>]) {
     members.sort_by(Drafted::order);
 }
 
-/// Creates a table of distinct members. `item_of` gets each member and its score, in order.
+/// Creates a table of members. `item_of` gets each member and its score, in order.
+///
+/// Repeated members are left out. A listpack from a damaged file can have them, and a sorted set would then free a linked block.
 pub(super) fn table_of<'a, T: Item>(
     mut members: impl ExactSizeIterator<Item = Drafted<'a>>,
     hasher: Hasher,
@@ -107,10 +109,14 @@ pub(super) fn table_of<'a, T: Item>(
         for drafted in members.by_ref().take(BATCH) {
             let hash = drafted.hash(hasher);
             table.prefetch_bucket(hash);
-            batch.push((hash, drafted.member.with_text(|text| item_of(text, drafted.score))));
+            batch.push((hash, drafted));
         }
-        for (hash, item) in batch.drain(..) {
-            table.insert(&hasher, hash, item);
+        for (hash, drafted) in batch.drain(..) {
+            drafted.member.with_text(|text| {
+                if table.find(hash, text).is_none() {
+                    table.insert(&hasher, hash, item_of(text, drafted.score));
+                }
+            });
         }
     }
     table

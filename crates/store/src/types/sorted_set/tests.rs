@@ -182,6 +182,14 @@ fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &St
     }
 }
 
+#[test]
+fn a_tree_takes_a_repeated_member_once() {
+    let members = [("a", 1.0), ("a", 1.0), ("a", 2.0), ("b", 3.0)];
+    let drafts = members.map(|(member, score)| super::Drafted::new(Element::Bytes(member.as_bytes()), score));
+    let tree = super::Tree::from_sorted(drafts.into_iter(), crate::Hasher::new(1, 2));
+    assert_eq!(tree.range(0..tree.len()).collect::<Vec<_>>(), [(&b"a"[..], 1.0), (b"b", 3.0)]);
+}
+
 proptest! {
     #[test]
     fn a_sorted_set_behaves_like_its_model(
