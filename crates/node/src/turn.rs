@@ -390,9 +390,7 @@ impl Node {
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let Base { pauses, observers, .. } = &self.base;
         let is_paused = pauses.kind().is_some();
-        let can_apply = !is_paused
-            && self.replication.upstream().is_some_and(Upstream::is_delayed)
-            && !self.base.snapshots.has_waiting();
+        let can_apply = !is_paused && self.replication.upstream().is_some_and(Upstream::is_delayed);
         let is_due =
             pauses.is_script_running() || can_apply || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [

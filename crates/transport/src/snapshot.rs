@@ -188,7 +188,10 @@ impl SnapshotWriter {
                 job.write_file(snapshot, &*disk, (&paths.0, &paths.1))
             };
             if target == SnapshotTarget::AofBase {
-                let _ = shared.permit.run(|| Ok(aof::date_child_file(&paths.1, began_at)));
+                let _ = shared.permit.run(|| {
+                    aof::date_child_file(&paths.1, began_at);
+                    Ok(())
+                });
             }
             shared.record_result(result);
             drop(sender);
@@ -447,7 +450,11 @@ impl Job<'_> {
             })?;
             drop(writer);
             file.sync()?;
+            // The last close frees the blocks of the old file. That can take seconds, so it must not hold the permit.
+            let replaced =
+                std::fs::metadata(path).is_ok_and(|facts| facts.is_file()).then(|| std::fs::File::open(path));
             permit.run(|| disk.rename(temporary, path))?;
+            drop(replaced);
             disk.sync_directory(disk::directory_of(path))?;
             Ok(size)
         };

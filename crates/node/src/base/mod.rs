@@ -338,7 +338,7 @@ impl Below<'_> {
             Step::Nothing => {}
             Step::Resume => self.resume_deferred(),
             Step::GiveUp => {
-                self.warn("The receiver of the snapshot takes no bytes, and too many keys have changed. Ending the snapshot.");
+                self.warn("The disk or the receiver of the snapshot takes no bytes, and too many keys have changed. Ending the snapshot.");
                 self.cancel_snapshot();
             }
         }

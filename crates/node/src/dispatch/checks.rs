@@ -241,7 +241,7 @@ fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags)
 }
 
 /// Whether a command must wait because a running snapshot still needs its keys. A script can change keys that it has not named.
-/// These are copied without waiting.
+/// These are copied without waiting. So are the keys that a primary changes, because its stream would pile up unapplied.
 #[inline]
 pub(super) fn waits_for_snapshot(
     base: &mut Base,
@@ -250,7 +250,7 @@ pub(super) fn waits_for_snapshot(
     keys: &RequestKeys<'_>,
 ) -> bool {
     let mut must_wait = false;
-    if base.snapshots.is_walking() {
+    if base.snapshots.is_walking() && session.kind != ClientKind::Primary {
         keys.for_each(session, false, |key| {
             must_wait |=
                 base.snapshots.must_wait(now.monotonic, base.dataset.keys_mut(), session.database, key);

@@ -79,3 +79,19 @@ fn a_stuck_receiver_stops_no_writer() {
     fixture.advance_ms(1);
     assert_eq!(fixture.host.cancelled_snapshots, 1);
 }
+
+#[test]
+fn no_writer_waits_longer_than_five_seconds() {
+    // The disk hangs, or it writes a large collection slowly.
+    for bytes_per_s in [0, 1] {
+        let mut fixture = stalled(SnapshotTarget::File);
+        let writer = fixture.connect();
+        fixture.check_as(writer, "RPUSH list w", "");
+        for _ in 0..5 {
+            assert!(fixture.received(writer).is_empty());
+            fixture.host.backlog.bytes += bytes_per_s;
+            fixture.advance_ms(1000);
+        }
+        assert_eq!(fixture.received(writer), [":2"]);
+    }
+}

@@ -3,10 +3,10 @@
 //!
 //! | a command changes | it waits while |
 //! |---|---|
-//! | a large collection that is not written yet | the thread has not written it |
+//! | a large collection that is not written yet | the thread has not written it, but at most 5 s |
 //! | another key that is not saved yet | the old values of changed keys exceed their limit |
 //!
-//! No command waits for a replica or another node that takes no bytes. The snapshot ends if that needs too much memory.
+//! No command waits for a disk, replica or other node that takes no bytes. The snapshot ends if that needs too much memory.
 
 use crate::host::{Backlog, Host, SnapshotContext, SnapshotTarget};
 use shoal_state_machine::Monotonic;
@@ -19,6 +19,10 @@ const CHANGED_SHARE: u64 = 20;
 const CHANGED_MIN_BYTES: u64 = 4 * 1024 * 1024;
 /// A receiver that has taken no bytes for this time is stuck.
 const STUCK_AFTER_MS: u64 = 200;
+/// The same time for a disk. It is also the longest wait for large collections, which are copied afterwards.
+const PATIENCE_MS: u64 = 5000;
+/// The wait for large collections is over when no command has waited for this time.
+const CALM_MS: u64 = 100;
 /// The additional memory for old values while the receiver is stuck. It equals the default limit of a replica's output.
 const STUCK_MAX_BYTES: u64 = 256 * 1024 * 1024;
 
@@ -33,6 +37,8 @@ pub(super) struct Walk {
     /// The last time at which the thread made progress, or had nothing to do.
     moved_at: Monotonic,
     has_waiting: bool,
+    /// The first and the last time of the current wait for large collections.
+    delay: Option<(Monotonic, Monotonic)>,
 }
 
 /// What the node must do after a step.
@@ -54,6 +60,7 @@ impl Walk {
             backlog: Backlog::default(),
             moved_at: now,
             has_waiting: false,
+            delay: None,
         }
     }
 
@@ -78,7 +85,15 @@ impl Walk {
         if is_stuck && self.backlog.weight.changed > self.changed_max_bytes + STUCK_MAX_BYTES {
             return Step::GiveUp;
         }
-        let can_resume = self.has_waiting && (has_moved || is_stuck);
+        let mut is_delay_over = false;
+        if let Some((first, last)) = &mut self.delay
+            && self.has_waiting
+            && last.ms_since(*first) < PATIENCE_MS
+        {
+            (*last, is_delay_over) = (now, now.ms_since(*first) >= PATIENCE_MS);
+        }
+        self.delay.take_if(|(_, last)| now.ms_since(*last) >= CALM_MS);
+        let can_resume = self.has_waiting && (has_moved || is_stuck || is_delay_over);
         self.has_waiting &= !can_resume;
         if can_resume { Step::Resume } else { Step::Nothing }
     }
@@ -88,7 +103,11 @@ impl Walk {
     }
 
     fn is_stuck(&self, now: Monotonic) -> bool {
-        self.is_sent && now.ms_since(self.moved_at) >= STUCK_AFTER_MS
+        now.ms_since(self.moved_at) >= if self.is_sent { STUCK_AFTER_MS } else { PATIENCE_MS }
+    }
+
+    fn has_delayed_enough(&self, now: Monotonic) -> bool {
+        self.delay.is_some_and(|(first, _)| now.ms_since(first) >= PATIENCE_MS)
     }
 
     pub fn has_waiting(&self) -> bool {
@@ -101,7 +120,10 @@ impl Walk {
             && match keys.database_mut(database).prepare_change(key) {
                 ChangeCost::Nothing => false,
                 ChangeCost::Memory => self.backlog.weight.changed > self.changed_max_bytes,
-                ChangeCost::Delay => true,
+                ChangeCost::Delay => {
+                    self.delay.get_or_insert((now, now));
+                    !self.has_delayed_enough(now)
+                }
             };
         self.has_waiting |= must_wait;
         must_wait

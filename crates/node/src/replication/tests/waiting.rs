@@ -212,6 +212,16 @@ fn a_slow_replica_is_disconnected_and_the_stream_freed() {
 }
 
 #[test]
+fn a_replica_applies_the_stream_while_its_disk_is_slow() {
+    let mut net = pair(9, &[]);
+    net.check(0, &format!("RPUSH list {}", "v".repeat(300_000)), ":1");
+    net.node(1).host.is_disk_slow = true;
+    net.check(1, "BGSAVE", "+Background saving started");
+    net.check(0, "RPUSH list w", ":2");
+    net.check(1, "LLEN list", ":2");
+}
+
+#[test]
 fn an_unused_backlog_is_freed() {
     let mut net = pair(10, &[("repl-backlog-ttl", "3")]);
     net.run(1, "REPLICAOF NO ONE");
