@@ -34,13 +34,50 @@ impl ExportedChanges {
 
     /// Keeps a command if its slot moves. `bytes` is the request, encoded. Commands without keys, such as MULTI and EXEC, are left
     /// out. The target does not need them, because it hides the slots until all data has arrived.
-    pub(super) fn append(&mut self, request: &Request<'_>, bytes: &[u8]) {
-        let Some(command) = Command::lookup(request.argument(0)) else { return };
+    ///
+    /// A client may have used another name (`rename-command`), so its `command` is given. The server's own requests have none.
+    pub(super) fn append(&mut self, command: Option<&'static Command>, request: &Request<'_>, bytes: &[u8]) {
+        let named = || {
+            Command::lookup(request.argument(0))
+                .map(|command| command.subcommand(request.argument(1)).unwrap_or(command))
+        };
+        let Some(command) = command.or_else(named) else { return };
         let mut slot = None;
         keys::for_each(command, request, |key| slot = slot.or_else(|| Some(key_slot(key))));
         if let Some(slot) = slot.filter(|slot| self.slots.as_ref().is_some_and(|slots| slots.contains(*slot)))
         {
             self.changes.push((slot, bytes.to_vec()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::change_log::ChangeLog;
+    use shoal_protocol::slot::key_slot;
+    use shoal_protocol::{CommandId, OwnedRequest};
+    use shoal_replication::ReplicationId;
+    use shoal_store::Effects;
+
+    #[test]
+    fn subcommands_and_renamed_commands_are_exported() {
+        let mut log = ChangeLog::new(ReplicationId::NONE, false);
+        log.exported.set_slots(Some(Box::new([key_slot(b"key")].into_iter().collect())));
+        let mut effects = Effects::default();
+        effects.dirty = 1;
+        for is_in_transaction in [false, true] {
+            if is_in_transaction {
+                log.open_transaction();
+            }
+            log.add_own(0, "XGROUP SETID key group 0".split(' '));
+            log.add_own(0, "XGROUP SETID other group 0".split(' '));
+            for (id, line) in
+                [(CommandId::XgroupDestroy, "XGROUP DESTROY key group"), (CommandId::Set, "PUT key value")]
+            {
+                log.add_command(&mut effects, 0, id.row(), &OwnedRequest::new(line.split(' ')).as_request());
+            }
+            log.close_transaction();
+            assert_eq!(log.exported.take().len(), 3);
         }
     }
 }

@@ -43,6 +43,8 @@ impl Recipients {
 struct Collected {
     database: usize,
     request: OwnedRequest,
+    /// The command, if the request is that of a client.
+    command: Option<&'static Command>,
     recipients: Recipients,
 }
 
@@ -111,7 +113,7 @@ impl ChangeLog {
         &mut self,
         effects: &mut Effects,
         database: usize,
-        command: &Command,
+        command: &'static Command,
         request: &Request<'_>,
     ) {
         if (effects.dirty > 0 || !effects.expired_deletions.is_empty()) && self.has_consumers() {
@@ -123,12 +125,12 @@ impl ChangeLog {
         &mut self,
         effects: &mut Effects,
         database: usize,
-        command: &Command,
+        command: &'static Command,
         request: &Request<'_>,
     ) {
         let is_verbatim = matches!(effects.propagation, Propagation::Verbatim);
         if !self.is_collecting && effects.expired_deletions.is_empty() && is_verbatim {
-            self.feed(database, request, Recipients::ALL);
+            self.feed(database, Some(command), request, Recipients::ALL);
             return;
         }
         let recipients = self.recipients;
@@ -138,19 +140,21 @@ impl ChangeLog {
         collected.extend(expired.map(|(database, request)| Collected {
             database,
             request,
+            command: None,
             recipients: Recipients::ALL,
         }));
         if effects.dirty > 0 {
-            let mut add = |request| collected.push(Collected { database, request, recipients });
+            let mut add =
+                |command, request| collected.push(Collected { database, request, command, recipients });
             match std::mem::take(&mut effects.propagation) {
-                Propagation::Verbatim => add(OwnedRequest::copy(request)),
-                Propagation::Instead(requests) => requests.into_iter().for_each(add),
+                Propagation::Verbatim => add(Some(command), OwnedRequest::copy(request)),
+                Propagation::Instead(requests) => requests.into_iter().for_each(|request| add(None, request)),
             }
         }
         if !self.is_collecting && matches!(command.id, CommandId::Scan | CommandId::Randomkey) {
             // The expired keys that SCAN and RANDOMKEY find are independent of each other. So they need no transaction.
             for effect in &collected {
-                self.feed(effect.database, &effect.request.as_request(), effect.recipients);
+                self.feed(effect.database, effect.command, &effect.request.as_request(), effect.recipients);
             }
             return;
         }
@@ -173,13 +177,13 @@ impl ChangeLog {
             Recipients { aof: has_several(|to| to.aof), replicas: has_several(|to| to.replicas) };
         let is_transaction = of_transaction.aof || of_transaction.replicas;
         if is_transaction {
-            self.feed(first.database, &OwnedRequest::new(["MULTI"]).as_request(), of_transaction);
+            self.feed(first.database, None, &OwnedRequest::new(["MULTI"]).as_request(), of_transaction);
         }
         for effect in &collected {
-            self.feed(effect.database, &effect.request.as_request(), effect.recipients);
+            self.feed(effect.database, effect.command, &effect.request.as_request(), effect.recipients);
         }
         if is_transaction {
-            self.feed(last.database, &OwnedRequest::new(["EXEC"]).as_request(), of_transaction);
+            self.feed(last.database, None, &OwnedRequest::new(["EXEC"]).as_request(), of_transaction);
         }
     }
 
@@ -193,9 +197,9 @@ impl ChangeLog {
             let request = OwnedRequest::new(words);
             if self.is_collecting {
                 let recipients = self.recipients;
-                self.collected.push(Collected { database, request, recipients });
+                self.collected.push(Collected { database, request, command: None, recipients });
             } else {
-                self.feed(database, &request.as_request(), Recipients::ALL);
+                self.feed(database, None, &request.as_request(), Recipients::ALL);
             }
         }
     }
@@ -206,7 +210,13 @@ impl ChangeLog {
     }
 
     /// Passes a command to its receivers. Each of them has its own selected database.
-    fn feed(&mut self, database: usize, request: &Request<'_>, recipients: Recipients) {
+    fn feed(
+        &mut self,
+        database: usize,
+        command: Option<&'static Command>,
+        request: &Request<'_>,
+        recipients: Recipients,
+    ) {
         self.scratch.clear();
         encode(request, &mut self.scratch);
         if recipients.replicas && self.stream.takes_effects() {
@@ -216,7 +226,7 @@ impl ChangeLog {
             self.aof.append(database, &self.scratch);
         }
         if recipients.replicas && self.exported.takes_effects() {
-            self.exported.append(request, &self.scratch);
+            self.exported.append(command, request, &self.scratch);
         }
         if self.scratch.capacity() > SCRATCH_KEPT_BYTES {
             self.scratch = Vec::new();
