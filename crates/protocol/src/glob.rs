@@ -23,7 +23,11 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
     if text.is_empty() {
         return pattern.is_empty();
     }
-    let (mut pattern_at, mut text_at) = (0, 0);
+    // Most patterns begin with plain bytes.
+    let is_plain_and_equal =
+        |(own, other): &(&u8, &u8)| own == other && !matches!(own, b'*' | b'?' | b'[' | b'\\');
+    let common = pattern.iter().zip(text).take_while(is_plain_and_equal).count();
+    let (mut pattern_at, mut text_at) = (common, common);
     // The position for a retry when an element after the last star fails. It is after the star in the pattern, and one byte
     // further in the text.
     let mut retry: Option<(usize, usize)> = None;
