@@ -4,7 +4,6 @@ use crate::functions::register_function;
 use crate::libraries::{Functions, add};
 use crate::lua::{Arguments, Environment, Fault, Kind, REPLICATE_ALL, Stack};
 use crate::reply::{read, with_code};
-use sha1::{Digest, Sha1};
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::number::{DoubleText, whole};
 
@@ -171,7 +170,7 @@ fn sha1_hex(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize, Fault>
     if arguments.len() != 1 {
         return Err(error("wrong number of arguments"));
     }
-    let digest = format!("{:x}", Sha1::digest(arguments.optional_string(1).unwrap_or_default()));
+    let digest = sha1_smol::Sha1::from(arguments.optional_string(1).unwrap_or_default()).digest().to_string();
     stack.push_bytes(digest.as_bytes());
     Ok(1)
 }

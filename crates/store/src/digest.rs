@@ -9,7 +9,7 @@ use crate::entry::{Entry, Value};
 use crate::keyspace::Keyspace;
 use crate::table::Item;
 use crate::types::{Collection, Type};
-use sha1::{Digest as _, Sha1};
+use sha1_smol::Sha1;
 use std::fmt;
 
 /// The number of a type in Redis digests.
@@ -34,14 +34,14 @@ pub struct Digest(pub [u8; 20]);
 impl Digest {
     /// Adds bytes to the digest. The order of calls does not matter.
     pub fn xor(&mut self, bytes: &[u8]) {
-        let hash: [u8; 20] = Sha1::digest(bytes).into();
-        self.0 = std::array::from_fn(|index| self.0[index] ^ hash[index]);
+        let hash = Sha1::from(bytes).digest().bytes();
+        self.0.iter_mut().zip(hash).for_each(|(byte, other)| *byte ^= other);
     }
 
     /// Adds bytes to the digest. The order of calls matters.
     pub fn mix(&mut self, bytes: &[u8]) {
         self.xor(bytes);
-        self.0 = Sha1::digest(self.0).into();
+        self.0 = Sha1::from(self.0).digest().bytes();
     }
 }
 

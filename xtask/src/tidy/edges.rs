@@ -199,6 +199,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "num-bigint",
     "saphyr-parser",
     "sha1",
+    "sha1_smol",
     "sha2",
     "siphasher",
     "toml",

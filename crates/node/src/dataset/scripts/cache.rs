@@ -3,7 +3,6 @@
 
 use super::flags::{ScriptFlags, Shebang};
 use super::new_interpreter;
-use sha1::{Digest as _, Sha1};
 use shoal_protocol::ErrorReply;
 use shoal_script::{Compiled, Environment, Interpreter, Invocation, MemoryLimit};
 use std::collections::{BTreeMap, VecDeque};
@@ -19,7 +18,7 @@ const SCRIPT_OVERHEAD_BYTES: usize = 256;
 pub(crate) type Digest = [u8; 20];
 
 pub(crate) fn digest_of(script: &[u8]) -> Digest {
-    Sha1::digest(script).into()
+    sha1_smol::Sha1::from(script).digest().bytes()
 }
 
 /// Parses a digest of 40 hexadecimal digits, as clients write it.
