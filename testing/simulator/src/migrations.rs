@@ -708,7 +708,6 @@ impl World {
         let mut import_inputs = Vec::new();
         for job in &model.migrations.imports {
             let source = job.source.and_then(|id| view.node_by_name(id.as_bytes())).map(|node| node.key);
-            let owns_slots = job.slots.iter().all(|slot| view.owns(slot));
             let input = match job.machine.state() {
                 ImportState::OccurringOnPrimary if is_primary => {
                     let owns_slots = job.slots.iter().any(|slot| view.owns(slot));
@@ -716,7 +715,7 @@ impl World {
                 }
                 ImportState::OccurringOnPrimary | ImportState::Ended(_) => continue,
                 _ if !is_primary => ImportInput::Demoted,
-                ImportState::FailoverGranted if owns_slots => continue,
+                ImportState::FailoverGranted if job.slots.iter().all(|slot| view.owns(slot)) => continue,
                 _ if job.slots.iter().all(|slot| view.owners.get(slot) == source) => continue,
                 _ => ImportInput::Abort("not the source's any more".to_owned()),
             };

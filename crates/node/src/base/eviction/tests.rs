@@ -119,14 +119,19 @@ fn the_adaptive_policy_shows_and_saves_its_counters_like_lfu() {
 
 #[test]
 fn a_full_cache_frees_a_little_more_than_it_must() {
-    let mut fixture = fixture("allkeys-lru");
+    let mut fixture =
+        Fixture::with_configuration(&[("maxmemory", "1000000"), ("maxmemory-policy", "allkeys-lru")]);
     (0..100).for_each(|number| drop(fixture.run(&format!("SET {number:08} 1"))));
-    let mut limits = (BASE_BYTES..used_bytes(&mut fixture)).rev().step_by(8);
-    while info(&mut fixture, "evicted_keys") == 0 {
-        fixture.check(&format!("CONFIG SET maxmemory {}", limits.next().unwrap()), "+OK");
+    // A part of the used memory does not count for the limit.
+    for used_bytes in (1_000_001..2_000_000).step_by(8) {
+        fixture.host.facts.used_memory_bytes = used_bytes;
+        fixture.run("PING");
+        if fixture.node.stats().evicted_keys > 0 {
+            break;
+        }
     }
     // One key has 24 bytes, and the share of the limit is 244 bytes.
-    assert_eq!(info(&mut fixture, "evicted_keys"), 11);
+    assert_eq!(fixture.node.stats().evicted_keys, 11);
 }
 
 #[test]
