@@ -176,6 +176,8 @@ fn short_writes(settings: &Settings) -> Outcome<()> {
 fn failed_sync(settings: &Settings) -> Outcome<()> {
     let mut bench = Bench::start(settings, EVERYSEC, "both")?;
     bench.write_many(100)?;
+    // Writes are refused only until a new base is written. A quick rewrite would fit between two writes of this test.
+    expect("CONFIG SET", &bench.text(&["CONFIG", "SET", "rdb-key-save-delay", "5000"]), "OK")?;
     bench.set_faults(&format!("sync-error {INCREMENT}"))?;
     bench.write_until_refused("MISCONF Errors writing to the AOF file: Input/output error")?;
     bench.set_faults("")?;
