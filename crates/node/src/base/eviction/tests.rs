@@ -121,7 +121,8 @@ fn the_adaptive_policy_shows_and_saves_its_counters_like_lfu() {
 fn a_full_cache_frees_a_little_more_than_it_must() {
     let mut fixture =
         Fixture::with_configuration(&[("maxmemory", "1000000"), ("maxmemory-policy", "allkeys-lru")]);
-    (0..100).for_each(|number| drop(fixture.run(&format!("SET {number:08} 1"))));
+    fixture.host.facts.used_memory_bytes = 0;
+    (0..100).for_each(|number| fixture.check(&format!("SET {number:08} 1"), "+OK"));
     // A part of the used memory does not count for the limit.
     for used_bytes in (1_000_001..2_000_000).step_by(8) {
         fixture.host.facts.used_memory_bytes = used_bytes;
