@@ -595,6 +595,7 @@ impl ClusterMachine {
             && let Some(node) = state.node(key)
         {
             if node.takes_extensions {
+                extensions.shard_id = Some(self.announcements.shard_id());
                 extensions.take_over = self.hand_over.asks(state, key);
                 extensions.claims = self.slot_claims.to_vote_on(state, key);
             }

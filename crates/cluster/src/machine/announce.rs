@@ -21,12 +21,15 @@ use crate::{ClusterConfig, HostAddress, LogLevel, NodeFlags, NodeId, NodeOrder, 
 use shoal_state_machine::Monotonic;
 use std::sync::Arc;
 
-/// The facts about this node in message headers.
+/// The facts about this node in messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct SelfImage {
     id: NodeId,
     flags: NodeFlags,
     primary: Option<NodeId>,
+    /// The shard changes together with `primary`. Valkey takes a primary that follows a member of its own shard for the loser of a
+    /// failover. If its epoch was the higher one, Valkey ignores all its later messages.
+    shard_id: NodeId,
     /// The slots of this node, or of its primary.
     slots: Arc<SlotSet>,
     /// The config epoch of this node, or of its primary.
@@ -161,6 +164,11 @@ impl Announcements {
             extensions_understood: false,
             shoal_version: if state.config().announces_shoal { wire::SHOAL_VERSION } else { 0 },
         }
+    }
+
+    /// Returns the shard that belongs to the role in [`Self::header`].
+    pub fn shard_id(&self) -> NodeId {
+        self.image.shard_id
     }
 
     /// Returns an UPDATE with the slots that `about` claims. About this node itself, it contains only what is safe to announce.
@@ -317,7 +325,8 @@ fn self_image(state: &State) -> SelfImage {
     let (me, primary) = (state.me(), state.my_primary_node());
     let slots = primary.map_or_else(|| state.slots().announced(state.nodes()), |node| node.slots().clone());
     let config_epoch = primary.unwrap_or(me).config_epoch;
-    SelfImage { id: me.id, flags: me.flags, primary: primary.map(|primary| primary.id), slots, config_epoch }
+    let primary = primary.map(|primary| primary.id);
+    SelfImage { id: me.id, flags: me.flags, primary, shard_id: me.shard_id, slots, config_epoch }
 }
 
 fn promise(state: &State) -> Promise {

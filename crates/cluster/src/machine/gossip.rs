@@ -151,7 +151,6 @@ impl Gossip {
         let Some(node) = target.and_then(|key| state.node(key)) else { return extensions };
         if node.takes_extensions {
             extensions.human_name = state.config().announce_human_name.clone();
-            extensions.shard_id = Some(state.me().shard_id);
             let now = state.now();
             // The random start gives every forgotten node a chance to be in a message.
             let surplus = self.forgotten.len().saturating_sub(MAX_FORGOTTEN_TOLD);

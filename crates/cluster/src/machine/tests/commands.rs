@@ -123,3 +123,22 @@ fn a_new_node_ends_without_its_file() {
     machine.handle(START, disk_is_full(&outputs), &mut outputs.all);
     assert!(outputs.all.iter().any(|output| matches!(output, Output::Fatal { .. })));
 }
+
+#[test]
+fn a_new_shard_is_announced_together_with_the_new_primary() {
+    let mut bench = Bench::new(3);
+    let announced = |bench: &mut Bench| {
+        let outputs = bench.ping(header(2));
+        let (_, gossip) = outputs.gossip().next().unwrap();
+        (outputs.first().header.primary, gossip.extensions.shard_id)
+    };
+    bench.ping(header(2));
+    let before = announced(&mut bench);
+    assert_eq!(before, (Some(id(0)), Some(bench.node(0).shard_id)));
+    bench.persists = false;
+    let outputs = bench.command(ClusterCommand::Replicate { node: name(1), database_is_empty: true });
+    assert_eq!(announced(&mut bench), before);
+    bench.persists = true;
+    bench.give(outputs.persisted());
+    assert_eq!(announced(&mut bench), (Some(id(1)), Some(bench.node(1).shard_id)));
+}
