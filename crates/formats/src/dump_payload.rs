@@ -12,6 +12,8 @@ use std::fmt;
 
 const VERSION_BYTES: usize = 2;
 const CHECKSUM_BYTES: usize = 8;
+/// The payload of a small value need not grow.
+const FIRST_BYTES: usize = 256;
 
 /// The payload is too short, has an unknown version, or has a wrong checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +44,8 @@ impl PayloadWriter {
     pub fn new(newest: u16, compress: bool) -> Self {
         let compressor = compress.then(Compressor::new);
         let version = version_to_write(newest, false);
-        Self { payload: Vec::new(), compressor, newest, version, layout: ValueLayout::String, base_ms: 0 }
+        let payload = Vec::with_capacity(FIRST_BYTES);
+        Self { payload, compressor, newest, version, layout: ValueLayout::String, base_ms: 0 }
     }
 
     /// Writes a whole value.

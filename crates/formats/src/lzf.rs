@@ -24,16 +24,22 @@ const MATCH_MIN: usize = 3;
 const MATCH_PIECE_BYTES: usize = 3;
 /// The size of the position table, as a number of hash bits. The table grows with the longest text, within these limits.
 const HASH_BITS_MIN: u32 = 10;
-const HASH_BITS_MAX: u32 = 14;
+const HASH_BITS_MAX: u32 = 13;
+/// A step of the search skips one position for this many without a match, but at most [`SKIPPED_MAX`].
+const SKIPPED_SHARE: usize = 32;
+const SKIPPED_MAX: usize = 27;
+/// Short pieces are copied with this fixed length, and the surplus is removed. This needs neither a call nor a branch.
+const COPY_BYTES: usize = 16;
+/// The output of a longer text grows step by step, because it may stay far shorter than the text.
+const RESERVED_MAX_BYTES: usize = 128 * 1024;
+/// The compressor collects about this many bytes before it appends them to its output.
+const COLLECTED_BYTES: usize = 256;
 
 /// Compresses texts. The compressor keeps its position table, so use one compressor for many texts.
 #[derive(Debug, Default)]
 pub struct Compressor {
-    /// The last position plus one of three bytes with this hash. Positions are counted over all texts, see `base`.
-    places: Vec<u32>,
-    /// Positions up to this one belong to earlier texts.
-    base: u32,
-    hash_bits: u32,
+    /// The lower bits of the last position of three bytes with this hash. Those of earlier texts are only wrong guesses.
+    places: Vec<u16>,
     /// A buffer for compressed text. It is kept for the next text.
     pub(crate) scratch: Vec<u8>,
 }
@@ -41,50 +47,20 @@ pub struct Compressor {
 impl Compressor {
     /// Creates a compressor. Its table is allocated with the first text.
     pub const fn new() -> Self {
-        Self { places: Vec::new(), base: 0, hash_bits: 0, scratch: Vec::new() }
+        Self { places: Vec::new(), scratch: Vec::new() }
     }
 
     /// Appends the compressed form of `input` to `output` if it takes at most `max_bytes`. Otherwise `output` stays unchanged
     /// and the result is false.
     pub fn compress(&mut self, input: &[u8], max_bytes: usize, output: &mut Vec<u8>) -> bool {
-        if input.len() < MATCH_MIN || input.len() >= u32::MAX as usize / 2 {
-            return false;
+        let bits = (usize::BITS - input.len().leading_zeros() + 1).clamp(HASH_BITS_MIN, HASH_BITS_MAX);
+        if self.places.len() < 1 << bits {
+            self.places = vec![0; 1 << bits];
         }
-        self.begin(input.len());
-        let fits = self.compress_text(input, max_bytes, output);
-        self.base += input.len() as u32 + 1;
-        fits
-    }
-
-    fn compress_text(&mut self, input: &[u8], max_bytes: usize, output: &mut Vec<u8>) -> bool {
         let start = output.len();
-        let limit = start + max_bytes;
-        let mut literals = 0;
-        let mut at = 0;
-        while at + MATCH_MIN <= input.len() {
-            let found = self.exchange(input, at).filter(|from| at - from <= DISTANCE_MAX);
-            let length = found.map_or(0, |from| match_length(input, from, at));
-            let Some(from) = found.filter(|_| length >= MATCH_MIN) else {
-                at += 1;
-                continue;
-            };
-            write_literals(&input[literals..at], output);
-            write_match(at - from - 1, length, output);
-            if output.len() > limit {
-                output.truncate(start);
-                return false;
-            }
-            // Only the last positions of a match are stored. Storing the others costs more than it saves.
-            for inside in (at + length).saturating_sub(2)..at + length {
-                if inside > at && inside + MATCH_MIN <= input.len() {
-                    self.exchange(input, inside);
-                }
-            }
-            at += length;
-            literals = at;
-        }
-        let rest = &input[literals..];
-        let fits = output.len() + rest.len() + rest.len().div_ceil(LITERAL_MAX) <= limit;
+        output.reserve(max_bytes.min(RESERVED_MAX_BYTES) + LITERAL_MAX);
+        let rest = write_pieces(input, &mut self.places[..1 << bits], start + max_bytes, output);
+        let fits = output.len() + rest.len() + rest.len().div_ceil(LITERAL_MAX) <= start + max_bytes;
         if fits {
             write_literals(rest, output);
         } else {
@@ -92,41 +68,81 @@ impl Compressor {
         }
         fits
     }
+}
 
-    /// Prepares the table for a text of this length. Positions of earlier texts must stay distinguishable from its positions.
-    fn begin(&mut self, length: usize) {
-        let wanted_bits = (usize::BITS - length.leading_zeros() + 1).clamp(HASH_BITS_MIN, HASH_BITS_MAX);
-        if wanted_bits > self.hash_bits {
-            self.places = vec![0; 1 << wanted_bits];
-            self.hash_bits = wanted_bits;
+/// Writes all pieces up to the last back reference, or until `output` is longer than `limit`. Returns the rest of the input.
+fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &mut Vec<u8>) -> &'a [u8] {
+    let (mut pieces, mut filled, mut done) = ([0; COLLECTED_BYTES + 2 * COPY_BYTES], 0, 0);
+    while let Some((at, distance)) = next_match(input, done.max(2), places) {
+        let count = at - done;
+        match input[done..].first_chunk::<COPY_BYTES>() {
+            Some(literals) if count <= COPY_BYTES && filled < COLLECTED_BYTES => {
+                pieces[filled] = (count as u8).wrapping_sub(1);
+                pieces[filled + 1..][..COPY_BYTES].copy_from_slice(literals);
+                filled += count + usize::from(count > 0);
+            }
+            _ => {
+                output.extend_from_slice(&pieces[..std::mem::take(&mut filled)]);
+                if output.len() > limit {
+                    break;
+                }
+                write_literals(&input[done..at], output);
+            }
         }
-        if self.base as usize + length + 1 >= u32::MAX as usize {
-            self.places.fill(0);
-            self.base = 0;
-        }
+        let length = match_length(&input[at - distance..], &input[at..]);
+        let (high, low) = (((distance - 1) >> 8) as u8, (distance - 1) as u8);
+        let (piece, size) = match length - 2 {
+            short @ ..7 => ([(short as u8) << 5 | high, low, 0], 2),
+            long => ([7 << 5 | high, (long - 7) as u8, low], MATCH_PIECE_BYTES),
+        };
+        pieces[filled..][..MATCH_PIECE_BYTES].copy_from_slice(&piece);
+        (filled, done) = (filled + size, at + length);
     }
+    output.extend_from_slice(&pieces[..filled]);
+    &input[done..]
+}
 
-    /// Stores the position `at`. Returns the previous position with the same hash, if it is in this text.
-    fn exchange(&mut self, input: &[u8], at: usize) -> Option<usize> {
-        let key = u32::from(input[at]) << 16 | u32::from(input[at + 1]) << 8 | u32::from(input[at + 2]);
-        let hash = key.wrapping_mul(0x9e37_79b1) >> (32 - self.hash_bits);
-        let place = &mut self.places[hash as usize];
-        let before = std::mem::replace(place, self.base + at as u32 + 1);
-        before.checked_sub(self.base + 1).map(|before| before as usize)
+/// The position and the distance of the first match from `at` on. No match begins in the first two bytes or the last five.
+///
+/// Each step stores the two positions before `at`, which end the last match, and tries the next four. Far from the last match,
+/// the steps skip positions, so that a text that cannot be compressed costs little.
+#[inline]
+fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize, usize)> {
+    let (first, shift) = (at, 32 - places.len().ilog2());
+    loop {
+        let word = u64::from_le_bytes(*input.get(at - 2..)?.first_chunk()?);
+        let bytes = |index: usize| ((word >> (8 * index)) as u32) << 8;
+        let place = |index: usize| (bytes(index).wrapping_mul(0x9e37_79b1) >> shift) as usize;
+        (places[place(0)], places[place(1)]) = ((at - 2) as u16, (at - 1) as u16);
+        for index in 2..6 {
+            let before = usize::from(std::mem::replace(&mut places[place(index)], at as u16));
+            let from = (at - 1).saturating_sub((at - 1).wrapping_sub(before) % DISTANCE_MAX);
+            if u32::from_le_bytes(*input[from..].first_chunk()?) << 8 == bytes(index) {
+                return Some((at, at - from));
+            }
+            at += 1;
+        }
+        at += ((at - first) / SKIPPED_SHARE).min(SKIPPED_MAX);
     }
 }
 
-fn match_length(input: &[u8], from: usize, at: usize) -> usize {
-    let longest = MATCH_MAX.min(input.len() - at);
-    let (left, left_rest) = input[from..from + longest].as_chunks::<8>();
-    let (right, right_rest) = input[at..at + longest].as_chunks::<8>();
-    for (index, (left, right)) in left.iter().zip(right).enumerate() {
-        let difference = u64::from_le_bytes(*left) ^ u64::from_le_bytes(*right);
-        if difference != 0 {
-            return index * 8 + difference.trailing_zeros() as usize / 8;
+/// The length of a match. `earlier` is the longer slice.
+#[inline]
+fn match_length(earlier: &[u8], later: &[u8]) -> usize {
+    // With this branch, the processor need not wait for the length of most matches.
+    if earlier.get(MATCH_MIN) != later.get(MATCH_MIN) {
+        return MATCH_MIN;
+    }
+    let (mut length, longest) = (MATCH_MIN + 1, MATCH_MAX.min(later.len()));
+    while let (Some(left), Some(right)) =
+        (earlier[length..].first_chunk(), later[length..longest].first_chunk())
+    {
+        match u64::from_le_bytes(*left) ^ u64::from_le_bytes(*right) {
+            0 => length += 8,
+            difference => return length + difference.trailing_zeros() as usize / 8,
         }
     }
-    left.len() * 8 + left_rest.iter().zip(right_rest).take_while(|(left, right)| left == right).count()
+    (length..longest).find(|&at| earlier[at] != later[at]).unwrap_or(longest)
 }
 
 fn write_literals(bytes: &[u8], output: &mut Vec<u8>) {
@@ -134,17 +150,6 @@ fn write_literals(bytes: &[u8], output: &mut Vec<u8>) {
         output.push(piece.len() as u8 - 1);
         output.extend_from_slice(piece);
     }
-}
-
-fn write_match(offset: usize, length: usize, output: &mut Vec<u8>) {
-    let high = (offset >> 8) as u8;
-    let length = length - 2;
-    if length < 7 {
-        output.push((length as u8) << 5 | high);
-    } else {
-        output.extend_from_slice(&[7 << 5 | high, (length - 7) as u8]);
-    }
-    output.push(offset as u8);
 }
 
 /// Whether `compressed_bytes` can hold a text of `length` bytes. Callers check this before they reserve memory.
@@ -155,52 +160,65 @@ pub fn is_plausible(compressed_bytes: usize, length: usize) -> bool {
 /// Decompresses `input` and appends the text to `output`. The text must have `length` bytes.
 ///
 /// # Errors
-/// The input is malformed or gives another length. `output` then holds a part of the text.
+/// The input is malformed or gives another length. `output` is then unchanged.
 pub fn decompress(input: &[u8], length: usize, output: &mut Vec<u8>) -> Result<(), Malformed> {
     if !is_plausible(input.len(), length) {
         return Err(Malformed);
     }
     let start = output.len();
-    let end = start + length;
-    output.reserve(length);
-    let mut rest = input;
-    while let [control, after @ ..] = rest {
-        rest = after;
-        let control = usize::from(*control);
-        if control < LITERAL_MAX {
-            let (literals, after) = rest.split_at_checked(control + 1).ok_or(Malformed)?;
-            output.extend_from_slice(literals);
-            rest = after;
-        } else {
-            let mut count = (control >> 5) + 2;
-            if count == 9 {
-                let (more, after) = rest.split_first().ok_or(Malformed)?;
-                count += usize::from(*more);
-                rest = after;
-            }
-            let (low, after) = rest.split_first().ok_or(Malformed)?;
-            rest = after;
-            let distance = ((control & 0x1f) << 8 | usize::from(*low)) + 1;
-            copy_back(output, start, distance, count)?;
-        }
-        if output.len() > end {
-            return Err(Malformed);
-        }
+    if output.is_empty() && output.capacity() < length + MATCH_MAX {
+        // Large blocks of zeros take no pages before they are written, so a wrong length costs nothing.
+        *output = vec![0; length + MATCH_MAX];
     }
-    if output.len() == end { Ok(()) } else { Err(Malformed) }
+    output.resize(start + length + MATCH_MAX, 0);
+    let is_whole = read_pieces(input, length, &mut output[start..]) == Some(length);
+    output.truncate(if is_whole { start + length } else { start });
+    if is_whole { Ok(()) } else { Err(Malformed) }
 }
 
-/// Appends a copy of `count` bytes that begin `distance` bytes before the end. The source may overlap the copy.
-fn copy_back(output: &mut Vec<u8>, start: usize, distance: usize, count: usize) -> Result<(), Malformed> {
-    let from = output.len().checked_sub(distance).filter(|from| *from >= start).ok_or(Malformed)?;
-    if distance >= count {
-        output.extend_from_within(from..from + count);
-    } else {
-        for at in from..from + count {
-            output.push(output[at]);
+/// Returns the length of the text, unless it is above `limit`. `text` has room for one more piece after the limit.
+fn read_pieces(mut input: &[u8], limit: usize, text: &mut [u8]) -> Option<usize> {
+    let mut at = 0;
+    while let [control, rest @ ..] = input {
+        let control = usize::from(*control);
+        if control < LITERAL_MAX {
+            match rest.first_chunk::<LITERAL_MAX>() {
+                Some(literals) => text[at..][..LITERAL_MAX].copy_from_slice(literals),
+                None => text[at..][..rest.len()].copy_from_slice(rest),
+            }
+            (at, input) = (at + control + 1, rest.get(control + 1..)?);
+        } else {
+            let (count, low);
+            (count, low, input) = match (control >> 5, rest) {
+                (7, [more, low, rest @ ..]) => (9 + usize::from(*more), *low, rest),
+                (short @ ..7, [low, rest @ ..]) => (2 + short, *low, rest),
+                _ => return None,
+            };
+            let from = at.checked_sub(((control & 0x1f) << 8 | usize::from(low)) + 1)?;
+            if count <= COPY_BYTES && from + count <= at {
+                text.copy_within(from..from + COPY_BYTES, at);
+            } else {
+                repeat(&mut text[from..at + count], at - from);
+            }
+            at += count;
+        }
+        if at > limit {
+            return None;
         }
     }
-    Ok(())
+    Some(at)
+}
+
+/// Fills `text` with copies of its first `filled` bytes.
+fn repeat(text: &mut [u8], mut filled: usize) {
+    if text.len() - filled <= COPY_BYTES {
+        return (filled..text.len()).for_each(|at| text[at] = text[at - filled]);
+    }
+    while filled < text.len() {
+        let count = filled.min(text.len() - filled);
+        text.copy_within(..count, filled);
+        filled += count;
+    }
 }
 
 #[cfg(test)]
@@ -224,13 +242,16 @@ mod tests {
     #[test]
     fn texts_come_back() {
         let mut compressor = Compressor::new();
-        assert_eq!(round_trip(&mut compressor, &[b'x'; 1000]), Some(14));
+        assert_eq!(round_trip(&mut compressor, &[b'x'; 1000]), Some(15));
         assert_eq!(round_trip(&mut compressor, b"abcdefghijklmnopqrstuvw"), None);
         let words = "the same words come again and again ".repeat(300);
         assert!(round_trip(&mut compressor, words.as_bytes()).unwrap() < words.len() / 20);
         let far: Vec<u8> =
             (0..9000u32).map(|number| (number.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         round_trip(&mut compressor, &[far.clone(), far].concat());
+        // Positions beyond 16 bits repeat those before.
+        let numbers: String = (0..40_000).map(|number| format!("{number} ")).collect();
+        assert!(round_trip(&mut compressor, numbers.as_bytes()).is_some());
     }
 
     #[test]

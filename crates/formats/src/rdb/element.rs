@@ -22,7 +22,7 @@
 
 use super::cursor::{Cursor, Stop};
 use super::length::{read_length, write_length};
-use super::string::{RdbString, read_string, write_string};
+use super::string::{RawString, RdbString, read_string, write_string};
 use super::{Place, RdbProblem, ValueLayout};
 use crate::lzf::Compressor;
 use crate::stream_id::{ID_BYTES, StreamId};
@@ -272,19 +272,32 @@ impl ElementReader {
     }
 }
 
-/// The start of a string in the file.
+/// A string in the file.
 #[derive(Clone, Copy, Debug)]
-struct Span {
-    start: usize,
+enum Span {
+    Plain {
+        start: usize,
+        end: usize,
+    },
+    /// An integer or a compressed string, from its first byte on.
+    Encoded {
+        start: usize,
+    },
 }
 
+#[inline(always)]
 fn read_span(cursor: &mut Cursor<'_>) -> Result<Span, Stop> {
     let start = cursor.position();
-    read_string(cursor)?;
-    Ok(Span { start })
+    Ok(match read_string(cursor)? {
+        RawString::Plain(bytes) => {
+            Span::Plain { start: cursor.position() - bytes.len(), end: cursor.position() }
+        }
+        RawString::Integer(_) | RawString::Compressed { .. } => Span::Encoded { start },
+    })
 }
 
 /// Decodes the strings of a part.
+#[inline]
 fn place(
     element: Element<Span>,
     cursor: &Cursor<'_>,
@@ -295,7 +308,10 @@ fn place(
     let placed = element.map(|span| {
         let at = part;
         part += 1;
-        let decoded = Place::of_text(&mut cursor.at(span.start), scratch, at);
+        let decoded = match span {
+            Span::Plain { start, end } => Ok(Place::Buffer { start, end }),
+            Span::Encoded { start } => Place::of_text(&mut cursor.at(start), scratch, at),
+        };
         decoded.unwrap_or_else(|stop| {
             problem = Some(stop);
             Place::Scratch(at)

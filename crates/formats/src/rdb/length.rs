@@ -37,6 +37,7 @@ pub(crate) enum Length {
     Encoding(u8),
 }
 
+#[inline(always)]
 pub(crate) fn read_length_or_encoding(cursor: &mut Cursor<'_>) -> Result<Length, Stop> {
     let first = cursor.byte()?;
     let low = u64::from(first & 0x3f);

@@ -51,6 +51,7 @@ impl Place {
     }
 
     /// The bytes of the string. They are empty for an integer.
+    #[inline]
     pub(crate) fn bytes<'a>(self, buffer: &'a [u8], scratch: &'a [Vec<u8>; 2]) -> &'a [u8] {
         match self {
             Self::Buffer { start, end } => &buffer[start..end],

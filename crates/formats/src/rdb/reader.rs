@@ -76,7 +76,7 @@ pub struct RdbOpen<'a> {
     pub key: &'a [u8],
     /// How the value is laid out.
     pub layout: ValueLayout,
-    /// The number of members, fields or nodes according to the file. Do not reserve memory for it before they arrive.
+    /// The number of members, fields or nodes according to the file. The file may end before they arrive.
     pub count: u64,
     /// Expiry and access data of the key.
     pub notes: EntryNotes,

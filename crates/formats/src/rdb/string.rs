@@ -96,17 +96,20 @@ pub(crate) enum RawString<'a> {
     Compressed { bytes: &'a [u8], length: usize },
 }
 
+#[inline(always)]
 pub(crate) fn read_string<'a>(cursor: &mut Cursor<'a>) -> Result<RawString<'a>, Stop> {
     match read_length_or_encoding(cursor)? {
         Length::Plain(length) => Ok(RawString::Plain(cursor.take(size(length)?)?)),
-        Length::Encoding(ENCODING_INT8) => Ok(RawString::Integer(i8::from_le_bytes(cursor.array()?).into())),
-        Length::Encoding(ENCODING_INT16) => {
-            Ok(RawString::Integer(i16::from_le_bytes(cursor.array()?).into()))
-        }
-        Length::Encoding(ENCODING_INT32) => {
-            Ok(RawString::Integer(i32::from_le_bytes(cursor.array()?).into()))
-        }
-        Length::Encoding(ENCODING_LZF) => {
+        Length::Encoding(encoding) => read_encoded(encoding, cursor),
+    }
+}
+
+fn read_encoded<'a>(encoding: u8, cursor: &mut Cursor<'a>) -> Result<RawString<'a>, Stop> {
+    match encoding {
+        ENCODING_INT8 => Ok(RawString::Integer(i8::from_le_bytes(cursor.array()?).into())),
+        ENCODING_INT16 => Ok(RawString::Integer(i16::from_le_bytes(cursor.array()?).into())),
+        ENCODING_INT32 => Ok(RawString::Integer(i32::from_le_bytes(cursor.array()?).into())),
+        ENCODING_LZF => {
             let compressed = size(read_length(cursor)?)?;
             let length = size(read_length(cursor)?)?;
             if !lzf::is_plausible(compressed, length) {
@@ -114,7 +117,7 @@ pub(crate) fn read_string<'a>(cursor: &mut Cursor<'a>) -> Result<RawString<'a>, 
             }
             Ok(RawString::Compressed { bytes: cursor.take(compressed)?, length })
         }
-        Length::Encoding(_) => Err(RdbProblem::MalformedString.into()),
+        _ => Err(RdbProblem::MalformedString.into()),
     }
 }
 
@@ -141,7 +144,7 @@ mod tests {
             ("2147483648", 11),
             ("007", 4),
             ("aaaaaaaaaaaaaaaaaaaa", 21),
-            ("aaaaaaaaaaaaaaaaaaaaa", 8),
+            ("aaaaaaaaaaaaaaaaaaaaa", 9),
             (&long, 20),
         ] {
             let mut output = Vec::new();

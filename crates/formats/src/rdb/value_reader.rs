@@ -47,6 +47,7 @@ impl<'a> ValueReader<'a> {
     /// # Errors
     /// The bytes are wrong, or end too early.
     #[allow(clippy::should_implement_trait, reason = "reading can fail, so this is not an iterator")]
+    #[inline]
     pub fn next(&mut self) -> Result<Option<ValueEvent<'_>>, RdbProblem> {
         let mut cursor = Cursor::new(self.bytes, self.at);
         let state = self.state;

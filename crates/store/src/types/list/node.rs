@@ -210,8 +210,9 @@ impl Node {
     /// Decompresses the node if it is compressed.
     pub(super) fn decompress(&mut self) {
         if let Self::Compressed { count, is_plain, bytes } = self {
-            let content = decompressed(bytes);
+            let mut content = decompressed(bytes);
             *self = if *is_plain {
+                content.shrink_to_fit();
                 Self::Plain(Arc::new(content))
             } else {
                 Self::Packed { count: *count, listpack: listpack_of(&content) }
@@ -250,7 +251,7 @@ fn content_bytes(bytes: &ThinBytes) -> usize {
 
 fn decompressed(bytes: &ThinBytes) -> Vec<u8> {
     let length = content_bytes(bytes);
-    let mut content = Vec::with_capacity(length);
+    let mut content = Vec::new();
     lzf::decompress(&bytes[LENGTH_BYTES..], length, &mut content).expect("compressed by this process");
     content
 }
