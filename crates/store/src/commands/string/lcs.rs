@@ -1,5 +1,5 @@
-//! LCS, which finds the longest common subsequence of two strings. It uses a table of all prefixes (Wagner and Fischer,
-//! 1974).
+//! LCS, which finds the longest common subsequence of two strings. It uses a table of all prefixes with one bit for each
+//! cell (Crochemore et al., "A fast and practical bit-vector algorithm for the longest common subsequence problem", 2001).
 
 use crate::context::KeyContext;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -46,7 +46,7 @@ pub(crate) fn lcs(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     let (Some(first), Some(second)) = (first, second) else { return Err(NOT_STRINGS) };
     let options = Options::parse(&mut arguments)?;
     let table = Table::fill(&first, &second, context.options.max_string_bytes)?;
-    let length = table.at(first.len(), second.len());
+    let length = table.length();
     if options.length_only {
         context.reply.integer(i64::from(length));
         return Ok(());
@@ -94,43 +94,61 @@ fn reply_ranges(context: &mut KeyContext<'_, '_>, ranges: &[Range], length: u32,
     context.reply.field("len").integer(i64::from(length));
 }
 
-/// The length of the longest common subsequence for each pair of prefixes.
+/// One row for each prefix of the first string, and one bit for each byte of the second. The bit is zero if this byte makes the
+/// longest common subsequence longer.
 struct Table {
-    cells: Vec<u32>,
+    words: Vec<u64>,
+    /// The number of words in a row.
     width: usize,
 }
 
 impl Table {
     fn fill(first: &[u8], second: &[u8], max_bytes: usize) -> Result<Self, ErrorReply> {
-        let width = second.len() + 1;
-        let count = (first.len() + 1).checked_mul(width).ok_or(NO_MEMORY)?;
-        let bytes = count.checked_mul(size_of::<u32>()).ok_or(NO_MEMORY)?;
-        if bytes > max_bytes {
+        // The limit is that of Redis, which has four bytes for each cell.
+        let cells = (first.len() + 1).checked_mul(second.len() + 1);
+        if cells.and_then(|cells| cells.checked_mul(size_of::<u32>())).ok_or(NO_MEMORY)? > max_bytes {
             return Err(TABLE_TOO_LARGE);
         }
-        let mut cells = Vec::new();
-        cells.try_reserve_exact(count).map_err(|_| NO_MEMORY)?;
-        cells.resize(count, 0);
-        for (row, byte) in first.iter().enumerate() {
-            let (above, current) = cells[row * width..].split_at_mut(width);
-            // The first loop becomes vector instructions. Only the second one depends on the cell to the left.
-            let current = &mut current[1..width];
-            for (((cell, diagonal), up), other) in
-                current.iter_mut().zip(&*above).zip(&above[1..]).zip(second)
-            {
-                *cell = (*up).max(diagonal + u32::from(byte == other));
-            }
-            let mut left = 0;
-            for cell in current {
-                left = left.max(*cell);
-                *cell = left;
+        let width = second.len().div_ceil(64);
+        let rows = |count: usize, word: u64| {
+            let mut words = Vec::new();
+            words.try_reserve_exact(count * width).map_err(|_| NO_MEMORY)?;
+            words.resize(count * width, word);
+            Ok::<_, ErrorReply>(words)
+        };
+        // Each byte of the first string has a row of its positions in the second. All other bytes share row 0.
+        let (mut row_of, mut count) = ([0_u16; 256], 0);
+        for &byte in first {
+            if row_of[usize::from(byte)] == 0 {
+                count += 1;
+                row_of[usize::from(byte)] = count;
             }
         }
-        Ok(Self { cells, width })
+        let start_of = |byte: u8| usize::from(row_of[usize::from(byte)]) * width;
+        let (mut positions, mut words) = (rows(usize::from(count) + 1, 0)?, rows(first.len() + 1, u64::MAX)?);
+        for (column, &byte) in second.iter().enumerate() {
+            positions[start_of(byte) + column / 64] |= 1 << (column % 64);
+        }
+        for (row, &byte) in first.iter().enumerate() {
+            let (above, current) = words[row * width..].split_at_mut(width);
+            let mut carry = false;
+            for ((word, &above), &equal) in current.iter_mut().zip(&*above).zip(&positions[start_of(byte)..])
+            {
+                let sum;
+                (sum, carry) = above.carrying_add(above & equal, carry);
+                *word = sum | above & !equal;
+            }
+        }
+        Ok(Self { words, width })
     }
 
-    fn at(&self, first: usize, second: usize) -> u32 {
-        self.cells[first * self.width + second]
+    /// The length of the longest common subsequence.
+    fn length(&self) -> u32 {
+        self.words[self.words.len() - self.width..].iter().map(|word| word.count_zeros()).sum()
+    }
+
+    fn grows_with(&self, row: usize, column: usize) -> bool {
+        self.words[row * self.width + column / 64] & 1 << (column % 64) == 0
     }
 
     /// The subsequence itself, and its matching ranges from the last to the first.
@@ -148,7 +166,7 @@ impl Table {
                 let length = open.take().map_or(1, |range| range.length + 1);
                 open = Some(Range { first: row, second: column, length });
             } else {
-                if self.at(row - 1, column) > self.at(row, column - 1) {
+                if self.grows_with(row, column - 1) {
                     row -= 1;
                 } else {
                     column -= 1;
@@ -159,5 +177,31 @@ impl Table {
         ranges.extend(open);
         common.reverse();
         (common, ranges)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Table;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn bits_are_the_steps_of_the_plain_table(
+            first in prop::collection::vec(0u8..5, 0..40),
+            second in prop::collection::vec(1u8..7, 0..200),
+        ) {
+            let table = Table::fill(&first, &second, usize::MAX).unwrap();
+            let mut lengths = vec![0; second.len() + 1];
+            for (row, byte) in first.iter().enumerate() {
+                let above = lengths.clone();
+                for (column, other) in second.iter().enumerate() {
+                    let diagonal = above[column] + u32::from(byte == other);
+                    lengths[column + 1] = diagonal.max(above[column + 1]).max(lengths[column]);
+                    prop_assert_eq!(table.grows_with(row + 1, column), lengths[column + 1] > lengths[column]);
+                }
+            }
+            prop_assert_eq!(table.length(), lengths[second.len()]);
+        }
     }
 }
