@@ -1,8 +1,12 @@
 //! The versions for AVX2 and AVX-512.
 
 use super::{Histogram, Logic, Version, portable, scalar};
+use crate::table::prefetch;
 use std::arch::x86_64::*;
 use std::mem::transmute;
+
+/// The distance at which long bitmaps are prefetched.
+const AHEAD_BYTES: usize = 2048;
 
 /// A version with the portable loops, compiled for these features. Packing has only AVX2 code, because it takes less than a
 /// microsecond for a whole HyperLogLog.
@@ -58,6 +62,8 @@ fn count_with_adders(bytes: &[u8]) -> u64 {
     }
     let [mut ones, mut twos, mut fours, mut eights, mut total] = [_mm256_setzero_si256(); 5];
     for step in steps {
+        // The processor does not prefetch across pages.
+        (0..step.len()).step_by(64).for_each(|at| prefetch(step.as_ptr().wrapping_add(at + AHEAD_BYTES)));
         let vectors = step.as_chunks().0;
         let mut add_four = |at: usize| {
             let first = add(&mut ones, load(vectors[at]), load(vectors[at + 1]));

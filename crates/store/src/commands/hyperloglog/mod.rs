@@ -52,17 +52,13 @@ pub(super) fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
                 updated(add_to_dense(bytes, arguments))
             })?;
         }
-        Some(at) => {
-            // The bytes may come from a client, so they are all checked before anything changes.
-            context.string(at)?.text().with_bytes(sketch::check_sparse)?;
-            context.edit_string(found, key, |bytes| updated(add_all(bytes, arguments, max_bytes)?))?;
-        }
+        Some(_) => context.edit_string(found, key, |bytes| updated(add_all(bytes, arguments, max_bytes)?))?,
     }
     context.reply.integer(i64::from(updates > 0));
     Ok(())
 }
 
-/// Adds elements to a valid sketch. Returns the number of increased registers.
+/// Returns the number of increased registers. An invalid sketch fails at the first element, before any change.
 fn add_all(bytes: &mut Vec<u8>, elements: Arguments<'_>, max_bytes: usize) -> Result<u64, Corrupted> {
     let mut updates = 0;
     for element in elements.rest() {
@@ -126,21 +122,32 @@ fn unite(
 
 pub(super) fn pfmerge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let mut registers = [0; _];
+    // The keys include the destination.
     let wants_dense = unite(context, arguments, &mut registers)?;
     let key = arguments.take()?;
     let max_bytes = context.options.limits.hll_sparse_max_bytes;
     let found = context.find_for_write(key);
-    context.edit_string(found, key, |bytes| {
-        if bytes.is_empty() {
-            *bytes = sketch::empty();
-        }
-        if wants_dense {
-            sketch::make_dense(bytes)?;
-        }
-        sketch::set_registers(bytes, &mut registers, max_bytes)?;
-        sketch::forget_count(bytes);
-        Ok(Change::new(EventClass::String, "pfadd"))
-    })?;
+    let change = Change::new(EventClass::String, "pfadd");
+    if found.is_some_and(|found| encoding_of(context, found) == Ok(Encoding::Dense)) {
+        context.edit_bytes(found, key, sketch::DENSE_BYTES, |bytes| {
+            sketch::write_dense(bytes, &registers);
+            Ok(change)
+        })?;
+    } else {
+        context.edit_string(found, key, |bytes| {
+            if bytes.is_empty() {
+                *bytes = sketch::empty();
+            }
+            if wants_dense {
+                bytes.resize(sketch::DENSE_BYTES, 0);
+                sketch::write_dense(bytes, &registers);
+            } else {
+                sketch::set_registers(bytes, &mut registers, max_bytes)?;
+                sketch::forget_count(bytes);
+            }
+            Ok(change)
+        })?;
+    }
     context.reply.ok();
     Ok(())
 }

@@ -81,14 +81,6 @@ pub fn forget_count(bytes: &mut [u8]) {
     bytes[HEADER_BYTES - 1] |= OUTDATED;
 }
 
-/// Checks that a sparse sketch describes each register exactly once.
-///
-/// # Errors
-/// The sketch is invalid.
-pub fn check_sparse(bytes: &[u8]) -> Result<(), Corrupted> {
-    if sparse::register_count(bytes) == REGISTERS { Ok(()) } else { Err(Corrupted) }
-}
-
 /// Estimates the number of different elements.
 ///
 /// # Errors
@@ -142,16 +134,24 @@ pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupted> {
     Ok(())
 }
 
+/// Replaces all registers of a sketch of [`DENSE_BYTES`], and marks its count as outdated.
+pub fn write_dense(bytes: &mut [u8], registers: &Registers) {
+    bytes[ENCODING_AT] = 0;
+    forget_count(bytes);
+    vector::pack_registers(registers, &mut bytes[HEADER_BYTES..]);
+}
+
 /// Adds an element. A sparse sketch that exceeds `max_bytes` becomes dense. True if the value of a register has increased.
 ///
 /// # Errors
-/// The bytes are not a valid sketch.
+/// The bytes are not a valid sketch. They stay unchanged.
 pub fn add(bytes: &mut Vec<u8>, element: &[u8], max_bytes: usize) -> Result<bool, Corrupted> {
     if bytes[ENCODING_AT] == 0 {
         return Ok(add_to_dense(bytes, element));
     }
     let (index, value) = place(element);
-    set(bytes, index, value, max_bytes, &mut Cursor::default())
+    let mut cursor = sparse::locate(bytes, index)?;
+    set(bytes, index, value, max_bytes, &mut cursor)
 }
 
 /// Adds an element to a dense sketch. True if a register was increased.

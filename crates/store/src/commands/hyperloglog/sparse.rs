@@ -11,6 +11,7 @@
 //! fit.
 
 use super::sketch::{Corrupted, HEADER_BYTES, REGISTERS};
+use arrayvec::ArrayVec;
 
 const ZERO_MAX: usize = 64;
 /// The maximum number of registers in a VAL.
@@ -50,12 +51,12 @@ impl Opcode {
 }
 
 /// Appends a run of zeros. `run` must be from 1 to 16384.
-pub fn push_zeros(bytes: &mut Vec<u8>, run: usize) {
+pub fn push_zeros(bytes: &mut impl Extend<u8>, run: usize) {
     if run > ZERO_MAX {
         let [high, low] = ((run - 1) as u16).to_be_bytes();
         bytes.extend([high | XZERO_BIT, low]);
     } else {
-        bytes.push((run - 1) as u8);
+        bytes.extend([(run - 1) as u8]);
     }
 }
 
@@ -63,11 +64,11 @@ fn value_opcode(value: u8, run: usize) -> u8 {
     VALUE_BIT | (value - 1) << 2 | (run - 1) as u8
 }
 
-fn push_run(bytes: &mut Vec<u8>, value: u8, run: usize) {
+fn push_run(bytes: &mut impl Extend<u8>, value: u8, run: usize) {
     match (run, value) {
         (0, _) => {}
         (_, 0) => push_zeros(bytes, run),
-        _ => bytes.push(value_opcode(value, run)),
+        _ => bytes.extend([value_opcode(value, run)]),
     }
 }
 
@@ -88,8 +89,12 @@ pub fn runs(bytes: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> Result<(),
     if first == REGISTERS { Ok(()) } else { Err(Corrupted) }
 }
 
-/// The number of registers that the runs describe. This loop has no branches, so it is much faster than [`runs`].
-pub fn register_count(bytes: &[u8]) -> usize {
+/// Returns a cursor a little before a register. This loop has few branches, so it is much faster than [`runs`].
+///
+/// # Errors
+/// The runs do not describe each register exactly once.
+pub fn locate(bytes: &[u8], index: usize) -> Result<Cursor, Corrupted> {
+    const STEP_BYTES: usize = 8;
     /// The number of registers for each first byte of an opcode.
     const RUNS: [u16; 256] = {
         let (mut runs, mut first) = ([0; 256], 0);
@@ -104,13 +109,24 @@ pub fn register_count(bytes: &[u8]) -> usize {
         }
         runs
     };
-    let (mut count, mut is_second) = (0, false);
-    for &byte in bytes.get(HEADER_BYTES..).unwrap_or_default() {
-        count +=
-            usize::from(std::hint::select_unpredictable(is_second, u16::from(byte), RUNS[usize::from(byte)]));
-        is_second = !is_second & (byte & (VALUE_BIT | XZERO_BIT) == XZERO_BIT);
+    let (mut first, mut is_second) = (0, false);
+    // The earlier of the two is before the register's opcode, so a search from there also finds the previous opcode.
+    let mut cursors = [Cursor::default(); 2];
+    for (step, part) in bytes.get(HEADER_BYTES..).unwrap_or_default().chunks(STEP_BYTES).enumerate() {
+        if first <= index {
+            let rest = usize::from(is_second);
+            let (at, first) = (HEADER_BYTES + step * STEP_BYTES + rest, first + rest * usize::from(part[0]));
+            if first <= index {
+                cursors = [cursors[1], Cursor { at, first, before: None }];
+            }
+        }
+        for &byte in part {
+            first +=
+                usize::from(std::hint::select_unpredictable(is_second, byte.into(), RUNS[usize::from(byte)]));
+            is_second = !is_second & (byte & (VALUE_BIT | XZERO_BIT) == XZERO_BIT);
+        }
     }
-    count
+    if first == REGISTERS { Ok(cursors[0]) } else { Err(Corrupted) }
 }
 
 /// Formats the runs for `PFDEBUG DECODE`.
@@ -186,7 +202,7 @@ pub fn raise(
     if opcode.run == 1 && opcode.bytes == 1 {
         bytes[place.at] = value_opcode(value, 1);
     } else {
-        let mut parts = Vec::with_capacity(5);
+        let mut parts = ArrayVec::<u8, 5>::new();
         push_run(&mut parts, opcode.value, index - place.first);
         push_run(&mut parts, value, 1);
         push_run(&mut parts, opcode.value, place.first + opcode.run - 1 - index);
@@ -225,12 +241,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn registers_are_counted_as_the_opcodes_describe_them(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
-            let (mut place, mut expected) = (HEADER_BYTES, 0);
-            while let Some(opcode) = Opcode::at(&bytes, place) {
-                (place, expected) = (place + opcode.bytes, expected + opcode.run);
+        fn a_located_register_changes_as_a_searched_one(
+            registers in prop::collection::vec((prop_oneof![0..40_usize, 0..REGISTERS], 1..4_u8), 1..60),
+            more in prop::collection::vec(any::<u8>(), 1..20),
+        ) {
+            let mut bytes = vec![0; HEADER_BYTES];
+            push_zeros(&mut bytes, REGISTERS);
+            for (index, value) in registers {
+                let (mut searched, mut cursor) = (bytes.clone(), locate(&bytes, index).unwrap());
+                raise(&mut searched, index, value, usize::MAX, &mut Cursor::default()).unwrap();
+                raise(&mut bytes, index, value, usize::MAX, &mut cursor).unwrap();
+                prop_assert_eq!(&bytes, &searched);
             }
-            prop_assert_eq!(register_count(&bytes), expected);
+            prop_assert!(locate(&[&bytes[..], &more].concat(), 0).is_err());
+            prop_assert!(locate(&bytes[..HEADER_BYTES + 1], 0).is_err() || bytes.len() <= HEADER_BYTES + 2);
         }
     }
 }
