@@ -6,6 +6,7 @@ pub mod arguments;
 pub mod cluster_nodes;
 pub mod command;
 pub mod errors;
+pub mod fixed_point;
 pub mod glob;
 pub mod keys;
 pub mod number;

@@ -6,8 +6,9 @@ use crate::session::Session;
 use crate::stats::Rate;
 use shoal_config::REDIS_VERSION;
 use shoal_protocol::command::COMMANDS;
+use shoal_protocol::fixed_point;
 use shoal_state_machine::Now;
-use std::fmt::{Display, Write as _};
+use std::fmt::Write as _;
 
 /// The bits of the time in the field `lru_clock`.
 const LRU_CLOCK_MASK: u64 = 0xff_ffff;
@@ -29,13 +30,14 @@ impl Lines {
         if !self.0.is_empty() {
             self.0.push_str("\r\n");
         }
-        let _ = write!(self.0, "# {title}\r\n");
+        self.0.extend(["# ", title, "\r\n"]);
     }
 
-    pub fn field(&mut self, name: &str, value: impl Display) {
+    #[inline(never)]
+    pub fn field(&mut self, name: &str, value: impl FieldValue) {
         self.0.push_str(name);
         self.0.push(':');
-        let _ = write!(self.0, "{value}");
+        value.push_to(&mut self.0);
         self.0.push_str("\r\n");
     }
 
@@ -43,7 +45,79 @@ impl Lines {
     pub fn bytes(&mut self, name: &str, bytes: u64) {
         self.field(name, bytes);
         self.0.push_str(name);
-        self.field("_human", human(bytes));
+        self.field("_human", Human(bytes));
+    }
+}
+
+/// The value of a field. `Display` would take most of the time of INFO.
+pub trait FieldValue {
+    fn push_to(self, text: &mut String);
+}
+
+macro_rules! integer_values {
+    ($($type:ty),*) => {$(
+        impl FieldValue for $type {
+            #[inline]
+            fn push_to(self, text: &mut String) {
+                match self {
+                    digit @ 0..=9 => text.push(char::from(b'0' + digit as u8)),
+                    _ => text.push_str(itoa::Buffer::new().format(self)),
+                }
+            }
+        }
+    )*};
+}
+
+integer_values!(u8, u16, u32, u64, usize, i32, i64);
+
+impl<T: AsRef<str> + ?Sized> FieldValue for &T {
+    fn push_to(self, text: &mut String) {
+        text.push_str(self.as_ref());
+    }
+}
+
+impl FieldValue for String {
+    fn push_to(self, text: &mut String) {
+        text.push_str(&self);
+    }
+}
+
+/// A number with two digits after the point, and its unit.
+#[derive(Clone, Copy, Debug)]
+pub struct Hundredths(pub f64, pub &'static str);
+
+impl FieldValue for Hundredths {
+    fn push_to(self, text: &mut String) {
+        fixed_point::push_f64(text, self.0, 2);
+        text.push_str(self.1);
+    }
+}
+
+/// A number of bytes in a readable form, as Redis prints it: `1.09M`.
+#[derive(Clone, Copy, Debug)]
+pub struct Human(pub u64);
+
+impl FieldValue for Human {
+    fn push_to(self, text: &mut String) {
+        const UNITS: [&str; 5] = ["K", "M", "G", "T", "P"];
+        if self.0 < 1024 {
+            self.0.push_to(text);
+            return text.push('B');
+        }
+        let power = (self.0.ilog2() as usize / 10).min(UNITS.len());
+        Hundredths(self.0 as f64 / (1_u64 << (10 * power)) as f64, UNITS[power - 1]).push_to(text);
+    }
+}
+
+/// Microseconds as seconds.
+struct Seconds(u64);
+
+impl FieldValue for Seconds {
+    fn push_to(self, text: &mut String) {
+        (self.0 / 1_000_000).push_to(text);
+        text.push('.');
+        // The leading one keeps the zeros after the point.
+        text.push_str(&itoa::Buffer::new().format(1_000_000 + self.0 % 1_000_000)[1..]);
     }
 }
 
@@ -134,7 +208,7 @@ impl ClientCore {
     /// The first fields of the section Stats: connections, commands and bytes.
     pub fn traffic_info(&self, peers: &PeerTraffic, lines: &mut Lines) {
         let stats = &self.stats;
-        let kilobytes = |per_second: u64| format!("{:.2}", per_second as f64 / 1024.0);
+        let kilobytes = |per_second: u64| Hundredths(per_second as f64 / 1024.0, "");
         let (from_peers, to_peers) = (peers.input_bytes, peers.output_bytes);
         lines.field("total_connections_received", stats.connections);
         lines.field("total_commands_processed", stats.total_commands);
@@ -214,35 +288,24 @@ impl ClientCore {
 
 /// The section CPU. The times are those of the process, its finished children, and the thread that serves clients.
 pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
-    let names = ["", "_children", "_main_thread"];
-    for (index, name) in names.iter().enumerate() {
-        for (mode, times) in [("sys", system_us), ("user", user_us)] {
-            let time_us = times[index];
-            let (seconds, rest_us) = (time_us / 1_000_000, time_us % 1_000_000);
-            let _ = write!(lines.0, "used_cpu_{mode}{name}:{seconds}.{rest_us:06}\r\n");
+    for (index, name) in ["", "_children", "_main_thread"].into_iter().enumerate() {
+        for (mode, times) in [("used_cpu_sys", system_us), ("used_cpu_user", user_us)] {
+            lines.0.push_str(mode);
+            lines.field(name, Seconds(times[index]));
         }
     }
 }
 
-/// Formats a number of bytes in a readable form, as Redis does: `1.09M`.
+/// The text of [`Human`].
 pub fn human(bytes: u64) -> String {
-    const UNITS: &[&str] = &["K", "M", "G", "T", "P"];
-    if bytes < 1024 {
-        return format!("{bytes}B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.2}{}", UNITS[unit])
+    let mut text = String::new();
+    Human(bytes).push_to(&mut text);
+    text
 }
 
-/// Formats `part` as a percentage of `whole`, with two decimals and a percent sign. If `whole` is zero, the result is zero.
-pub fn percent(part: u64, whole: u64) -> String {
-    let value = if whole == 0 { 0.0 } else { part as f64 / whole as f64 * 100.0 };
-    format!("{value:.2}%")
+/// `part` as a percentage of `whole`. If `whole` is zero, the result is zero.
+pub fn percent(part: u64, whole: u64) -> Hundredths {
+    Hundredths(if whole == 0 { 0.0 } else { part as f64 / whole as f64 * 100.0 }, "%")
 }
 
 #[cfg(test)]

@@ -2,9 +2,12 @@
 //!
 //! A number has a sign, 64 bits of mantissa and 15 bits of exponent. Results are rounded to nearest, ties to even. Texts are
 //! parsed like `strtold` and printed like `printf("%.17Lf")`. Both are exact, so that replies match those of Redis on every
-//! machine.
+//! machine. Usual numbers need only integers of 128 bits (`small`). The others use integers of any size.
+
+mod small;
 
 use num_bigint::{BigInt, BigUint, Sign};
+use shoal_protocol::fixed_point;
 
 const MANTISSA_BITS: u64 = 64;
 /// The exponent of the mantissa's last bit in the smallest numbers.
@@ -15,8 +18,6 @@ const EXPONENT_MAX: i64 = 16383 - 63;
 const DECIMAL_EXPONENT_MAX: i64 = 20_000;
 /// The longest text that is read.
 const TEXT_MAX_BYTES: usize = 5 * 1024;
-/// Digits after the point that are printed.
-const FRACTION_DIGITS: u32 = 17;
 
 /// A number with the value `mantissa * 2^exponent`, or infinity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ impl LongDouble {
         }
         let kind = match digits {
             [b'0', b'x' | b'X', rest @ ..] => parse_hexadecimal(rest)?,
-            _ => parse_decimal(digits)?,
+            _ => small::parse_decimal(digits).or_else(|| parse_decimal(digits))?,
         };
         Some(Self { negative, kind })
     }
@@ -66,6 +67,10 @@ impl LongDouble {
 
     /// The sum, rounded once. `None` if the result is not a number.
     pub fn plus(&self, other: &Self) -> Option<Self> {
+        small::sum(self, other).or_else(|| self.plus_of_any_size(other))
+    }
+
+    fn plus_of_any_size(&self, other: &Self) -> Option<Self> {
         let (left, left_exponent, right, right_exponent) = match (&self.kind, &other.kind) {
             (Kind::Infinite, Kind::Infinite) => {
                 return (self.negative == other.negative).then(|| self.clone());
@@ -93,10 +98,7 @@ impl LongDouble {
     pub fn thousandfold(&self) -> Option<i64> {
         let limit = if self.negative { Some(i64::MIN) } else { None };
         let Kind::Finite { mantissa, exponent } = self.kind else { return limit };
-        let product = BigUint::from(mantissa) * BigUint::from(1000u32);
-        let Some(Kind::Finite { mantissa, exponent }) = round(&product, &BigUint::from(1u8), exponent) else {
-            return limit;
-        };
+        let (mantissa, exponent) = small::round(u128::from(mantissa) * 1000, exponent);
         let magnitude = if exponent >= 0 {
             u128::from(mantissa).checked_mul(1u128.checked_shl(exponent.min(127) as u32).unwrap_or(0))
         } else {
@@ -112,18 +114,13 @@ impl LongDouble {
     /// The decimal form with at most 17 digits after the point, without zeros at its end. `None` for infinity.
     pub fn to_decimal(&self) -> Option<String> {
         let Kind::Finite { mantissa, exponent } = self.kind else { return None };
-        let scaled = BigUint::from(mantissa) * BigUint::from(10u8).pow(FRACTION_DIGITS);
-        let scaled = if exponent >= 0 {
-            scaled << exponent.unsigned_abs()
-        } else {
-            shift_right_to_even(&scaled, exponent.unsigned_abs())
-        };
-        let digits = format!("{scaled:0>width$}", width = FRACTION_DIGITS as usize + 1);
-        let (whole, fraction) = digits.split_at(digits.len() - FRACTION_DIGITS as usize);
-        let fraction = fraction.trim_end_matches('0');
-        let sign = if self.negative && (whole != "0" || !fraction.is_empty()) { "-" } else { "" };
-        let point = if fraction.is_empty() { "" } else { "." };
-        Some(format!("{sign}{whole}{point}{fraction}"))
+        let mut text = String::with_capacity(40);
+        text.extend(self.negative.then_some('-'));
+        if exponent > 0 {
+            return Some(text + &(BigUint::from(mantissa) << exponent.unsigned_abs()).to_string());
+        }
+        fixed_point::push_fraction(&mut text, mantissa, exponent.unsigned_abs(), fixed_point::DIGITS_MAX);
+        Some(fixed_point::trim(&text).to_owned())
     }
 }
 
@@ -226,14 +223,6 @@ fn divide_to_even(numerator: &BigUint, denominator: &BigUint, shift: i64) -> Big
     let quotient = &numerator / &denominator;
     let twice_rest = (&numerator - &quotient * &denominator) << 1u32;
     let up = twice_rest > denominator || (twice_rest == denominator && quotient.bit(0));
-    if up { quotient + 1u8 } else { quotient }
-}
-
-fn shift_right_to_even(number: &BigUint, shift: u64) -> BigUint {
-    let quotient = number >> shift;
-    let rest = number - (&quotient << shift);
-    let half = BigUint::from(1u8) << (shift - 1);
-    let up = rest > half || (rest == half && quotient.bit(0));
     if up { quotient + 1u8 } else { quotient }
 }
 

@@ -5,7 +5,7 @@ use super::{seconds, status};
 use crate::base::Below;
 use crate::host::{SnapshotReport, SnapshotTarget};
 use crate::snapshots::RunningSnapshot;
-use shoal_server_core::info::Lines;
+use shoal_server_core::info::{Hundredths, Lines};
 use shoal_state_machine::{Monotonic, Now};
 
 /// The minimum time from the start of a failed snapshot to the next attempt.
@@ -210,7 +210,7 @@ impl Saves {
         lines.field("current_cow_peak", progress.peak_copied_bytes);
         lines.field("current_cow_size", progress.copied_bytes);
         lines.field("current_cow_size_age", progress.age_s);
-        lines.field("current_fork_perc", format!("{percent:.2}"));
+        lines.field("current_fork_perc", Hundredths(percent, ""));
         lines.field("current_save_keys_processed", progress.keys);
         lines.field("current_save_keys_total", total);
         lines.field("rdb_changes_since_last_save", below.dataset.unsaved_changes());

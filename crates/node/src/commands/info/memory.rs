@@ -4,9 +4,8 @@ use super::Facts;
 use crate::dataset::Dataset;
 use crate::host::{Host, ProcessStats};
 use crate::node::Node;
-use shoal_server_core::info::{Lines, human, percent};
+use shoal_server_core::info::{Human, Hundredths, Lines, percent};
 use shoal_server_core::{ClientType, Session, held_bytes};
-use std::fmt::Write as _;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryUse {
@@ -89,7 +88,10 @@ fn divide_memory(node: &mut Node, process: ProcessStats, table_bytes: u64, own: 
 fn ratio(lines: &mut Lines, name: &str, part: u64, whole: u64) {
     let value = if whole == 0 { 0.0 } else { part as f64 / whole as f64 };
     let difference = part.wrapping_sub(whole).cast_signed();
-    let _ = write!(lines.0, "{name}_ratio:{value:.2}\r\n{name}_bytes:{difference}\r\n");
+    lines.0.push_str(name);
+    lines.field("_ratio", Hundredths(value, ""));
+    lines.0.push_str(name);
+    lines.field("_bytes", difference);
 }
 
 pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
@@ -106,7 +108,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("used_memory_overhead", found.overhead_bytes);
     lines.field("used_memory_startup", found.startup_bytes);
     lines.field("used_memory_dataset", found.dataset_bytes);
-    lines.field("used_memory_dataset_perc", format!("{:.2}%", found.dataset_percent()));
+    lines.field("used_memory_dataset_perc", Hundredths(found.dataset_percent(), "%"));
     lines.field("allocator_allocated", used);
     lines.field("allocator_active", process.allocator_active_bytes);
     lines.field("allocator_resident", process.allocator_resident_bytes);
@@ -142,7 +144,7 @@ fn write_scripts(dataset: &Dataset, lines: &mut Lines) {
         (cache.interpreter_bytes() as u64, libraries.interpreter_bytes() as u64);
     lines.field("used_memory_lua", eval_bytes);
     lines.field("used_memory_vm_eval", eval_bytes);
-    lines.field("used_memory_lua_human", human(eval_bytes));
+    lines.field("used_memory_lua_human", Human(eval_bytes));
     lines.field("used_memory_scripts_eval", cache.bytes());
     lines.field("number_of_cached_scripts", cache.len());
     lines.field("number_of_functions", libraries.function_count());

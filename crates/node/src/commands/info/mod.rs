@@ -14,6 +14,9 @@ use shoal_server_core::Session;
 use shoal_server_core::info::{Lines, is_wanted};
 use shoal_state_machine::Now;
 
+/// The default sections fit into this size.
+const USUAL_BYTES: usize = 7 * 1024;
+
 struct Section {
     name: &'static str,
     title: &'static str,
@@ -86,7 +89,7 @@ pub(crate) fn info(
     wanted: &[&[u8]],
 ) -> String {
     let mut facts = Facts { node, host, session, now, process: None };
-    let mut lines = Lines::default();
+    let mut lines = Lines(String::with_capacity(USUAL_BYTES));
     for section in SECTIONS {
         // Without TLS, its section is missing, as in Redis 7.2.
         let is_missing = section.name == "tls" && facts.host.process().certificates().is_empty();

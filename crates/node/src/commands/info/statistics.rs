@@ -4,7 +4,7 @@ use super::Facts;
 use crate::persistence::StartupLoad;
 use crate::replication::LoadKind;
 use shoal_server_core::Channel;
-use shoal_server_core::info::{Lines, PeerTraffic};
+use shoal_server_core::info::{Hundredths, Lines, PeerTraffic};
 
 pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     let Facts { node, host, now, .. } = facts;
@@ -18,7 +18,7 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
         lines.field("loading_total_bytes", progress.total_bytes);
         lines.field("loading_rdb_used_mem", progress.saved_memory_bytes);
         lines.field("loading_loaded_bytes", progress.loaded_bytes);
-        lines.field("loading_loaded_perc", format!("{:.2}", progress.percent()));
+        lines.field("loading_loaded_perc", Hundredths(progress.percent(), ""));
         lines.field("loading_eta_seconds", progress.remaining_s(*now));
     }
 }
@@ -43,7 +43,7 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("sync_partial_err", stats.refused_partial_syncs);
     lines.field("expired_keys", stats.expired_keys);
     lines.field("expired_subkeys", stats.expired_fields);
-    lines.field("expired_stale_perc", format!("{:.2}", stats.expired_stale_percent));
+    lines.field("expired_stale_perc", Hundredths(stats.expired_stale_percent, ""));
     lines.field("expired_time_cap_reached_count", stats.expired_time_cap_reached);
     lines.field("expire_cycle_cpu_milliseconds", stats.expire_cycle_us / 1000);
     lines.field("evicted_keys", stats.evicted_keys);

@@ -5,7 +5,7 @@ pub(super) mod position;
 pub(super) mod search;
 
 use crate::geohash::Point;
-use shoal_protocol::{Arguments, ErrorReply, Reply};
+use shoal_protocol::{Arguments, ErrorReply, Reply, fixed_point};
 
 const UNKNOWN_UNIT: ErrorReply = ErrorReply::new("ERR unsupported unit provided. please use M, KM, FT, MI");
 
@@ -29,16 +29,23 @@ fn take_unit(arguments: &mut Arguments<'_>) -> Result<f64, ErrorReply> {
 fn write_distance(reply: &mut Reply<'_>, distance: f64) {
     const SCALE: f64 = 10_000.0;
     let scaled = (distance * SCALE).round_ties_even() as u64;
-    reply.bulk(format!("{}.{:04}", scaled / SCALE as u64, scaled % SCALE as u64).as_bytes());
+    // The leading one keeps the zeros after the point.
+    let (whole, fraction) = (scaled / SCALE as u64, scaled % SCALE as u64 + SCALE as u64);
+    reply.bulk(
+        [itoa::Buffer::new().format(whole), ".", &itoa::Buffer::new().format(fraction)[1..]]
+            .concat()
+            .as_bytes(),
+    );
 }
 
 /// Replies with longitude and latitude.
 fn write_point(reply: &mut Reply<'_>, point: Point) {
     reply.array(2);
+    let mut text = String::with_capacity(24);
     for coordinate in [point.longitude, point.latitude] {
-        let text = format!("{coordinate:.17}");
-        let text = text.trim_end_matches('0').trim_end_matches('.');
-        reply.double_text(if text == "-0" { b"0" } else { text.as_bytes() });
+        text.clear();
+        fixed_point::push_f64(&mut text, coordinate, fixed_point::DIGITS_MAX);
+        reply.double_text(fixed_point::trim(&text).as_bytes());
     }
 }
 

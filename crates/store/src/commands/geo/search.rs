@@ -282,13 +282,29 @@ impl<'q> Query<'q> {
         let enough = self.count.filter(|_| self.any).unwrap_or(usize::MAX);
         let mut places = Vec::new();
         let mut before = None;
+        // A listpack is decoded once for all cells.
+        let decoded: Option<Vec<_>> = set.as_listpack().map(|_| set.iter().collect());
         for (index, cell) in cells_to_search(&area).enumerate() {
             // As in Redis, the first cell after the center cell is always searched, even if it is the same cell.
             if index > 1 && before == Some(cell) {
                 continue;
             }
             before = Some(cell);
-            find_in_cell(set, cell.scores(), &area, enough, &mut places);
+            let (first, end) = cell.scores();
+            let bound = |score: u64, exclusive| ScoreBound { score: score as f64, exclusive };
+            let range = ScoreRange { min: bound(first, false), max: bound(end, true) };
+            if let Some(all) = &decoded {
+                let [start, end] =
+                    [first, end].map(|edge| all.partition_point(|(_, score)| *score < edge as f64));
+                find_among(all[start..end.max(start)].iter().copied(), &area, enough, &mut places);
+            } else {
+                find_among(
+                    set.range(set.interval(&Interval::Score(range), false, 0)),
+                    &area,
+                    enough,
+                    &mut places,
+                );
+            }
             if places.len() >= enough {
                 break;
             }
@@ -313,16 +329,13 @@ struct Place<'a> {
     distance_m: f64,
 }
 
-fn find_in_cell<'a>(
-    set: &'a SortedSet,
-    (first, end): (u64, u64),
+fn find_among<'a>(
+    members: impl Iterator<Item = (Element<'a>, f64)>,
     area: &Area,
     enough: usize,
     places: &mut Vec<Place<'a>>,
 ) {
-    let bound = |score: u64, exclusive| ScoreBound { score: score as f64, exclusive };
-    let range = ScoreRange { min: bound(first, false), max: bound(end, true) };
-    for (member, score) in set.range(set.interval(&Interval::Score(range), false, 0)) {
+    for (member, score) in members {
         let point = Point::from_score(score);
         if let Some(distance_m) = area.distance_m(point) {
             places.push(Place { member, score, point, distance_m });
