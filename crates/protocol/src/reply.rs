@@ -93,6 +93,7 @@ impl OutputBuffer {
     }
 
     /// Appends bytes.
+    #[inline]
     pub fn extend(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
         if self.tail.len() >= BLOCK_BYTES {
@@ -104,8 +105,13 @@ impl OutputBuffer {
     pub fn extend_shared(&mut self, bytes: &SharedBytes) {
         if bytes.len() < SHARE_FROM_BYTES {
             self.extend(bytes);
-            return;
+        } else {
+            self.share(bytes);
         }
+    }
+
+    /// Appends a reference to bytes that are not empty.
+    pub fn share(&mut self, bytes: &SharedBytes) {
         self.seal();
         self.sealed_bytes += bytes.len();
         self.sealed.push_back(Block::Shared(bytes.clone()));
@@ -217,14 +223,14 @@ impl OutputBuffer {
         }
     }
 
+    #[inline(never)]
     fn seal(&mut self) {
         if !self.tail.is_empty() {
             self.sealed_bytes += self.tail.len();
-            // The buffer has grown by doubling, so up to half of a full block is unused.
-            if self.tail.len() >= BLOCK_BYTES {
-                self.tail.shrink_to_fit();
-            }
-            self.sealed.push_back(Block::Owned(std::mem::take(&mut self.tail)));
+            // A block counts with its length, so it keeps no spare room.
+            let mut block = std::mem::take(&mut self.tail);
+            block.shrink_to_fit();
+            self.sealed.push_back(Block::Owned(block));
         }
     }
 
@@ -462,6 +468,7 @@ impl<'a> Reply<'a> {
     /// Writes a bulk string.
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.header(b'$', bytes.len() as i64);
+        self.output.tail.reserve(bytes.len() + 2);
         self.output.tail.extend_from_slice(bytes);
         self.output.extend(b"\r\n");
     }
@@ -638,6 +645,14 @@ mod tests {
         let mut output = OutputBuffer::new();
         write(&mut Reply::new(&mut output, resp3));
         String::from_utf8(output.to_vec()).unwrap()
+    }
+
+    #[test]
+    fn short_replies_between_shared_ones_keep_no_spare_room() {
+        let mut output = OutputBuffer { expected: BLOCK_BYTES, ..OutputBuffer::new() };
+        Reply::new(&mut output, false).integer(1);
+        output.share(&Arc::new(vec![0; 2000]));
+        assert_eq!(output.own_bytes(), output.len());
     }
 
     #[test]

@@ -4,7 +4,12 @@ use crate::client_core::ClientCore;
 use crate::clients::Handle;
 use crate::session::Session;
 use crate::subscriptions::Channel;
-use shoal_protocol::Reply;
+use shoal_protocol::{OutputBuffer, Reply, SharedBytes};
+
+/// Subscribers share one copy of a message of this size. For shorter ones, sending many pieces costs more than copying.
+const SHARED_FROM_BYTES: usize = 1024;
+/// A subscriber with this many waiting blocks gets copies in large blocks, because measuring its memory visits each block.
+const SHARING_BLOCKS_MAX: usize = 128;
 
 impl ClientCore {
     /// Delivers a message to the subscribers. `own` is the client whose command is running. Returns the number of receivers.
@@ -22,14 +27,7 @@ impl ClientCore {
         let listeners = self.subscribers.listeners(kind, channel);
         let mut count = listeners.len();
         let word: &[u8] = if is_sharded { b"smessage" } else { b"message" };
-        for handle in listeners {
-            self.push_to(handle, own.as_mut(), |reply| {
-                reply.push(3);
-                reply.bulk(word);
-                reply.bulk(channel);
-                reply.bulk(message);
-            });
-        }
+        self.push_to_all(listeners, &mut own, &[word, channel, message]);
         if is_sharded {
             return count;
         }
@@ -41,17 +39,40 @@ impl ClientCore {
             .collect();
         for (pattern, clients) in matching {
             count += clients.len();
-            for handle in clients {
-                self.push_to(handle, own.as_mut(), |reply| {
-                    reply.push(4);
-                    reply.bulk(b"pmessage");
-                    reply.bulk(&pattern);
-                    reply.bulk(channel);
-                    reply.bulk(message);
-                });
-            }
+            self.push_to_all(clients, &mut own, &[b"pmessage", &pattern, channel, message]);
         }
         count
+    }
+
+    /// Writes a message to several clients. It is encoded once for each version of the protocol.
+    fn push_to_all(
+        &mut self,
+        clients: Vec<Handle>,
+        own: &mut Option<(Handle, &mut Session)>,
+        words: &[&[u8]],
+    ) {
+        let encode = |reply: &mut Reply<'_>| {
+            reply.push(words.len());
+            words.iter().for_each(|word| reply.bulk(word));
+        };
+        if let [only] = clients[..] {
+            return self.push_to(only, own.as_mut(), encode);
+        }
+        let mut encoded: [Option<SharedBytes>; 2] = [None, None];
+        for handle in clients {
+            self.push_to(handle, own.as_mut(), |reply| {
+                let bytes = encoded[usize::from(reply.is_resp3())].get_or_insert_with(|| {
+                    let mut buffer = OutputBuffer::new();
+                    encode(&mut Reply::new(&mut buffer, reply.is_resp3()));
+                    buffer.to_vec().into()
+                });
+                if bytes.len() < SHARED_FROM_BYTES || reply.output().block_count() >= SHARING_BLOCKS_MAX {
+                    reply.output().extend(bytes);
+                } else {
+                    reply.output().share(bytes);
+                }
+            });
+        }
     }
 
     /// Writes a message to the output of a client, outside of its replies.
