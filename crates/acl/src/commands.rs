@@ -112,7 +112,8 @@ impl CommandAccess {
         }
     }
 
-    fn has(&self, row: usize) -> bool {
+    #[inline]
+    pub(crate) fn has(&self, row: usize) -> bool {
         self.allowed[row / 64] & 1 << (row % 64) != 0
     }
 

@@ -34,9 +34,25 @@ impl KeyAccess {
 struct KeyPattern {
     access: KeyAccess,
     pattern: Vec<u8>,
+    /// The pattern consists of plain bytes and a final star, as most do.
+    is_prefix: bool,
 }
 
 impl KeyPattern {
+    fn new(access: KeyAccess, pattern: &[u8]) -> Self {
+        let is_prefix = matches!(pattern, [prefix @ .., b'*']
+            if !prefix.is_empty() && !glob::is_pattern(prefix) && !prefix.contains(&b'\\'));
+        Self { access, pattern: pattern.to_vec(), is_prefix }
+    }
+
+    #[inline]
+    fn matches(&self, key: &[u8]) -> bool {
+        match self.pattern.as_slice() {
+            [prefix @ .., _] if self.is_prefix => prefix.first() == key.first() && key.starts_with(prefix),
+            pattern => glob::matches(pattern, key, Case::Sensitive),
+        }
+    }
+
     /// The rule for this pattern. `~*` would mean all keys, and no pattern could follow it.
     fn rule(&self) -> Vec<u8> {
         let prefix: &[u8] = match self.access {
@@ -149,7 +165,7 @@ impl Selector {
                 known.access.reads |= access.reads;
                 known.access.writes |= access.writes;
             }
-            None => self.keys.push(KeyPattern { access, pattern: pattern.to_vec() }),
+            None => self.keys.push(KeyPattern::new(access, pattern)),
         }
         Ok(())
     }
@@ -171,13 +187,16 @@ impl Selector {
     ///
     /// # Errors
     /// The first of them that is not allowed.
+    #[inline]
     pub fn check(
         &self,
         command: &Command,
         request: &Request<'_>,
         keys: &[KeyPosition],
     ) -> Result<(), Denial> {
-        if !self.commands.allows(command, (request.len() > 1).then(|| request.argument(1))) {
+        if !self.commands.has(command.id as usize)
+            && !self.commands.allows(command, (request.len() > 1).then(|| request.argument(1)))
+        {
             return Err(Denial { reason: DenialReason::Command, position: 0 });
         }
         let forbidden = keys
@@ -193,11 +212,9 @@ impl Selector {
         }
     }
 
+    #[inline]
     pub(crate) fn allows_key(&self, key: &[u8], needed: KeyAccess) -> bool {
-        self.has_all_keys
-            || self.keys.iter().any(|known| {
-                known.access.includes(needed) && glob::matches(&known.pattern, key, Case::Sensitive)
-            })
+        self.has_all_keys || self.keys.iter().any(|known| known.matches(key) && known.access.includes(needed))
     }
 
     /// Whether the access to every key is allowed. SORT with BY or GET needs this, because its keys come from the data.
@@ -259,11 +276,28 @@ fn read_access(rule: &[u8]) -> Option<(KeyAccess, &[u8])> {
 }
 
 /// The positions of the channels that a command publishes or subscribes to, and whether they are patterns.
+#[inline]
 fn channels_of(command: CommandId, request: &Request<'_>) -> Option<(std::ops::Range<usize>, bool)> {
     match command {
         CommandId::Publish | CommandId::Spublish => Some((1..request.len().min(2), false)),
         CommandId::Subscribe | CommandId::Ssubscribe => Some((1..request.len(), false)),
         CommandId::Psubscribe => Some((1..request.len(), true)),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefixes_match_as_other_patterns_do() {
+        for pattern in ["a*", "ab*", "*", "**", "a**", "a?*", "a\\*", "a\\b*", "[a]*", "a", ""] {
+            for key in ["", "a", "ab", "abc", "b", "a*", "a\\b", "[a]", "a?"] {
+                let expected = glob::matches(pattern.as_bytes(), key.as_bytes(), Case::Sensitive);
+                let found = KeyPattern::new(KeyAccess::READ, pattern.as_bytes()).matches(key.as_bytes());
+                assert_eq!(found, expected, "{pattern} and {key}");
+            }
+        }
     }
 }

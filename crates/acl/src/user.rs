@@ -1,7 +1,7 @@
 //! One user: passwords and selectors.
 
 use crate::commands::has_space;
-use crate::{Denial, DenialReason, KeyAccess, PasswordHash, RuleError, Selector, is_foreign};
+use crate::{Denial, KeyAccess, PasswordHash, RuleError, Selector, is_foreign};
 use shoal_protocol::command::Command;
 use shoal_protocol::keys::KeyPosition;
 use shoal_protocol::{Request, quoting};
@@ -122,14 +122,15 @@ impl User {
     ///
     /// # Errors
     /// No selector allows the request. The denial is the one of the selector that came furthest.
+    #[inline]
     pub fn check(
         &self,
         command: &Command,
         request: &Request<'_>,
         keys: &[KeyPosition],
     ) -> Result<(), Denial> {
-        let mut furthest = Denial { reason: DenialReason::Command, position: 0 };
-        for selector in self.selectors() {
+        let Err(mut furthest) = self.root.check(command, request, keys) else { return Ok(()) };
+        for selector in &self.selectors {
             match selector.check(command, request, keys) {
                 Ok(()) => return Ok(()),
                 Err(denial) => furthest = furthest.max(denial),
