@@ -162,6 +162,10 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         if !turn.has_more && self.crew.len() > 0 {
             self.give_way.before_sleep(|| self.crew.has_arrivals());
         }
+        // Linux often wakes a local client on this processor. It must not wait there until the background work has ended.
+        if turn.has_more && !self.has_more() && !self.pending.is_empty() {
+            self.give_way.once();
+        }
         let mut timeout = if turn.has_more || !self.crew.can_sleep() {
             Some(Duration::ZERO)
         } else {

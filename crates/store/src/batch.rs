@@ -100,7 +100,7 @@ impl Batch {
     /// Adds a key. With `is_changing`, the batch will have the only copy of its value.
     #[inline]
     pub(crate) fn push(&mut self, entry: &mut Entry, is_changing: bool) {
-        let (before, key_bytes) = (self.bytes.len(), entry.key().len());
+        let (before, held_before, key_bytes) = (self.bytes.len(), self.held_bytes(), entry.key().len());
         self.bytes.extend_from_slice(entry.key());
         let (value, copied_bytes, shared_bytes) = match entry.text() {
             Some(Text::Integer(integer)) => (SavedValue::Integer(integer), 0, 0),
@@ -117,8 +117,14 @@ impl Batch {
         self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
         let copied = (self.bytes.len() - before + size_of::<Saved>() + copied_bytes) as u64;
         let work = copied + shared_bytes as u64;
-        let (changed, own) = if is_changing { (work, work) } else { (0, copied) };
+        let grown = (self.held_bytes() - held_before + copied_bytes) as u64;
+        let (changed, own) = if is_changing { (work, grown + shared_bytes as u64) } else { (0, grown) };
         self.weight = self.weight.plus(Weight { work, changed, own });
+    }
+
+    /// The memory of the two lists, with their spare room.
+    fn held_bytes(&self) -> usize {
+        self.bytes.capacity() + self.saved.capacity() * size_of::<Saved>()
     }
 
     /// Adds the keys of a table from the hash `from` on, except those that are saved already.

@@ -110,6 +110,7 @@ impl Eviction {
         let mut freed_bytes = 0;
         let mut keys = 0;
         let mut pressure = Pressure::Fine;
+        let outer = below.begin_nested();
         while freed_bytes < excess_bytes + ahead_bytes {
             let (keyspace, options) = below.base.dataset.keys_and_options();
             let mut context = EvictionContext {
@@ -139,6 +140,7 @@ impl Eviction {
                 break;
             }
         }
+        below.end_nested(outer);
         below.free_garbage();
         let duration_us = below.host.stopwatch_us().saturating_sub(began_us);
         below.base.core.record_latency(below.now, "eviction-cycle", duration_us);
@@ -165,6 +167,7 @@ fn is_within_limit(below: &mut Below<'_>) -> bool {
 
 fn evict_key(below: &mut Below<'_>, victim: &Victim, own: Own<'_>) {
     below.stats.evicted_keys += 1;
+    below.snapshots.record_eviction();
     let deletion = Deletion {
         class: EventClass::Evicted,
         event: "evicted",

@@ -111,7 +111,8 @@ impl Expiry {
     }
 }
 
-/// Deletes a key on behalf of the server, not of a client. `own` is the client whose command is about to run.
+/// Deletes a key on behalf of the server, not of a client. `own` is the client whose command is about to run. Call
+/// `begin_nested` first.
 pub(super) fn delete_by_server(
     below: &mut Below<'_>,
     database: usize,
@@ -121,7 +122,7 @@ pub(super) fn delete_by_server(
 ) {
     // The primary does not know the own keys of a replica.
     let is_logged = !below.is_replica();
-    below.base.change(below.now, Cause::Server, own, |context| {
+    below.base.change_nested(below.now, Cause::Server, own, |context| {
         let change = Change::new(deletion.class, deletion.event).counted_as(0);
         let Some(entry) = context.take_out(database, key, change) else { return };
         if deletion.frees_elsewhere || entry.free_effort() > FREED_AT_ONCE_MAX {
@@ -138,7 +139,9 @@ fn delete_expired(below: &mut Below<'_>, database: usize, key: &[u8]) {
     below.stats.expired_keys += 1;
     let is_lazy = below.core.config.lazyfree_lazy_expire;
     let deletion = Deletion { class: EventClass::Expired, event: "expired", is_lazy, frees_elsewhere: true };
+    let outer = below.begin_nested();
     delete_by_server(below, database, key, deletion, None);
+    below.end_nested(outer);
 }
 
 /// Deletes expired fields of some hashes. Returns true if all expired fields are deleted.

@@ -71,6 +71,20 @@ impl Base {
         change: impl FnOnce(&mut KeyContext<'_, '_>) -> R,
     ) -> R {
         let outer = self.begin_nested();
+        let result = self.change_nested(now, cause, own, change);
+        self.end_nested(outer);
+        result
+    }
+
+    /// Like [`Base::change`], for one of many changes after [`Base::begin_nested`].
+    #[inline]
+    pub fn change_nested<R>(
+        &mut self,
+        now: Now,
+        cause: Cause<'_>,
+        own: Own<'_>,
+        change: impl FnOnce(&mut KeyContext<'_, '_>) -> R,
+    ) -> R {
         self.effects.reset();
         self.effects.track_changed_keys = !self.observers.is_idle();
         let result = self.with_keys(
@@ -81,7 +95,6 @@ impl Base {
             change,
         );
         self.record(cause, own);
-        self.end_nested(outer);
         result
     }
 
@@ -111,6 +124,7 @@ impl Base {
     }
 
     /// The conditions under which a client accesses the keys.
+    #[inline(never)]
     pub fn access(&self, session: &Session, respects_no_touch: bool) -> Access {
         Access {
             // A pause also stops the deletion of expired keys, because the dataset must not change.
@@ -183,9 +197,11 @@ impl Base {
         } = self;
         let mut own = own;
         let audience = &mut Audience { core, own: reborrow(&mut own), keys: dataset.keys_mut(), rng };
-        for place in &effects.changed_keys {
-            blocking.record(place.0, &place.1);
-            watchers.touch(audience, place);
+        if !(blocking.is_empty() && watchers.is_empty()) {
+            for place in &effects.changed_keys {
+                blocking.record(place.0, &place.1);
+                watchers.touch(audience, place);
+            }
         }
         effects.changed_databases.iter().for_each(|&database| blocking.record_database(database));
         match cause {

@@ -85,6 +85,10 @@ impl Snapshots {
         self.walk.as_mut().is_some_and(|walk| walk.must_wait(now, keys, database, key))
     }
 
+    pub fn record_eviction(&mut self) {
+        self.walk.iter_mut().for_each(Walk::record_eviction);
+    }
+
     pub fn has_waiting(&self) -> bool {
         self.walk.as_ref().is_some_and(Walk::has_waiting)
     }

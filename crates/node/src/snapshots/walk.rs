@@ -4,7 +4,7 @@
 //! | a command changes | it waits while |
 //! |---|---|
 //! | a large collection that is not written yet | the thread has not written it, but at most 5 s |
-//! | another key that is not saved yet | the old values of changed keys exceed their limit |
+//! | another key that is not saved yet, or any key of a full cache | the old values of changed keys exceed their limit |
 //!
 //! No command waits for a disk, replica or other node that takes no bytes. The snapshot ends if that needs too much memory.
 
@@ -12,11 +12,13 @@ use crate::host::{Backlog, Host, SnapshotContext, SnapshotTarget};
 use shoal_state_machine::Monotonic;
 use shoal_store::{ChangeCost, Keyspace};
 
-/// The walk stops while the thread has this much work.
-const AHEAD_BYTES: u64 = 4 * 1024 * 1024;
-/// The old values of changed keys can take this share of the used memory (1/20), and at least `CHANGED_MIN_BYTES`.
-const CHANGED_SHARE: u64 = 20;
-const CHANGED_MIN_BYTES: u64 = 4 * 1024 * 1024;
+/// The walk stops while the work of the thread exceeds this share of the used memory (1/100), within these bounds.
+const AHEAD_SHARE: u64 = 100;
+const AHEAD_MIN_BYTES: u64 = 512 * 1024;
+const AHEAD_MAX_BYTES: u64 = 4 * 1024 * 1024;
+/// The old values of changed keys can take this share of the used memory (1/25), and at least `CHANGED_MIN_BYTES`.
+const CHANGED_SHARE: u64 = 25;
+const CHANGED_MIN_BYTES: u64 = 1024 * 1024;
 /// A receiver that has taken no bytes for this time is stuck.
 const STUCK_AFTER_MS: u64 = 200;
 /// The same time for a disk. It is also the longest wait for large collections, which are copied afterwards.
@@ -32,13 +34,29 @@ pub(super) struct Walk {
     is_visiting: bool,
     /// The bytes go to another server.
     is_sent: bool,
+    ahead_bytes: u64,
     changed_max_bytes: u64,
     backlog: Backlog,
     /// The last time at which the thread made progress, or had nothing to do.
     moved_at: Monotonic,
     has_waiting: bool,
-    /// The first and the last time of the current wait for large collections.
-    delay: Option<(Monotonic, Monotonic)>,
+    /// Keys were evicted during the walk. So every write can make the snapshot keep further keys.
+    has_evicted: bool,
+    delay: Option<Delay>,
+}
+
+/// A time in which commands wait for large collections.
+#[derive(Clone, Copy, Debug)]
+struct Delay {
+    began_at: Monotonic,
+    /// The last time at which a command waited.
+    waited_at: Monotonic,
+}
+
+impl Delay {
+    fn is_too_long_at(self, time: Monotonic) -> bool {
+        time.ms_since(self.began_at) >= PATIENCE_MS
+    }
 }
 
 /// What the node must do after a step.
@@ -56,10 +74,13 @@ impl Walk {
         Self {
             is_visiting: true,
             is_sent: matches!(target, SnapshotTarget::Stream | SnapshotTarget::Slots),
+            ahead_bytes: (context.options.used_memory_bytes / AHEAD_SHARE)
+                .clamp(AHEAD_MIN_BYTES, AHEAD_MAX_BYTES),
             changed_max_bytes: CHANGED_MIN_BYTES.max(context.options.used_memory_bytes / CHANGED_SHARE),
             backlog: Backlog::default(),
             moved_at: now,
             has_waiting: false,
+            has_evicted: false,
             delay: None,
         }
     }
@@ -86,28 +107,28 @@ impl Walk {
             return Step::GiveUp;
         }
         let mut is_delay_over = false;
-        if let Some((first, last)) = &mut self.delay
+        if let Some(delay) = &mut self.delay
             && self.has_waiting
-            && last.ms_since(*first) < PATIENCE_MS
+            && !delay.is_too_long_at(delay.waited_at)
         {
-            (*last, is_delay_over) = (now, now.ms_since(*first) >= PATIENCE_MS);
+            (delay.waited_at, is_delay_over) = (now, delay.is_too_long_at(now));
         }
-        self.delay.take_if(|(_, last)| now.ms_since(*last) >= CALM_MS);
+        self.delay.take_if(|delay| now.ms_since(delay.waited_at) >= CALM_MS);
         let can_resume = self.has_waiting && (has_moved || is_stuck || is_delay_over);
         self.has_waiting &= !can_resume;
         if can_resume { Step::Resume } else { Step::Nothing }
     }
 
     pub fn has_work(&self) -> bool {
-        self.is_visiting && self.backlog.weight.work < AHEAD_BYTES
+        self.is_visiting && self.backlog.weight.work < self.ahead_bytes
     }
 
     fn is_stuck(&self, now: Monotonic) -> bool {
         now.ms_since(self.moved_at) >= if self.is_sent { STUCK_AFTER_MS } else { PATIENCE_MS }
     }
 
-    fn has_delayed_enough(&self, now: Monotonic) -> bool {
-        self.delay.is_some_and(|(first, _)| now.ms_since(first) >= PATIENCE_MS)
+    pub fn record_eviction(&mut self) {
+        self.has_evicted = true;
     }
 
     pub fn has_waiting(&self) -> bool {
@@ -118,11 +139,12 @@ impl Walk {
     pub fn must_wait(&mut self, now: Monotonic, keys: &mut Keyspace, database: usize, key: &[u8]) -> bool {
         let must_wait = !self.is_stuck(now)
             && match keys.database_mut(database).prepare_change(key) {
-                ChangeCost::Nothing => false,
-                ChangeCost::Memory => self.backlog.weight.changed > self.changed_max_bytes,
+                ChangeCost::Nothing if !self.has_evicted => false,
+                ChangeCost::Nothing | ChangeCost::Memory => {
+                    self.backlog.weight.changed > self.changed_max_bytes
+                }
                 ChangeCost::Delay => {
-                    self.delay.get_or_insert((now, now));
-                    !self.has_delayed_enough(now)
+                    !self.delay.get_or_insert(Delay { began_at: now, waited_at: now }).is_too_long_at(now)
                 }
             };
         self.has_waiting |= must_wait;
