@@ -395,6 +395,8 @@ directives! {
     active_defrag_cycle_min: u32 = 1, "active-defrag-cycle-min", integer(1, 99), [];
     /// The largest share of CPU time for defragmentation, in percent.
     active_defrag_cycle_max: u32 = 25, "active-defrag-cycle-max", integer(1, 99), [];
+    /// The largest share of CPU time for defragmentation while writers drive the pages beyond `maxmemory`, in percent.
+    active_defrag_cycle_overflow: u32 = 90, "active-defrag-cycle-overflow", integer(0, 99), [NEWER];
     /// The duration of one step of defragmentation in microseconds (Valkey 8).
     active_defrag_cycle_us: u32 = 500, "active-defrag-cycle-us", integer(0, 100000), [HIDDEN];
     /// The minimum number of wasted bytes before defragmentation starts.

@@ -28,7 +28,7 @@ impl Block {
 
 /// The global allocator, as defragmentation needs it.
 pub trait Heap: Sync {
-    /// Whether a copy of a block would land in a fuller page.
+    /// Whether a copy of a block would land in a fuller page. A refusal holds for all blocks of the page.
     fn is_worth_moving(&self, block: Block) -> bool;
 
     /// Turns this thread's cache of freed blocks on or off. With the cache, each copy would get the place of the last original.
@@ -56,16 +56,39 @@ impl Next {
     }
 }
 
+/// The pages in which a block was not worth moving. The other blocks there need no question to the allocator, which takes far
+/// longer than the rest of a visit. Use one set for one pass.
+#[derive(Debug)]
+pub struct DensePages(Vec<u64>);
+
+impl DensePages {
+    /// No system has smaller pages.
+    const PAGE_BYTES: usize = 4096;
+
+    /// An empty set for a heap of this size. Pages share a bit only if they are several such heaps apart.
+    pub fn new(heap_bytes: u64) -> Self {
+        Self(vec![0; (heap_bytes as usize / Self::PAGE_BYTES / 16).next_power_of_two()])
+    }
+
+    #[inline]
+    fn bit(&mut self, address: usize) -> (&mut u64, u64) {
+        let (page, mask) = (address / Self::PAGE_BYTES, self.0.len() - 1);
+        (&mut self.0[(page / 64) & mask], 1 << (page % 64))
+    }
+}
+
 /// Moves blocks, and counts them.
 pub struct Mover<'a> {
     heap: &'a dyn Heap,
+    dense_pages: &'a mut DensePages,
     pub moved: u64,
+    pub moved_bytes: u64,
     pub kept: u64,
 }
 
 impl<'a> Mover<'a> {
-    pub fn new(heap: &'a dyn Heap) -> Self {
-        Self { heap, moved: 0, kept: 0 }
+    pub fn new(heap: &'a dyn Heap, dense_pages: &'a mut DensePages) -> Self {
+        Self { heap, dense_pages, moved: 0, moved_bytes: 0, kept: 0 }
     }
 
     /// The number of blocks so far.
@@ -75,10 +98,17 @@ impl<'a> Mover<'a> {
 
     /// Whether the caller must move the block that contains `address`. It must be a live block of the global allocator, unless
     /// its size is 0.
+    #[inline]
     pub(crate) fn wants<T>(&mut self, address: *const T, size_bytes: usize) -> bool {
-        let is_wanted =
-            size_bytes > 0 && self.heap.is_worth_moving(Block { address: address.cast(), size_bytes });
-        *(if is_wanted { &mut self.moved } else { &mut self.kept }) += 1;
+        let (word, bit) = self.dense_pages.bit(address.addr());
+        let is_asked = size_bytes > 0 && *word & bit == 0;
+        let is_wanted = is_asked && self.heap.is_worth_moving(Block { address: address.cast(), size_bytes });
+        if is_wanted {
+            (self.moved, self.moved_bytes) = (self.moved + 1, self.moved_bytes + size_bytes as u64);
+        } else {
+            *word |= if is_asked { bit } else { 0 };
+            self.kept += 1;
+        }
         is_wanted
     }
 

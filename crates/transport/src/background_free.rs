@@ -23,11 +23,15 @@ const LOOKS_AFTER_CHANGE: u8 = 2;
 enum Task {
     Free(Vec<Garbage>),
     ReturnPages,
+    /// Returns all unused pages. The task owns a clone of [`BackgroundFree::purge_ticket`].
+    Purge(Arc<()>),
 }
 
 /// The thread that frees memory.
 #[derive(Debug)]
 pub struct BackgroundFree {
+    /// Has a second owner while a purge waits or runs.
+    purge_ticket: Arc<()>,
     sender: Option<Sender<Task>>,
     pending: Arc<AtomicUsize>,
     thread: Option<JoinHandle<()>>,
@@ -45,20 +49,21 @@ impl BackgroundFree {
         let work = move || {
             give_way();
             for task in receiver {
-                let Task::Free(garbage) = task else {
-                    process_stats::purge_old();
-                    continue;
-                };
-                for part in garbage {
-                    let objects = part.objects();
-                    drop(part);
-                    counter.fetch_sub(objects, Ordering::Relaxed);
+                match task {
+                    Task::ReturnPages => process_stats::purge_old(),
+                    Task::Purge(_ticket) => process_stats::purge(),
+                    Task::Free(garbage) => garbage.into_iter().for_each(|part| {
+                        let objects = part.objects();
+                        drop(part);
+                        counter.fetch_sub(objects, Ordering::Relaxed);
+                    }),
                 }
             }
         };
         // If the thread cannot be started, the caller frees the memory. This is only slower.
         let thread = std::thread::Builder::new().name("freeing".to_owned()).spawn(work).ok();
         Self {
+            purge_ticket: Arc::default(),
             sender: thread.is_some().then_some(sender),
             pending,
             thread,
@@ -82,6 +87,13 @@ impl BackgroundFree {
         if let Some(left) = self.looks_left.checked_sub(1) {
             self.looks_left = left;
             let _ = self.sender.as_ref().map(|sender| sender.send(Task::ReturnPages));
+        }
+    }
+
+    /// Returns all unused pages to the system soon.
+    pub fn purge(&self) {
+        if let Some(sender) = self.sender.as_ref().filter(|_| Arc::strong_count(&self.purge_ticket) == 1) {
+            let _ = sender.send(Task::Purge(Arc::clone(&self.purge_ticket)));
         }
     }
 

@@ -305,6 +305,14 @@ impl Process for ShellHost {
         ProcessStats { cluster_link_bytes, pending_objects, exchange_connections, ..facts }
     }
 
+    fn active_bytes(&mut self, dirty_max_bytes: Option<u64>) -> u64 {
+        let (active_bytes, dirty_bytes) = process_stats::pages();
+        if dirty_max_bytes.is_some_and(|max_bytes| dirty_bytes > max_bytes) {
+            self.freeing.purge();
+        }
+        active_bytes
+    }
+
     fn heap(&mut self) -> Option<&'static dyn Heap> {
         self.freeing.expect_unused_pages();
         self.heap

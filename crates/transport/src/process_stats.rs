@@ -6,8 +6,10 @@ use shoal_system::{cgroup, cpu_times_us, facts};
 
 /// The time for which a reading of the memory is used. Redis reads the same figures ten times per second.
 const READING_MS: u64 = 100;
-/// A reading is outdated when the used memory has changed by more than one part in this many.
+/// A reading is outdated when the used memory has changed by more than one part in this many, and by more than the buffers of
+/// busy clients do.
 const CHANGE_SHARE: u64 = 64;
+const CHANGE_MIN_BYTES: u64 = 4 << 20;
 
 /// The last reading of the memory. A new one takes several times as long as the rest of INFO.
 #[derive(Debug, Default)]
@@ -19,7 +21,8 @@ impl RecentStats {
     pub fn read(&mut self, now: Monotonic, counted_bytes: u64) -> ProcessStats {
         self.0.take_if(|(at, stats)| {
             now.ms_since(*at) >= READING_MS
-                || stats.used_memory_bytes.abs_diff(counted_bytes) > counted_bytes / CHANGE_SHARE
+                || stats.used_memory_bytes.abs_diff(counted_bytes)
+                    > (counted_bytes / CHANGE_SHARE).max(CHANGE_MIN_BYTES)
         });
         let (_, recent) = self.0.get_or_insert_with(|| {
             let stats = read();
@@ -63,6 +66,15 @@ fn allocator() -> (u64, u64, u64) {
     (read(stats::allocated::read()), read(stats::active::read()), read(stats::resident::read()))
 }
 
+/// The bytes in the pages with data, and in the empty pages that are still resident.
+#[allow(unsafe_code, reason = "a figure of jemalloc that its crate lacks")]
+pub fn pages() -> (u64, u64) {
+    let (_, active, _) = allocator();
+    // SAFETY: the names end with a zero byte, and both figures have the type `size_t`.
+    let read = |name: &[u8]| unsafe { tikv_jemalloc_ctl::raw::read::<usize>(name) }.unwrap_or(0) as u64;
+    (active, read(b"stats.arenas.4096.pdirty\0") * read(b"arenas.page\0"))
+}
+
 /// Returns all unused pages to the system.
 pub fn purge() {
     control(c"arena.4096.purge");
@@ -95,8 +107,10 @@ mod tests {
 
     #[test]
     fn a_reading_ends_with_time_or_with_a_change_of_the_used_memory() {
-        let old = ProcessStats { used_memory_bytes: 6400, resident_bytes: 1, ..ProcessStats::default() };
-        for (now_ms, used_bytes, is_reused) in [(99, 6450, true), (100, 6400, false), (1, 6600, false)] {
+        let old = ProcessStats { used_memory_bytes: 640 << 20, resident_bytes: 1, ..ProcessStats::default() };
+        for (now_ms, used_bytes, is_reused) in
+            [(99, 645 << 20, true), (100, 640 << 20, false), (1, 660 << 20, false)]
+        {
             let mut recent = RecentStats(Some((Monotonic(0), old.clone())));
             let stats = recent.read(Monotonic::from_ms(now_ms), used_bytes);
             assert_eq!((stats.used_memory_bytes, stats.resident_bytes == 1), (used_bytes, is_reused));

@@ -2,21 +2,31 @@
 //!
 //! Waste is the free space in the allocator's pages. A run begins when the waste exceeds both limits of the directives. It goes
 //! through all keys, again and again while that helps. Between two slices of a pass, clients are served.
+//!
+//! Eviction frees blocks, not pages. So a cache whose values change their size would need far more than `maxmemory`. Pages beyond
+//! that limit are the overflow. It begins a run early, and takes time from the writers that cause it.
 
 use super::Below;
-use crate::host::ProcessStats;
 use shoal_config::{Config, LogLevel};
 use shoal_state_machine::Monotonic;
 use shoal_store::defragmentation::{KeyCounts, Pass};
-use shoal_store::mover::Mover;
+use shoal_store::mover::{DensePages, Mover};
 
 /// The interval between looks at the allocator while the waste is far from the limits.
 const CALM_INTERVAL_MS: u64 = 1000;
 /// The waste is far from `active-defrag-ignore-bytes` below this part of it.
 const CALM_SHARE: u64 = 8;
-/// A pass is useless if it moves less than this part of the blocks. The waste must then grow by `REGROWTH_SHARE` before the next run.
-const USEFUL_SHARE: u64 = 100;
+/// A pass is useless if it moves fewer bytes than this part of the waste. The waste must then grow by `REGROWTH_SHARE` before the
+/// next run.
+const USEFUL_SHARE: u64 = 32;
 const REGROWTH_SHARE: u64 = 8;
+/// An overflow counts from this part of `maxmemory` (2.5 %), and from `OVERFLOW_MIN_BYTES`. It gets the most time at three times that.
+const OVERFLOW_SHARE: u64 = 40;
+const OVERFLOW_MIN_BYTES: u64 = 8 * 1024 * 1024;
+/// The interval between looks at the allocator while clients write to a server that is at least half full.
+const WRITING_INTERVAL_US: u64 = 10_000;
+/// The longest slice while writers cause an overflow. Short slices would get too little time between busy clients.
+const OVERFLOW_SLICE_US: u64 = 4000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Defragmentation {
@@ -24,8 +34,11 @@ pub(crate) struct Defragmentation {
     next_look_at: Monotonic,
     /// The waste that the last run could not remove.
     stubborn_bytes: u64,
-    /// The remaining time until the next run of the regular timer.
+    /// The time that slices can take until the next look.
     budget_us: u64,
+    /// The time and the counter of changes at the last look for writers.
+    watched: (Monotonic, u64),
+    has_writers: bool,
 }
 
 #[derive(Debug)]
@@ -33,11 +46,13 @@ struct Run {
     began_at: Monotonic,
     /// The share of the CPU time. It never falls during a pass.
     percent: u64,
+    /// The share that the overflow demands, or 0.
+    overflow_percent: u64,
     /// `None` between two passes.
     pass: Option<Pass>,
-    /// The blocks of this pass.
-    moved: u64,
-    seen: u64,
+    dense_pages: DensePages,
+    /// The bytes that this pass has moved.
+    moved_bytes: u64,
 }
 
 impl Defragmentation {
@@ -47,7 +62,9 @@ impl Defragmentation {
 
     /// The share of the CPU time in percent, and the duration of the current run in microseconds. Both are 0 without a run.
     pub fn state(&self, now: Monotonic) -> (u64, u64) {
-        self.run.as_ref().map_or((0, 0), |run| (run.percent, now.0.saturating_sub(run.began_at.0)))
+        self.run.as_ref().map_or((0, 0), |run| {
+            (run.percent.max(run.overflow_percent), now.0.saturating_sub(run.began_at.0))
+        })
     }
 
     /// Begins or ends a run, and gives it its share of the next period of the regular timer.
@@ -57,37 +74,65 @@ impl Defragmentation {
             self.stubborn_bytes = 0;
             return self.end(below);
         }
-        if self.run.is_none() && now < self.next_look_at {
+        if self.run.is_some() || now >= self.next_look_at {
+            self.look(below, period_us);
+        }
+    }
+
+    /// Looks for an overflow between two runs of the regular timer. Writers can fill many pages in that time.
+    #[inline]
+    pub fn watch_writers(&mut self, below: &mut Below<'_>) {
+        let (now, limit_bytes) = (below.now.monotonic, below.core.config.maxmemory_bytes);
+        let elapsed_us = now.0.saturating_sub(self.watched.0.0);
+        if elapsed_us < WRITING_INTERVAL_US {
             return;
         }
-        let stats = below.host.process().stats();
-        let (config, waste) =
-            (&below.core.config, stats.allocator_active_bytes.saturating_sub(stats.used_memory_bytes));
+        let changes = below.dataset.unsaved_changes();
+        self.has_writers = std::mem::replace(&mut self.watched, (now, changes)).1 != changes
+            && limit_bytes > 0
+            && below.core.config.activedefrag
+            && below.host.used_memory_bytes() > limit_bytes / 2;
+        if self.has_writers {
+            self.look(below, elapsed_us.min(2 * WRITING_INTERVAL_US));
+        }
+    }
+
+    fn look(&mut self, below: &mut Below<'_>, period_us: u64) {
+        let (now, config) = (below.now.monotonic, &below.base.core.config);
+        let dirty_max_bytes = self.has_writers.then(|| overflow_step_bytes(config) / 2);
+        let (active, used) =
+            (below.host.process().active_bytes(dirty_max_bytes), below.host.used_memory_bytes());
+        let waste = active.saturating_sub(used);
         let is_calm = waste < config.active_defrag_ignore_bytes / CALM_SHARE;
         self.next_look_at = now.plus_ms(if is_calm { CALM_INTERVAL_MS } else { 0 });
         self.stubborn_bytes = self.stubborn_bytes.min(waste);
-        let percent = effort_percent(config, &stats, waste);
+        let overflow = overflow_percent(config, used, active);
+        let percent =
+            overflow.map(|_| config.active_defrag_cycle_max.into()).or(effort_percent(config, used, waste));
         match (&mut self.run, percent) {
             (Some(run @ Run { pass: Some(_), .. }), _) => {
                 run.percent =
                     run.percent.max(percent.unwrap_or(0)).min(config.active_defrag_cycle_max.into());
             }
-            (Some(run), Some(percent)) if run.moved > run.seen / USEFUL_SHARE => {
-                *run = Run::new(run.began_at, percent);
+            (Some(run), Some(percent)) if run.moved_bytes > waste / USEFUL_SHARE => {
+                *run = Run::new(run.began_at, percent, active);
             }
             (Some(_), _) => {
                 self.stubborn_bytes = if percent.is_some() { waste } else { 0 };
                 return self.end(below);
             }
             (None, Some(percent))
-                if waste >= config.active_defrag_ignore_bytes
+                if (waste >= config.active_defrag_ignore_bytes || overflow.is_some())
                     && waste > self.stubborn_bytes + self.stubborn_bytes / REGROWTH_SHARE =>
             {
                 let text = format!("Starting active defrag, frag_bytes={waste}, cpu={percent}%");
                 below.host.log(LogLevel::Verbose, &text);
-                self.run = Some(Run::new(now, percent));
+                self.run = Some(Run::new(now, percent, active));
             }
             (None, _) => {}
+        }
+        if let Some(run) = &mut self.run {
+            run.overflow_percent = overflow.filter(|_| self.has_writers).unwrap_or(0);
         }
         self.budget_us = self.state(now).0 * period_us / 100;
     }
@@ -107,20 +152,21 @@ impl Defragmentation {
         let Some(run) = self.run.as_mut().filter(|_| budget_us > 0 && !must_wait) else { return };
         let (Some(pass), Some(heap)) = (&mut run.pass, below.host.process().heap()) else { return };
         let config = &below.core.config;
-        let (slice_us, blocks_max) = (config.active_defrag_cycle_us, config.active_defrag_max_scan_fields);
+        let least_us = if run.overflow_percent > run.percent { OVERFLOW_SLICE_US } else { 0 };
+        let (slice_us, blocks_max) =
+            (least_us.max(config.active_defrag_cycle_us.into()), config.active_defrag_max_scan_fields);
         let (began_us, mut mover, mut keys) =
-            (below.host.stopwatch_us(), Mover::new(heap), KeyCounts::default());
+            (below.host.stopwatch_us(), Mover::new(heap, &mut run.dense_pages), KeyCounts::default());
         heap.set_cache(false);
         let is_over = loop {
             let is_over = !pass.step(below.base.dataset.keys_mut(), &mut mover, blocks_max, &mut keys);
-            if is_over || below.host.stopwatch_us().saturating_sub(began_us) >= budget_us.min(slice_us.into())
-            {
+            if is_over || below.host.stopwatch_us().saturating_sub(began_us) >= budget_us.min(slice_us) {
                 break is_over;
             }
         };
         heap.set_cache(true);
         let spent_us = below.host.stopwatch_us().saturating_sub(began_us).max(1);
-        (run.moved, run.seen) = (run.moved + mover.moved, run.seen + mover.seen());
+        run.moved_bytes += mover.moved_bytes;
         run.pass.take_if(|_| is_over);
         self.budget_us = if is_over { 0 } else { budget_us.saturating_sub(spent_us) };
         let stats = &mut below.base.stats;
@@ -132,25 +178,41 @@ impl Defragmentation {
 }
 
 impl Run {
-    fn new(began_at: Monotonic, percent: u64) -> Self {
-        Self { began_at, percent, pass: Some(Pass::default()), moved: 0, seen: 0 }
+    fn new(began_at: Monotonic, percent: u64, active_bytes: u64) -> Self {
+        let (pass, dense_pages) = (Some(Pass::default()), DensePages::new(active_bytes));
+        Self { began_at, percent, overflow_percent: 0, pass, dense_pages, moved_bytes: 0 }
     }
 }
 
-/// The share of the CPU time for this waste, or `None` below the lower threshold. It grows evenly up to the upper threshold. It has
-/// its maximum at once if the waste takes the pages beyond `maxmemory`.
-fn effort_percent(config: &Config, stats: &ProcessStats, waste_bytes: u64) -> Option<u64> {
-    let [least, most] = [config.active_defrag_cycle_min, config.active_defrag_cycle_max].map(u64::from);
+/// The share of the CPU time for this waste, or `None` below the lower threshold. It grows evenly up to the upper threshold.
+fn effort_percent(config: &Config, used_bytes: u64, waste_bytes: u64) -> Option<u64> {
     let [lower, upper] =
         [config.active_defrag_threshold_lower, config.active_defrag_threshold_upper].map(u64::from);
-    let above = (waste_bytes.saturating_mul(100) / stats.used_memory_bytes.max(1)).checked_sub(lower)?;
-    if (1..stats.allocator_active_bytes).contains(&config.maxmemory_bytes) {
-        return Some(most);
-    }
-    Some(
-        (least + most.saturating_sub(least).saturating_mul(above) / upper.saturating_sub(lower).max(1))
-            .min(most),
-    )
+    let above = (waste_bytes.saturating_mul(100) / used_bytes.max(1)).checked_sub(lower)?;
+    Some(between(
+        [config.active_defrag_cycle_min, config.active_defrag_cycle_max],
+        above,
+        upper.saturating_sub(lower),
+    ))
+}
+
+/// The share of the CPU time while writers cause this overflow, or `None` if it is too small.
+fn overflow_percent(config: &Config, used_bytes: u64, active_bytes: u64) -> Option<u64> {
+    let (limit_bytes, step) = (config.maxmemory_bytes, overflow_step_bytes(config));
+    let above = active_bytes
+        .checked_sub(limit_bytes.max(used_bytes).saturating_add(step))
+        .filter(|_| limit_bytes > 0)?;
+    Some(between([config.active_defrag_cycle_max, config.active_defrag_cycle_overflow], above, 2 * step))
+}
+
+fn overflow_step_bytes(config: &Config) -> u64 {
+    (config.maxmemory_bytes / OVERFLOW_SHARE).max(OVERFLOW_MIN_BYTES)
+}
+
+/// The percentage at `part` of the way from the first to the second.
+fn between(percents: [u32; 2], part: u64, whole: u64) -> u64 {
+    let [least, most] = percents.map(u64::from);
+    (least + most.saturating_sub(least).saturating_mul(part) / whole.max(1)).min(most)
 }
 
 #[cfg(test)]

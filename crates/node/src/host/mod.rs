@@ -20,7 +20,7 @@ use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
 
 /// A walk copies this many bytes in much less than a millisecond.
-pub(crate) const SLICE_BYTES: u64 = 128 * 1024;
+pub(crate) const SLICE_BYTES: u64 = 64 * 1024;
 
 /// Facts about the process that only the shell knows.
 #[derive(Clone, Debug, Default)]
@@ -532,6 +532,12 @@ pub trait Process {
 
     /// Returns unused pages from the allocator to the system, if the allocator supports this.
     fn purge_memory(&mut self) {}
+
+    /// The bytes in the allocator's pages with data, at this moment. If its empty pages exceed `dirty_max_bytes`, they return to
+    /// the system without the usual delay.
+    fn active_bytes(&mut self, _dirty_max_bytes: Option<u64>) -> u64 {
+        self.stats().allocator_active_bytes
+    }
 
     /// The allocator, before blocks are moved. The pages that become empty return to the system later. `None` if the allocator
     /// cannot tell which blocks should move.

@@ -3,7 +3,7 @@
 use super::{KeyCounts, Pass};
 use crate::database::Layout;
 use crate::digest::keyspace_digest;
-use crate::mover::{Block, Heap, Mover};
+use crate::mover::{Block, DensePages, Heap, Mover};
 use crate::testing::Fixture;
 use shoal_state_machine::Rng;
 
@@ -69,7 +69,13 @@ fn moves_change_no_reply_and_no_value() {
         for number in 0..6000 {
             let words = random_words(&mut rng);
             assert_eq!(moved.run_words(&words), still.run_words(&words), "seed {seed}, command {number}");
-            if !pass.step(&mut moved.keyspace, &mut Mover::new(&heap), 50, &mut KeyCounts::default()) {
+            let dense_pages = &mut DensePages::new(1 << 30);
+            if !pass.step(
+                &mut moved.keyspace,
+                &mut Mover::new(&heap, dense_pages),
+                50,
+                &mut KeyCounts::default(),
+            ) {
                 (pass, passes) = (Pass::default(), passes + 1);
             }
         }
@@ -87,8 +93,9 @@ fn a_large_collection_is_moved_completely_in_short_steps() {
         fixture.run_words(
             &[command, "key"].map(String::from).into_iter().chain(elements.flatten()).collect::<Vec<_>>(),
         );
+        let dense_pages = &mut DensePages::new(0);
         let (mut pass, mut mover, mut before) =
-            (Pass::default(), Mover::new(&Restless { wants_all: true }), 0);
+            (Pass::default(), Mover::new(&Restless { wants_all: true }, dense_pages), 0);
         while pass.step(&mut fixture.keyspace, &mut mover, 100, &mut KeyCounts::default()) {
             assert!(mover.moved - before < 400, "{command}");
             before = mover.moved;

@@ -44,6 +44,23 @@ fn waste_beyond_maxmemory_gets_the_largest_effort() {
 }
 
 #[test]
+fn writers_pay_for_pages_beyond_maxmemory() {
+    for (active_mib, limit, with_writers, without) in
+        [(1020, 90, 0, 0), (1050, 90, 57, 25), (1090, 90, 90, 25), (1090, 0, 25, 25)]
+    {
+        let mut fixture = node(1000, 1000);
+        fixture.run(&format!("CONFIG SET maxmemory 1000mb active-defrag-cycle-overflow {limit}"));
+        set_memory(&mut fixture, 1000, active_mib);
+        fixture.run("SET key value");
+        fixture.advance_ms(10);
+        assert_eq!(field(&mut fixture, "active_defrag_running"), with_writers, "{active_mib} MiB");
+        fixture.host.stopwatch_step_us = 100_000;
+        (0..2).for_each(|_| fixture.advance_ms(100));
+        assert!(field(&mut fixture, "active_defrag_running") <= without, "{active_mib} MiB");
+    }
+}
+
+#[test]
 fn a_run_ends_with_the_waste_or_by_the_directive() {
     let mut fixture = node(100, 900);
     // The limit in bytes only keeps a run from beginning.
