@@ -2,8 +2,8 @@
 //! loading at the start, and the full synchronisation of a replica.
 //!
 //! Times are as a client sees them. Loading ends with the first reply after the start. The latency during `BGSAVE` is that
-//! of one connection, which sends `SET` every 200 µs during six snapshots. The rows `the fork` and `the file` have the fork
-//! time and the size of a snapshot.
+//! of one connection, which sends `SET` every 200 µs during six snapshots. The row `the file` has the size of a
+//! snapshot.
 
 use super::loader::{connect, load};
 use super::report::Row;
@@ -33,7 +33,6 @@ const LARGE_STEP: u64 = 100;
 #[derive(Default)]
 struct Figures {
     save_s: Vec<f64>,
-    fork_us: Vec<f64>,
     waits: Vec<Duration>,
     load_s: Vec<f64>,
     sync_s: Vec<f64>,
@@ -57,9 +56,6 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         for (server, figures) in servers.iter_mut().zip(&mut figures) {
             let mut client = connect(server.port)?;
             figures.save_s.push(seconds(|| background_save(&mut client))?);
-            figures
-                .fork_us
-                .push(client.info("latest_fork_usec")?.parse().map_err(|_| "INFO has no latest_fork_usec")?);
             for _ in 0..PROBED_SAVES {
                 probe_while_saving(server.port, &mut client, &mut figures.waits)?;
             }
@@ -107,7 +103,6 @@ fn rows(size: Size, [ours, peers @ ..]: &[Figures; KINDS.len()]) -> Vec<Row> {
             &|figures| slowest_thousandth_us(figures.waits.clone()),
             1.0,
         ),
-        shown("the fork", "µs", &|figures| median(figures.fork_us.clone())),
         shown("the file", "MB", &|figures| figures.file_bytes / 1e6),
     ]
 }

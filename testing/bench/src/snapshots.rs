@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 const VALUE_BYTES: u64 = 500;
 /// The estimated memory of a key with its value.
 const KEY_BYTES: u64 = 560;
-/// Larger datasets get one round.
+/// Larger datasets get one round, and none with `snapshot-method fork`.
 const ROUNDS_MIB_MAX: u64 = 2048;
 /// A server that forks needs this multiple of the dataset.
 const MEMORY_FACTOR: f64 = 2.1;
@@ -73,6 +73,9 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         let count = if mib > ROUNDS_MIB_MAX { 1 } else { size.rounds / 2 };
         let mut variants = <[Option<Vec<Round>>; 4]>::default();
         for ((kind, settings), rounds) in VARIANTS.into_iter().zip(&mut variants) {
+            if mib > ROUNDS_MIB_MAX && !settings.is_empty() {
+                continue;
+            }
             let Some(server) = Server::start_set(kind, binary, Core::Any, settings)? else { continue };
             let keys = (mib << 20) / KEY_BYTES;
             fill(binary, &server, keys, VALUE_BYTES)?;
@@ -86,7 +89,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
                 variants.each_ref().map(|rounds| Some(median(rounds.as_ref()?.iter().map(figure).collect())));
             let name = |method| format!("BGSAVE of {mib} MiB{method}: {name}");
             rows.push(limit(Row::shown(name(""), unit, default, theirs)));
-            rows.push(Row::shown(name(", snapshot-method fork"), unit, fork, theirs));
+            rows.extend(fork.map(|_| Row::shown(name(", snapshot-method fork"), unit, fork, theirs)));
         }
     }
     Ok(rows)

@@ -88,6 +88,8 @@ const XGROUP: &str = "XGROUP CREATE {key} group 0";
 
 static FIXTURES: &[Fixture] = &[
     string("string", STRINGS, &[SET]),
+    // The first APPEND makes room for later ones, so the large string gets as many requests as a large collection.
+    string("growing-string", &scales([10, 1000], [64, 64 << 10]), &[SET]),
     string("expiring-string", STRINGS, &["SET {key} {value} EX 100000"]),
     string("counted-string", STRINGS, &["CONFIG SET maxmemory-policy allkeys-lfu", SET]),
     string("number", &scales([10, 10], [4, 18]), &["SET {key} {digits}"]),

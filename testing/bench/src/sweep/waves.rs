@@ -104,7 +104,7 @@ impl<'a> Waves<'a> {
             client.run(&["PING"])?;
             self.connections.push((client, batch));
         }
-        self.restore = restoration(request, &names);
+        self.restore = restoration(self.case, &names);
         self.restore.run(&mut self.control)?;
         self.survivors = if uses == Uses::Many && request.contains("{key}") { names } else { Vec::new() };
         Ok(())
@@ -184,8 +184,8 @@ pub fn creation(case: &Case) -> Outcome<Batch> {
     Ok(batch)
 }
 
-fn restoration(request: &str, keys: &[String]) -> Batch {
-    let mut batch = Batch::default();
+fn restoration(case: &Case, keys: &[String]) -> Batch {
+    let (mut batch, request) = (Batch::default(), case.request);
     if request.starts_with("MOVE ") {
         for words in [["SELECT", "1"], ["FLUSHDB", "SYNC"], ["SELECT", "0"]] {
             batch.push(&words);
@@ -194,6 +194,13 @@ fn restoration(request: &str, keys: &[String]) -> Batch {
     for key in keys {
         if request.contains("{key}") {
             batch.push(&["COPY", ORIGINAL, key, "REPLACE"]);
+            // Shoal copies a long string only at its first change. That work belongs to the preparation.
+            if case.fixture.add.is_empty()
+                && case.scale.bytes > 1024
+                && case.command.flags.contains(Flags::WRITE)
+            {
+                batch.push(&["BITFIELD", key, "INCRBY", "u8", "0", "0"]);
+            }
         }
         if request.contains("{target}") {
             batch.push(&["DEL", &format!("target:{key}")]);
