@@ -8,7 +8,7 @@ use shoal_protocol::{OutputBuffer, RequestReader};
 use shoal_server_core::{Handle, Identity};
 use shoal_tls::{SharedTls, TlsStream};
 use socket2::{SockRef, TcpKeepalive};
-use std::io::{self, IoSlice, Read, Write};
+use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::AsRawFd;
 use std::time::Duration;
@@ -276,10 +276,15 @@ impl<L> Connection<L> {
 
     /// Reads once, at most `max_bytes`. The reader has the received bytes, and `arrived_bytes` counts them too.
     pub fn read(&mut self, max_bytes: usize) {
-        let space = self.reader.space();
-        let offered = space.len().min(max_bytes);
-        let space = &mut space[..offered];
-        match self.stream.read(space) {
+        let [space, after] = self.reader.spaces();
+        let first = space.len().min(max_bytes);
+        let (offered, result) = match &mut self.stream {
+            Stream::Tcp(stream) if first == space.len() && !after.is_empty() => {
+                (first + after.len(), stream.read_vectored(&mut [space, after].map(IoSliceMut::new)))
+            }
+            stream => (first, stream.read(&mut space[..first])),
+        };
+        match result {
             Ok(0) => {
                 self.is_ended = true;
                 self.may_have_input = false;

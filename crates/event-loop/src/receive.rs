@@ -303,7 +303,7 @@ fn run_requests<S: ClientService>(
     for number in 0_usize.. {
         // For a single request, prefetching has no benefit.
         if number % S::PREFETCHED_REQUESTS == 1 && !connection.reader.is_idle() {
-            service.prefetch(handle, &connection.reader);
+            service.prefetch(handle, &mut connection.reader);
         }
         let status = match connection.reader.next(&limits) {
             Ok(Some(request)) => {

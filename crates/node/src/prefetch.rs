@@ -6,20 +6,23 @@ use shoal_protocol::RequestReader;
 use shoal_protocol::command::Properties;
 use shoal_protocol::request::UpcomingWords;
 use shoal_server_core::{Handle, Session};
-use shoal_store::prefetch::{self, REQUESTS_MAX as PREFETCHED_REQUESTS, is_idle_after, is_worth_it};
+use shoal_store::prefetch::{
+    self, REQUESTS_MAX as PREFETCHED_REQUESTS, has_many_keys, is_idle_after, is_worth_it,
+};
 
 /// Prefetches the keys of the next [`PREFETCHED_REQUESTS`] requests of a client.
-pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &RequestReader) {
+pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &mut RequestReader) {
     let Some(session) = base.core.clients.session(handle) else { return };
     let database = base.dataset.keys_mut().database_mut(session.database);
     if session.last_command.is_some_and(|command| is_idle_after(database, command)) {
         return;
     }
-    let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
-    // The first two requests show whether prefetching all of them is useful.
-    if let [first, second] = look_ahead(session, reader, &mut requests[..2])
-        && is_worth_it(database, [first, second])
+    // In a small database, the first two requests show whether prefetching is useful.
+    if has_many_keys(database)
+        || matches!(look_ahead(session, reader, &mut [UpcomingWords::default(); 2]), [first, second] if is_worth_it(database, [first, second]))
     {
+        reader.look_ahead(PREFETCHED_REQUESTS);
+        let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
         prefetch::prefetch(database, look_ahead(session, reader, &mut requests));
     }
 }

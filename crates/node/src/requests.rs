@@ -7,6 +7,7 @@ use shoal_protocol::command::Properties;
 use shoal_protocol::command::{Flags, fold_short};
 use shoal_protocol::{Command, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Names, Session};
+use shoal_store::Access;
 
 /// The way that the key commands of a batch take. `dispatch/fast_path.rs` describes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub(crate) struct Requests {
     path: Path,
     /// Shorter commands of the fast path are not recorded in the slow log or the latency monitor.
     recorded_from_us: u64,
+    /// The conditions under which the client accesses keys on the fast and the guarded path.
+    access: Access,
     /// The last command on the fast path, with its folded name. Clients often repeat the same command.
     recent: Option<(u64, &'static Command)>,
     /// The time when the last command ended, if the next one follows directly.
@@ -38,12 +41,26 @@ impl Requests {
         (self.client, self.path, self.stopwatch_us) = (client, Path::Full, None);
     }
 
+    /// The client whose batch is running.
+    pub fn batch(&self) -> Option<Handle> {
+        self.client
+    }
+
     pub fn is_in_batch(&self, client: Handle) -> bool {
         self.client == Some(client)
     }
 
     pub fn set_path(&mut self, core: &ClientCore, path: Path) {
         (self.path, self.recorded_from_us) = (path, core.recorded_from_us());
+    }
+
+    pub fn set_access(&mut self, access: Access) {
+        self.access = access;
+    }
+
+    #[inline]
+    pub fn access(&self) -> Access {
+        self.access
     }
 
     /// The path for the key commands of a client.

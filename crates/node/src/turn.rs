@@ -46,6 +46,7 @@ impl Service for Node {
         }
         self.cluster.migrations.drop_keys(below);
         below.continue_snapshot();
+        self.defragmentation.watch_writers(below);
         if self.defragmentation.has_work() {
             self.defragmentation.run_slice(below);
         }
@@ -150,6 +151,9 @@ impl ClientService for Node {
     /// of replicas.
     #[inline]
     fn requests_end(&mut self, host: &mut Self::Host) {
+        if let Some(handle) = self.requests.batch() {
+            self.base.core.record_client_memory(handle);
+        }
         self.requests.set_batch(None);
         self.replication.primary.read_changes(&mut self.base);
         if self.base.is_cluster() {
@@ -158,7 +162,7 @@ impl ClientService for Node {
     }
 
     #[inline]
-    fn prefetch(&mut self, handle: Handle, reader: &RequestReader) {
+    fn prefetch(&mut self, handle: Handle, reader: &mut RequestReader) {
         prefetch_next_keys(&mut self.base, handle, reader);
     }
 

@@ -319,7 +319,8 @@ impl Command {
 
     /// Finds a subcommand of this container by its own name, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static Command> {
-        self.subcommands().iter().find(|command| command.own_name().as_bytes().eq_ignore_ascii_case(name))
+        let own_name = |command: &Command| &command.name.as_bytes()[self.name.len() + 1..];
+        self.subcommands().iter().find(|command| own_name(command).eq_ignore_ascii_case(name))
     }
 
     pub fn subcommands(&self) -> &'static [Command] {

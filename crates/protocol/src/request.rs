@@ -37,6 +37,8 @@ pub const READ_CHUNK_BYTES: usize = 16 * 1024;
 const LARGE_ARGUMENT_STEP_BYTES: usize = 1024 * 1024;
 /// The first step. A client must send as much as it gets for a longer step.
 const LARGE_ARGUMENT_FIRST_BYTES: usize = 64 * 1024;
+/// The bytes that are read together with the end of a large argument.
+const AFTER_LARGE_BYTES: usize = 1024;
 /// The maximum number of arguments before authentication.
 const UNAUTHENTICATED_MAX_ARGUMENTS: i64 = 10;
 /// The maximum length of an argument before authentication.
@@ -287,13 +289,23 @@ impl RequestReader {
         &mut self.buffer[self.filled..]
     }
 
-    /// Adds the `count` bytes that the caller has written to the space.
-    pub fn advance(&mut self, count: usize) {
+    /// Like [`RequestReader::space`]. If the space reaches the end of a large argument, a second one takes some bytes after it.
+    /// So a pipeline of large arguments needs one read for each, and hardly any copying.
+    pub fn spaces(&mut self) -> [&mut [u8]; 2] {
+        let State::LargeBody { length, .. } = self.state else { return [self.space(), &mut []] };
+        self.space();
+        let end = if self.large.len() == length { self.filled + AFTER_LARGE_BYTES } else { self.filled };
+        let end = end.min(self.buffer.len());
+        [&mut self.large[self.position..], &mut self.buffer[self.filled..end]]
+    }
+
+    /// Adds the `count` bytes that the caller has written to the spaces.
+    pub fn advance(&mut self, mut count: usize) {
         if matches!(self.state, State::LargeBody { .. }) {
-            self.position += count;
-        } else {
-            self.filled = (self.filled + count).min(self.buffer.len());
+            let in_block = count.min(self.large.len() - self.position);
+            (self.position, count) = (self.position + in_block, count - in_block);
         }
+        self.filled = (self.filled + count).min(self.buffer.len());
     }
 
     /// Appends bytes that the caller already has.
@@ -545,12 +557,12 @@ impl RequestReader {
         true
     }
 
-    /// Finds the complete requests of usual form in the buffer, so that [`RequestReader::next`] only has to take them. The last
-    /// request is discarded.
-    pub fn look_ahead(&mut self) {
+    /// Finds up to `limit` complete requests of usual form in the buffer, so that [`RequestReader::next`] only has to take them.
+    /// The last request is discarded.
+    pub fn look_ahead(&mut self, limit: usize) {
         self.release();
         if self.state == State::Idle && self.position == 0 {
-            self.ahead.find(&self.buffer[self.start..self.filled], USUAL_WORD_MAX_BYTES);
+            self.ahead.find(&self.buffer[self.start..self.filled], limit, USUAL_WORD_MAX_BYTES);
         }
     }
 

@@ -4,7 +4,7 @@
 //! `maxmemory-clients` limits the total. Without this directive, the data of clients can use as much memory as `maxmemory`
 //! allows for keys. Over the limit, the server disconnects clients, the largest first.
 //!
-//! While there is a limit, the server updates the size of a client at three events: the end of its command, new input, and a
+//! While there is a limit, the server updates the size of a client at three events: the end of its command or batch, new input, and a
 //! pushed message. The node does not see when the shell has sent output. So it measures all clients again before it
 //! disconnects any.
 

@@ -85,13 +85,30 @@ impl ClientCore {
         if session.reply_mode != ReplyMode::On && !session.is_blocked {
             suppress_reply(&mut session, mark);
         }
+        self.end_request(now, host, handle, session, true)
+    }
+
+    /// Like [`ClientCore::put_back`], for a client that receives all its replies. Unless `is_measured`, the memory of the client is
+    /// only recorded if it has much output.
+    #[inline(always)]
+    pub fn end_request(
+        &mut self,
+        now: Now,
+        host: &mut dyn CoreHost,
+        handle: Handle,
+        mut session: Box<Session>,
+        is_measured: bool,
+    ) -> bool {
         if !self.pushes_after_reply.is_empty() {
             session.output.append(&mut self.pushes_after_reply);
         }
-        if session.output.len() > UNCHECKED_OUTPUT_BYTES {
+        let has_much_output = session.output.len() > UNCHECKED_OUTPUT_BYTES;
+        if has_much_output {
             self.check_own_output(now, host, &mut session);
         }
-        self.record_own_memory(&mut session);
+        if is_measured || has_much_output {
+            self.record_own_memory(&mut session);
+        }
         if !self.over_output_limit.is_empty() {
             self.check_output_limits(now, host);
         }

@@ -79,7 +79,7 @@ pub trait ClientService: Service<Host: CoreHost> {
 
     /// Prepares the memory for the next requests of a client.
     #[inline]
-    fn prefetch(&mut self, _handle: Handle, _reader: &RequestReader) {}
+    fn prefetch(&mut self, _handle: Handle, _reader: &mut RequestReader) {}
 
     /// Prepares the memory for the first requests of several clients.
     #[inline]

@@ -1,9 +1,11 @@
 //! One database with its tables: one table for all keys, or one table per hash slot.
 
+mod found;
 mod sample;
 mod visit;
 mod walk;
 
+pub use found::{Found, HashedKey};
 pub(crate) use sample::{Sample, Sweep};
 
 use crate::batch::{Batch, SAMPLES, Weight};
@@ -12,9 +14,7 @@ use crate::field_expiry::FieldExpiry;
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
-use crate::table::{
-    CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Position, Statistics, Table,
-};
+use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
 use crate::types::Hash;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
@@ -27,20 +27,6 @@ pub enum Layout {
     Single,
     /// One table per hash slot. A table is created on first use, so an empty slot costs little memory.
     PerSlot,
-}
-
-/// The hash and slot of a key, computed once for all steps of a command.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HashedKey {
-    hash: u64,
-    slot: u16,
-}
-
-/// The position of an entry in a database. It is valid until the database changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Found {
-    place: HashedKey,
-    position: Position,
 }
 
 /// What a change of a key means for the running snapshot.
@@ -197,6 +183,14 @@ impl Database {
         self.known.get(key).unwrap_or_else(|| self.compute(key))
     }
 
+    /// Like [`Database::hashed`], for a key that `other` may just have looked up.
+    #[inline]
+    pub fn hashed_after(&self, other: &Self, key: &[u8]) -> HashedKey {
+        let known =
+            other.known.get(key).filter(|_| other.hasher == self.hasher && self.layout == Layout::Single);
+        known.map_or_else(|| self.compute(key), |place| HashedKey { slot: 0, ..place })
+    }
+
     /// The hash slot of a key.
     #[inline]
     pub fn slot_of(&self, key: &[u8]) -> u16 {
@@ -242,32 +236,28 @@ impl Database {
     /// Prefetches the entries that are probably at these places. Every step reads what the last one has prefetched, so the
     /// processor waits for all places at the same time.
     fn prefetch_entries(&self, places: &[HashedKey]) {
-        if self.layout == Layout::PerSlot {
-            let tables = places.iter().filter_map(|place| self.table(place.slot));
-            tables.for_each(Table::prefetch_itself);
+        if self.layout == Layout::Single {
+            return self
+                .table(0)
+                .into_iter()
+                .for_each(|table| table.prefetch_hashes(places.iter().map(|place| place.hash)));
         }
-        let each = |step: fn(&Table<Entry>, u64)| {
-            for place in places {
-                if let Some(table) = self.table(place.slot) {
-                    step(table, place.hash);
-                }
-            }
-        };
-        each(Table::prefetch_directory);
-        each(Table::prefetch_bucket);
-        each(Table::prefetch_item);
+        let tables = || places.iter().filter_map(|place| Some((self.table(place.slot)?, place.hash)));
+        tables().for_each(|(table, _)| table.prefetch_itself());
+        tables().for_each(|(table, hash)| table.prefetch_directory(hash));
+        tables().for_each(|(table, hash)| table.prefetch_bucket(hash));
+        tables().for_each(|(table, hash)| table.prefetch_item(hash));
     }
 
-    #[inline]
     pub fn find(&self, key: &[u8]) -> Option<Found> {
         self.find_at(self.hashed(key), key)
     }
 
     /// Finds a key whose hash and slot are known.
-    #[inline]
+    #[inline(always)]
     pub fn find_at(&self, place: HashedKey, key: &[u8]) -> Option<Found> {
         let position = self.table(place.slot)?.find(place.hash, key)?;
-        Some(Found { place, position })
+        Some(Found::new(place, position))
     }
 
     /// Like [`Database::find`], but faster for repeated look-ups of the same key.
@@ -275,7 +265,7 @@ impl Database {
     pub fn look_up(&mut self, key: &[u8]) -> Option<Found> {
         if self.recent.is_repeated
             && let Some(found) = self.recent.found
-            && self.table(found.place.slot).is_some_and(|table| table.holds(found.position, key))
+            && self.table(found.slot()).is_some_and(|table| table.holds(found.position(), key))
         {
             return Some(found);
         }
@@ -287,20 +277,20 @@ impl Database {
 
     #[inline]
     pub fn entry(&self, found: Found) -> ItemRef<'_, Entry> {
-        self.table(found.place.slot).expect("found in this table").item(found.position)
+        self.table(found.slot()).expect("found in this table").item(found.position())
     }
 
     /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry.
     #[inline]
     pub fn entry_mut(&mut self, found: Found) -> ItemMut<'_, Entry> {
         self.save_before_change(found);
-        self.table_mut(found.place.slot).item_mut(found.position)
+        self.table_mut(found.slot()).item_mut(found.position())
     }
 
     /// Sets the access clock. A running snapshot may get the new one.
     #[inline]
     pub fn set_access(&mut self, found: Found, clock: u32) {
-        self.table_mut(found.place.slot).item_mut(found.position).set_access(clock);
+        self.table_mut(found.slot()).item_mut(found.position()).set_access(clock);
     }
 
     #[inline]
@@ -313,15 +303,14 @@ impl Database {
     #[inline(never)]
     fn save(&mut self, found: Found, is_changing: bool) {
         if self.is_unsaved(found)
-            && let (Some(walk), Some(table)) =
-                (&mut self.walk, &mut self.tables[usize::from(found.place.slot)])
+            && let (Some(walk), Some(table)) = (&mut self.walk, &mut self.tables[usize::from(found.slot())])
         {
-            walk.save(&mut table.item_mut(found.position), is_changing);
+            walk.save(&mut table.item_mut(found.position()), is_changing);
         }
     }
 
     fn is_unsaved(&self, found: Found) -> bool {
-        self.is_ahead(found.place) && !self.entry(found).is_saved()
+        self.is_ahead(found.place()) && !self.entry(found).is_saved()
     }
 
     #[inline]
@@ -375,7 +364,7 @@ impl Database {
     /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not save it first.
     pub(crate) fn entry_to_move(&mut self, key: &[u8]) -> Option<ItemMut<'_, Entry>> {
         let found = self.find(key)?;
-        Some(self.table_mut(found.place.slot).item_mut(found.position))
+        Some(self.table_mut(found.slot()).item_mut(found.position()))
     }
 
     /// Moves the first segment from a slot and hash on, and passes its entries to `visit`. Returns the place of the next one.
@@ -423,19 +412,19 @@ impl Database {
         if expiry_ms.is_some() {
             table.set_mark(position, expiry_ms);
         }
-        Found { place, position }
+        Found::new(place, position)
     }
 
     /// Replaces an entry by another with the same key. Returns the old entry.
     pub fn replace(&mut self, found: Found, mut entry: Entry) -> Entry {
         self.save_before_change(found);
-        entry.set_saved(self.is_ahead(found.place));
+        entry.set_saved(self.is_ahead(found.place()));
         let expiry_ms = entry.expiry_ms();
         let first_field_ms = first_field_expiry_ms(&entry);
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
-            self.field_expiry.record(found.place.slot, entry.key(), first_field_ms, self.hasher);
+            self.field_expiry.record(found.slot(), entry.key(), first_field_ms, self.hasher);
         }
-        let before = self.table_mut(found.place.slot).replace(found.position, entry);
+        let before = self.table_mut(found.slot()).replace(found.position(), entry);
         self.mark(found, before.expiry_ms().is_some(), expiry_ms);
         before
     }
@@ -445,21 +434,21 @@ impl Database {
         self.save_before_change(found);
         let hasher = self.hasher;
         self.recent = Recent::default();
-        let is_walked = self.walk.as_ref().is_some_and(|walk| walk.has_slot(found.place.slot));
-        let table = self.table_mut(found.place.slot);
-        let entry = table.remove(&hasher, found.position, found.place.hash, keep_size || is_walked);
-        let slot = usize::from(found.place.slot);
+        let is_walked = self.walk.as_ref().is_some_and(|walk| walk.has_slot(found.slot()));
+        let table = self.table_mut(found.slot());
+        let entry = table.remove(&hasher, found.position(), found.place().hash, keep_size || is_walked);
+        let slot = usize::from(found.slot());
         if table.is_empty() {
             if self.layout == Layout::PerSlot && !keep_size {
                 self.tables[slot] = None;
             }
             self.occupied[slot / 64] &= !(1 << (slot % 64));
-            self.walk.iter_mut().for_each(|walk| walk.finish_slot(found.place.slot));
+            self.walk.iter_mut().for_each(|walk| walk.finish_slot(found.slot()));
         }
         self.length -= 1;
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
-            self.field_expiry.record(found.place.slot, entry.key(), None, hasher);
+            self.field_expiry.record(found.slot(), entry.key(), None, hasher);
         }
         entry
     }
@@ -468,12 +457,12 @@ impl Database {
     /// fields to expire.
     pub fn record_field_expiries(&mut self, found: Found) {
         let Self { tables, field_expiry: timed_hashes, .. } = self;
-        let Some(table) = tables.get(usize::from(found.place.slot)).and_then(Option::as_deref) else {
+        let Some(table) = tables.get(usize::from(found.slot())).and_then(Option::as_deref) else {
             return;
         };
-        let entry = table.item(found.position);
+        let entry = table.item(found.position());
         let first_expiry_ms = first_field_expiry_ms(&entry);
-        timed_hashes.record(found.place.slot, entry.key(), first_expiry_ms, self.hasher);
+        timed_hashes.record(found.slot(), entry.key(), first_expiry_ms, self.hasher);
     }
 
     /// Visits up to `limit` keys of hashes that may have expired fields. Each call continues where the previous call ended.
@@ -494,7 +483,7 @@ impl Database {
     fn mark(&mut self, found: Found, before: bool, expiry_ms: Option<u64>) {
         self.expiring = self.expiring + usize::from(expiry_ms.is_some()) - usize::from(before);
         if before || expiry_ms.is_some() {
-            self.table_mut(found.place.slot).set_mark(found.position, expiry_ms);
+            self.table_mut(found.slot()).set_mark(found.position(), expiry_ms);
         }
     }
 

@@ -616,8 +616,16 @@ impl Entry {
         self.kind().name()
     }
 
+    #[inline]
     pub fn kind(&self) -> Type {
-        self.value().kind()
+        match self.header().kind() {
+            ..KIND_LIST => Type::String,
+            KIND_LIST => Type::List,
+            KIND_SET => Type::Set,
+            KIND_HASH => Type::Hash,
+            KIND_SORTED_SET => Type::SortedSet,
+            _ => self.value().kind(),
+        }
     }
 
     /// The 24 bits of the access clock. Their meaning depends on `maxmemory-policy`.

@@ -66,7 +66,7 @@ impl FieldExpiry {
                 self.next_slot = *slot;
                 return false;
             }
-            let is_due = keys.range(0..1).next().is_some_and(|(_, at)| at <= now_ms as f64);
+            let is_due = keys.lowest_score().is_some_and(|at| at <= now_ms as f64);
             if is_due {
                 let due = keys.interval(&until_now, false, 0);
                 let due = due.start..due.end.min(due.start + left);

@@ -84,6 +84,7 @@ impl Keyspace {
     }
 
     /// The string value of a key. The caller has checked the type (see [`crate::KeyContext::string`]).
+    #[inline]
     pub fn string(&self, index: usize, found: Found) -> StringRef<'_> {
         StringRef { entry: self.database(index).entry(found) }
     }
@@ -211,6 +212,11 @@ pub struct StringRef<'a> {
 }
 
 impl StringRef<'_> {
+    #[inline]
+    pub(crate) fn is_string(&self) -> bool {
+        self.entry.kind() == crate::types::Type::String
+    }
+
     #[inline]
     pub fn text(&self) -> Text<'_> {
         self.entry.text().expect("callers have looked at the type")

@@ -21,21 +21,25 @@ const DATABASE_MIN_KEYS: usize = PREFETCH_MIN_ITEMS;
 #[inline]
 pub fn is_idle_after(database: &Database, last: &Command) -> bool {
     let with_members = [Categories::SET, Categories::SORTEDSET, Categories::HASH];
-    database.len() < DATABASE_MIN_KEYS
-        && !with_members.iter().any(|&category| last.categories.contains(category))
+    !has_many_keys(database) && !with_members.iter().any(|&category| last.categories.contains(category))
 }
 
-/// Whether prefetching is useful for requests that begin with these two.
-pub fn is_worth_it(database: &Database, [first, second]: [&UpcomingWords<'_>; 2]) -> bool {
+/// Whether prefetching is useful for all requests.
+#[inline]
+pub fn has_many_keys(database: &Database) -> bool {
     database.len() >= DATABASE_MIN_KEYS
-        || are_for_elements(first, second) && has_many_elements(database, first[0])
+}
+
+/// Whether prefetching elements is useful for requests that begin with these two.
+pub fn is_worth_it(database: &Database, [first, second]: [&UpcomingWords<'_>; 2]) -> bool {
+    are_for_elements(first, second) && has_many_elements(database, first[0])
 }
 
 /// Prefetches the memory that these requests will probably use, for at most [`REQUESTS_MAX`] requests. The first word of
 /// each request is its key.
 pub fn prefetch(database: &mut Database, requests: &[UpcomingWords<'_>]) {
     let [first, second, ..] = requests else { return };
-    if database.len() >= DATABASE_MIN_KEYS {
+    if has_many_keys(database) {
         database.prefetch(requests.iter().map(|words| words[0]));
     }
     if are_for_elements(first, second) {
@@ -56,7 +60,7 @@ impl<'k, K: ExactSizeIterator<Item = &'k [u8]> + Clone> KeysAhead<K> {
     }
 
     pub fn next(&mut self, context: &mut KeyContext<'_, '_>) -> Option<&'k [u8]> {
-        if self.ready == 0 && self.keys.len() > 1 && context.database().len() >= DATABASE_MIN_KEYS {
+        if self.ready == 0 && self.keys.len() > 1 && has_many_keys(context.database()) {
             self.ready = context.prefetch(self.keys.clone());
         }
         self.ready = self.ready.saturating_sub(1);

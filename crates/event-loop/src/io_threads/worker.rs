@@ -312,7 +312,7 @@ impl<L> Worker<L> {
             {
                 connection.read(READ_TOGETHER_BYTES);
             }
-            connection.reader.look_ahead();
+            connection.reader.look_ahead(usize::MAX);
             let has_news = connection.arrived_bytes > 0 || connection.is_ended;
             if !has_news {
                 connection.reader.give_back(&mut buffer);

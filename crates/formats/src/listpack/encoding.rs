@@ -101,6 +101,19 @@ pub(super) fn checked_length(bytes: &[u8]) -> Option<usize> {
     (length <= bytes.len()).then_some(length)
 }
 
+/// The size of a small integer or a short string at the start of `bytes`, with its backward length. `None` for other elements
+/// and for malformed ones.
+#[inline]
+pub(super) fn checked_short_size(bytes: &[u8]) -> Option<usize> {
+    let length = match *bytes.first()? {
+        0..=0x7f => 1,
+        first @ 0x80..=0xbf => 1 + (first & 0x3f),
+        0xc0..=0xdf => 2,
+        _ => return None,
+    };
+    (*bytes.get(usize::from(length))? == length).then_some(usize::from(length) + 1)
+}
+
 /// The size of the valid element at the start of `bytes`, with its backward length.
 #[inline]
 pub(super) fn size_of_entry(bytes: &[u8]) -> usize {
@@ -127,6 +140,7 @@ pub(super) fn read_entry(bytes: &[u8]) -> (Element<'_>, usize) {
     match (short_string(bytes), bytes) {
         (Some((text, size)), _) => (Element::Bytes(text), size),
         (None, [integer @ 0..=0x7f, ..]) => (Element::Integer(i64::from(*integer)), 2),
+        (None, [high @ 0xc0..=0xdf, low, ..]) => (Element::Integer(integer_of_13_bits(*high, *low)), 3),
         (None, _) => (read(bytes), size_of_entry(bytes)),
     }
 }
@@ -143,10 +157,7 @@ pub(super) fn read(bytes: &[u8]) -> Element<'_> {
     };
     match first {
         0..=0x7f => Element::Integer(i64::from(first)),
-        0xc0..=0xdf => {
-            let wide = i16::from_be_bytes([first << 3, 0]) | i16::from(bytes[1]) << 3;
-            Element::Integer(i64::from(wide >> 3))
-        }
+        0xc0..=0xdf => Element::Integer(integer_of_13_bits(first, bytes[1])),
         INTEGER_16 => signed(2),
         INTEGER_24 => signed(3),
         INTEGER_32 => signed(4),
@@ -156,6 +167,11 @@ pub(super) fn read(bytes: &[u8]) -> Element<'_> {
             Element::Bytes(&bytes[head..head + content])
         }
     }
+}
+
+#[inline]
+fn integer_of_13_bits(high: u8, low: u8) -> i64 {
+    i64::from(i16::from_be_bytes([high, low]) << 3 >> 3)
 }
 
 /// The number of bytes of the backward length, for an element of `length` bytes.

@@ -112,6 +112,28 @@ impl Listpack {
         Ok(Self { bytes: ThinBytes::new(bytes) })
     }
 
+    /// Like [`Listpack::from_bytes`], but stores strings in the canonical form of an integer as integers. Searches expect this.
+    /// Files of other programs may have such strings.
+    ///
+    /// # Errors
+    /// The bytes are not a valid listpack.
+    pub fn canonical_from_bytes(bytes: &[u8]) -> Result<Self, Malformed> {
+        let mut is_canonical = true;
+        visit_checked(bytes, |entry| {
+            // Most short strings do not even begin like a number.
+            if matches!(entry, [0x80..=0xbf, b'-' | b'0'..=b'9', ..] | [0xe0..=0xf0, ..]) {
+                is_canonical &= encoding::read(entry).canonical() == encoding::read(entry);
+            }
+        })?;
+        let listpack = Self { bytes: ThinBytes::new(bytes) };
+        if is_canonical {
+            return Ok(listpack);
+        }
+        let mut canonical = Self::new();
+        canonical.extend(listpack.iter().map(Element::canonical));
+        Ok(canonical)
+    }
+
     /// The bytes, as files keep them.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
@@ -252,7 +274,7 @@ impl Listpack {
     }
 
     /// The element at a place, and the place after it.
-    #[inline]
+    #[inline(always)]
     pub fn read(&self, at: At) -> (Element<'_>, Option<At>) {
         let bytes = &self.bytes[at.0 as usize..];
         let (element, size) = encoding::read_entry(bytes);
@@ -260,8 +282,9 @@ impl Listpack {
     }
 
     /// All elements in order.
+    #[inline]
     pub fn iter(&self) -> Iter<'_> {
-        Iter { listpack: self, at: self.first() }
+        self.iter_from(At(HEADER_BYTES as u32))
     }
 
     /// The places of all elements in order.
@@ -270,8 +293,9 @@ impl Listpack {
     }
 
     /// The elements from a place on, in order.
+    #[inline]
     pub fn iter_from(&self, at: At) -> Iter<'_> {
-        Iter { listpack: self, at: Some(at) }
+        Iter { rest: &self.bytes[at.0 as usize..self.end()] }
     }
 
     /// The position of the first element from `at` on that equals `text`. The search skips `skip` elements after each
@@ -557,17 +581,20 @@ impl<'a> FromIterator<&'a [u8]> for Listpack {
 
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
-    listpack: &'a Listpack,
-    at: Option<At>,
+    /// The remaining elements, without the end mark.
+    rest: &'a [u8],
 }
 
 impl<'a> Iterator for Iter<'a> {
     type Item = Element<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Element<'a>> {
-        let element;
-        (element, self.at) = self.listpack.read(self.at?);
+        if self.rest.is_empty() {
+            return None;
+        }
+        let (element, size) = encoding::read_entry(self.rest);
+        self.rest = &self.rest[size..];
         Some(element)
     }
 }
@@ -577,6 +604,11 @@ impl<'a> Iterator for Iter<'a> {
 /// # Errors
 /// The bytes are not a valid listpack.
 pub fn validate(bytes: &[u8]) -> Result<usize, Malformed> {
+    visit_checked(bytes, |_| {})
+}
+
+/// Like [`validate`], and passes the bytes from each valid element on to `visit`.
+fn visit_checked(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<usize, Malformed> {
     if bytes.len() < EMPTY.len() || bytes.len() > MAX_BYTES {
         return Err(Malformed);
     }
@@ -585,22 +617,23 @@ pub fn validate(bytes: &[u8]) -> Result<usize, Malformed> {
     if total as usize != bytes.len() || bytes[bytes.len() - 1] != END {
         return Err(Malformed);
     }
-    let end = bytes.len() - 1;
-    let (mut at, mut count) = (HEADER_BYTES, 0usize);
-    while at < end {
-        let length = encoding::checked_length(&bytes[at..end]).ok_or(Malformed)?;
-        let own = back_length_bytes(length);
-        let after = at + length + own;
-        if after > end || read_back_length(&bytes[..after]) != (length, own) {
-            return Err(Malformed);
-        }
-        at = after;
-        count += 1;
+    let (mut rest, mut count) = (&bytes[HEADER_BYTES..bytes.len() - 1], 0usize);
+    while !rest.is_empty() {
+        let size = encoding::checked_short_size(rest).or_else(|| checked_size(rest)).ok_or(Malformed)?;
+        visit(rest);
+        (rest, count) = (&rest[size..], count + 1);
     }
     if stored != UNCOUNTED && usize::from(stored) != count {
         return Err(Malformed);
     }
     Ok(count)
+}
+
+/// The size of the element at the start of `bytes`, with its backward length. `None` if it is malformed.
+fn checked_size(bytes: &[u8]) -> Option<usize> {
+    let length = encoding::checked_length(bytes)?;
+    let own = back_length_bytes(length);
+    (read_back_length(bytes.get(..length + own)?) == (length, own)).then_some(length + own)
 }
 
 #[cfg(test)]

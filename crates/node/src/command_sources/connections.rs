@@ -39,17 +39,17 @@ impl Node {
         if let (Path::Fast, Some(command)) = (path, key_command) {
             return self.execute_on_fast_path(now, host, handle, session, command, request);
         }
-        let mark = session.output.mark();
         if let Some(command) = key_command
             && self.run_guarded(now, host, (handle, &mut session), command, request)
         {
-            let is_closing = self.base.core.put_back(now, host, handle, session, mark);
+            let is_closing = self.base.core.end_request(now, host, handle, session, false);
             if is_closing || self.base.observers.blocking.has_ready() {
                 self.settle(now, host);
                 self.check_fast_path(handle);
             }
             return if is_closing { RequestStatus::Blocked } else { RequestStatus::Done };
         }
+        let mark = session.output.mark();
         let status = match session.kind {
             ClientKind::Normal => self.dispatch(now, host, connection(handle, &mut session), request),
             ClientKind::Import => self.process_import(now, host, handle, &mut session, request),

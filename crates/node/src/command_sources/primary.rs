@@ -25,7 +25,7 @@ impl Node {
         let mut count = 0;
         let outcome = loop {
             if count % REQUESTS_MAX == 1 && !reader.is_idle() {
-                prefetch_next_keys(&mut self.base, handle, &reader);
+                prefetch_next_keys(&mut self.base, handle, &mut reader);
             }
             count += 1;
             let request = match reader.next(&limits) {

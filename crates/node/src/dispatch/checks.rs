@@ -55,19 +55,13 @@ impl Node {
     ) -> Result<Admission, Refusal> {
         let (command, base) = (keys.command, &mut self.base);
         base.core.check_place(session, command)?;
-        if base.core.client_memory_is_limited() {
-            base.core.record_own_memory(session);
-            base.core.evict_clients(now, host, Some((handle, session)));
-            if session.close != Close::No {
-                return Ok(Admission::Closed);
-            }
+        if !limit_clients(base, now, host, (handle, session), true) {
+            return Ok(Admission::Closed);
         }
         let may_evict = base.core.config.maxmemory_bytes > 0 && !base.pauses.is_script_running();
         let is_out_of_memory = may_evict
             && self.eviction.evict(&mut base.below(now, host), Some((handle, session))) == Pressure::Failed;
-        if !base.observers.tracking.is_empty() {
-            prepare_tracking(base, handle, session, command);
-        }
+        prepare_tracking(base, handle, session, command);
         self.scripts.set_out_of_memory(is_out_of_memory);
         let flags = base.dataset.flags_of(command, &keys.request);
         self.check(now, session, keys, flags, is_out_of_memory)?;
@@ -206,9 +200,32 @@ fn check_protected(config: &Config, session: &Session, command: &Command) -> Res
     )))
 }
 
+/// Disconnects the largest clients if all together use too much memory. Returns false if this client is among them.
+#[inline]
+pub(super) fn limit_clients(
+    base: &mut Base,
+    now: Now,
+    host: &mut dyn Host,
+    (handle, session): (Handle, &mut Session),
+    is_measured: bool,
+) -> bool {
+    if !base.core.client_memory_is_limited() {
+        return true;
+    }
+    if is_measured {
+        base.core.record_own_memory(session);
+    }
+    base.core.evict_clients(now, host, Some((handle, session)));
+    session.close == Close::No
+}
+
 /// Applies the limit of the table of tracked keys before a command, because `CONFIG SET` may have lowered it. As in Redis, the messages
 /// about keys that were removed by this step or by eviction precede the reply.
+#[inline]
 pub(super) fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Session, command: &Command) {
+    if base.observers.tracking.is_empty() {
+        return;
+    }
     let (observers, mut audience) = base.observers(Some((handle, session)));
     observers.tracking.apply_limit(&mut audience);
     // A suppressed reply takes all output since the beginning of the command with it. Then the messages follow later.

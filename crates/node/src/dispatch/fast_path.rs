@@ -12,7 +12,7 @@
 //! do not change the conditions.
 
 use super::Refusal;
-use super::checks::{prepare_tracking, waits_for_snapshot};
+use super::checks::{limit_clients, prepare_tracking, waits_for_snapshot};
 use crate::base::{Pressure, may_write};
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Source};
@@ -21,19 +21,22 @@ use crate::node::Node;
 use crate::replication::LoadKind;
 use crate::requests::Path;
 use shoal_protocol::{Command, CommandId, Request};
-use shoal_server_core::{Close, Handle, RequestStatus, Session, TrackingSummary, UNCHECKED_OUTPUT_BYTES};
+use shoal_server_core::{Handle, RequestStatus, Session, TrackingSummary};
 use shoal_state_machine::Now;
-use shoal_store::Access;
 
 impl Node {
     /// Checks the conditions of the fast path again, if this client has a batch. A command outside the fast path may have changed
     /// them.
     pub(crate) fn check_fast_path(&mut self, handle: Handle) {
-        if self.requests.is_in_batch(handle) {
-            let path =
-                self.base.core.clients.session(handle).map_or(Path::Full, |session| self.path_for(session));
-            self.requests.set_path(&self.base.core, path);
+        if !self.requests.is_in_batch(handle) {
+            return;
         }
+        let core = &self.base.core;
+        let Some(session) = core.clients.session(handle) else {
+            return self.requests.set_path(core, Path::Full);
+        };
+        self.requests.set_path(core, self.path_for(session));
+        self.requests.set_access(self.base.access(session, true));
     }
 
     /// A new subsystem needs a decision here before the node compiles.
@@ -79,24 +82,16 @@ impl Node {
             return false;
         }
         let base = &mut self.base;
-        if base.core.client_memory_is_limited() {
-            // The end of each command records the memory of its client.
-            if self.requests.ended_us().is_none() {
-                base.core.record_own_memory(session);
-            }
-            base.core.evict_clients(now, host, Some((handle, session)));
-            if session.close != Close::No {
-                return false;
-            }
+        // The first command of a batch measures the new input of its client.
+        if !limit_clients(base, now, host, (handle, session), self.requests.ended_us().is_none()) {
+            return false;
         }
         if self.eviction.is_due(base, host)
             && self.eviction.evict(&mut base.below(now, host), Some((handle, session))) == Pressure::Failed
         {
             return false;
         }
-        if !base.observers.tracking.is_empty() {
-            prepare_tracking(base, handle, session, command);
-        }
+        prepare_tracking(base, handle, session, command);
         let keys = RequestKeys::new(command, request);
         let is_refused = base.core.find_denial(session, command, &request).is_some()
             || base.is_cluster()
@@ -111,6 +106,7 @@ impl Node {
     }
 
     /// Runs a command on the fast path, and puts the session back.
+    #[inline]
     pub(crate) fn execute_on_fast_path(
         &mut self,
         now: Now,
@@ -139,15 +135,7 @@ impl Node {
         } else {
             self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request);
         }
-        if session.output.len() > UNCHECKED_OUTPUT_BYTES {
-            self.base.core.check_own_output(now, host, &mut session);
-        }
-        if !self.base.core.over_output_limit.is_empty() {
-            self.base.core.check_output_limits(now, host);
-        }
-        let is_closing = session.close != Close::No;
-        self.base.core.clients.put_back(handle, session);
-        if is_closing {
+        if self.base.core.end_request(now, host, handle, session, false) {
             self.requests.set_path(&self.base.core, Path::Full);
             return RequestStatus::Blocked;
         }
@@ -155,6 +143,7 @@ impl Node {
     }
 
     /// Runs a key command without the steps that only special state needs.
+    #[inline(always)]
     pub(super) fn run_on_fast_path<const IS_GUARDED: bool>(
         &mut self,
         now: Now,
@@ -172,12 +161,8 @@ impl Node {
         base.effects.reset();
         base.effects.track_changed_keys = IS_GUARDED && base.needs_changed_keys(session);
         let respects_no_touch = command.id != CommandId::Touch;
-        let access = if session.is_script || IS_GUARDED && base.is_replica() {
-            base.access(session, respects_no_touch)
-        } else {
-            let reply_max_bytes = base.core.output_limit(session).hard_bytes as usize;
-            Access { no_touch: session.no_touch && respects_no_touch, reply_max_bytes, ..Access::default() }
-        };
+        let is_usual = respects_no_touch && !session.is_script;
+        let access = if is_usual { self.requests.access() } else { base.access(session, respects_no_touch) };
         self.run_on_keys(now, host, session, (command, request), handler, access);
         let duration_us = self.requests.end_command(host, began_us);
         self.base.core.account(command, duration_us);

@@ -1,6 +1,7 @@
 //! Requests that a reader has found before anyone asks for them.
 //!
-//! Another thread can do this part of the work. The thread that runs the commands then only takes the places of the words.
+//! An I/O thread can do this part of the work, and prefetching needs the keys early. The command then only takes the places of
+//! the words.
 
 use super::{Place, RESERVED_ARGUMENTS, UPCOMING_WORDS, UpcomingWords, short_line};
 
@@ -44,11 +45,16 @@ impl Ahead {
         self.places.capacity() * size_of::<Place>() + self.found.capacity() * size_of::<Found>()
     }
 
-    /// Finds all complete, usual requests at the start of `bytes`.
-    pub fn find(&mut self, bytes: &[u8], max_word_bytes: usize) {
+    /// Finds up to `limit` complete, usual requests at the start of `bytes`, unless as many are known already.
+    pub fn find(&mut self, bytes: &[u8], limit: usize, max_word_bytes: usize) {
+        if self.found.len() - self.taken >= limit {
+            return;
+        }
         self.clear();
         let mut rest = bytes;
-        while let Some(found) = whole_request(rest, &mut self.places, max_word_bytes) {
+        while self.found.len() < limit
+            && let Some(found) = whole_request(rest, &mut self.places, max_word_bytes)
+        {
             self.found.push(found);
             rest = &rest[found.length as usize..];
         }
@@ -100,20 +106,18 @@ pub(super) fn whole_request(bytes: &[u8], places: &mut Vec<Place>, max_word_byte
         return None;
     }
     let first = places.len();
-    places.resize(first + count, Place { start: 0, end: 0 });
     let mut word_bytes = 0;
-    for place in &mut places[first..] {
+    for _ in 0..count {
         let word = bytes.get(at..).and_then(|line| short_line(line, b'$'));
-        let word =
-            word.filter(|&(length, line)| length <= max_word_bytes && at + line + length + 2 <= bytes.len());
-        let Some((length, line)) = word else {
-            places.truncate(first);
-            return None;
-        };
+        let Some((length, line)) = word.filter(|&(length, _)| length <= max_word_bytes) else { break };
         let start = at + line;
-        *place = Place { start: start as u32, end: (start + length) as u32 };
+        places.push(Place { start: start as u32, end: (start + length) as u32 });
         word_bytes += length;
         at = start + length + 2;
+    }
+    if places.len() < first + count || at > bytes.len() {
+        places.truncate(first);
+        return None;
     }
     Some(Found { words: count as u32, word_bytes: word_bytes as u32, length: at as u32 })
 }

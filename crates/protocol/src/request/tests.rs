@@ -18,7 +18,7 @@ fn read(input: &[u8], sizes: &[usize], limits: &Limits) -> Outcome {
         // Looking ahead must not change the result.
         reader.upcoming(16, |_| {});
         if at % 3 != 0 {
-            reader.look_ahead();
+            reader.look_ahead(if reader.buffered_bytes().is_multiple_of(2) { 2 } else { usize::MAX });
             reader.upcoming(16, |_| {});
         }
         loop {

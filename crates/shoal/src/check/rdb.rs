@@ -213,7 +213,7 @@ fn take(
         }
         RdbEvent::Open(head) => {
             count_key(report, head.notes.expiry_ms, now_ms);
-            *open = Some((shown(head.key), head.layout, Builder::new(head.layout, options)));
+            *open = Some((shown(head.key), head.layout, Builder::new(head.layout, head.count, options)));
         }
         RdbEvent::Element(element) => {
             if let Some((key, layout, builder)) = open

@@ -128,6 +128,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     /// Like [`KeyContext::find_for_read`], but does not update the access clock. Use it for commands that inspect a key without
     /// using its value.
+    #[inline]
     pub fn peek(&mut self, key: &[u8]) -> Option<Found> {
         let found = self.find(key);
         match found {
@@ -194,21 +195,25 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     }
 
     /// Like [`KeyContext::record_access`], for callers that know the current access clock.
-    #[inline]
+    #[inline(always)]
     fn record_access_from(&mut self, found: Found, before: u32) {
         if self.access.no_touch || self.keyspace.frozen_pages {
             return;
         }
-        let clock = if !self.options.lfu {
-            crate::access::lru_clock(self.now)
-        } else if let Some(adaptive) = &mut self.keyspace.0.adaptive {
-            adaptive.hit(before, self.options.lfu_log_factor, self.rng)
-        } else {
-            crate::access::lfu_after_access(before, self.now, self.options, self.rng)
-        };
+        let clock =
+            if self.options.lfu { self.count_access(before) } else { crate::access::lru_clock(self.now) };
         // Most reads happen in the same second as the previous read. They do not write to memory.
         if before != clock {
             self.database_mut().set_access(found, clock);
+        }
+    }
+
+    /// The next access clock under a policy that counts accesses.
+    #[inline(never)]
+    fn count_access(&mut self, before: u32) -> u32 {
+        match &mut self.keyspace.0.adaptive {
+            Some(adaptive) => adaptive.hit(before, self.options.lfu_log_factor, self.rng),
+            None => crate::access::lfu_after_access(before, self.now, self.options, self.rng),
         }
     }
 
@@ -221,9 +226,10 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     ///
     /// # Errors
     /// The key holds another type.
+    #[inline]
     pub fn string(&self, found: Found) -> Result<StringRef<'_>, ErrorReply> {
-        self.check_type(Some(found), Type::String)?;
-        Ok(self.keyspace.string(self.database_index, found))
+        let string = self.keyspace.string(self.database_index, found);
+        if string.is_string() { Ok(string) } else { Err(errors::WRONG_TYPE) }
     }
 
     /// Finds a collection for a read, see [`KeyContext::find_for_read`]. [`Keyspace::collection`] returns its value.
@@ -231,8 +237,16 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// # Errors
     /// The key holds another type.
     pub fn find_collection<T: Collection>(&mut self, key: &[u8]) -> Result<Option<Found>, ErrorReply> {
-        let found = self.find_for_read(key);
-        self.check_type(found, T::TYPE)
+        self.peek(key).map(|found| self.use_as(found, T::TYPE)).transpose()
+    }
+
+    /// Updates the access clock of an entry, and checks its type.
+    #[inline]
+    fn use_as(&mut self, found: Found, wanted: Type) -> Result<Found, ErrorReply> {
+        let entry = self.database().entry(found);
+        let (kind, access) = (entry.kind(), entry.access());
+        self.record_access_from(found, access);
+        if kind == wanted { Ok(found) } else { Err(errors::WRONG_TYPE) }
     }
 
     /// Finds a collection for a read, and lets `read` reply. A missing key is `None`.
@@ -271,11 +285,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         &mut self,
         key: &[u8],
     ) -> Result<Option<Found>, ErrorReply> {
-        let Some(found) = self.find_for_write_in(self.database_index, key) else { return Ok(None) };
-        let entry = self.database().entry(found);
-        let (kind, access) = (entry.kind(), entry.access());
-        self.record_access_from(found, access);
-        if kind == T::TYPE { Ok(Some(found)) } else { Err(errors::WRONG_TYPE) }
+        self.find_for_write_in(self.database_index, key).map(|found| self.use_as(found, T::TYPE)).transpose()
     }
 
     /// Like [`KeyContext::find_collection_for_write`], but inserts an empty collection if the key does not exist. The caller
@@ -298,7 +308,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// The key holds another type.
     pub fn find_hash(&mut self, key: &[u8]) -> Result<Option<Found>, ErrorReply> {
         let found = self.find_collection::<Hash>(key)?;
-        Ok(found.filter(|found| self.access.on_replica || self.keeps_hash(*found, key)))
+        let may_expire = !self.access.on_replica && self.database().timed_hashes_len() > 0;
+        Ok(found.filter(|found| !may_expire || self.keeps_hash(*found, key)))
     }
 
     /// Finds a hash for a write to `fields`, see [`KeyContext::find_for_write`]. Deletes these fields first if they have
@@ -312,6 +323,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         fields: impl Iterator<Item = &'q [u8]>,
     ) -> Result<Option<Found>, ErrorReply> {
         let Some(found) = self.find_collection_for_write::<Hash>(key)? else { return Ok(None) };
+        if self.database().timed_hashes_len() == 0 {
+            return Ok(Some(found));
+        }
         if !self.keeps_hash(found, key) {
             return Ok(None);
         }
@@ -493,7 +507,11 @@ impl<'a, 'r> KeyContext<'a, 'r> {
                 return Ok(());
             }
             drop(entry);
-            bytes = self.keyspace.string(self.database_index, found).text().to_vec();
+            self.keyspace.string(self.database_index, found).text().with_bytes(|old| {
+                // Most edits add a few bytes.
+                bytes.reserve_exact(old.len() + 8);
+                bytes.extend_from_slice(old);
+            });
         }
         let change = edit(&mut bytes)?;
         self.store_raw(found, key, bytes, None, change);
@@ -758,12 +776,13 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         }
     }
 
-    /// Replies with a string value. Callers must check the type first; other types give a null reply.
-    pub fn reply_value(&mut self, found: Found) {
+    /// Replies with the value of a string.
+    ///
+    /// # Errors
+    /// The key holds another type.
+    #[inline]
+    pub fn reply_value(&mut self, found: Found) -> Outcome {
         let entry = self.keyspace.database(self.database_index).entry(found);
-        match entry.text() {
-            Some(text) => text.write_to(self.reply),
-            None => self.reply.null(),
-        }
+        entry.text().map(|text| text.write_to(self.reply)).ok_or(errors::WRONG_TYPE)
     }
 }

@@ -8,9 +8,11 @@ use crate::context::{EncodingLimits, StoreOptions};
 use crate::entry::NewValue;
 use crate::hasher::Hasher;
 use crate::types::{Object, Settings};
-use shoal_formats::listpack::{Element, Listpack, Malformed};
 use shoal_formats::rdb::{RdbElement, RdbProblem, RdbString, RdbValue, ValueEvent, ValueLayout, ValueReader};
 use std::fmt;
+
+/// A table is prepared for the declared number of elements, but at most for this many. That takes about 40 KiB.
+pub(super) const RESERVED_ELEMENTS_MAX: usize = 4096;
 
 /// The reason why a value is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,16 +78,17 @@ enum Parts {
 }
 
 impl Builder {
-    /// Starts an empty collection of this layout.
-    pub fn new(layout: ValueLayout, options: &BuildOptions) -> Self {
+    /// Starts an empty collection of this layout. `count` is the number of parts according to the file.
+    pub fn new(layout: ValueLayout, count: u64, options: &BuildOptions) -> Self {
+        let count = usize::try_from(count).unwrap_or(usize::MAX);
         Self(match layout {
-            ValueLayout::Set => Parts::Set(set::Builder::new(options)),
+            ValueLayout::Set => Parts::Set(set::Builder::new(count, options)),
             ValueLayout::Hash
             | ValueLayout::TimedHash
             | ValueLayout::TimedHashPreview
-            | ValueLayout::ValkeyTimedHash => Parts::Hash(hash::Builder::new(options)),
+            | ValueLayout::ValkeyTimedHash => Parts::Hash(hash::Builder::new(count, options)),
             ValueLayout::SortedSet | ValueLayout::SortedSetText => {
-                Parts::SortedSet(sorted_set::Builder::new(options))
+                Parts::SortedSet(sorted_set::Builder::new(count, options))
             }
             _ if layout.is_stream() => Parts::Stream(Box::default()),
             _ => Parts::List(list::Builder::new(layout, options)),
@@ -96,6 +99,7 @@ impl Builder {
     ///
     /// # Errors
     /// The part does not fit this value. Do not use the builder after an error.
+    #[inline]
     pub fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
         match &mut self.0 {
             Parts::List(builder) => builder.element(element),
@@ -160,32 +164,13 @@ pub fn read_value<R>(
     const ENDS_EARLY: BadValue = BadValue::Malformed("the value ends too early");
     let mut builder = match reader.next()?.ok_or(ENDS_EARLY)? {
         ValueEvent::Value(value) => return whole(value, options).map(use_value),
-        ValueEvent::Open { layout, .. } => Builder::new(layout, options),
+        ValueEvent::Open { layout, count } => Builder::new(layout, count, options),
         ValueEvent::Element(_) | ValueEvent::Close => return Err(ENDS_EARLY),
     };
     while let Some(ValueEvent::Element(element)) = reader.next()? {
         builder.element(&element)?;
     }
     Ok(use_value(NewValue::Object(builder.finish()?)))
-}
-
-/// Parses the listpack of a file. Commands expect canonical integers to be stored as integers. Files of other programs may
-/// store them as strings, so this function converts them.
-///
-/// # Errors
-/// The bytes are not a valid listpack.
-pub(super) fn listpack(bytes: &[u8]) -> Result<Listpack, Malformed> {
-    let listpack = Listpack::from_bytes(bytes)?;
-    let is_canonical = |element| match element {
-        Element::Integer(_) => true,
-        Element::Bytes(text) => matches!(Element::of(text), Element::Bytes(_)),
-    };
-    if listpack.iter().all(is_canonical) {
-        return Ok(listpack);
-    }
-    let mut canonical = Listpack::new();
-    listpack.iter().for_each(|element| element.with_text(|text| canonical.push(text)));
-    Ok(canonical)
 }
 
 /// The error for a part that belongs to another type.

@@ -1,6 +1,6 @@
 //! Hashes in files: a listpack, an older packed format, or single fields.
 
-use super::build::{BadValue, BuildOptions, WRONG_PART, listpack};
+use super::build::{BadValue, BuildOptions, RESERVED_ELEMENTS_MAX, WRONG_PART};
 use super::emit::ValueSink;
 use crate::types::hash::EXPIRY_MAX_MS;
 use crate::types::{Collection, Hash};
@@ -58,8 +58,10 @@ pub(super) struct Builder {
 }
 
 impl Builder {
-    pub(super) fn new(options: &BuildOptions) -> Self {
-        Self { hash: Hash::default(), options: *options }
+    pub(super) fn new(count: usize, options: &BuildOptions) -> Self {
+        let is_large = count > options.limits.hash_max_listpack_entries;
+        let table = || Hash::table_for(count.min(RESERVED_ELEMENTS_MAX), options.hasher);
+        Self { hash: is_large.then(table).unwrap_or_default(), options: *options }
     }
 
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
@@ -107,10 +109,10 @@ impl Builder {
 
 /// Converts a hash that is a single string in the file.
 pub(super) fn packed(layout: ValueLayout, bytes: &[u8], options: &BuildOptions) -> Result<Hash, BadValue> {
-    let mut builder = Builder::new(options);
+    let mut builder = Builder::new(0, options);
     match layout {
         ValueLayout::HashListpack => {
-            let listpack = listpack(bytes).map_err(|_| MALFORMED)?;
+            let listpack = Listpack::canonical_from_bytes(bytes).map_err(|_| MALFORMED)?;
             if !listpack.len().is_multiple_of(2) {
                 return Err(MALFORMED);
             }
@@ -118,7 +120,7 @@ pub(super) fn packed(layout: ValueLayout, bytes: &[u8], options: &BuildOptions) 
             builder.hash = hash.ok_or(TWICE)?;
         }
         ValueLayout::TimedHashListpack | ValueLayout::TimedHashListpackPreview => {
-            builder.set_from(&listpack(bytes).map_err(|_| MALFORMED_TIMED)?)?;
+            builder.set_from(&Listpack::canonical_from_bytes(bytes).map_err(|_| MALFORMED_TIMED)?)?;
         }
         ValueLayout::HashZiplist => {
             let ziplist = Ziplist::new(bytes).map_err(|_| MALFORMED_ZIPLIST)?;
@@ -184,11 +186,11 @@ mod tests {
             let refused = packed(ValueLayout::HashListpack, listpack(words).as_bytes(), &options);
             assert_eq!(refused.map(|_| ()).unwrap_err(), problem);
         }
-        let mut builder = Builder::new(&options());
+        let mut builder = Builder::new(0, &options());
         let field = Element::Field { name: &b"a"[..], value: &b"1"[..] };
         assert_eq!(builder.element(&field), Ok(()));
         assert_eq!(builder.element(&field), Err(TWICE));
         assert_eq!(builder.element(&Element::Member(&b"a"[..])), Err(WRONG_PART));
-        assert!(matches!(Builder::new(&options()).finish(), Err(BadValue::Empty)));
+        assert!(matches!(Builder::new(0, &options()).finish(), Err(BadValue::Empty)));
     }
 }

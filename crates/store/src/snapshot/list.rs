@@ -1,6 +1,6 @@
 //! Lists in files: a sequence of nodes. Each node is a listpack or one long element.
 
-use super::build::{BadValue, BuildOptions, WRONG_PART, listpack};
+use super::build::{BadValue, BuildOptions, WRONG_PART};
 use super::emit::ValueSink;
 use crate::context::EncodingLimits;
 use crate::types::List;
@@ -45,7 +45,7 @@ impl Builder {
             Element::Node { bytes: [], .. } => return Err(EMPTY_NODE),
             Element::Node { plain: true, bytes } => self.list.push_plain(Arc::new(bytes.to_vec())),
             Element::Node { bytes, .. } if self.layout == ValueLayout::Quicklist2 => {
-                self.list.push_packed(listpack(bytes).map_err(|_| MALFORMED)?);
+                self.list.push_packed(Listpack::canonical_from_bytes(bytes).map_err(|_| MALFORMED)?);
             }
             Element::Node { bytes, .. } if self.layout == ValueLayout::Quicklist => {
                 self.list.push_packed(listpack_of(bytes)?);

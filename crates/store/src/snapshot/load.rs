@@ -328,7 +328,7 @@ impl Target {
 
     fn open(&mut self, open: RdbOpen<'_>) -> Building {
         let builder = !self.passes_over(open.key, open.notes);
-        let builder = builder.then(|| Builder::new(open.layout, &self.options.build));
+        let builder = builder.then(|| Builder::new(open.layout, open.count, &self.options.build));
         Building { key: open.key.to_vec(), notes: open.notes, builder }
     }
 

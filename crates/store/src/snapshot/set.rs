@@ -1,9 +1,10 @@
 //! Sets in files: an intset, a listpack, or single members.
 
-use super::build::{BadValue, BuildOptions, WRONG_PART, listpack};
+use super::build::{BadValue, BuildOptions, RESERVED_ELEMENTS_MAX, WRONG_PART};
 use super::emit::ValueSink;
 use crate::types::{Collection, Set};
 use shoal_formats::intset::Intset;
+use shoal_formats::listpack::Listpack;
 use shoal_formats::rdb::{Element, RdbElement, RdbValue, ValueLayout};
 
 const MALFORMED: BadValue = BadValue::Malformed("Set integrity check failed");
@@ -30,16 +31,23 @@ pub(super) fn emit(value: &Set, rdb_version: u16, sink: &mut impl ValueSink) {
 #[derive(Debug)]
 pub(super) struct Builder {
     set: Set,
+    /// The declared number of members, until the first one arrives.
+    count: Option<usize>,
     options: BuildOptions,
 }
 
 impl Builder {
-    pub(super) fn new(options: &BuildOptions) -> Self {
-        Self { set: Set::default(), options: *options }
+    pub(super) fn new(count: usize, options: &BuildOptions) -> Self {
+        Self { set: Set::default(), count: Some(count), options: *options }
     }
 
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
         let Element::Member(member) = element else { return Err(WRONG_PART) };
+        if let Some(count) = self.count.take()
+            && matches!(Set::for_members(member, count, self.options.settings()), Set::Table(_))
+        {
+            self.set = Set::table_for(count.min(RESERVED_ELEMENTS_MAX), self.options.hasher);
+        }
         if self.set.insert(member, self.options.settings()) { Ok(()) } else { Err(TWICE) }
     }
 
@@ -56,7 +64,7 @@ pub(super) fn packed(layout: ValueLayout, bytes: &[u8], options: &BuildOptions) 
             Set::from_intset(Intset::from_bytes(bytes).map_err(|_| MALFORMED)?, settings)
         }
         ValueLayout::SetListpack => {
-            let listpack = listpack(bytes).map_err(|_| MALFORMED)?;
+            let listpack = Listpack::canonical_from_bytes(bytes).map_err(|_| MALFORMED)?;
             Set::from_listpack(listpack, options.check_duplicates, settings).ok_or(TWICE)?
         }
         _ => return Err(MALFORMED),

@@ -1,7 +1,8 @@
 //! Sorted sets in files: a listpack, a ziplist, or single members.
 
-use super::build::{BadValue, BuildOptions, WRONG_PART, listpack};
+use super::build::{BadValue, BuildOptions, RESERVED_ELEMENTS_MAX, WRONG_PART};
 use super::emit::ValueSink;
+use crate::types::sorted_set::Unsorted;
 use crate::types::{Collection, SortedSet};
 use shoal_formats::listpack::Listpack;
 use shoal_formats::rdb::{RdbElement, RdbValue, ValueLayout};
@@ -24,16 +25,23 @@ pub(super) fn emit(value: &SortedSet, sink: &mut impl ValueSink) {
     }
 }
 
+/// The members of a larger set are sorted one by one, so that its end takes no longer than another part.
+const SORTED_AT_ONCE_MAX: usize = 1 << 16;
+
 /// Builds a sorted set from single members.
 #[derive(Debug)]
 pub(super) struct Builder {
     set: SortedSet,
+    /// The first members of a large set.
+    unsorted: Option<Unsorted>,
     options: BuildOptions,
 }
 
 impl Builder {
-    pub(super) fn new(options: &BuildOptions) -> Self {
-        Self { set: SortedSet::default(), options: *options }
+    pub(super) fn new(count: usize, options: &BuildOptions) -> Self {
+        let is_large = count > options.limits.zset_max_listpack_entries;
+        let unsorted = is_large.then(|| Unsorted::new(count.min(RESERVED_ELEMENTS_MAX), options.hasher));
+        Self { set: SortedSet::default(), unsorted, options: *options }
     }
 
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
@@ -41,13 +49,19 @@ impl Builder {
         if score.is_nan() {
             return Err(NOT_A_NUMBER);
         }
-        let settings = self.options.settings();
-        let before = self.set.insert(member, *score, settings);
-        if before.is_some() { Err(TWICE) } else { Ok(()) }
+        if let Some(full) = self.unsorted.take_if(|unsorted| unsorted.len() == SORTED_AT_ONCE_MAX) {
+            self.set = full.into();
+        }
+        let is_new = match &mut self.unsorted {
+            Some(unsorted) => unsorted.insert(member, *score),
+            None => self.set.insert(member, *score, self.options.settings()).is_none(),
+        };
+        if is_new { Ok(()) } else { Err(TWICE) }
     }
 
     pub(super) fn finish(self) -> Result<SortedSet, BadValue> {
-        if self.set.is_empty() { Err(BadValue::Empty) } else { Ok(self.set) }
+        let set = self.unsorted.map_or(self.set, SortedSet::from);
+        if set.is_empty() { Err(BadValue::Empty) } else { Ok(set) }
     }
 }
 
@@ -58,7 +72,9 @@ pub(super) fn packed(
     options: &BuildOptions,
 ) -> Result<SortedSet, BadValue> {
     let (listpack, malformed) = match layout {
-        ValueLayout::SortedSetListpack => (listpack(bytes).map_err(|_| MALFORMED)?, MALFORMED),
+        ValueLayout::SortedSetListpack => {
+            (Listpack::canonical_from_bytes(bytes).map_err(|_| MALFORMED)?, MALFORMED)
+        }
         ValueLayout::SortedSetZiplist => (from_ziplist(bytes)?, MALFORMED_ZIPLIST),
         _ => return Err(MALFORMED),
     };
@@ -128,15 +144,15 @@ mod tests {
         let mut options = options();
         options.limits.zset_max_listpack_entries = 2;
         let part = |member: &'static str, score| RdbElement::Scored { member: member.as_bytes(), score };
-        let mut builder = Builder::new(&options);
+        let mut builder = Builder::new(0, &options);
         for (member, score) in [("c", 3.0), ("b", 2.5), ("a", f64::NEG_INFINITY)] {
             assert_eq!(builder.element(&part(member, score)), Ok(()));
         }
         assert_eq!(builder.element(&part("d", f64::NAN)), Err(NOT_A_NUMBER));
         assert_eq!(builder.element(&RdbElement::Member(&b"a"[..])), Err(WRONG_PART));
         assert_eq!(shown(&builder.finish().unwrap()), "skiplist a -inf b 2.5 c 3");
-        assert!(matches!(Builder::new(&options).finish(), Err(BadValue::Empty)));
-        let mut builder = Builder::new(&options);
+        assert!(matches!(Builder::new(0, &options).finish(), Err(BadValue::Empty)));
+        let mut builder = Builder::new(0, &options);
         assert_eq!(builder.element(&part("a", 1.0)), Ok(()));
         assert_eq!(builder.element(&part("a", 2.0)), Err(TWICE));
     }

@@ -39,7 +39,7 @@ pub use sample::{Hand, Spot};
 pub use segment::{prefetch, prefetch_item};
 pub use statistics::Statistics;
 
-use crate::hasher::{Hasher, spread};
+use crate::hasher::{Hasher, share_below, spread};
 use crate::mover::Mover;
 use bucket::SLOTS;
 use chunks::Chunks;
@@ -54,8 +54,8 @@ pub const DUE_PER_SEARCH: usize = 256;
 /// The maximum number of hash bits that the directory uses. No machine has the memory for 2^32 segments.
 const MAX_DEPTH: u32 = 32;
 
-/// The maximum average number of items per segment when space is reserved.
-const RESERVED_ITEMS_MAX: usize = MAX_SLOTS * 3 / 4;
+/// The maximum average number of items per segment when space is reserved. The densest segments get half as many again.
+const RESERVED_ITEMS_MAX: usize = MAX_SLOTS * 9 / 16;
 
 /// The maximum number of keys to prefetch at once.
 const PREFETCHED_MAX: usize = 16;
@@ -81,6 +81,19 @@ pub struct Position {
     slot: u8,
 }
 
+impl Position {
+    /// The position as a number of 48 bits.
+    #[inline]
+    pub(crate) fn to_bits(self) -> u64 {
+        u64::from(self.segment) << 16 | u64::from(self.bucket) << 8 | u64::from(self.slot)
+    }
+
+    #[inline]
+    pub(crate) fn from_bits(bits: u64) -> Self {
+        Self { segment: (bits >> 16) as u32, bucket: (bits >> 8) as u8, slot: bits as u8 }
+    }
+}
+
 /// A hash table of items that contain their keys.
 #[derive(Debug)]
 pub struct Table<T: Item> {
@@ -100,6 +113,13 @@ impl<T: Item> Table<T> {
     /// An empty table. It allocates with the first item.
     pub const fn new() -> Self {
         Self { directory: Directory::new(), segments: Chunks::new(), length: 0, marked: 0 }
+    }
+
+    /// An empty table with room for `items` items. See [`Table::reserve`].
+    pub fn with_capacity(items: usize) -> Self {
+        let mut table = Self::new();
+        table.reserve(items);
+        table
     }
 
     pub fn len(&self) -> usize {
@@ -175,6 +195,14 @@ impl<T: Item> Table<T> {
         }
     }
 
+    /// Prefetches the items with these hashes, in three steps. Each step reads what the last one has prefetched.
+    #[inline]
+    pub fn prefetch_hashes(&self, hashes: impl Iterator<Item = u64> + Clone) {
+        hashes.clone().for_each(|hash| self.prefetch_directory(hash));
+        hashes.clone().for_each(|hash| self.prefetch_bucket(hash));
+        hashes.for_each(|hash| self.prefetch_item(hash));
+    }
+
     /// Prefetches the memory for look-ups of these keys, for at most [`PREFETCHED_MAX`] keys. Does nothing for a small table,
     /// because the processor's cache already holds it.
     pub fn prefetch_keys<'k>(&self, hasher: &Hasher, keys: impl Iterator<Item = &'k [u8]>) {
@@ -243,10 +271,12 @@ impl<T: Item> Table<T> {
             return;
         }
         let depth = items.div_ceil(RESERVED_ITEMS_MAX).next_power_of_two().trailing_zeros().min(MAX_DEPTH);
-        let mean = items >> depth;
-        // Reserve the average plus one standard deviation. About one segment in six gets more items and grows as usual.
-        let room = mean + mean.isqrt();
-        let segment = |place: u64| Segment::with_room(place << (64 - depth), depth, room);
+        let below = |place: u64| share_below(place as f64 / (1_u64 << depth) as f64) * items as f64;
+        let segment = |place: u64| {
+            // Reserve the average plus one standard deviation. About one segment in six gets more items and grows as usual.
+            let mean = (below(place + 1) - below(place)) as usize;
+            Segment::with_room(place << (64 - depth), depth, mean + mean.isqrt())
+        };
         self.segments = (0..1 << depth).map(segment).collect();
         self.directory = Directory::of(depth, self.entries());
     }
@@ -417,10 +447,7 @@ impl<T: Item> Table<T> {
     /// Prefetches all items of the segment that owns `hash`.
     pub fn prefetch_segment(&self, hash: u64) {
         let Some(index) = self.directory.place(hash) else { return };
-        for bucket in self.segments[index as usize].buckets() {
-            let slots = (0..SLOTS as u8).filter(|&slot| bucket.is_occupied(slot));
-            slots.for_each(|slot| prefetch_item(bucket.address(slot)));
-        }
+        self.segments[index as usize].each_address(prefetch_item);
     }
 
     /// Visits the items of the segment that owns `hash`, to be changed. Returns false as soon as `visit` does.

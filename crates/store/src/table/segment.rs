@@ -116,11 +116,12 @@ impl Shortcut {
         None
     }
 
-    /// Prefetches the bucket where an item with this hash belongs.
+    /// Prefetches the bucket where an item with this hash belongs, and the next one, to which it may have overflowed.
     #[inline]
     pub fn prefetch_bucket(self, hash: u64) {
         let index = home(self.depth(), self.bucket_count(), fingerprint(self.depth(), hash));
         prefetch(self.buckets().wrapping_add(index).cast());
+        prefetch(self.buckets().wrapping_add(index + 1).cast());
     }
 
     /// Prefetches the item that probably has this hash.
@@ -130,10 +131,16 @@ impl Shortcut {
     #[inline]
     pub unsafe fn prefetch_item(self, hash: u64) {
         let fingerprint = fingerprint(self.depth(), hash);
-        let index = home(self.depth(), self.bucket_count(), fingerprint);
-        // SAFETY: `index` is below the number of buckets. The caller guarantees that the buckets exist.
-        if let Some(item) = unsafe { &*self.buckets().add(index) }.likely_item(fingerprint) {
-            prefetch_item(item);
+        let count = self.bucket_count();
+        let mut index = home(self.depth(), count, fingerprint);
+        for _ in 0..count {
+            // SAFETY: `index` is below the number of buckets. The caller guarantees that the buckets exist.
+            let bucket = unsafe { &*self.buckets().add(index) };
+            match bucket.likely_item(fingerprint) {
+                Some(item) => return prefetch_item(item),
+                None if bucket.has_overflowed() => index = if index + 1 == count { 0 } else { index + 1 },
+                None => return,
+            }
         }
     }
 }
@@ -605,6 +612,11 @@ impl<T: Item> Segment<T> {
         found
     }
 
+    /// Passes the address of each item to `visit`.
+    pub fn each_address(&self, mut visit: impl FnMut(*const u8)) {
+        self.each_slot(|bucket, slot| visit(self.buckets[usize::from(bucket)].address(slot)));
+    }
+
     fn each_slot(&self, mut visit: impl FnMut(u8, u8)) {
         for (index, bucket) in self.buckets.iter().enumerate() {
             for slot in (0..SLOTS as u8).filter(|&slot| bucket.is_occupied(slot)) {
@@ -616,6 +628,8 @@ impl<T: Item> Segment<T> {
 
 impl<T: Item> Drop for Segment<T> {
     fn drop(&mut self) {
+        // Each item reads its size before it is freed.
+        self.each_address(prefetch);
         take_all(&mut self.buckets, |_, pointer, _| {
             // SAFETY: the bucket held a `T` and does not own it any more.
             drop(unsafe { T::from_pointer(pointer) });

@@ -28,7 +28,7 @@ impl<'a> Drafted<'a> {
 
     /// Compares two members in the order of a sorted set.
     #[inline]
-    fn order(&self, other: &Self) -> Ordering {
+    pub(super) fn order(&self, other: &Self) -> Ordering {
         match self.score.partial_cmp(&other.score) {
             Some(Ordering::Equal) | None => compare_texts(self.member, other.member),
             Some(order) => order,
@@ -102,8 +102,7 @@ pub(super) fn table_of<'a, T: Item>(
 ) -> Table<T> {
     /// The number of buckets that are prefetched together.
     const BATCH: usize = 16;
-    let mut table = Table::new();
-    table.reserve(members.len());
+    let mut table = Table::with_capacity(members.len());
     let mut batch = ArrayVec::<_, BATCH>::new();
     while members.len() > 0 {
         for drafted in members.by_ref().take(BATCH) {

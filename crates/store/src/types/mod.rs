@@ -22,6 +22,7 @@ use crate::digest::Digest;
 use crate::entry::{Value, ValueMut};
 use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
+use arrayvec::ArrayVec;
 use shoal_formats::listpack::Element;
 use std::fmt;
 
@@ -99,7 +100,27 @@ fn scaled(bytes: usize, count: usize, length: usize) -> usize {
     if count == 0 { 0 } else { (bytes as u128 * length as u128 / count as u128) as usize }
 }
 
-fn are_distinct<'e>(elements: impl Iterator<Item = Element<'e>>, hasher: Hasher) -> bool {
+fn are_distinct<'e>(mut elements: impl Iterator<Item = Element<'e>>, hasher: Hasher) -> bool {
+    /// Up to this number, comparing all pairs is faster than hashing.
+    const PAIRED_MAX: usize = 24;
+    // The length and the last bytes decide nearly all comparisons.
+    let end_of = |element: Element<'_>| match element {
+        Element::Integer(integer) => integer as u64,
+        Element::Bytes(bytes) => match bytes.last_chunk() {
+            Some(end) => u64::from_ne_bytes(*end) ^ bytes.len() as u64,
+            None => bytes.iter().fold(0, |end, byte| end << 8 | u64::from(*byte)),
+        },
+    };
+    let mut first = ArrayVec::<_, PAIRED_MAX>::new();
+    while !first.is_full() {
+        let Some(element) = elements.next() else { return true };
+        let seen = (end_of(element), element);
+        if first.contains(&seen) {
+            return false;
+        }
+        first.push(seen);
+    }
+    let elements = first.into_iter().map(|(_, element)| element).chain(elements);
     let hash = |element: Element<'_>| element.with_text(|text| hasher.hash(text));
     let mut hashes: Vec<(u64, Element<'e>)> = elements.map(|element| (hash(element), element)).collect();
     hashes.sort_unstable_by_key(|(hash, _)| *hash);

@@ -58,9 +58,12 @@ impl TrackedKeys {
         self.keys.entry_mut(found).set_value(NewValue::Bytes(&bytes));
     }
 
-    /// Removes a key. Returns the ids of its clients. With `keep_size` the table does not shrink.
-    pub fn take(&mut self, key: &[u8], keep_size: bool) -> Vec<u64> {
-        let Some(found) = self.keys.find(key) else { return Vec::new() };
+    /// Removes a key. Returns the ids of its clients. `recent` is the database in which the key was probably changed. With
+    /// `keep_size` the table does not shrink.
+    pub fn take(&mut self, key: &[u8], recent: &Database, keep_size: bool) -> Vec<u64> {
+        let Some(found) = self.keys.find_at(self.keys.hashed_after(recent, key), key) else {
+            return Vec::new();
+        };
         let ids = ids_of(&self.keys.remove(found, keep_size));
         self.item_count -= ids.len();
         ids
@@ -103,7 +106,7 @@ mod tests {
         }
         assert_eq!(keys.len(), 1);
         assert!(keys.item_count() <= 2 * SEARCHED_FROM_CLIENTS, "{}", keys.item_count());
-        let ids = keys.take(b"k", false);
+        let ids = keys.take(b"k", &Database::new(Layout::Single, Hasher::new(1, 2)), false);
         assert!(ids.ends_with(&[9_997, 9_998, 9_999]), "{ids:?}");
         assert_eq!((keys.len(), keys.item_count()), (0, 0));
     }
@@ -116,7 +119,10 @@ mod tests {
         }
         keys.add(b"other", 7, |_| true);
         assert_eq!((keys.len(), keys.item_count()), (2, 1001));
-        assert_eq!(keys.take(b"k", false), (0..1000).collect::<Vec<u64>>());
+        assert_eq!(
+            keys.take(b"k", &Database::new(Layout::Single, Hasher::new(1, 2)), false),
+            (0..1000).collect::<Vec<u64>>()
+        );
         assert_eq!(keys.random(&mut Rng::new(1)), Some(b"other".to_vec()));
         assert_eq!(keys.clear().objects(), 1);
         assert_eq!((keys.len(), keys.item_count()), (0, 0));

@@ -201,9 +201,15 @@ impl Tracking {
     }
 
     /// Ends a command that is not a part of a transaction or a script.
+    #[inline]
     pub fn end_command(&mut self, audience: &mut Audience<'_>, command: &Command) {
-        self.send_missed(audience);
-        if let Some((handle, session)) = audience.own.as_ref().filter(|(_, session)| !session.is_blocked) {
+        if !self.missed.is_empty() {
+            self.send_missed(audience);
+        }
+        if let Some((handle, session)) = &audience.own
+            && !session.is_blocked
+            && session.tracking != TrackingSummary::OFF
+        {
             self.end_caching_word(*handle, session, Some(command));
         }
     }
@@ -261,7 +267,8 @@ impl Tracking {
     }
 
     fn invalidate_tracked(&mut self, audience: &mut Audience<'_>, key: &[u8], changed_by: Option<Handle>) {
-        for id in self.keys.take(key, audience.keys.keeps_size()) {
+        let recent = audience.keys.database(audience.own.as_ref().map_or(0, |(_, session)| session.database));
+        for id in self.keys.take(key, recent, audience.keys.keeps_size()) {
             let Self { clients, handles, .. } = self;
             let Some(&handle) = handles.get(&id) else { continue };
             let is_told = |client: &TrackingClient| {
@@ -424,8 +431,9 @@ impl Tracking {
     }
 
     /// Applies the limit of the table, because `CONFIG SET` may have lowered it.
+    #[inline]
     pub fn apply_limit(&mut self, audience: &mut Audience<'_>) {
-        if !self.is_empty() {
+        if !self.is_empty() && self.keys.len() as u64 > audience.core.config.tracking_table_max_keys {
             self.limit_tracked_keys(audience, REMOVED_PER_STEP);
         }
     }

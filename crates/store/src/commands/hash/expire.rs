@@ -91,7 +91,7 @@ fn set_expiries(
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     let wanted = take_expiry(context, &mut arguments, unit, command)?;
     let mut condition = Conditions::default();
-    condition.take_one(&mut arguments);
+    let has_condition = condition.take_one(&mut arguments);
     take_fields(&mut arguments, EXPIRE_COUNT)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
     let is_past = is_already_past(context, wanted);
@@ -102,7 +102,7 @@ fn set_expiries(
         for field in arguments.rest() {
             reply.integer(if !hash.live(now_ms).contains(field) {
                 NO_FIELD
-            } else if !condition.allow(hash.expiry_ms(field), wanted) {
+            } else if has_condition && !condition.allow(hash.expiry_ms(field), wanted) {
                 NOT_DONE
             } else if is_past {
                 hash.remove(field, settings);
@@ -134,9 +134,11 @@ pub(super) fn edit_expiries<'q, 'r>(
     at_ms: u64,
     edit: impl FnOnce(&mut Hash, Editor<'_, 'r>, &mut Touched<'q>),
 ) -> Outcome {
-    let mut touched = Touched::default();
-    context.edit(found, key, |hash, editor| {
+    let (mut touched, mut has_new_first) = (Touched::default(), false);
+    context.edit(found, key, |hash: &mut Hash, editor| {
+        let first_ms = hash.first_expiry_ms();
         edit(hash, editor, &mut touched);
+        has_new_first = hash.first_expiry_ms() != first_ms;
         if !touched.persisted.is_empty() {
             return Ok(Change::new(EventClass::Hash, "hpersist"));
         }
@@ -145,6 +147,12 @@ pub(super) fn edit_expiries<'q, 'r>(
     })?;
     let Touched { updated, deleted, persisted } = touched;
     context.effects.count_expired_fields(deleted.len());
+    if has_new_first {
+        context.reschedule_fields(key);
+    }
+    if context.effects.skip_propagation {
+        return Ok(());
+    }
     for field in &deleted {
         context.propagate_instead([b"HDEL".as_slice(), key, field]);
     }
@@ -156,10 +164,7 @@ pub(super) fn edit_expiries<'q, 'r>(
         );
     } else if !persisted.is_empty() {
         context.propagate_instead([b"HPERSIST", key, b"FIELDS", count.as_bytes()].iter().chain(&persisted));
-    } else if deleted.is_empty() {
-        return Ok(());
     }
-    context.reschedule_fields(key);
     Ok(())
 }
 
@@ -168,9 +173,10 @@ pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     take_fields(&mut arguments, COUNT)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
-    let (now_ms, mut is_changed) = (context.fields_now_ms(), false);
+    let (now_ms, mut has_new_first) = (context.fields_now_ms(), false);
     context.reply.array(arguments.remaining());
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
+        let (first_ms, mut is_changed) = (hash.first_expiry_ms(), false);
         for field in arguments.rest() {
             reply.integer(if !hash.live(now_ms).contains(field) {
                 NO_FIELD
@@ -182,9 +188,10 @@ pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Argument
                 DONE
             });
         }
+        has_new_first = hash.first_expiry_ms() != first_ms;
         Ok(Change::new(EventClass::Hash, "hpersist").times(usize::from(is_changed)))
     })?;
-    if is_changed {
+    if has_new_first {
         context.reschedule_fields(key);
     }
     Ok(())
@@ -221,8 +228,9 @@ fn reply_expiries(
     let hash = hash.live(fields_now_ms);
     for field in arguments.rest() {
         context.reply.integer(match hash.expiry_ms(field) {
-            _ if !hash.contains(field) => NO_FIELD,
-            None => NO_EXPIRY,
+            None if hash.contains(field) => NO_EXPIRY,
+            None => NO_FIELD,
+            Some(at) if at <= fields_now_ms => NO_FIELD,
             Some(at) => measure(at, now_ms) as i64,
         });
     }

@@ -15,9 +15,8 @@ pub(crate) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
     context.reply.array(arguments.remaining());
     let mut keys = KeysAhead::new(arguments.rest());
     while let Some(key) = keys.next(context) {
-        match context.find_for_read(key) {
-            Some(found) if context.string(found).is_ok() => context.reply_value(found),
-            _ => context.reply.null(),
+        if context.find_for_read(key).is_none_or(|found| context.reply_value(found).is_err()) {
+            context.reply.null();
         }
     }
     Ok(())
@@ -113,7 +112,7 @@ pub(crate) fn getex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         ExpiryChange::Expire(expiry) => Some((expiry.unit, expiry.to_unix_ms(context.now, "getex")?)),
         _ => None,
     };
-    context.reply_value(found);
+    context.reply_value(found)?;
     match expiry {
         Some((unit, at)) if unit.is_absolute() && is_already_past(context, at as i64) => {
             delete_key(context, found, key, context.options.lazy_user_del);

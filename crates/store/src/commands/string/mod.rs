@@ -38,13 +38,11 @@ impl<'q> ValueArgument<'q> {
 }
 
 /// Replies with the string of a key, or null. GET and several other commands use this function.
+#[inline]
 fn reply_with_string(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Option<Found>, ErrorReply> {
     let found = context.find_for_read(key);
     match found {
-        Some(found) => {
-            context.string(found)?;
-            context.reply_value(found);
-        }
+        Some(found) => context.reply_value(found)?,
         None => context.reply.null(),
     }
     Ok(found)

@@ -11,6 +11,7 @@ pub use timed::{EXPIRY_MAX_MS, Live};
 
 use super::{Collection, Settings, are_distinct, collection_of};
 use crate::digest::Digest;
+use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
 use crate::sample;
 use shoal_formats::listpack::{At, Element, Listpack};
@@ -38,6 +39,11 @@ impl Default for Hash {
 }
 
 impl Hash {
+    /// An empty table with room for `count` fields.
+    pub fn table_for(count: usize, hasher: Hasher) -> Self {
+        Self::Table(Box::new(Fields::with_capacity(count, hasher)))
+    }
+
     /// Creates a hash from the listpack of a file. Returns `None` if a field has no value. With `check_duplicates`, also
     /// returns `None` for duplicate fields.
     pub fn from_listpack(listpack: Listpack, check_duplicates: bool, settings: Settings<'_>) -> Option<Self> {
@@ -294,7 +300,7 @@ impl Hash {
     }
 
     fn become_table(&mut self, settings: Settings<'_>) {
-        let mut fields = Fields::new(settings.hasher);
+        let mut fields = Fields::with_capacity(self.len(), settings.hasher);
         for (name, value) in self.iter() {
             name.with_text(|name| value.with_text(|value| fields.set(name, value)));
         }

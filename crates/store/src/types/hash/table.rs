@@ -16,8 +16,8 @@ pub struct Fields {
 }
 
 impl Fields {
-    pub(super) fn new(hasher: Hasher) -> Self {
-        Self { table: Table::new(), hasher }
+    pub(super) fn with_capacity(count: usize, hasher: Hasher) -> Self {
+        Self { table: Table::with_capacity(count), hasher }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -95,8 +95,7 @@ impl Fields {
 
 impl Clone for Fields {
     fn clone(&self) -> Self {
-        let mut copy = Self::new(self.hasher);
-        copy.table.reserve(self.table.len());
+        let mut copy = Self::with_capacity(self.len(), self.hasher);
         for (name, value) in self.iter() {
             copy.table.insert(&self.hasher, self.hasher.hash(name), Field::new(name, value));
         }

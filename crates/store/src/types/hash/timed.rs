@@ -42,14 +42,18 @@ impl Timed {
     /// Sets or removes the expiry of an existing field.
     pub(super) fn set_expiry(&mut self, name: &[u8], expiry_ms: Option<u64>, settings: Settings<'_>) {
         match expiry_ms {
-            Some(at) => drop(self.deadlines.insert(name, at.min(EXPIRY_MAX_MS) as f64, settings)),
+            Some(at) => {
+                // Beside many fields, the memory of a tree hardly matters.
+                self.deadlines.expect(self.fields.table().map_or(0, |_| self.fields.len()), settings);
+                self.deadlines.insert(name, at.min(EXPIRY_MAX_MS) as f64, settings);
+            }
             None => drop(self.deadlines.remove(name, settings)),
         }
     }
 
     /// The earliest expiry of a field.
     pub(super) fn first_expiry_ms(&self) -> Option<u64> {
-        self.deadlines.range(0..1.min(self.deadlines.len())).next().map(|(_, at)| at as u64)
+        self.deadlines.lowest_score().map(|at| at as u64)
     }
 
     /// The number of fields with an expiry.

@@ -8,6 +8,7 @@ mod table;
 use super::draft::Drafted;
 use super::{Collection, Settings, are_distinct, collection_of};
 use crate::digest::Digest;
+use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
 use crate::sample;
 use shoal_formats::intset::{self, Intset};
@@ -40,8 +41,13 @@ impl Set {
         } else if count <= limits.set_max_listpack_entries {
             Self::Packed(Listpack::new())
         } else {
-            Self::Table(Box::new(Members::new(settings.hasher)))
+            Self::table_for(0, settings.hasher)
         }
+    }
+
+    /// An empty table with room for `count` members.
+    pub fn table_for(count: usize, hasher: Hasher) -> Self {
+        Self::Table(Box::new(Members::with_capacity(count, hasher)))
     }
 
     /// Creates a set of distinct members. Its encoding and order are those after inserting the members one by one into an
@@ -269,7 +275,7 @@ impl Set {
     }
 
     fn become_table(&mut self, settings: Settings<'_>) {
-        let mut members = Members::new(settings.hasher);
+        let mut members = Members::with_capacity(self.len(), settings.hasher);
         for member in self.iter() {
             member.with_text(|text| members.insert(text));
         }

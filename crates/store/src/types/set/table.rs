@@ -17,8 +17,8 @@ pub struct Members {
 }
 
 impl Members {
-    pub(super) fn new(hasher: Hasher) -> Self {
-        Self { table: Table::new(), hasher }
+    pub(super) fn with_capacity(count: usize, hasher: Hasher) -> Self {
+        Self { table: Table::with_capacity(count), hasher }
     }
 
     pub(super) fn from_distinct<'a>(
@@ -91,8 +91,7 @@ impl Members {
 
 impl Clone for Members {
     fn clone(&self) -> Self {
-        let mut copy = Self::new(self.hasher);
-        copy.table.reserve(self.len());
+        let mut copy = Self::with_capacity(self.len(), self.hasher);
         for member in self.iter() {
             copy.table.insert(&self.hasher, self.hasher.hash(member), Member::new(member));
         }

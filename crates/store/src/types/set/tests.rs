@@ -216,7 +216,7 @@ fn equal_sets_have_equal_digests() {
 
 #[test]
 fn members_are_small() {
-    let mut set = Set::Table(Box::new(Members::new(Hasher::new(1, 2))));
+    let mut set = Set::table_for(0, Hasher::new(1, 2));
     for number in 0..100_000 {
         set.insert(format!("member:{number:09}").as_bytes(), settings());
     }

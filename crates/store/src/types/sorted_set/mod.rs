@@ -13,6 +13,7 @@ mod tree;
 
 pub use bounds::{Interval, LexBound, LexRange, ScoreBound, ScoreRange};
 pub use scored::MEMBER_MAX_BYTES;
+pub use tree::Unsorted;
 
 use super::draft::{self, Drafted};
 use super::{Collection, Settings, are_distinct, collection_of};
@@ -35,6 +36,12 @@ pub enum SortedSet {
 impl Default for SortedSet {
     fn default() -> Self {
         Self::Packed(Listpack::new())
+    }
+}
+
+impl From<Unsorted> for SortedSet {
+    fn from(members: Unsorted) -> Self {
+        Self::Tree(Box::new(members.into()))
     }
 }
 
@@ -69,13 +76,14 @@ impl SortedSet {
     /// Returns `None` if a score is missing or not a number. With `check_duplicates`, also returns `None` for duplicate
     /// members.
     pub fn from_listpack(listpack: Listpack, check_duplicates: bool, settings: Settings<'_>) -> Option<Self> {
-        let members = || listpack.iter().step_by(2);
-        if !packed::has_scores(&listpack) || (check_duplicates && !are_distinct(members(), settings.hasher)) {
+        let (is_in_order, longest_bytes) = packed::inspect(&listpack)?;
+        if check_duplicates
+            && !are_distinct(packed::pairs(&listpack).map(|pair| pair.member), settings.hasher)
+        {
             return None;
         }
         let count = listpack.len() / 2;
-        let longest_bytes = members().map(Element::text_length).max().unwrap_or(0);
-        if allows_packed(settings, count, longest_bytes) && packed::is_in_order(&listpack) {
+        if allows_packed(settings, count, longest_bytes) && is_in_order {
             return Some(Self::Packed(listpack));
         }
         let mut set = Self::with_expected(count, longest_bytes, settings);
@@ -105,6 +113,14 @@ impl SortedSet {
         match self {
             Self::Packed(listpack) => packed::find(listpack, member).map(|pair| pair.score()),
             Self::Tree(tree) => tree.score(member),
+        }
+    }
+
+    #[inline]
+    pub fn lowest_score(&self) -> Option<f64> {
+        match self {
+            Self::Packed(listpack) => packed::score_of(listpack.iter().nth(1)?),
+            Self::Tree(tree) => tree.lowest_score(),
         }
     }
 

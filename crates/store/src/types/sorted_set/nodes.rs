@@ -154,7 +154,7 @@ impl Node {
     }
 
     /// The score and link of the first element. The node must not be empty.
-    fn first(&self) -> (f64, Link) {
+    pub fn first(&self) -> (f64, Link) {
         match self {
             Self::Leaf(leaf) => (leaf.links[0].score(), leaf.links[0]),
             Self::Inner(inner) => (inner.scores[0], inner.firsts[0]),

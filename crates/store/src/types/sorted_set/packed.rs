@@ -155,19 +155,17 @@ pub fn interval(
     if backwards { all.left..before } else { length - before..length - all.left }
 }
 
-/// Whether the listpack has pairs of members and scores in the right order. All scores must be numbers. Duplicate members
-/// are not detected.
-pub fn is_in_order(listpack: &Listpack) -> bool {
-    let ascends = |(left, right): (Pair<'_>, Pair<'_>)| {
-        right.member.with_text(|member| left.is_before(member, right.score()))
-    };
-    pairs(listpack).zip(pairs(listpack).skip(1)).all(ascends) && has_scores(listpack)
-}
-
-/// Whether every second element is a score.
-pub fn has_scores(listpack: &Listpack) -> bool {
-    listpack.len().is_multiple_of(2)
-        && listpack.iter().skip(1).step_by(2).all(|score| score_of(score).is_some())
+/// Returns whether the members of a listpack from a file are in order, and the length of the longest one. `None` if a score is
+/// missing or not a number. Duplicate members are not detected.
+pub fn inspect(listpack: &Listpack) -> Option<(bool, usize)> {
+    let (mut elements, mut last) = (listpack.iter(), None::<Drafted<'_>>);
+    let (mut is_in_order, mut longest_bytes) = (true, 0);
+    while let Some(member) = elements.next() {
+        let this = Drafted::new(member, score_of(elements.next()?)?);
+        is_in_order &= last.replace(this).is_none_or(|last| last.order(&this).is_lt());
+        longest_bytes = longest_bytes.max(member.text_length());
+    }
+    Some((is_in_order, longest_bytes))
 }
 
 #[derive(Clone, Debug)]

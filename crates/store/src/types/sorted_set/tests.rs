@@ -73,7 +73,7 @@ fn check(set: &SortedSet, model: &Model) {
     assert_eq!(backwards, model.members());
     match set {
         SortedSet::Tree(tree) => tree.check(),
-        SortedSet::Packed(listpack) => assert!(packed::is_in_order(listpack)),
+        SortedSet::Packed(listpack) => assert!(matches!(packed::inspect(listpack), Some((true, _)))),
     }
 }
 

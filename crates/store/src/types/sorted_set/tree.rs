@@ -9,6 +9,7 @@ use crate::mover::Mover;
 use crate::table::{Position, Statistics, Table};
 use crate::types::draft::{self, Drafted};
 use shoal_formats::listpack::Element;
+use std::cmp::Ordering;
 use std::ops::Range;
 
 /// Elements by score and by member.
@@ -61,6 +62,10 @@ impl Tree {
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         let position = self.table.find(self.hasher.hash(member), member)?;
         Some(self.table.item(position).score())
+    }
+
+    pub fn lowest_score(&self) -> Option<f64> {
+        (self.len() > 0).then(|| self.root.first().0)
     }
 
     /// Passes the current score of a member to `decide` and stores the score that it returns, if any. Returns the old score.
@@ -222,6 +227,48 @@ impl Clone for Tree {
         let members =
             self.range(0..self.len()).map(|(member, score)| Drafted::new(Element::Bytes(member), score));
         Self::from_sorted(members, self.hasher)
+    }
+}
+
+/// The members of a tree whose order is not known yet. It owns and links them as the tree does.
+#[derive(Debug)]
+pub struct Unsorted {
+    hasher: Hasher,
+    table: Table<Scored>,
+    links: Vec<Link>,
+}
+
+impl Unsorted {
+    pub(crate) fn new(capacity: usize, hasher: Hasher) -> Self {
+        Self { hasher, table: Table::with_capacity(capacity), links: Vec::with_capacity(capacity) }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.links.len()
+    }
+
+    /// Returns false if the member exists. The score must not be NaN.
+    pub(crate) fn insert(&mut self, member: &[u8], score: f64) -> bool {
+        let hash = self.hasher.hash(member);
+        let is_new = self.table.find(hash, member).is_none();
+        if is_new {
+            let scored = Scored::new(score, member);
+            // SAFETY: the element goes into the table, and both go into the tree together.
+            self.links.push(unsafe { scored.link() });
+            self.table.insert(&self.hasher, hash, scored);
+        }
+        is_new
+    }
+}
+
+impl From<Unsorted> for Tree {
+    fn from(Unsorted { hasher, table, mut links }: Unsorted) -> Self {
+        // Files have the members in descending order, which this sort only reverses.
+        links.sort_by(|left, right| match left.score().partial_cmp(&right.score()) {
+            Some(Ordering::Equal) | None => left.member().cmp(right.member()),
+            Some(order) => order,
+        });
+        Self { hasher, table, root: Node::from_sorted(&links) }
     }
 }
 

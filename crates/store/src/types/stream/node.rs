@@ -207,7 +207,9 @@ impl Node {
         let live = natural(elements.next())?;
         let deleted = natural(elements.next())?;
         let master_fields = natural(elements.next()).filter(|&count| count < total)?;
-        let mut elements = elements.skip(master_fields);
+        for _ in 0..master_fields {
+            elements.next()?;
+        }
         if natural(elements.next())? != 0 {
             return None;
         }
@@ -222,8 +224,8 @@ impl Node {
                 let fields = natural(elements.next()).filter(|&count| count < total)?;
                 (2 * fields, ENTRY_ELEMENTS + 1)
             };
-            if words > 0 {
-                elements.nth(words - 1)?;
+            for _ in 0..words {
+                elements.next()?;
             }
             if natural(elements.next())? != words + own {
                 return None;
