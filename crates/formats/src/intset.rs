@@ -43,6 +43,22 @@ impl Intset {
         Self::with_width(width, integers.into_iter())
     }
 
+    /// The integers that both sets have. The time is in proportion to both lengths together, unless `other` is far longer.
+    pub fn intersection(&self, other: &Self) -> Self {
+        /// A binary search takes about as long as this many steps through a set.
+        const STEPS_PER_SEARCH: usize = 8;
+        let (mut common, mut others) = (Vec::with_capacity(self.len()), other.iter().peekable());
+        let searches = other.len() / STEPS_PER_SEARCH > self.len();
+        common.extend(self.iter().filter(|&integer| {
+            if searches {
+                return other.contains(integer);
+            }
+            while others.next_if(|&next| next < integer).is_some() {}
+            others.peek() == Some(&integer)
+        }));
+        Self::from_integers(common)
+    }
+
     /// Creates a set of ascending integers that fit into `width` bytes.
     fn with_width(width: usize, integers: impl ExactSizeIterator<Item = i64>) -> Self {
         let (count, length) = (integers.len(), HEADER_BYTES + integers.len() * width);
@@ -205,6 +221,16 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
+
+    #[test]
+    fn intersections_have_the_common_integers() {
+        let set = |integers: &[i64]| Intset::from_integers(integers.to_vec());
+        for other in [set(&[-3, 0, 5, 9, 1 << 40]), Intset::from_integers((-3..6).chain(100..900).collect())]
+        {
+            let common = set(&[-70_000, -3, 5, 7]).intersection(&other);
+            assert_eq!(common.as_bytes(), set(&[-3, 5]).as_bytes());
+        }
+    }
 
     #[test]
     fn the_bytes_are_those_of_redis() {

@@ -105,19 +105,22 @@ fn count_words(vector: __m256i) -> __m256i {
 fn raise_registers(registers: &mut [u8], packed: &[u8]) {
     let (vectors, other_registers) = registers.as_chunks_mut::<32>();
     let (steps, other_bytes) = packed.as_chunks::<24>();
-    // The halves of a vector get bytes 0 to 15 and 8 to 23. The shuffle moves each group of three bytes into its own word.
+    // The halves of a vector get bytes 0 to 15 and 8 to 23. The shuffle gives each two registers a word of 16 bits.
     let spread = _mm256_setr_m128i(
-        _mm_setr_epi8(0, 1, 2, -1, 3, 4, 5, -1, 6, 7, 8, -1, 9, 10, 11, -1),
-        _mm_setr_epi8(4, 5, 6, -1, 7, 8, 9, -1, 10, 11, 12, -1, 13, 14, 15, -1),
+        _mm_setr_epi8(0, 1, 1, 2, 3, 4, 4, 5, 6, 7, 7, 8, 9, 10, 10, 11),
+        _mm_setr_epi8(4, 5, 5, 6, 7, 8, 8, 9, 10, 11, 11, 12, 13, 14, 14, 15),
     );
-    let masked = |words, mask| _mm256_and_si256(words, _mm256_set1_epi32(mask));
+    let masked = |words, mask| _mm256_and_si256(words, _mm256_set1_epi16(mask));
     for (vector, step) in vectors.iter_mut().zip(steps) {
         // SAFETY: both halves are inside the 24 bytes of the step. They need no alignment.
         let halves = unsafe { _mm256_loadu2_m128i(step[8..].as_ptr().cast(), step.as_ptr().cast()) };
-        let words = _mm256_shuffle_epi8(halves, spread);
-        let pairs = _mm256_or_si256(masked(words, 0xfff), masked(_mm256_slli_epi32::<4>(words), 0xfff_0000));
-        let values =
-            _mm256_or_si256(masked(pairs, 0x3f_003f), masked(_mm256_slli_epi32::<2>(pairs), 0x3f00_3f00));
+        // The multiplication moves the registers of every word to its upper 12 bits.
+        let pairs =
+            _mm256_mullo_epi16(_mm256_shuffle_epi8(halves, spread), _mm256_set1_epi32(1 << 16 | 1 << 4));
+        let values = _mm256_or_si256(
+            masked(_mm256_srli_epi16::<4>(pairs), 0x3f),
+            masked(_mm256_srli_epi16::<2>(pairs), 0x3f00),
+        );
         *vector = store(_mm256_max_epu8(load(*vector), values));
     }
     scalar::raise_registers(other_registers, other_bytes);

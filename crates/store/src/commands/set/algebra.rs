@@ -49,6 +49,11 @@ pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Argume
 pub(crate) fn sinterstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     store(context, arguments, "sinterstore", |sets, settings| {
         let sets = ascending(sets);
+        if let [Set::Integers(first), Set::Integers(second)] = sets[..]
+            && first.len() <= settings.limits.set_max_intset_entries
+        {
+            return Set::from_intset(first.intersection(second), settings);
+        }
         let mut members = Vec::new();
         intersect(&sets, settings.hasher, |member| {
             members.push(Drafted::new(member, SET_SCORE));
