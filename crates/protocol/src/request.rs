@@ -467,12 +467,15 @@ impl RequestReader {
     ///
     /// # Errors
     /// The input violates the protocol or a limit. The connection cannot be read any further.
+    #[inline]
     pub fn next(&mut self, limits: &Limits) -> Result<Option<Request<'_>>, ProtocolError> {
-        self.release();
-        if self.take_whole(limits) {
-            let end = self.start + self.position;
-            return Ok(Some(Request { buffer: &self.buffer[self.start..end], words: &self.words }));
+        if !self.take_whole(limits) {
+            return self.next_in_steps(limits);
         }
+        Ok(Some(Request { buffer: &self.buffer[self.start..][..self.position], words: &self.words }))
+    }
+
+    fn next_in_steps(&mut self, limits: &Limits) -> Result<Option<Request<'_>>, ProtocolError> {
         loop {
             match self.state {
                 State::Idle => {
@@ -529,9 +532,9 @@ impl RequestReader {
         }
     }
 
-    /// The fast path for complete, usual requests. If the result is false, nothing has changed, and the slow path takes over.
-    #[inline]
+    /// The fast path for complete, usual requests. It discards the last request. If the result is false, the slow path takes over.
     fn take_whole(&mut self, limits: &Limits) -> bool {
+        self.release();
         let is_at_begin = self.state == State::Idle && self.position == 0;
         if !is_at_begin || !limits.authenticated || !self.words.places.is_empty() {
             self.ahead.clear();

@@ -25,7 +25,9 @@ pub struct Histogram {
 impl Histogram {
     #[inline]
     pub fn record_us(&mut self, duration_us: u64) {
-        let index = bucket_of(duration_us.saturating_mul(1000).clamp(1, LONGEST_NS));
+        const SHORT: [usize; 4] = [bucket_of(1), bucket_of(1000), bucket_of(2000), bucket_of(3000)];
+        let computed = || bucket_of(duration_us.saturating_mul(1000).min(LONGEST_NS));
+        let index = SHORT.get(duration_us as usize).copied().unwrap_or_else(computed);
         if index >= self.counts.len() {
             self.counts.resize(index + 1, 0);
         }
@@ -88,10 +90,10 @@ impl Histogram {
 }
 
 #[inline]
-fn bucket_of(duration_ns: u64) -> usize {
+const fn bucket_of(duration_ns: u64) -> usize {
     let bits = u64::BITS - duration_ns.leading_zeros();
     let shift = bits.saturating_sub(KEPT_BITS);
-    (u64::from(shift) * BUCKETS_PER_OCTAVE + (duration_ns >> shift)) as usize
+    (shift as u64 * BUCKETS_PER_OCTAVE + (duration_ns >> shift)) as usize
 }
 
 /// The longest duration of a bucket.

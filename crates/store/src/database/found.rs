@@ -1,7 +1,6 @@
 //! The places of keys in a database.
 
 use crate::table::Position;
-use std::num::NonZeroU64;
 
 /// The hash and slot of a key, computed once for all steps of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,22 +15,19 @@ pub struct HashedKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
     hash: u64,
-    /// The position in the upper 48 bits, then the slot, then a set bit.
-    bits: NonZeroU64,
+    /// Its label is the slot.
+    position: Position,
 }
 
 impl Found {
     #[inline]
     pub(super) fn new(place: HashedKey, position: Position) -> Self {
-        Self {
-            hash: place.hash,
-            bits: NonZeroU64::MIN | position.to_bits() << 16 | u64::from(place.slot) << 1,
-        }
+        Self { hash: place.hash, position: position.with_label(place.slot) }
     }
 
     #[inline]
     pub(super) fn slot(self) -> u16 {
-        self.bits.get() as u16 >> 1
+        self.position.label()
     }
 
     #[inline]
@@ -41,6 +37,6 @@ impl Found {
 
     #[inline]
     pub(super) fn position(self) -> Position {
-        Position::from_bits(self.bits.get() >> 16)
+        self.position
     }
 }

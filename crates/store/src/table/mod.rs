@@ -45,6 +45,7 @@ use bucket::SLOTS;
 use chunks::Chunks;
 use directory::Directory;
 use segment::{MAX_SLOTS, Segment, Shortcut};
+use std::num::NonZeroU64;
 
 pub const NO_DEADLINE: u64 = u64::MAX;
 
@@ -74,23 +75,41 @@ const CURSOR_MASK: u64 = !(u64::MAX >> CURSOR_BITS);
 const _: () = assert!(MAX_DEPTH <= CURSOR_BITS);
 
 /// The position of an item. It is valid until the table changes.
+///
+/// It is one word, also in an `Option`, so that functions return it in a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    segment: u32,
-    bucket: u8,
-    slot: u8,
-}
+pub struct Position(NonZeroU64);
 
 impl Position {
-    /// The position as a number of 48 bits.
     #[inline]
-    pub(crate) fn to_bits(self) -> u64 {
-        u64::from(self.segment) << 16 | u64::from(self.bucket) << 8 | u64::from(self.slot)
+    fn new(segment: u32, bucket: u8, slot: u8) -> Self {
+        Self(NonZeroU64::MIN | u64::from(segment) << 32 | u64::from(bucket) << 24 | u64::from(slot) << 16)
     }
 
     #[inline]
-    pub(crate) fn from_bits(bits: u64) -> Self {
-        Self { segment: (bits >> 16) as u32, bucket: (bits >> 8) as u8, slot: bits as u8 }
+    fn segment(self) -> usize {
+        (self.0.get() >> 32) as usize
+    }
+
+    #[inline]
+    fn bucket(self) -> u8 {
+        (self.0.get() >> 24) as u8
+    }
+
+    #[inline]
+    fn slot(self) -> u8 {
+        (self.0.get() >> 16) as u8
+    }
+
+    /// The same position with a number of 15 bits for the owner of the table. The position must not have one yet.
+    #[inline]
+    pub(crate) fn with_label(self, label: u16) -> Self {
+        Self(self.0 | u64::from(label << 1))
+    }
+
+    #[inline]
+    pub(crate) fn label(self) -> u16 {
+        self.0.get() as u16 >> 1
     }
 }
 
@@ -156,7 +175,7 @@ impl<T: Item> Table<T> {
         // SAFETY: after every change of a segment's buckets, the table calls `enter` before any other operation. All items are
         // of type `T`.
         let (bucket, slot) = unsafe { shortcut.find::<T>(hash, key) }?;
-        Some(Position { segment: self.directory.place(hash)?, bucket, slot })
+        Some(Position::new(self.directory.place(hash)?, bucket, slot))
     }
 
     /// Prefetches the table's own fields.
@@ -221,21 +240,21 @@ impl<T: Item> Table<T> {
 
     #[inline]
     pub fn item(&self, position: Position) -> ItemRef<'_, T> {
-        self.segments[position.segment as usize].item(position.bucket, position.slot)
+        self.segments[position.segment()].item(position.bucket(), position.slot())
     }
 
     /// Whether the item at `position` has this key. False if the position is empty.
     #[inline]
     pub fn holds(&self, position: Position, key: &[u8]) -> bool {
-        let segment = self.segments.get(position.segment as usize);
-        let item = segment.and_then(|segment| segment.get(position.bucket, position.slot));
+        let segment = self.segments.get(position.segment());
+        let item = segment.and_then(|segment| segment.get(position.bucket(), position.slot()));
         item.is_some_and(|item| item.key() == key)
     }
 
     /// The item at `position`, to be changed. Do not change its key.
     #[inline]
     pub fn item_mut(&mut self, position: Position) -> ItemMut<'_, T> {
-        self.segments[position.segment as usize].item_mut(position.bucket, position.slot)
+        self.segments[position.segment()].item_mut(position.bucket(), position.slot())
     }
 
     /// Inserts an item whose key is not in the table.
@@ -260,7 +279,7 @@ impl<T: Item> Table<T> {
             let segment = &mut self.segments[index as usize];
             let (bucket, slot) = segment.insert(hash, item);
             self.length += 1;
-            return Position { segment: index, bucket, slot };
+            return Position::new(index, bucket, slot);
         }
     }
 
@@ -283,14 +302,14 @@ impl<T: Item> Table<T> {
 
     /// Replaces an item by another with the same key. Keeps the mark and returns the old item.
     pub fn replace(&mut self, position: Position, item: T) -> T {
-        self.segments[position.segment as usize].replace(position.bucket, position.slot, item)
+        self.segments[position.segment()].replace(position.bucket(), position.slot(), item)
     }
 
     /// Removes and returns an item. The table may shrink unless `keep_size` is set.
     pub fn remove(&mut self, hasher: &Hasher, position: Position, hash: u64, keep_size: bool) -> T {
-        let segment = &mut self.segments[position.segment as usize];
-        self.marked -= usize::from(segment.is_marked(position.bucket, position.slot));
-        let item = segment.remove(position.bucket, position.slot);
+        let segment = &mut self.segments[position.segment()];
+        self.marked -= usize::from(segment.is_marked(position.bucket(), position.slot()));
+        let item = segment.remove(position.bucket(), position.slot());
         self.length -= 1;
         if !keep_size {
             if segment.shrink() {
@@ -303,8 +322,8 @@ impl<T: Item> Table<T> {
 
     /// Marks an item with a deadline, or removes the mark. [`Table::earliest`] uses the deadline.
     pub fn set_mark(&mut self, position: Position, deadline: Option<u64>) {
-        let segment = &mut self.segments[position.segment as usize];
-        let was = segment.set_mark(position.bucket, position.slot, deadline);
+        let segment = &mut self.segments[position.segment()];
+        let was = segment.set_mark(position.bucket(), position.slot(), deadline);
         self.marked = self.marked + usize::from(deadline.is_some()) - usize::from(was);
     }
 
