@@ -25,7 +25,9 @@ const MATCH_PIECE_BYTES: usize = 3;
 /// The size of the position table, as a number of hash bits. The table grows with the longest text, within these limits.
 const HASH_BITS_MIN: u32 = 10;
 const HASH_BITS_MAX: u32 = 13;
-/// A step of the search skips one position for this many without a match, but at most [`SKIPPED_MAX`].
+/// After this many positions without a match, a step of the search skips one position for every `SKIPPED_SHARE` further ones, but
+/// at most `SKIPPED_MAX`. So short texts have the same compressed form as in Redis, mostly.
+const SKIPPED_AFTER: usize = 256;
 const SKIPPED_SHARE: usize = 32;
 const SKIPPED_MAX: usize = 27;
 /// Short pieces are copied with this fixed length, and the surplus is removed. This needs neither a call nor a branch.
@@ -73,7 +75,7 @@ impl Compressor {
 /// Writes all pieces up to the last back reference, or until `output` is longer than `limit`. Returns the rest of the input.
 fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &mut Vec<u8>) -> &'a [u8] {
     let (mut pieces, mut filled, mut done) = ([0; COLLECTED_BYTES + 2 * COPY_BYTES], 0, 0);
-    while let Some((at, distance)) = next_match(input, done.max(2), places) {
+    while let Some((at, distance)) = next_match(input, done.max(1), places) {
         let count = at - done;
         match input[done..].first_chunk::<COPY_BYTES>() {
             Some(literals) if count <= COPY_BYTES && filled < COLLECTED_BYTES => {
@@ -102,7 +104,7 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
     &input[done..]
 }
 
-/// The position and the distance of the first match from `at` on. No match begins in the first two bytes or the last five.
+/// The position and the distance of the first match from `at` on, which is not 0.
 ///
 /// Each step stores the two positions before `at`, which end the last match, and tries the next four. Far from the last match,
 /// the steps skip positions, so that a text that cannot be compressed costs little.
@@ -110,11 +112,19 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
 fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize, usize)> {
     let (first, shift) = (at, 32 - places.len().ilog2());
     loop {
-        let word = u64::from_le_bytes(*input.get(at - 2..)?.first_chunk()?);
+        let word = u64::from_le_bytes(match input.get(at.wrapping_sub(2)..).and_then(<[u8]>::first_chunk) {
+            Some(word) => *word,
+            None => {
+                std::array::from_fn(|index| input.get((at + index).wrapping_sub(2)).copied().unwrap_or(0))
+            }
+        });
         let bytes = |index: usize| ((word >> (8 * index)) as u32) << 8;
         let place = |index: usize| (bytes(index).wrapping_mul(0x9e37_79b1) >> shift) as usize;
-        (places[place(0)], places[place(1)]) = ((at - 2) as u16, (at - 1) as u16);
+        (places[place(0)], places[place(1)]) = (at.wrapping_sub(2) as u16, (at - 1) as u16);
         for index in 2..6 {
+            if at + MATCH_MIN > input.len() {
+                return None;
+            }
             let before = usize::from(std::mem::replace(&mut places[place(index)], at as u16));
             let from = (at - 1).saturating_sub((at - 1).wrapping_sub(before) % DISTANCE_MAX);
             if u32::from_le_bytes(*input[from..].first_chunk()?) << 8 == bytes(index) {
@@ -122,7 +132,7 @@ fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize,
             }
             at += 1;
         }
-        at += ((at - first) / SKIPPED_SHARE).min(SKIPPED_MAX);
+        at += ((at - first).saturating_sub(SKIPPED_AFTER) / SKIPPED_SHARE).min(SKIPPED_MAX);
     }
 }
 
@@ -242,7 +252,7 @@ mod tests {
     #[test]
     fn texts_come_back() {
         let mut compressor = Compressor::new();
-        assert_eq!(round_trip(&mut compressor, &[b'x'; 1000]), Some(15));
+        assert_eq!(round_trip(&mut compressor, &[b'x'; 1000]), Some(14));
         assert_eq!(round_trip(&mut compressor, b"abcdefghijklmnopqrstuvw"), None);
         let words = "the same words come again and again ".repeat(300);
         assert!(round_trip(&mut compressor, words.as_bytes()).unwrap() < words.len() / 20);

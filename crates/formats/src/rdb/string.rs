@@ -144,7 +144,7 @@ mod tests {
             ("2147483648", 11),
             ("007", 4),
             ("aaaaaaaaaaaaaaaaaaaa", 21),
-            ("aaaaaaaaaaaaaaaaaaaaa", 9),
+            ("aaaaaaaaaaaaaaaaaaaaa", 8),
             (&long, 20),
         ] {
             let mut output = Vec::new();
