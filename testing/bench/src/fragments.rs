@@ -59,8 +59,13 @@ pub fn measure_churn(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         }
         std::thread::scope(|scope| {
             let start = |server| scope.spawn(move || run_phase(binary, server, limit_bytes, bytes));
-            let loads: Vec<_> = servers.iter().flatten().map(start).collect();
-            loads.into_iter().try_for_each(|load| load.join().map_err(|_| "a load has failed".to_owned())?)
+            let mut loads = Vec::from_iter(servers.iter().flatten().map(start))
+                .into_iter()
+                .map(|load| load.join().map_err(|_| "a load has failed".to_owned())?);
+            let ours = loads.next().unwrap_or(Ok(()));
+            // A peer can refuse a write with OOM. That ends only its part of this phase.
+            loads.filter_map(Result::err).for_each(|reason| eprintln!("  {reason}"));
+            ours
         })?;
     }
     for server in servers.iter().flatten() {
