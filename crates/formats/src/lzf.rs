@@ -112,13 +112,13 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
 fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize, usize)> {
     let (first, shift) = (at, 32 - places.len().ilog2());
     loop {
-        let word = u64::from_le_bytes(match input.get(at.wrapping_sub(2)..).and_then(<[u8]>::first_chunk) {
+        let word = u64::from_be_bytes(match input.get(at.wrapping_sub(2)..).and_then(<[u8]>::first_chunk) {
             Some(word) => *word,
             None => {
                 std::array::from_fn(|index| input.get((at + index).wrapping_sub(2)).copied().unwrap_or(0))
             }
         });
-        let bytes = |index: usize| ((word >> (8 * index)) as u32) << 8;
+        let bytes = |index: usize| (word >> (40 - 8 * index)) as u32 & 0xff_ffff;
         let place = |index: usize| (bytes(index).wrapping_mul(0x9e37_79b1) >> shift) as usize;
         (places[place(0)], places[place(1)]) = (at.wrapping_sub(2) as u16, (at - 1) as u16);
         for index in 2..6 {
@@ -127,7 +127,7 @@ fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize,
             }
             let before = usize::from(std::mem::replace(&mut places[place(index)], at as u16));
             let from = (at - 1).saturating_sub((at - 1).wrapping_sub(before) % DISTANCE_MAX);
-            if u32::from_le_bytes(*input[from..].first_chunk()?) << 8 == bytes(index) {
+            if u32::from_be_bytes(*input[from..].first_chunk()?) >> 8 == bytes(index) {
                 return Some((at, at - from));
             }
             at += 1;
