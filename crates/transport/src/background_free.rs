@@ -18,6 +18,8 @@ const LOOK_INTERVAL_MS: u64 = 1000;
 const CHANGE_MIN_BYTES: u64 = 256 * 1024;
 /// The number of looks after a change at which old pages are returned. Until the second one, they are old enough.
 const LOOKS_AFTER_CHANGE: u8 = 2;
+/// The caller itself returns pages up to this size. On a busy core, the thread gets too little time to keep up with writers.
+const DIRECT_PURGE_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 #[derive(Debug)]
 enum Task {
@@ -90,8 +92,11 @@ impl BackgroundFree {
         }
     }
 
-    /// Returns all unused pages to the system soon.
-    pub fn purge(&self) {
+    /// Returns all unused pages to the system, now or soon. They have this size.
+    pub fn purge(&self, empty_bytes: u64) {
+        if empty_bytes <= DIRECT_PURGE_MAX_BYTES {
+            return process_stats::purge();
+        }
         if let Some(sender) = self.sender.as_ref().filter(|_| Arc::strong_count(&self.purge_ticket) == 1) {
             let _ = sender.send(Task::Purge(Arc::clone(&self.purge_ticket)));
         }

@@ -15,8 +15,8 @@ use shoal_config::{Config, Consequence, Reconfigure, Reconfigured};
 use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
 use shoal_node::{
     AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash, Host,
-    LinkBuffer, LogLevel, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SnapshotContext,
-    SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
+    LinkBuffer, LogLevel, Pages, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest,
+    SnapshotContext, SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
 };
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::Census;
@@ -305,12 +305,12 @@ impl Process for ShellHost {
         ProcessStats { cluster_link_bytes, pending_objects, exchange_connections, ..facts }
     }
 
-    fn active_bytes(&mut self, dirty_max_bytes: Option<u64>) -> u64 {
-        let (active_bytes, dirty_bytes) = process_stats::pages();
-        if dirty_max_bytes.is_some_and(|max_bytes| dirty_bytes > max_bytes) {
-            self.freeing.purge();
-        }
-        active_bytes
+    fn pages(&mut self) -> Pages {
+        process_stats::pages()
+    }
+
+    fn return_empty_pages(&mut self, empty_bytes: u64) {
+        self.freeing.purge(empty_bytes);
     }
 
     fn heap(&mut self) -> Option<&'static dyn Heap> {

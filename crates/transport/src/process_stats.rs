@@ -1,6 +1,6 @@
 //! Statistics of the process, from the system and the allocator.
 
-use shoal_node::ProcessStats;
+use shoal_node::{Pages, ProcessStats};
 use shoal_state_machine::Monotonic;
 use shoal_system::{cgroup, cpu_times_us, facts};
 
@@ -66,13 +66,13 @@ fn allocator() -> (u64, u64, u64) {
     (read(stats::allocated::read()), read(stats::active::read()), read(stats::resident::read()))
 }
 
-/// The bytes in the pages with data, and in the empty pages that are still resident.
+/// The allocator's pages at this moment.
 #[allow(unsafe_code, reason = "a figure of jemalloc that its crate lacks")]
-pub fn pages() -> (u64, u64) {
-    let (_, active, _) = allocator();
+pub fn pages() -> Pages {
+    let (_, active_bytes, _) = allocator();
     // SAFETY: the names end with a zero byte, and both figures have the type `size_t`.
     let read = |name: &[u8]| unsafe { tikv_jemalloc_ctl::raw::read::<usize>(name) }.unwrap_or(0) as u64;
-    (active, read(b"stats.arenas.4096.pdirty\0") * read(b"arenas.page\0"))
+    Pages { active_bytes, empty_bytes: read(b"stats.arenas.4096.pdirty\0") * read(b"arenas.page\0") }
 }
 
 /// Returns all unused pages to the system.

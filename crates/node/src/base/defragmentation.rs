@@ -7,6 +7,7 @@
 //! that limit are the overflow. It begins a run early, and takes time from the writers that cause it.
 
 use super::Below;
+use crate::host::Pages;
 use shoal_config::{Config, LogLevel};
 use shoal_state_machine::Monotonic;
 use shoal_store::defragmentation::{KeyCounts, Pass};
@@ -99,38 +100,43 @@ impl Defragmentation {
 
     fn look(&mut self, below: &mut Below<'_>, period_us: u64) {
         let (now, config) = (below.now.monotonic, &below.base.core.config);
-        let dirty_max_bytes = self.has_writers.then(|| overflow_step_bytes(config) / 2);
-        let (active, used) =
-            (below.host.process().active_bytes(dirty_max_bytes), below.host.used_memory_bytes());
-        let waste = active.saturating_sub(used);
-        let is_calm = waste < config.active_defrag_ignore_bytes / CALM_SHARE;
+        let Pages { active_bytes, empty_bytes } = below.host.process().pages();
+        if self.has_writers && empty_bytes > overflow_step_bytes(config) / 2 {
+            below.host.process().return_empty_pages(empty_bytes);
+        }
+        let used_bytes = below.host.used_memory_bytes();
+        let waste_bytes = active_bytes.saturating_sub(used_bytes);
+        let is_calm = waste_bytes < config.active_defrag_ignore_bytes / CALM_SHARE;
         self.next_look_at = now.plus_ms(if is_calm { CALM_INTERVAL_MS } else { 0 });
-        self.stubborn_bytes = self.stubborn_bytes.min(waste);
-        let overflow = overflow_percent(config, used, active);
-        let percent =
-            overflow.map(|_| config.active_defrag_cycle_max.into()).or(effort_percent(config, used, waste));
+        self.stubborn_bytes = self.stubborn_bytes.min(waste_bytes);
+
+        let overflow = overflow_percent(config, used_bytes, active_bytes);
+        let percent = match overflow {
+            Some(_) => Some(config.active_defrag_cycle_max.into()),
+            None => effort_percent(config, used_bytes, waste_bytes),
+        };
+        let is_worth_a_run = (waste_bytes >= config.active_defrag_ignore_bytes || overflow.is_some())
+            && waste_bytes > self.stubborn_bytes + self.stubborn_bytes / REGROWTH_SHARE;
         match (&mut self.run, percent) {
             (Some(run @ Run { pass: Some(_), .. }), _) => {
                 run.percent =
                     run.percent.max(percent.unwrap_or(0)).min(config.active_defrag_cycle_max.into());
             }
-            (Some(run), Some(percent)) if run.moved_bytes > waste / USEFUL_SHARE => {
-                *run = Run::new(run.began_at, percent, active);
+            (Some(run), Some(percent)) if run.moved_bytes > waste_bytes / USEFUL_SHARE => {
+                *run = Run::new(run.began_at, percent, active_bytes);
             }
             (Some(_), _) => {
-                self.stubborn_bytes = if percent.is_some() { waste } else { 0 };
+                self.stubborn_bytes = if percent.is_some() { waste_bytes } else { 0 };
                 return self.end(below);
             }
-            (None, Some(percent))
-                if (waste >= config.active_defrag_ignore_bytes || overflow.is_some())
-                    && waste > self.stubborn_bytes + self.stubborn_bytes / REGROWTH_SHARE =>
-            {
-                let text = format!("Starting active defrag, frag_bytes={waste}, cpu={percent}%");
+            (None, Some(percent)) if is_worth_a_run => {
+                let text = format!("Starting active defrag, frag_bytes={waste_bytes}, cpu={percent}%");
                 below.host.log(LogLevel::Verbose, &text);
-                self.run = Some(Run::new(now, percent, active));
+                self.run = Some(Run::new(now, percent, active_bytes));
             }
             (None, _) => {}
         }
+        // Only writers pay for an overflow. Without them, the run keeps to the usual limit.
         if let Some(run) = &mut self.run {
             run.overflow_percent = overflow.filter(|_| self.has_writers).unwrap_or(0);
         }

@@ -50,6 +50,14 @@ pub struct ProcessStats {
     pub user_cpu_us: [u64; 3],
 }
 
+/// The resident pages of the allocator.
+#[derive(Clone, Copy, Debug)]
+pub struct Pages {
+    /// The pages with data.
+    pub active_bytes: u64,
+    pub empty_bytes: u64,
+}
+
 /// What INFO shows about a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
@@ -533,11 +541,13 @@ pub trait Process {
     /// Returns unused pages from the allocator to the system, if the allocator supports this.
     fn purge_memory(&mut self) {}
 
-    /// The bytes in the allocator's pages with data, at this moment. If its empty pages exceed `dirty_max_bytes`, they return to
-    /// the system without the usual delay.
-    fn active_bytes(&mut self, _dirty_max_bytes: Option<u64>) -> u64 {
-        self.stats().allocator_active_bytes
+    /// The allocator's pages at this moment.
+    fn pages(&mut self) -> Pages {
+        Pages { active_bytes: self.stats().allocator_active_bytes, empty_bytes: 0 }
     }
+
+    /// Returns the empty pages to the system without the usual delay. They have this size.
+    fn return_empty_pages(&mut self, _empty_bytes: u64) {}
 
     /// The allocator, before blocks are moved. The pages that become empty return to the system later. `None` if the allocator
     /// cannot tell which blocks should move.
