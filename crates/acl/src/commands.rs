@@ -43,14 +43,15 @@ impl CommandAccess {
     }
 
     /// Whether a request with this command and first argument is allowed.
-    pub fn allows(&self, command: &Command, first_argument: Option<&[u8]>) -> bool {
+    #[inline]
+    pub fn allows<'a>(&self, command: &Command, first_argument: impl FnOnce() -> Option<&'a [u8]>) -> bool {
         let row = command.id as usize;
         self.has(row)
             || command.flags.contains(Flags::NO_AUTH)
             || self
                 .first_arguments
                 .get(&row)
-                .zip(first_argument)
+                .zip(first_argument())
                 .is_some_and(|(allowed, argument)| allowed.contains(&argument.to_ascii_lowercase()))
     }
 
@@ -113,7 +114,7 @@ impl CommandAccess {
     }
 
     #[inline]
-    pub(crate) fn has(&self, row: usize) -> bool {
+    fn has(&self, row: usize) -> bool {
         self.allowed[row / 64] & 1 << (row % 64) != 0
     }
 

@@ -194,9 +194,7 @@ impl Selector {
         request: &Request<'_>,
         keys: &[KeyPosition],
     ) -> Result<(), Denial> {
-        if !self.commands.has(command.id as usize)
-            && !self.commands.allows(command, (request.len() > 1).then(|| request.argument(1)))
-        {
+        if !self.commands.allows(command, || (request.len() > 1).then(|| request.argument(1))) {
             return Err(Denial { reason: DenialReason::Command, position: 0 });
         }
         let forbidden = keys

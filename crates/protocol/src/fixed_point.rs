@@ -35,10 +35,22 @@ pub fn push_fraction(text: &mut String, mantissa: u64, shift: u64, digits: u32) 
     if fraction == unit {
         (whole, fraction) = (whole + 1, 0);
     }
+    push_parts(text, whole, fraction, digits);
+}
+
+/// Appends `scaled / 10^digits` with this many digits after the point.
+#[inline]
+pub fn push_scaled(text: &mut String, scaled: u64, digits: u32) {
+    let unit = 10_u64.pow(digits);
+    push_parts(text, scaled / unit, scaled % unit, digits);
+}
+
+#[inline]
+fn push_parts(text: &mut String, whole: u64, fraction: u64, digits: u32) {
     text.push_str(itoa::Buffer::new().format(whole));
     text.push('.');
     // The leading one keeps the zeros after the point.
-    text.push_str(&itoa::Buffer::new().format(unit + fraction)[1..]);
+    text.push_str(&itoa::Buffer::new().format(10_u64.pow(digits) + fraction)[1..]);
 }
 
 /// Removes the zeros at the end of a number with a point, then a final point, and the sign of a zero.

@@ -114,10 +114,7 @@ struct Seconds(u64);
 
 impl FieldValue for Seconds {
     fn push_to(self, text: &mut String) {
-        (self.0 / 1_000_000).push_to(text);
-        text.push('.');
-        // The leading one keeps the zeros after the point.
-        text.push_str(&itoa::Buffer::new().format(1_000_000 + self.0 % 1_000_000)[1..]);
+        shoal_protocol::fixed_point::push_scaled(text, self.0, 6);
     }
 }
 

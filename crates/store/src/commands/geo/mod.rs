@@ -27,15 +27,9 @@ fn take_unit(arguments: &mut Arguments<'_>) -> Result<f64, ErrorReply> {
 
 /// Replies with a distance, with four digits after the decimal point.
 fn write_distance(reply: &mut Reply<'_>, distance: f64) {
-    const SCALE: f64 = 10_000.0;
-    let scaled = (distance * SCALE).round_ties_even() as u64;
-    // The leading one keeps the zeros after the point.
-    let (whole, fraction) = (scaled / SCALE as u64, scaled % SCALE as u64 + SCALE as u64);
-    reply.bulk(
-        [itoa::Buffer::new().format(whole), ".", &itoa::Buffer::new().format(fraction)[1..]]
-            .concat()
-            .as_bytes(),
-    );
+    let mut text = String::with_capacity(24);
+    fixed_point::push_scaled(&mut text, (distance * 10_000.0).round_ties_even() as u64, 4);
+    reply.bulk(text.as_bytes());
 }
 
 /// Replies with longitude and latitude.
