@@ -17,6 +17,7 @@ mod benchmark;
 mod cluster;
 mod connection;
 mod console;
+mod durability;
 mod exit;
 mod format;
 mod modes;
@@ -28,6 +29,8 @@ mod session;
 mod text;
 mod tls;
 mod uri;
+
+pub use durability::Durability;
 
 use crate::console::out;
 use crate::exit::OrFail;

@@ -53,6 +53,7 @@ pub(super) fn give_hint_on(error: &str, login: Login) {
             "The node cannot save: look at its log and disk, or CONFIG SET stop-writes-on-bgsave-error no.",
         ),
         ("DENIED", "The node is in protected mode: set a password or protected-mode no."),
+        ("NOREPLICAS", "The node lacks replicas: `--cluster check` and its INFO replication show which."),
         ("OOM ", "The node has no memory left: raise its maxmemory."),
         ("BUSYKEY", "The key is there already: --cluster-replace replaces it."),
     ];

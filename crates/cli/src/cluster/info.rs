@@ -1,10 +1,12 @@
 //! The command `--cluster info`. It shows the keys, slots and replicas of each primary.
 
 use super::check::node_json;
-use super::client::Cluster;
+use super::client::{CallError, Cluster, Member};
 use super::log::log;
 use crate::console::out;
 use crate::exit::Step;
+use crate::modes::statistics::info_field;
+use crate::text::leading_integer;
 use serde_json::{Value as Json, json};
 use shoal_protocol::slot::SLOT_COUNT;
 
@@ -17,7 +19,8 @@ pub(super) struct KeyCounts(Vec<(usize, i64)>);
 impl KeyCounts {
     /// Asks every primary.
     pub(super) fn collect(cluster: &mut Cluster) -> Step<Self> {
-        let counts = cluster.primaries().into_iter().map(|index| Ok((index, cluster.members[index].size()?)));
+        let counts =
+            cluster.primaries().into_iter().map(|index| Ok((index, key_count(&mut cluster.members[index])?)));
         counts.collect::<Step<_>>().map(Self)
     }
 
@@ -54,5 +57,19 @@ impl KeyCounts {
         };
         let primaries: Vec<_> = self.0.iter().map(describe).collect();
         json!({"primaries": primaries, "keys": self.total(), "keys_per_slot": self.per_slot()})
+    }
+}
+
+/// A durable primary without a majority refuses DBSIZE. INFO has the number too, so the check can continue and name the fault.
+fn key_count(primary: &mut Member) -> Step<i64> {
+    match primary.call(&["DBSIZE"]) {
+        Ok(reply) => Ok(reply.as_integer().unwrap_or(0)),
+        Err(CallError::Refused(text)) if text.starts_with("NOREPLICAS") => {
+            let info = primary.text(&["INFO", "keyspace"])?;
+            let keys = info_field(&info, "db0").and_then(|fields| fields.strip_prefix("keys="));
+            Ok(keys.map_or(0, |keys| leading_integer(keys.as_bytes())))
+        }
+        Err(CallError::Refused(text)) if text.starts_with("LOADING ") => primary.size(),
+        Err(error) => Err(primary.complain(&error)),
     }
 }

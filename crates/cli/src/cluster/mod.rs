@@ -27,6 +27,7 @@ mod names;
 pub(crate) mod node;
 mod plan;
 mod progress;
+mod promise;
 mod rebalance;
 mod report;
 mod reshard;
@@ -44,6 +45,7 @@ use crate::options::{ManagerStyle, Options, insert_standard_input};
 use crate::text::{leading_integer, lossy};
 use client::Cluster;
 use info::KeyCounts;
+use promise::Promise;
 
 /// How many arguments a command takes.
 #[derive(Clone, Copy)]
@@ -297,19 +299,27 @@ fn run_check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut cluster = load(arguments, options)?;
     let keys = KeyCounts::collect(&mut cluster)?;
     let multiple_owners = options.cluster.search_multiple_owners;
+    let promise = Promise::collect(&mut cluster);
+    let is_refusing = promise.as_ref().is_some_and(Promise::has_error);
     let findings = if wants_json(options) {
         let findings = check::check_quietly(&mut cluster, multiple_owners)?;
         let mut report = findings.to_json(&cluster.nodes());
         report["keys"] = keys.to_json(&cluster)["keys"].clone();
+        if let Some(promise) = &promise {
+            report["ok"] = (findings.is_clean() && !is_refusing).into();
+            report["durability"] = promise.to_json();
+        }
         out!("{report}\n");
         findings
     } else {
         if options.cluster.style == ManagerStyle::Cli {
             keys.print(&cluster);
         }
-        check::check(&mut cluster, multiple_owners)?
+        let findings = check::check(&mut cluster, multiple_owners)?;
+        promise.iter().for_each(Promise::print);
+        findings
     };
-    Ok(i32::from(!findings.is_clean()))
+    Ok(i32::from(!findings.is_clean() || is_refusing))
 }
 
 fn run_info(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
