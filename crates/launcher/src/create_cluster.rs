@@ -24,6 +24,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of lines of CLUSTER NODES that `watch` shows.
 const WATCH_LINES: usize = 30;
+/// The files of a node, except its log.
+const DATA_FILES: [&str; 6] = [
+    "appendonlydir-PORT",
+    "dump-PORT.rdb",
+    "nodes-PORT.conf",
+    "nodes-PORT.conf-journal",
+    "nodes-PORT.conf.members",
+    "discarded-writes.resp",
+];
 
 /// The script, with a placeholder for the path of the binary's directory.
 const SCRIPT: &str = r#"#!/bin/bash
@@ -171,8 +180,8 @@ fn carry_out(settings: &Settings, words: &[String]) -> Result<i32, Failure> {
         ["tail", id] => tail(settings, id),
         ["tailall"] => Err(follow(settings.ports())),
         ["call", ref command @ ..] if !command.is_empty() => Ok(call(settings, command)),
-        ["clean"] => clean(settings, &["", "appendonlydir-", "dump-", "nodes-"]),
-        ["clean-logs"] => clean(settings, &[""]),
+        ["clean"] => clean(settings, true),
+        ["clean-logs"] => clean(settings, false),
         _ => {
             say(USAGE);
             Ok(i32::from(!matches!(words[..], ["help" | "--help" | "-h"])) * 2)
@@ -297,23 +306,17 @@ fn call(settings: &Settings, command: &[&str]) -> i32 {
     settings.ports().map(call_one).max().unwrap_or(0)
 }
 
-/// Deletes the files with these prefixes. The empty prefix means the logs.
-fn clean(settings: &Settings, beginnings: &[&str]) -> Result<i32, Failure> {
+/// Deletes the logs. With `takes_data`, also deletes the data and the cluster configuration.
+fn clean(settings: &Settings, takes_data: bool) -> Result<i32, Failure> {
     for port in settings.ports() {
-        let takes_data = beginnings.len() > 1;
         if takes_data && connect(port).is_ok() {
             return Err(format!(
                 "node {port} is running: `create-cluster stop` first. Nothing was deleted of it."
             ));
         }
-        for beginning in beginnings {
-            let end = match *beginning {
-                "" => ".log",
-                "dump-" => ".rdb",
-                "nodes-" => ".conf",
-                _ => "",
-            };
-            let name = format!("{beginning}{port}{end}");
+        let data = DATA_FILES.iter().filter(|_| takes_data);
+        for name in std::iter::once(&"PORT.log").chain(data) {
+            let name = name.replace("PORT", &port.to_string());
             let path = Path::new(&name);
             let removed =
                 if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };

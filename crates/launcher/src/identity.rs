@@ -13,7 +13,14 @@ use super::plan::Plan;
 use shoal_cluster::nodes_conf::NodesConf;
 
 /// The files with the identity and the data of a node.
-const FILES: [&str; 4] = ["nodes.conf", "nodes.conf-journal", "dump.rdb", "appendonlydir"];
+const FILES: [&str; 6] = [
+    "nodes.conf",
+    "nodes.conf-journal",
+    "nodes.conf.members",
+    "dump.rdb",
+    "appendonlydir",
+    "discarded-writes.resp",
+];
 /// The maximum number of directories with old files of one node.
 const SET_ASIDE_MAX: u32 = 100;
 
