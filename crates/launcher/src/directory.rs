@@ -13,7 +13,7 @@ use shoal_tls::{MadeFiles, Settings, Tls, Trust};
 
 use super::options::DEFAULT_DIRECTORY;
 use super::plan::Plan;
-use super::{Failure, group};
+use super::{Failure, group, promise};
 
 const STATE_FILE: &str = "shoal.json";
 /// The version of the state file of a cluster.
@@ -43,6 +43,7 @@ pub(super) struct State {
     nodes: u64,
     replicas: u64,
     has_sentinels: bool,
+    is_durable: bool,
     /// Whether the nodes have formed a cluster.
     pub is_formed: bool,
 }
@@ -50,16 +51,24 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(plan: &Plan, is_formed: bool) -> Self {
         let (port, nodes, replicas) = (plan.port.into(), plan.nodes.into(), plan.replicas.into());
-        Self { port, nodes, replicas, has_sentinels: !plan.is_cluster(), is_formed }
+        Self {
+            port,
+            nodes,
+            replicas,
+            has_sentinels: !plan.is_cluster(),
+            is_durable: plan.is_durable,
+            is_formed,
+        }
     }
 
     pub(super) fn plan(&self) -> Result<Plan, Failure> {
         let number = |value: u64| u16::try_from(value).unwrap_or(0);
         let port = number(self.port);
-        match self.has_sentinels {
+        let plan = match self.has_sentinels {
             true => Plan::with_sentinels(port),
             false => Plan::new(port, number(self.nodes), number(self.replicas)),
-        }
+        };
+        Ok(Plan { is_durable: self.is_durable, ..plan? })
     }
 
     fn encode(&self) -> String {
@@ -68,6 +77,7 @@ impl State {
             "port": self.port,
             "nodes": self.nodes,
             "replicas": self.replicas,
+            "durable": self.is_durable,
             "formed": self.is_formed,
         });
         format!("{state:#}\n")
@@ -83,6 +93,8 @@ impl State {
             nodes: number("nodes")?,
             replicas: number("replicas")?,
             has_sentinels: version == GROUP_VERSION,
+            // Files of earlier versions lack this field.
+            is_durable: state.get("durable").map_or(Some(false), Value::as_bool)?,
             is_formed: state.get("formed")?.as_bool()?,
         })
     }
@@ -213,10 +225,12 @@ impl DataDirectory {
             let is_lost = !plan.ports().any(|port| has(port, "nodes.conf"));
             is_lost.then(|| "nodes.conf of every node".to_owned())
         } else {
-            // A server that still has a snapshot may have the newest data.
+            // A server that still has a snapshot or append-only files may have the newest data.
+            let has_data =
+                |port| has(port, "dump.rdb") || self.node_path(port).join("appendonlydir").is_dir();
             missing
                 .iter()
-                .find(|port| role(**port).is_none() || has(**port, "dump.rdb"))
+                .find(|port| role(**port).is_none() || has_data(**port))
                 .map(|port| format!("{port}/redis.conf"))
         };
         if let Some(gone) = gone {
@@ -227,7 +241,8 @@ impl DataDirectory {
                 self.option()
             ));
         }
-        missing.into_iter().try_for_each(|port| self.prepare_node(plan, port, role(port)))?;
+        let level = promise::config_line(plan, &files);
+        missing.into_iter().try_for_each(|port| self.prepare_node(plan, port, role(port), &level))?;
         plan.ports().try_for_each(|port| self.relocate(port))
     }
 
@@ -260,7 +275,8 @@ impl DataDirectory {
     /// Creates the directories and configurations of all nodes, and the state file of a cluster that is not formed yet.
     pub(super) fn prepare(&self, plan: &Plan) -> Result<(), Failure> {
         self.save(&State::new(plan, false))?;
-        plan.ports().try_for_each(|port| self.prepare_node(plan, port, None))
+        let level = promise::config_line(plan, &[]);
+        plan.ports().try_for_each(|port| self.prepare_node(plan, port, None, &level))
     }
 
     pub(super) fn append_to_config(&self, port: u16, lines: &str) -> Result<(), Failure> {
@@ -270,10 +286,12 @@ impl DataDirectory {
         written.map_err(|error| format!("cannot change {}: {error}", path.display()))
     }
 
-    fn prepare_node(&self, plan: &Plan, port: u16, role: Option<String>) -> Result<(), Failure> {
+    /// `level` is the line with the directive `durability`, or empty.
+    fn prepare_node(&self, plan: &Plan, port: u16, role: Option<String>, level: &str) -> Result<(), Failure> {
+        let level = if plan.is_sentinel(port) { "" } else { level };
         let write = || -> io::Result<()> {
             fs::create_dir_all(self.node_path(port))?;
-            fs::write(self.config_path(port), self.config_text(plan, port, role))
+            fs::write(self.config_path(port), self.config_text(plan, port, role) + level)
         };
         write().map_err(|error| format!("cannot make {}/{port}: {error}", self.shown()))
     }
@@ -380,12 +398,14 @@ impl DataDirectory {
 mod tests {
     use super::*;
 
-    const PLAN: Plan = Plan { port: 30001, nodes: 6, replicas: 1, sentinels: 0 };
+    const PLAN: Plan = Plan { port: 30001, nodes: 6, replicas: 1, sentinels: 0, is_durable: false };
 
     #[test]
     fn the_state_reads_back() {
         let group = Plan::with_sentinels(30001).unwrap();
-        for (plan, is_formed) in [(PLAN, true), (PLAN, false), (group, true)] {
+        for (plan, is_formed) in
+            [(PLAN, true), (PLAN, false), (group, true), (Plan { is_durable: true, ..PLAN }, true)]
+        {
             let state = State::new(&plan, is_formed);
             assert_eq!(state.plan().unwrap(), plan);
             assert_eq!(State::decode(&state.encode()), Some(state));
@@ -395,6 +415,28 @@ mod tests {
         }
         let impossible = r#"{"version":1,"port":1,"nodes":70000,"replicas":1,"formed":true}"#;
         assert!(State::decode(impossible).unwrap().plan().is_err());
+    }
+
+    #[test]
+    fn an_old_state_is_not_durable() {
+        let old = r#"{"version":1,"port":30001,"nodes":6,"replicas":1,"formed":true}"#;
+        assert_eq!(State::decode(old).unwrap().plan(), Ok(PLAN));
+    }
+
+    #[test]
+    fn only_servers_get_the_level() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        let plan = Plan { is_durable: true, ..Plan::with_sentinels(30001).unwrap() };
+        directory.prepare(&plan).unwrap();
+        for lost in [30002, 30005] {
+            fs::remove_dir_all(directory.node_path(lost)).unwrap();
+        }
+        directory.restore(&plan).unwrap();
+        for port in plan.ports() {
+            let text = fs::read_to_string(directory.config_path(port)).unwrap();
+            assert_eq!(text.contains("\ndurability replicated\n"), !plan.is_sentinel(port), "{text}");
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport, Role, info_field, online_replicas};
+use shoal_cli::Durability;
 use shoal_client::{Client, ClientError};
 
 /// The name of the group for clients of Sentinel.
@@ -84,6 +85,7 @@ fn read_server(server: &str, replication: &str) -> Option<Answer> {
         is_link_up: is_primary || field("master_link_status") == Some("up"),
         is_copying: field("master_sync_in_progress") == Some("1"),
         online_replicas: online_replicas(replication),
+        durability: Durability::read(replication),
         ..Answer::default()
     })
 }

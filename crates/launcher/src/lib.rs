@@ -21,6 +21,7 @@ mod options;
 mod plan;
 mod ports;
 mod progress;
+mod promise;
 mod repair;
 mod report;
 mod survey;
@@ -84,6 +85,12 @@ fn say(text: &str) {
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
+/// Prints the table of the nodes, and the promise of durable nodes.
+fn show(plan: &Plan, reports: &[survey::NodeReport]) {
+    say(&report::table(reports));
+    say(&promise::line(plan, reports));
+}
+
 fn up(options: &UpOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::new(&options.directory)?;
     let lock = directory.lock()?;
@@ -125,7 +132,7 @@ fn up(options: &UpOptions) -> Result<i32, Failure> {
         nodes.stop_started();
     })?;
     drop(lock);
-    say(&report::table(&added::complete(&directory, &plan, reports)));
+    show(&plan, &added::complete(&directory, &plan, reports));
     say(&report::how_to_connect(&directory, &plan, options.detach));
     for remark in remarks {
         let _ = writeln!(io::stderr(), "shoal up: {remark}");
@@ -209,6 +216,15 @@ fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) 
             directory.option()
         ));
     }
+    if options.durable && !plan.is_durable {
+        return Err(format!(
+            "{shown} was created without --durable. To keep its data, add `durability replicated` to {shown}/PORT/redis.conf \
+             of each server, and start it again without --durable. `shoal up --durable --fresh{}{}` erases it and begins again.",
+            if plan.is_cluster() { "" } else { " --sentinel" },
+            directory.option(),
+            shown = directory.shown()
+        ));
+    }
     directory.restore(&plan)?;
     Ok(plan)
 }
@@ -238,7 +254,7 @@ fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Fa
 
 fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Result<i32, Failure> {
     if options.detach {
-        say(&report::table(&added::complete(directory, plan, survey::survey(directory, plan))));
+        show(plan, &added::complete(directory, plan, survey::survey(directory, plan)));
         say(&format!("The cluster in {} was running already.\n", directory.shown()));
         return Ok(0);
     }
@@ -326,7 +342,7 @@ fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     if options.json {
         say(&report::json(&directory, &reports, &health));
     } else {
-        say(&report::table(&reports));
+        show(&plan, &reports);
         say(&report::summary(&directory, &reports, &health));
     }
     Ok(i32::from(health.is_err()))

@@ -6,10 +6,12 @@ use std::path::PathBuf;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 use super::Failure;
-use super::plan::Plan;
+use super::plan::{PRIMARIES_MIN, Plan};
 
 const DEFAULT_NODES: u16 = 6;
 const DEFAULT_REPLICAS: u16 = 1;
+/// A durable shard needs three members to stay writable when one fails.
+const DURABLE_REPLICAS: u16 = 2;
 const DEFAULT_PORT: u16 = 30001;
 pub(super) const DEFAULT_DIRECTORY: &str = "./shoal-data";
 
@@ -20,6 +22,8 @@ pub(super) struct UpOptions {
     port: Option<u16>,
     /// Whether to start a primary with replicas and Sentinels instead of a cluster.
     sentinel: bool,
+    /// Whether new servers get `durability replicated`.
+    pub durable: bool,
     /// Whether a new cluster uses TLS for all connections.
     pub tls: bool,
     pub directory: PathBuf,
@@ -41,9 +45,19 @@ pub(super) struct DirectoryOptions {
 impl UpOptions {
     pub(super) fn plan(&self) -> Result<Plan, Failure> {
         let port = self.port.unwrap_or(DEFAULT_PORT);
-        let (nodes, replicas) =
-            (self.nodes.unwrap_or(DEFAULT_NODES), self.replicas.unwrap_or(DEFAULT_REPLICAS));
-        if self.sentinel { Plan::with_sentinels(port) } else { Plan::new(port, nodes, replicas) }
+        let (nodes, replicas) = self.size();
+        let plan = if self.sentinel { Plan::with_sentinels(port) } else { Plan::new(port, nodes, replicas) };
+        Ok(Plan { is_durable: self.durable, ..plan? })
+    }
+
+    /// The number of nodes, and of replicas per primary. With `--durable`, a missing number adapts to the given one.
+    fn size(&self) -> (u16, u16) {
+        if !self.durable {
+            return (self.nodes.unwrap_or(DEFAULT_NODES), self.replicas.unwrap_or(DEFAULT_REPLICAS));
+        }
+        let possible = self.nodes.map_or(u16::MAX, |nodes| (nodes / PRIMARIES_MIN).saturating_sub(1));
+        let replicas = self.replicas.unwrap_or(DURABLE_REPLICAS.min(possible));
+        (self.nodes.unwrap_or(replicas.saturating_add(1).saturating_mul(PRIMARIES_MIN)), replicas)
     }
 
     /// Whether the explicitly given options match `plan`.
@@ -74,6 +88,11 @@ pub(super) fn up(arguments: Vec<OsString>) -> Result<UpOptions, i32> {
                 .conflicts_with_all(["nodes", "replicas"])
                 .help("Starts a primary, two replicas and three Sentinels instead of a cluster"),
         )
+        .arg(
+            flag("durable")
+                .conflicts_with("server-binary")
+                .help("Loses no confirmed write: sets `durability replicated`, by default on 9 nodes with 2 replicas per primary"),
+        )
         .arg(flag("tls").help("Encrypts all connections, with certificates that it makes"))
         .arg(directory_option())
         .arg(flag("detach").help("Ends when the cluster runs, and leaves it running"))
@@ -91,6 +110,7 @@ pub(super) fn up(arguments: Vec<OsString>) -> Result<UpOptions, i32> {
         replicas: matches.get_one("replicas").copied(),
         port: matches.get_one("port").copied(),
         sentinel: matches.get_flag("sentinel"),
+        durable: matches.get_flag("durable"),
         tls: matches.get_flag("tls"),
         directory: directory_of(&matches),
         detach: matches.get_flag("detach"),
@@ -149,20 +169,53 @@ mod tests {
     #[test]
     fn options_make_a_plan() {
         let options = up_with("").unwrap();
-        assert_eq!(options.plan().unwrap(), Plan { port: 30001, nodes: 6, replicas: 1, sentinels: 0 });
+        assert_eq!(
+            options.plan().unwrap(),
+            Plan { port: 30001, nodes: 6, replicas: 1, sentinels: 0, is_durable: false }
+        );
         assert!(!options.detach && !options.fresh);
         let options = up_with("--nodes 9 --replicas 2 --port 40001 --dir d --detach --fresh").unwrap();
-        assert_eq!(options.plan().unwrap(), Plan { port: 40001, nodes: 9, replicas: 2, sentinels: 0 });
+        assert_eq!(
+            options.plan().unwrap(),
+            Plan { port: 40001, nodes: 9, replicas: 2, sentinels: 0, is_durable: false }
+        );
         assert!(options.detach && options.fresh);
         assert_eq!(options.directory, PathBuf::from("d"));
-        assert!(options.fits(&Plan { port: 40001, nodes: 9, replicas: 2, sentinels: 0 }));
-        assert!(!options.fits(&Plan { port: 40001, nodes: 6, replicas: 1, sentinels: 0 }));
-        assert!(up_with("").unwrap().fits(&Plan { port: 40001, nodes: 9, replicas: 2, sentinels: 0 }));
+        assert!(options.fits(&Plan { port: 40001, nodes: 9, replicas: 2, sentinels: 0, is_durable: false }));
+        assert!(!options.fits(&Plan { port: 40001, nodes: 6, replicas: 1, sentinels: 0, is_durable: false }));
+        assert!(up_with("").unwrap().fits(&Plan {
+            port: 40001,
+            nodes: 9,
+            replicas: 2,
+            sentinels: 0,
+            is_durable: false
+        }));
         let options = up_with("--sentinel --port 7").unwrap();
         assert_eq!(options.plan().unwrap(), Plan::with_sentinels(7).unwrap());
-        assert!(!options.fits(&Plan { port: 7, nodes: 6, replicas: 1, sentinels: 0 }));
+        assert!(!options.fits(&Plan { port: 7, nodes: 6, replicas: 1, sentinels: 0, is_durable: false }));
         assert_eq!(up_with("--sentinel --nodes 3").unwrap_err(), 2);
         assert_eq!(up_with("--nodes x").unwrap_err(), 2);
         assert_eq!(up_with("--help").unwrap_err(), 0);
+    }
+
+    #[test]
+    fn explicit_sizes_win_over_those_of_durable() {
+        for (line, nodes, replicas) in [
+            ("", 9, 2),
+            ("--sentinel", 3, 2),
+            ("--replicas 1", 6, 1),
+            ("--replicas 4", 15, 4),
+            ("--nodes 3", 3, 0),
+            ("--nodes 6", 6, 1),
+            ("--nodes 12", 12, 2),
+            ("--nodes 8 --replicas 1", 8, 1),
+        ] {
+            let plan = up_with(&format!("--durable {line}")).unwrap().plan().unwrap();
+            assert_eq!((plan.nodes, plan.replicas, plan.is_durable), (nodes, replicas, true), "{line}");
+        }
+        for line in ["--durable --nodes 2", "--durable --replicas 65535"] {
+            assert!(up_with(line).unwrap().plan().is_err(), "{line}");
+        }
+        assert_eq!(up_with("--durable --server-binary redis-server").unwrap_err(), 2);
     }
 }

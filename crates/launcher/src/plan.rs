@@ -6,7 +6,7 @@ pub(super) const SLOT_COUNT: u32 = 16384;
 /// The difference between the bus port and the client port of a node.
 pub(super) const BUS_PORT_OFFSET: u16 = 10000;
 /// The minimum number of primaries. With fewer primaries, the cluster cannot elect a replica after the loss of one.
-const PRIMARIES_MIN: u16 = 3;
+pub(super) const PRIMARIES_MIN: u16 = 3;
 /// The maximum number of nodes. A larger number on one machine is probably a typing error.
 const NODES_MAX: u16 = 1000;
 
@@ -24,6 +24,8 @@ pub(super) struct Plan {
     pub replicas: u16,
     /// The number of Sentinels after the nodes. 0 for a cluster.
     pub sentinels: u16,
+    /// Whether the servers were created with `durability replicated`.
+    pub is_durable: bool,
 }
 
 impl Plan {
@@ -32,7 +34,7 @@ impl Plan {
     /// # Errors
     /// The reason why the plan is impossible, and a possible alternative.
     pub(super) fn new(port: u16, nodes: u16, replicas: u16) -> Result<Self, String> {
-        let plan = Self { port, nodes, replicas, sentinels: 0 };
+        let plan = Self { port, nodes, replicas, sentinels: 0, is_durable: false };
         if nodes > NODES_MAX {
             return Err(format!("--nodes {nodes} is more than the {NODES_MAX} that fit one machine."));
         }
@@ -65,7 +67,7 @@ impl Plan {
         if port == 0 || port > highest {
             return Err(format!("--port {port} leaves no room. Choose one from 1 to {highest}."));
         }
-        Ok(Self { port, nodes, replicas, sentinels })
+        Ok(Self { port, nodes, replicas, sentinels, is_durable: false })
     }
 
     pub(super) const fn is_cluster(&self) -> bool {
@@ -108,7 +110,7 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { port, nodes, replicas, sentinels } = self;
+        let Self { port, nodes, replicas, sentinels, .. } = self;
         if self.is_cluster() {
             write!(
                 formatter,

@@ -7,7 +7,8 @@ use super::group::{self, Watched};
 use super::nodes::{Nodes, process_of};
 use super::plan::{Plan, SLOT_COUNT};
 use super::progress::{Interrupt, Progress};
-use super::{Failure, connect, repair};
+use super::{Failure, connect, promise, repair};
+use shoal_cli::Durability;
 use shoal_client::{Client, ClientError};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
 
@@ -54,6 +55,8 @@ pub(super) struct Answer {
     pub online_replicas: Vec<u16>,
     /// What a Sentinel knows.
     pub watched: Option<Watched>,
+    /// The report of a server whose level is not `async`.
+    pub durability: Option<Durability>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -139,7 +142,8 @@ pub(super) fn ask_node(
 
 /// Checks the health of the cluster or group. The error is the first problem found.
 pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
-    if plan.is_cluster() { cluster_health(reports) } else { group::health(plan, reports) }
+    if plan.is_cluster() { cluster_health(reports) } else { group::health(plan, reports) }?;
+    promise::readiness(reports)
 }
 
 fn cluster_health(reports: &[NodeReport]) -> Result<(), String> {
@@ -239,6 +243,7 @@ fn read(nodes: &str, cluster: &str, replication: &str) -> Option<Answer> {
         is_link_up: is_primary || info_field(replication, "master_link_status") == Some("up"),
         online_replicas: online_replicas(replication),
         watched: None,
+        durability: Durability::read(replication),
     })
 }
 
