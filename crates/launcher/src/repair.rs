@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use super::plan::{Plan, SLOT_COUNT};
 use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
+use super::survey::info_field;
 use super::{Failure, connect};
+use shoal_cli::Durability;
 use shoal_client::ClientError;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
 
@@ -141,24 +143,9 @@ fn replace_lost(plan: &Plan, done: &mut Vec<String>, interrupt: &mut Interrupt) 
             }
     };
     for lost in hub.nodes.iter().filter(is_lost) {
-        let heir = all
-            .iter()
-            .find(|view| view.own().is_some_and(|own| own.primary_id.as_deref() == Some(lost.id.as_str())));
         if !lost.slots.is_empty() {
-            let Some(heir) = heir else { continue };
-            // The lost node may have a vote that an election needs, so the replica takes over without votes.
-            let _ = call(heir.port, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
-            let is_heir =
-                |view: &View| view.id == heir.id && view.own().is_some_and(|own| own.has_flag("master"));
-            let has_taken_over = || views(plan).iter().any(|view| is_heir(view) && !view.is_bare());
-            if !wait(interrupt, has_taken_over)? {
-                continue;
-            }
-            done.push(format!(
-                "127.0.0.1:{} has taken over the slots {} of a lost node.",
-                heir.port,
-                range_texts(&lost.slots).join(" ")
-            ));
+            let Some(sentence) = take_over(&all, lost, interrupt)? else { continue };
+            done.push(sentence);
         }
         let has_forgotten = || {
             let views = views(plan);
@@ -171,6 +158,42 @@ fn replace_lost(plan: &Plan, done: &mut Vec<String>, interrupt: &mut Interrupt) 
         wait(interrupt, has_forgotten)?;
     }
     Ok(())
+}
+
+/// Gives the slots of a lost node to its replica with the newest data. Returns a sentence about it, or `None` after a failure.
+fn take_over(all: &[View], lost: &Node, interrupt: &mut Interrupt) -> Result<Option<String>, Failure> {
+    let follows = |view: &&View| view.own().is_some_and(|own| own.primary_id.as_ref() == Some(&lost.id));
+    let info = |port| connect(port).and_then(|mut client| client.text(&["INFO", "replication"]));
+    let heirs: Vec<(u16, String)> =
+        all.iter().filter(follows).map(|view| (view.port, info(view.port).unwrap_or_default())).collect();
+    let Some((port, info)) = newest(&heirs) else { return Ok(None) };
+    let owner = || {
+        let has_slots = |view: &View| view.own().is_some_and(|own| !own.slots.is_empty());
+        heirs.iter().map(|(port, _)| *port).find(|port| view_of(*port).as_ref().is_some_and(has_slots))
+    };
+    let mut fail_over = |mode| {
+        let _ = call(*port, &["CLUSTER", "FAILOVER", mode]);
+        wait(interrupt, || owner().is_some())
+    };
+    // Only an election keeps the promise of a durable shard. But the lost node may have a vote that the election needs.
+    let is_durable = Durability::read(info).is_some();
+    let is_elected = is_durable && fail_over("FORCE")?;
+    if !is_elected {
+        fail_over("TAKEOVER")?;
+    }
+    let risk = if is_durable && !is_elected {
+        " No election succeeded, so confirmed writes may be lost."
+    } else {
+        ""
+    };
+    let slots = range_texts(&lost.slots).join(" ");
+    Ok(owner().map(|port| format!("127.0.0.1:{port} has taken over the slots {slots} of a lost node.{risk}")))
+}
+
+/// The first of the replicas with the highest offset. Each replica is a port and the text of INFO.
+fn newest(replicas: &[(u16, String)]) -> Option<&(u16, String)> {
+    let offset = |info| info_field(info, "slave_repl_offset").and_then(|text| text.parse::<i64>().ok());
+    replicas.iter().rev().max_by_key(|(_, info)| offset(info))
 }
 
 /// Names the slots that no running node serves. `None` if there are none.
@@ -260,6 +283,13 @@ mod tests {
         };
         let text: Vec<String> = nodes.iter().map(line).collect();
         View::read(port, &text.join("\n").replace("connected \n", "connected\n")).unwrap()
+    }
+
+    #[test]
+    fn the_newest_replica_takes_over() {
+        let replicas = [(1, 9), (2, 10), (3, 10)]
+            .map(|(port, offset)| (port, format!("slave_repl_offset:{offset}\r\n")));
+        assert_eq!(newest(&replicas).unwrap().0, 2);
     }
 
     #[test]
