@@ -4,6 +4,7 @@
 use super::state;
 use crate::server::startup::load;
 use rustix::fs::Access;
+use shoal_cli::Durability;
 use shoal_client::{Client, ClientError, Timeouts};
 use shoal_config::Config;
 use shoal_event_loop::error_text;
@@ -22,6 +23,8 @@ const SEARCH_TIME: Duration = Duration::from_millis(2500);
 const GROUPS_MAX: usize = 32;
 /// With fewer Sentinels, the loss of one prevents failovers.
 const SENTINELS_MIN: usize = 3;
+/// With fewer members, a durable group takes no writes after the loss of one.
+const MEMBERS_MIN: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Level {
@@ -52,6 +55,21 @@ impl Findings {
 
     fn problem(&mut self, text: impl Into<String>) {
         self.lines.push((Level::Problem, text.into()));
+    }
+
+    /// Adds whether the promise of a durable master holds, and which failures its group survives.
+    fn promise(&mut self, master: &Durability) {
+        let level = match (master.refuses_commands(), master.holds) {
+            (true, _) => Level::Problem,
+            (false, true) => Level::Fine,
+            (false, false) => Level::Warning,
+        };
+        self.lines.push((level, format!("The master's {}", master.verdict())));
+        let level = if master.members < MEMBERS_MIN { Level::Warning } else { Level::Fine };
+        self.lines.push((level, Durability::explain_size(master.members)));
+        for (name, state) in &master.lagging {
+            self.warning(format!("Member {name} is {state}."));
+        }
     }
 
     fn has_problem(&self) -> bool {
@@ -170,13 +188,13 @@ impl<'a> GroupCheck<'a> {
         }
     }
 
-    fn report(&self, client: &mut Client) -> Result<Report, String> {
+    fn report(&self, client: &mut Client) -> Result<(Report, Option<Durability>), String> {
         let text = client.text(&[self.command("INFO")]).map_err(|error| error.to_string())?;
-        Ok(Report::read(&text))
+        Ok((Report::read(&text), Durability::read(&text)))
     }
 
     fn check_master(&mut self, master: &mut Client) {
-        let report = match self.report(master) {
+        let (report, durability) = match self.report(master) {
             Ok(report) => report,
             Err(reason) => {
                 return self.findings.problem(format!("The master does not answer INFO: {reason}"));
@@ -190,10 +208,13 @@ impl<'a> GroupCheck<'a> {
             return self.findings.problem(text);
         }
         self.findings.fine("The master answers.");
+        if let Some(durability) = &durability {
+            self.findings.promise(durability);
+        }
         self.check_master_password(master);
         let mut usable = 0;
         for address in &report.replicas {
-            match self.check_replica(address) {
+            match self.check_replica(address, durability.as_ref()) {
                 Ok(()) => usable += 1,
                 Err(reason) => self.findings.warning(format!("Replica {address} cannot take over: {reason}")),
             }
@@ -223,10 +244,18 @@ impl<'a> GroupCheck<'a> {
         }
     }
 
-    fn check_replica(&self, address: &Address) -> Result<(), String> {
-        let report = self.report(&mut self.open(address)?)?;
+    /// `master` is the report of a durable master.
+    fn check_replica(&mut self, address: &Address, master: Option<&Durability>) -> Result<(), String> {
+        let (report, durability) = self.report(&mut self.open(address)?)?;
         if !report.replica.is_link_up {
             return Err("it is not connected to the master".to_owned());
+        }
+        if let Some(cause) = master.and_then(|_| Durability::why_not_counted(durability.as_ref())) {
+            return Err(format!("it does not count as a member, because {cause}"));
+        }
+        if let Some(own) = durability.filter(|own| master.is_none_or(|master| master.level != own.level)) {
+            self.findings
+                .warning(format!("Replica {address} has durability {}, unlike the master.", own.level));
         }
         if report.replica.priority == 0 {
             return Err("its replica-priority is 0".to_owned());
@@ -319,5 +348,26 @@ fn log_in(client: &mut Client, user: &str, password: &str) -> Result<(), ClientE
     match result {
         Err(ClientError::Refused(error)) if error.contains("without any password") => Ok(()),
         other => other.map(|_| ()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusing_master_is_a_problem() {
+        for (state, members, expected) in [
+            ("ok", 3, [Level::Fine, Level::Fine]),
+            ("ok", 2, [Level::Fine, Level::Warning]),
+            ("alone", 1, [Level::Warning, Level::Warning]),
+            ("no_majority", 3, [Level::Problem, Level::Fine]),
+        ] {
+            let master =
+                Durability { holds: state == "ok", state: state.into(), members, ..Durability::default() };
+            let mut findings = Findings::new(String::new());
+            findings.promise(&master);
+            assert!(findings.lines.iter().map(|(level, _)| *level).eq(expected), "{}", findings.text());
+        }
     }
 }
