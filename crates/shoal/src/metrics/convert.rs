@@ -119,6 +119,10 @@ pub fn metrics(info: &str, now_s: f64) -> String {
         "redis_build_id",
     ];
     metrics.gauge("instance_info", &identity.map(|name| (name, find(name))), 1.0);
+    if !find("durability").is_empty() {
+        let labels = [("level", find("durability")), ("state", find("durability_state"))];
+        metrics.gauge("durability_info", &labels, 1.0);
+    }
     if find("role") == "slave" {
         let labels = [primary[0], primary[1], ("read_only", find("slave_read_only"))];
         metrics.gauge("slave_info", &labels, 1.0);
@@ -236,6 +240,25 @@ mod tests {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }
         assert_eq!(down(), "# HELP redis_up up\n# TYPE redis_up gauge\nredis_up 0\n");
+    }
+
+    #[test]
+    fn durability_has_only_numbers_and_one_gauge_with_labels() {
+        let lines = |info| {
+            let text = metrics(info, 0.0);
+            text.lines()
+                .filter_map(|line| line.strip_prefix("redis_durability"))
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let info = "durability:disk\r\ndurability_holds:1\r\ndurability_state:ok\r\ndurability_reason:a=1,b:2\r\n\
+                    durability_members:3\r\ndurability_unknown_outcomes:4\r\ndurability_member0:name=h:1,state=behind\r\n";
+        assert_eq!(
+            lines(info),
+            r#"_holds 1 _info{level="disk",state="ok"} 1 _members 3 _unknown_outcomes_total 4"#
+        );
+        assert_eq!(lines("durability:async\r\n"), r#"_info{level="async",state=""} 1"#);
+        assert_eq!(lines("role:master\r\n"), "");
     }
 
     #[test]
