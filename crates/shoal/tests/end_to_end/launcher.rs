@@ -24,7 +24,11 @@ struct Place {
 
 impl Place {
     fn new(options: &'static str) -> Self {
-        let ports = Port::take_row(6);
+        Self::with_ports(options, 6)
+    }
+
+    fn with_ports(options: &'static str, count: u16) -> Self {
+        let ports = Port::take_row(count);
         Self { directory: crate::support::directory().unwrap(), port: ports[0].number(), ports, options }
     }
 
@@ -41,6 +45,11 @@ impl Place {
 
     fn run(&self, words: &str) -> Output {
         self.command(words).output().unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    fn succeed(&self, words: &str) -> String {
+        succeed(&mut self.command(words))
     }
 
     fn status(&self) -> Value {
@@ -61,6 +70,12 @@ impl Drop for Place {
     fn drop(&mut self) {
         self.run("down");
     }
+}
+
+fn succeed(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
+    text(&output.stdout)
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -351,6 +366,7 @@ fn wrong_options_get_helpful_messages(options: &'static str) {
     fails(&mut place.up(""), "is running already");
     fails(&mut place.up("--fresh"), "Stop it with `shoal down`");
     fails(&mut place.up("--nodes 9"), "holds a cluster of 6 nodes");
+    fails(&mut place.command("up --durable"), "was created without --durable");
     place.run("down");
     for index in 0..6 {
         let node = place.port + index;
@@ -420,4 +436,92 @@ fn added_nodes_and_nodes_without_a_pid_file_are_found() {
         assert!(said.contains(&format!("{address} still runs")) && !said.contains("All nodes"), "{said}");
     }
     assert_eq!(place.cli(0, "ping"), "");
+}
+
+/// Asserts without waiting that this number of primaries keep the promise of `level` with all `members`.
+fn assert_ready(place: &Place, level: &str, primaries: usize, members: usize) {
+    let infos = (0..primaries * members).map(|index| place.cli(index as u16, "info replication"));
+    let infos: Vec<String> = infos.filter(|info| info.contains("role:master")).collect();
+    assert_eq!(infos.len(), primaries);
+    let in_step = format!("durability_members_in_step:{members}");
+    for info in infos {
+        for wanted in [&format!("durability:{level}"), "durability_holds:1", &in_step] {
+            assert!(info.lines().any(|line| line == wanted), "{wanted} is not in {info}");
+        }
+    }
+}
+
+#[test]
+fn a_durable_cluster_is_ready_after_each_start() {
+    let place = Place::with_ports("--durable --detach", 9);
+    let shown = succeed(&mut place.up(""));
+    assert_ready(&place, "replicated", 3, 3);
+    assert!(shown.contains("Promise:  durability replicated. A shard of 3 members"), "{shown}");
+    let checked = place.succeed(&format!("cli --cluster check 127.0.0.1:{}", place.port));
+    assert_eq!(checked.matches("holds, with 3 of 3 members in step").count(), 3, "{checked}");
+    assert_eq!(place.cli(0, "set foo bar"), "OK");
+
+    place.succeed("down");
+    assert!(place.succeed("up --detach").contains("Promise:  durability replicated."));
+    assert_ready(&place, "replicated", 3, 3);
+    assert_eq!(place.cli(0, "get foo"), "bar");
+
+    // The owner of the key loses its directory. It returns as a durable replica.
+    let status = place.status();
+    let owns_key = |node: &Value| node["slots"].to_string().contains("16383");
+    let owner = status["nodes"].as_array().unwrap().iter().position(owns_key).unwrap() as u16;
+    place.succeed("down");
+    fs::remove_dir_all(place.directory.path().join(format!("shoal-data/{}", place.port + owner))).unwrap();
+    place.succeed("up --detach");
+    assert_ready(&place, "replicated", 3, 3);
+    assert_eq!(place.cli(0, "get foo"), "bar");
+}
+
+#[test]
+fn a_durable_shard_of_two_needs_both_members() {
+    let place = Place::new("--durable --replicas 1 --detach");
+    assert!(succeed(&mut place.up("")).contains("takes writes only with both"));
+    assert_ready(&place, "replicated", 3, 2);
+    assert_eq!(place.cli(0, "set b kept"), "OK");
+    signal(place.pid(3), "KILL");
+    wait_for("the loss of the majority", LATER, || place.cli(0, "info replication").contains("no_majority"));
+    let output = place.run(&format!("cli --json --cluster check 127.0.0.1:{}", place.port));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!((output.status.code(), &report["ok"]), (Some(1), &Value::from(false)), "{report}");
+    assert_eq!(report["durability"]["shards"][0]["state"], "no_majority", "{report}");
+    assert_eq!(report["keys"], 1, "{report}");
+    succeed(&mut place.up(""));
+    assert_ready(&place, "replicated", 3, 2);
+}
+
+#[test]
+fn a_durable_group_keeps_the_level_of_its_files() {
+    let place = Place::new("--durable --sentinel --detach");
+    assert!(succeed(&mut place.up("")).contains("Promise:  durability replicated. A shard of 3 members"));
+    assert_ready(&place, "replicated", 1, 3);
+    assert_eq!(place.cli(0, "set foo bar"), "OK");
+    let file = |index: u16| format!("shoal-data/{}/redis.conf", place.port + index);
+    let checked = place.succeed(&format!("sentinel --check {}", file(3)));
+    assert!(checked.contains("durability replicated holds, with 3 of 3 members in step"), "{checked}");
+
+    place.succeed("down");
+    place.succeed("up --detach");
+    assert_ready(&place, "replicated", 1, 3);
+    wait_for("the key on all servers", LATER, || (0..3).all(|index| place.cli(index, "get foo") == "bar"));
+
+    // A level in the files of the servers wins over `--durable`.
+    for index in 0..3 {
+        assert_eq!(place.cli(index, "config set durability disk"), "OK");
+        assert_eq!(place.cli(index, "config rewrite"), "OK");
+    }
+    wait_for("the append-only files", LATER, || {
+        (0..3).all(|index| {
+            let info = place.cli(index, "info persistence");
+            info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+        })
+    });
+    place.succeed("down");
+    assert!(succeed(&mut place.up("")).contains("Promise:  durability disk."));
+    assert_ready(&place, "disk", 1, 3);
+    wait_for("the key on all servers", LATER, || (0..3).all(|index| place.cli(index, "get foo") == "bar"));
 }
