@@ -21,10 +21,13 @@ const HEADING_LINES: usize = 2;
 #[derive(clap::Args)]
 pub struct Options {
     /// Simulate a cluster of whole nodes with keys and clients instead of a model
-    #[arg(long, conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
+    #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
     whole_nodes: bool,
-    /// With --whole-nodes: allow no lost write and no stale read, even in an unplanned failover
-    #[arg(long, requires = "whole_nodes")]
+    /// Simulate a group of whole nodes with keys and clients under three Sentinels
+    #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
+    whole_group: bool,
+    /// With --whole-nodes or --whole-group: make the nodes durable, and allow no lost write and no stale read
+    #[arg(long, requires = "whole")]
     linearizable: bool,
     /// Simulate replication between whole nodes instead of a cluster
     #[arg(long, conflicts_with_all = ["moving", "nodes"])]
@@ -80,7 +83,9 @@ pub fn run(options: Options) -> Outcome<()> {
     }
     let (first, end) = match (options.seed, options.seeds) {
         (Some(seed), _) => (seed, seed + 1),
-        (None, None) if is_replication || options.whole_nodes => DEFAULT_WHOLE_NODE_SEEDS,
+        (None, None) if is_replication || options.whole_nodes || options.whole_group => {
+            DEFAULT_WHOLE_NODE_SEEDS
+        }
         (None, None) if options.operator => DEFAULT_OPERATOR_SEEDS,
         (None, seeds) => seeds.unwrap_or(DEFAULT_SEEDS),
     };
@@ -97,6 +102,7 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo.args(options.sentinels.then_some("--sentinels")).args(options.proxy.then_some("--proxy"));
     cargo.args(is_replication.then_some("--replication")).args(is_moving.then_some("--moving"));
     cargo.args(options.whole_nodes.then_some("--whole-nodes"));
+    cargo.args(options.whole_group.then_some("--whole-group"));
     cargo.args(options.linearizable.then_some("--linearizable"));
     cargo.args(options.containers.then_some("--containers"));
     cargo.args(log.then_some("--log")).args(checksums.then_some("--checksums"));

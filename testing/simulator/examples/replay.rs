@@ -18,6 +18,8 @@ struct Arguments {
     #[arg(long)]
     whole_nodes: bool,
     #[arg(long)]
+    whole_group: bool,
+    #[arg(long)]
     linearizable: bool,
     #[arg(long)]
     replication: bool,
@@ -41,6 +43,7 @@ impl Arguments {
     fn simulation(self) -> Simulation {
         let choices = [
             (self.whole_nodes, Simulation::WholeNodes),
+            (self.whole_group, Simulation::WholeGroup),
             (self.replication, Simulation::Replication),
             (self.sentinels, Simulation::Sentinels),
             (self.proxy, Simulation::Proxy),

@@ -2,7 +2,7 @@
 
 use crate::report::{Failure, Report};
 use crate::scenario::Scenario;
-use crate::whole_nodes::{self, Promise};
+use crate::whole_nodes::{self, Promise, Topology};
 use crate::{play, proxy, replication, sentinel};
 use std::sync::{Mutex, PoisonError};
 
@@ -16,6 +16,8 @@ pub enum Simulation {
     Containers,
     /// A cluster of whole nodes with keys and clients.
     WholeNodes,
+    /// A group of whole nodes with keys and clients, under three whole Sentinels.
+    WholeGroup,
     Replication,
     Sentinels,
     Proxy,
@@ -27,7 +29,7 @@ pub struct Options {
     pub nodes: Option<usize>,
     /// Whether all events must be kept as text.
     pub log: bool,
-    /// The promise that a cluster of whole nodes must keep.
+    /// The promise that [`Simulation::WholeNodes`] and [`Simulation::WholeGroup`] must keep.
     pub promise: Promise,
 }
 
@@ -51,7 +53,8 @@ impl Simulation {
             Self::Model => model(Scenario::random(seed, options.nodes)),
             Self::Moving => model(Scenario::moving(seed, options.nodes)),
             Self::Containers => model(Scenario::containers(seed, options.nodes)),
-            Self::WholeNodes => whole_nodes::run(seed, options.promise, options.log),
+            Self::WholeNodes => whole_nodes::run(seed, Topology::Cluster, options.promise, options.log),
+            Self::WholeGroup => whole_nodes::run(seed, Topology::Sentinels, options.promise, options.log),
             Self::Replication => replication::run(seed),
             Self::Sentinels => sentinel::run(seed),
             Self::Proxy => proxy::run(seed),

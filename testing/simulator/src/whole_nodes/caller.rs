@@ -34,10 +34,10 @@ impl Caller {
         }
     }
 
-    /// Sends a request on an open connection. Spaces separate its words.
-    pub fn send(&mut self, network: &mut Network, node: usize, line: &str) {
+    /// Sends one request for each line on an open connection. Spaces separate the words.
+    pub fn send(&mut self, network: &mut Network, node: usize, lines: &str) {
         let mut bytes = Vec::new();
-        encode_request(&line.split(' ').collect::<Vec<_>>(), &mut bytes);
+        lines.lines().for_each(|line| encode_request(&line.split(' ').collect::<Vec<_>>(), &mut bytes));
         self.send_bytes(network, node, bytes);
     }
 

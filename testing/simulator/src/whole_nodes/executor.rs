@@ -1,31 +1,29 @@
 //! The executor of a node: the real [`Node`], wired as in `crates/transport/src/server.rs` and `crates/event-loop`. No other
 //! file of this simulation uses the node directly.
 
-use super::files::Files;
-use super::network::{Actor, Network, Packet, Socket, node_at};
+use super::files::{CONFIGURATION_FILE, Files};
+use super::network::{Actor, Network, Socket};
 use super::sabotage::Sabotage;
-use crate::addresses::address;
+use super::sockets::{Sockets, Wired, Wiring};
 use shoal_cluster::ClusterConfig;
 use shoal_config::{Config, FileAccess, Mode};
 use shoal_node::{
-    Action, ClientService, Handle, Host, Node, NodeLink, NodeSettings, RequestStatus, ShutdownRequest,
-    SnapshotReport, SnapshotTarget,
+    Action, ClientService, Handle, Host, Node, NodeLink, NodeSettings, ShutdownRequest, SnapshotReport,
+    SnapshotTarget,
 };
-use shoal_protocol::RequestReader;
-use shoal_protocol::request::Limits;
-use shoal_server_core::{Close, Committed, Identity, Io, LinkFailure, ServerIdentity, run_turn};
+use shoal_sentinel::SentinelHost;
+use shoal_server_core::{Committed, Io, ServerIdentity, run_turn};
 use shoal_state_machine::{Now, Rng};
-use std::collections::BTreeMap;
 
 /// The number of bytes that are loaded or written in one step. Files are small, so the steps are small too.
 const PIECE_BYTES: usize = 1024;
 /// The longest time for one such step.
 const PIECE_MAX_US: u64 = 10_000;
 /// The time between two turns if the node has more work.
-const TURN_US: u64 = 20;
+pub(super) const TURN_US: u64 = 20;
 
-/// The world as the executor of one node sees it.
-pub(super) trait NodeHost: Host + 'static {
+/// The world as the executor of one node or Sentinel sees it.
+pub(super) trait NodeHost: Host + SentinelHost + 'static {
     /// The index of the node.
     fn node(&self) -> usize;
     fn network(&mut self) -> &mut Network;
@@ -57,27 +55,12 @@ enum Source {
     AppendOnlyFile,
 }
 
-#[derive(Default)]
 struct Shell {
-    connections: BTreeMap<Handle, Connection>,
-    opening: Vec<(Socket, NodeLink)>,
+    sockets: Sockets<NodeLink>,
     child: Option<Child>,
     /// The replicas that wait for the snapshot file.
     file_receivers: Vec<(Handle, Vec<u8>)>,
-    has_more: bool,
     has_stopped: bool,
-}
-
-struct Connection {
-    socket: Socket,
-    /// `None` for a client.
-    link: Option<NodeLink>,
-    reader: RequestReader,
-    /// Bytes that have arrived while the client was waiting.
-    unread: Vec<u8>,
-    /// The node has resumed the client.
-    is_queued: bool,
-    is_ended: bool,
 }
 
 /// The process that writes a snapshot.
@@ -95,15 +78,16 @@ struct Turn<'a, H> {
 }
 
 impl Executor {
-    pub fn new(configuration: &str, now: Now, rng: &mut Rng) -> Result<Self, String> {
+    pub fn new(configuration: &[u8], now: Now, rng: &mut Rng) -> Result<Self, String> {
         let mut config = Config::default();
-        config
-            .load(configuration.as_bytes(), Mode::Server, &mut NoFiles)
-            .map_err(|error| error.to_string())?;
+        config.load(configuration, Mode::Server, &mut NoFiles).map_err(|error| error.to_string())?;
+        config.file.path = Some(CONFIGURATION_FILE.to_owned());
         let run_id = rng.hex_id().map(char::from).iter().collect();
         let identity = ServerIdentity { run_id, ..ServerIdentity::default() };
         let settings = NodeSettings { config, identity, seed: rng.next_u64(), hash_key: (rng.next_u64(), 1) };
-        Ok(Self { node: Node::new(settings, now)?, stage: Stage::New, shell: Shell::default() })
+        let shell =
+            Shell { sockets: Sockets::new(), child: None, file_receivers: Vec::new(), has_stopped: false };
+        Ok(Self { node: Node::new(settings, now)?, stage: Stage::New, shell })
     }
 
     pub fn cluster_config(&self) -> ClusterConfig {
@@ -131,6 +115,7 @@ impl Executor {
     /// The node cannot load its files.
     pub fn turn(&mut self, host: &mut impl NodeHost) -> Result<Option<u64>, String> {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Serving) {
+            Stage::New if !self.node.core().config.cluster_enabled => Stage::Loading(self.begin_load(host)?),
             Stage::New => Stage::Waiting(self.begin_load(host)?),
             Stage::Waiting(source) => match host.cluster_bus().next_message() {
                 Some(message) => {
@@ -146,7 +131,7 @@ impl Executor {
         if matches!(self.stage, Stage::Waiting(_)) {
             return Ok(Some(began_us + PIECE_MAX_US));
         }
-        self.shell.has_more = false;
+        self.shell.sockets.has_more = false;
         let turn = run_turn(&mut self.node, &mut Turn { shell: &mut self.shell, host });
         let now_us = host.now().monotonic.0;
         // A turn that has waited may have missed input.
@@ -198,6 +183,16 @@ impl Executor {
     }
 }
 
+impl Wired for Node {
+    fn host_of<H: NodeHost>(host: &mut H) -> &mut Self::Host {
+        host
+    }
+
+    fn node_link(link: NodeLink) -> Option<NodeLink> {
+        Some(link)
+    }
+}
+
 impl<H: NodeHost> Io<Node> for Turn<'_, H> {
     fn host(&mut self) -> &mut (dyn Host + 'static) {
         self.host
@@ -205,23 +200,12 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
 
     fn receive(&mut self, node: &mut Node) {
         node.take_cluster_messages(self.host);
-        for (socket, link) in std::mem::take(&mut self.shell.opening) {
-            self.finish_opening(node, socket, link);
-        }
-        for handle in self.shell.connections.keys().copied().collect::<Vec<_>>() {
-            match self.shell.connections.get(&handle).and_then(|connection| connection.link) {
-                Some(link) => self.read_link(node, handle, link),
-                None => self.serve_client(node, handle),
-            }
-        }
+        self.wiring().receive(node);
     }
 
     fn perform(&mut self, _: &mut Node, action: Action) {
         match action {
-            Action::Resume(handle) => {
-                self.shell.has_more = true;
-                self.shell.connections.entry(handle).and_modify(|connection| connection.is_queued = true);
-            }
+            Action::Resume(handle) => self.shell.sockets.resume(handle),
             Action::ConnectPrimary { ticket, host, .. } => {
                 self.drop_links_to_primary();
                 self.open(NodeLink::Primary(ticket), &host);
@@ -232,7 +216,7 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
             Action::ConnectTarget { ticket, host, .. } => self.open(NodeLink::Target(ticket), &host),
             Action::DisconnectPrimary => self.drop_links_to_primary(),
             Action::SendSnapshotFile(handle) => {
-                self.shell.has_more = true;
+                self.shell.sockets.has_more = true;
                 self.shell.file_receivers.push((handle, self.host.files().host.snapshot_file.clone()));
             }
             Action::Shutdown(_) => self.shell.has_stopped = true,
@@ -251,167 +235,25 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
     }
 
     fn send(&mut self, node: &mut Node, _: &Committed) {
-        let mut pending = Vec::new();
-        ClientService::take_pending(node, &mut pending);
-        pending.retain(|&handle| self.write(node, handle));
-        let ended = self.shell.connections.iter().filter(|(_, connection)| connection.is_ended);
-        pending.extend(ended.map(|(&handle, _)| handle));
-        pending.into_iter().for_each(|handle| self.close(node, handle));
-        while let Some(socket) = self.host.accept() {
-            let identity = self.identity(socket);
-            match node.core_mut().connect(self.host.now(), identity) {
-                Ok(handle) => self.add(handle, socket, None),
-                Err(_) => self.host.network().close(socket),
-            }
-        }
+        self.wiring().send(node);
     }
 
     fn has_more(&self, _: &Node) -> bool {
-        self.shell.has_more
+        self.shell.sockets.has_more
     }
 }
 
 impl<H: NodeHost> Turn<'_, H> {
-    fn identity(&mut self, socket: Socket) -> Identity {
-        let host = match self.host.network().peer_of(socket) {
-            Actor::Executor(node) => address(node),
-            _ => "10.0.1.1".into(),
-        };
-        let local_address = format!("{}:6379", address(self.host.node()));
-        Identity { address: format!("{host}:50000"), local_address, ..Identity::default() }
-    }
-
-    fn add(&mut self, handle: Handle, socket: Socket, link: Option<NodeLink>) {
-        let reader = RequestReader::new();
-        let connection =
-            Connection { socket, link, reader, unread: Vec::new(), is_queued: false, is_ended: false };
-        if let Some(forgotten) = self.shell.connections.insert(handle, connection) {
-            self.host.network().close(forgotten.socket);
-        }
-        self.shell.has_more = true;
+    fn wiring(&mut self) -> Wiring<'_, Node, H> {
+        Wiring { sockets: &mut self.shell.sockets, host: self.host }
     }
 
     fn open(&mut self, link: NodeLink, address: &str) {
-        let socket = self.host.connect(node_at(address).unwrap_or(usize::MAX));
-        self.shell.opening.extend(socket.map(|socket| (socket, link)));
+        self.wiring().open(link, address);
     }
 
-    fn finish_opening(&mut self, node: &mut Node, socket: Socket, link: NodeLink) {
-        let now = self.host.now();
-        match self.host.network().receive(socket) {
-            None => return self.shell.opening.push((socket, link)),
-            Some(Packet::Closed { is_refused }) => {
-                let reason =
-                    if is_refused { "Connection refused" } else { "Connection timed out" }.to_owned();
-                node.link_failed(now, self.host, link, &LinkFailure { reason, is_refused });
-            }
-            Some(_) => {
-                let identity = self.identity(socket);
-                if let Some(handle) = node.link_opened(now, self.host, link, identity) {
-                    return self.add(handle, socket, Some(link));
-                }
-            }
-        }
-        self.host.network().close(socket);
-    }
-
-    /// The node has already forgotten these connections, so it is not told.
     fn drop_links_to_primary(&mut self) {
-        let is_dropped = |link| matches!(link, NodeLink::Primary(_) | NodeLink::SnapshotChannel(_));
-        let Shell { connections, opening, .. } = &mut *self.shell;
-        let open = connections.extract_if(.., |_, connection| connection.link.is_some_and(is_dropped));
-        let opening = opening.extract_if(.., |(_, link)| is_dropped(*link)).map(|(socket, _)| socket);
-        for socket in open.map(|(_, connection)| connection.socket).chain(opening) {
-            self.host.network().close(socket);
-        }
-    }
-
-    fn read_link(&mut self, node: &mut Node, handle: Handle, link: NodeLink) {
-        let Some(connection) = self.shell.connections.get_mut(&handle) else { return };
-        while !connection.is_ended && node.wants_link_input(link, handle) {
-            match self.host.network().receive(connection.socket) {
-                None => break,
-                Some(Packet::Bytes(mut bytes)) => {
-                    self.host.sabotage().change_input(link, &mut bytes);
-                    node.link_input(self.host.now(), self.host, link, handle, &bytes);
-                }
-                Some(_) => connection.is_ended = true,
-            }
-        }
-    }
-
-    fn serve_client(&mut self, node: &mut Node, handle: Handle) {
-        let Some(connection) = self.shell.connections.get_mut(&handle) else { return };
-        while !connection.is_ended
-            && let Some(packet) = self.host.network().receive(connection.socket)
-        {
-            match packet {
-                Packet::Bytes(bytes) => {
-                    connection.unread.extend(bytes);
-                    connection.is_queued = true;
-                }
-                _ => connection.is_ended = true,
-            }
-        }
-        if !std::mem::take(&mut connection.is_queued) || ClientService::is_waiting(node, handle) {
-            return;
-        }
-        let (now, bytes) = (self.host.now(), std::mem::take(&mut connection.unread));
-        let reader = &mut connection.reader;
-        if !bytes.is_empty() {
-            reader.feed(&bytes);
-            ClientService::input_arrived(
-                node,
-                now,
-                handle,
-                bytes.len(),
-                reader.waiting_bytes(),
-                reader.free_bytes(),
-            );
-        }
-        node.requests_begin(now, self.host, handle);
-        while !ClientService::is_waiting(node, handle) {
-            match reader.next(&Limits::default()) {
-                Ok(Some(request)) => match ClientService::execute(node, now, self.host, handle, request) {
-                    RequestStatus::Done => continue,
-                    RequestStatus::Blocked => {}
-                    RequestStatus::Deferred => reader.put_back(),
-                },
-                Ok(None) => {}
-                Err(error) => node.protocol_error(handle, error),
-            }
-            break;
-        }
-        node.requests_end(self.host);
-    }
-
-    /// Sends the output of a connection. Returns true if the connection must be closed.
-    fn write(&mut self, node: &mut Node, handle: Handle) -> bool {
-        let Some(connection) = self.shell.connections.get(&handle) else { return false };
-        if node.core().close_of(handle) == Close::Now {
-            return true;
-        }
-        loop {
-            let mut bytes = Vec::new();
-            ClientService::output_slices(node, handle, 64)
-                .iter()
-                .for_each(|slice| bytes.extend_from_slice(slice));
-            if bytes.is_empty() {
-                break;
-            }
-            ClientService::output_sent(node, handle, bytes.len());
-            self.host.sabotage().change_output(connection.link, &mut bytes);
-            self.host.network().send(connection.socket, bytes);
-        }
-        let close = node.core().close_of(handle);
-        close == Close::Now || close == Close::AfterReply && !ClientService::has_output(node, handle)
-    }
-
-    fn close(&mut self, node: &mut Node, handle: Handle) {
-        if let Some(connection) = self.shell.connections.remove(&handle) {
-            self.host.network().close(connection.socket);
-            ClientService::disconnected(node, self.host.now(), self.host, handle);
-        }
+        self.wiring().drop_links(|link| matches!(link, NodeLink::Primary(_) | NodeLink::SnapshotChannel(_)));
     }
 
     /// Lets the process that writes a snapshot make one step.

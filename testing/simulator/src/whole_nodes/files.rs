@@ -1,10 +1,16 @@
 //! The files of a node. All written bytes survive the end of the process. Only synced bytes survive a power cut.
 
 use shoal_cluster::nodes_conf::NodesConf;
+use shoal_config::AppendFsync;
 use shoal_node::testing::TestHost;
-use shoal_node::{SnapshotFile, SnapshotTarget};
+use shoal_node::{AofHealth, AppendOnlyFiles, SnapshotContext, SnapshotFile, SnapshotTarget};
+use shoal_sentinel::State;
 use shoal_state_machine::Rng;
+use shoal_store::Keyspace;
 use std::sync::Arc;
+
+/// The path of the configuration file in [`TestHost::files`]. All files there are always synced.
+pub(super) const CONFIGURATION_FILE: &str = "shoal.conf";
 
 /// The work of a walk in one turn: about two keys.
 const WALKED_BYTES: u64 = 200;
@@ -16,8 +22,12 @@ const NODES_CONF_SYNC_US: u64 = 200_000;
 pub(super) struct Files {
     /// The snapshot file and the append-only files, with the traits through which a node uses them.
     pub host: TestHost,
-    /// The append-only file that was open at the last sync, and its length.
-    synced_aof: Option<(String, usize)>,
+    /// The configuration file of a Sentinel.
+    pub sentinel: Option<Arc<State>>,
+    /// The disk ignores the syncs of the policy `always`.
+    pub is_lying: bool,
+    /// The number of bytes at the end of the open append-only file that are not synced.
+    unsynced_bytes: usize,
     aof_synced_us: u64,
     nodes_conf: Option<Arc<NodesConf>>,
     /// The nodes.conf that a power cut brings back, and the time until which it does.
@@ -46,10 +56,7 @@ impl Files {
     /// Syncs the append-only file if the last sync is at least this old.
     pub fn sync_aof(&mut self, now_us: u64, interval_us: u64) {
         if now_us >= self.aof_synced_us + interval_us {
-            let aof = &self.host.aof;
-            self.synced_aof =
-                aof.open.as_ref().and_then(|name| Some((name.clone(), aof.files.get(name)?.len())));
-            self.aof_synced_us = now_us;
+            (self.unsynced_bytes, self.aof_synced_us) = (0, now_us);
         }
     }
 
@@ -70,12 +77,8 @@ impl Files {
             self.nodes_conf = Some(older);
         }
         let aof = &mut self.host.aof;
-        let Some((name, file)) = aof.files.iter_mut().find(|(name, _)| Some(*name) == aof.open.as_ref())
-        else {
-            return;
-        };
-        let synced = self.synced_aof.as_ref().filter(|(synced, _)| synced == name);
-        let synced_bytes = synced.map_or(0, |&(_, length)| length.min(file.len()));
+        let Some(file) = aof.open.as_ref().and_then(|name| aof.files.get_mut(name)) else { return };
+        let synced_bytes = file.len().saturating_sub(self.unsynced_bytes);
         file.truncate(synced_bytes + rng.index(file.len() - synced_bytes + 1));
     }
 
@@ -83,12 +86,67 @@ impl Files {
     pub fn end_process(&mut self) {
         let old = std::mem::take(&mut self.host);
         (self.host.snapshot_file, self.host.aof.files) = (old.snapshot_file, old.aof.files);
-        self.aof_synced_us = 0;
+        (self.host.files, self.unsynced_bytes, self.aof_synced_us) = (old.files, 0, 0);
     }
 
-    /// Loses all files except nodes.conf.
+    /// Loses the snapshot and the append-only files.
     pub fn lose_keys(&mut self) {
-        self.host = TestHost::default();
+        self.host = TestHost { files: std::mem::take(&mut self.host.files), ..TestHost::default() };
+    }
+
+    /// Loses all files except nodes.conf and the configuration file.
+    pub fn lose_disk(&mut self) {
+        self.lose_keys();
+        self.host.files.retain(|path, _| path == CONFIGURATION_FILE);
+    }
+}
+
+/// Passes methods of [`AppendOnlyFiles`] to the test host.
+macro_rules! delegate {
+    ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
+        $(fn $name(&mut self, $($argument: $kind),*) -> $result {
+            AppendOnlyFiles::$name(&mut self.host, $($argument),*)
+        })*
+    };
+}
+
+/// Counts the bytes that are not synced, and reports them to the node.
+impl AppendOnlyFiles for Files {
+    fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth {
+        let health = self.host.append(bytes, policy);
+        let is_synced = policy == AppendFsync::Always;
+        self.unsynced_bytes = if is_synced && !self.is_lying { 0 } else { self.unsynced_bytes + bytes.len() };
+        let pending_bytes = if is_synced { 0 } else { self.unsynced_bytes as u64 };
+        AofHealth { synced_bytes: health.synced_bytes - pending_bytes, ..health }
+    }
+
+    fn open(&mut self, name: &str, is_new: bool) -> Result<u64, String> {
+        self.unsynced_bytes = 0;
+        self.host.open(name, is_new)
+    }
+
+    fn close(&mut self) {
+        self.unsynced_bytes = 0;
+        self.host.close();
+    }
+
+    delegate! {
+        write_base(keyspace: &Keyspace, context: &SnapshotContext, name: &str) -> Result<u64, String>;
+        adopt_base(process_id: u32, name: &str) -> Result<u64, String>;
+        discard_base(process_id: u32) -> ();
+        read(name: &str) -> Result<Option<Vec<u8>>, String>;
+        replace(name: &str, bytes: &[u8]) -> Result<(), String>;
+        rename(from: &str, to: &str) -> Result<(), String>;
+        remove(name: &str) -> ();
+        size(name: &str) -> Result<u64, String>;
+        read_piece(name: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String>;
+        truncate(name: &str, size: u64) -> Result<(), String>;
+        changed_us(name: &str) -> Result<u64, String>;
+        snapshot_start() -> Vec<u8>;
+        copy_snapshot(name: &str) -> Result<bool, String>;
+        list() -> Result<Vec<String>, String>;
+        has_old(name: &str) -> bool;
+        move_old(name: &str) -> Result<(), String>;
     }
 }
 

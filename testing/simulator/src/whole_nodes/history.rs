@@ -11,7 +11,7 @@ pub enum Promise {
     /// Replies do not wait for replicas, so an unplanned failover may lose the latest writes.
     #[default]
     Asynchronous,
-    /// All histories are linearizable under all faults.
+    /// The nodes have `durability replicated` or `disk`. All histories are linearizable under all faults that the level covers.
     Linearizable,
 }
 

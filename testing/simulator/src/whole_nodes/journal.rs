@@ -12,6 +12,8 @@ const NUMBERS: &[&str] = &[
     "lost writes",
     "MOVED",
     "ASK",
+    "NOREPLICAS",
+    "READONLY",
     "episodes",
     "episodes with takeovers",
     "promotions",
@@ -22,11 +24,17 @@ const NUMBERS: &[&str] = &[
     "migrations by key",
     // The operator had to send them back to their shard.
     "stray nodes",
+    "stray slots",
+    "joined nodes",
+    "removed nodes",
 ];
 
 /// Beginnings of log lines of a node, and the numbers that count them.
-const COUNTED_LINES: [(&str, &str); 2] =
-    [("Failover election won", "promotions"), ("Full resync from master", "full syncs")];
+const COUNTED_LINES: [(&str, &str); 3] = [
+    ("Failover election won", "promotions"),
+    ("+promoted-slave", "promotions"),
+    ("Full resync from master", "full syncs"),
+];
 
 pub(super) struct Journal {
     report: Report,

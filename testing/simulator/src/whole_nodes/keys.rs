@@ -21,16 +21,24 @@ pub(super) struct Key {
 impl Key {
     /// Returns all keys of a cluster.
     pub fn all(shards: usize) -> Vec<Self> {
-        let of_shard = |shard| {
-            let tags = (0_u32..).map(|tag| (key_slot(tag.to_string().as_bytes()), tag));
-            tags.filter(move |(slot, _)| share_of_slots(shards, shard).contains(slot)).take(SLOTS_PER_SHARD)
-        };
+        let of_shard = |shard| slots_and_tags(shards, shard).take(SLOTS_PER_SHARD);
         let pair = |(slot, tag)| [false, true].map(|is_list| Self { slot, tag, is_list });
         (0..shards).flat_map(of_shard).flat_map(pair).collect()
     }
 
+    /// Returns a key that no client uses. Its slot never leaves the shard.
+    pub fn probe(shards: usize, shard: usize) -> Self {
+        let (slot, tag) = slots_and_tags(shards, shard).nth(SLOTS_PER_SHARD).unwrap_or_default();
+        Self { slot, tag, is_list: false }
+    }
+
     pub fn write(self, number: u64) -> String {
-        format!("{} {self} {number:0DIGITS$}", if self.is_list { "RPUSH" } else { "APPEND" })
+        format!("{} {self} {number:0DIGITS$}", self.command())
+    }
+
+    pub fn write_by_script(self, number: u64) -> String {
+        let script = "return(redis.call(ARGV[1],KEYS[1],ARGV[2]))";
+        format!("EVAL {script} 1 {self} {} {number:0DIGITS$}", self.command())
     }
 
     pub fn read_last(self) -> String {
@@ -39,6 +47,10 @@ impl Key {
 
     pub fn read_all(self) -> String {
         if self.is_list { format!("LRANGE {self} 0 -1") } else { format!("GET {self}") }
+    }
+
+    fn command(self) -> &'static str {
+        if self.is_list { "RPUSH" } else { "APPEND" }
     }
 }
 
@@ -57,4 +69,10 @@ pub(super) fn numbers_in(reply: &Value) -> Option<Vec<u64>> {
         Value::Array(elements) => elements.iter().map(|element| number(element.as_bytes()?)).collect(),
         _ => None,
     }
+}
+
+/// Returns the hash tags of the slots that a shard has at the start.
+fn slots_and_tags(shards: usize, shard: usize) -> impl Iterator<Item = (u16, u32)> {
+    let tags = (0..u32::MAX).map(|tag| (key_slot(tag.to_string().as_bytes()), tag));
+    tags.filter(move |(slot, _)| share_of_slots(shards, shard).contains(slot))
 }

@@ -1,4 +1,5 @@
-//! Simulates a cluster of whole nodes with real keys and clients. A seed decides the [`plan::Plan`] and all delays.
+//! Simulates whole nodes with real keys and clients, in a cluster or under Sentinels. A seed decides the [`plan::Plan`] and all
+//! delays.
 //!
 //! ```text
 //!  World ── Operator: failovers, moving slots, the look at the settled cluster
@@ -6,7 +7,7 @@
 //!                   ├── Clients ──▶ History: the checker
 //!                   └── Member ── Files: nodes.conf, snapshot, append-only file
 //!                              └── Process ── Bus: the real ClusterMachine
-//!                                          └── Executor: the real Node
+//!                                          └── Executor: the real Node, or Watcher: the real SentinelServer
 //! ```
 //!
 //! A run consists of episodes. In each of them, a few faults and orders of the operator overlap. Then the cluster must
@@ -16,6 +17,7 @@
 //!
 //! - An election that no operator has asked for.
 //! - CLUSTER FAILOVER with FORCE or TAKEOVER.
+//! - A failover by Sentinels.
 //! - The restart of a primary whose files lack some of its writes.
 //!
 //! Nothing else may lose a write: neither moving slots, coordinated failovers, SIGTERM, partitions, pauses, nor crashes and
@@ -26,8 +28,9 @@
 //! 3. No write takes effect twice, after a refusal, or before a write that was confirmed before it began.
 //! 4. At the end, replicas equal their primaries, and each key is in exactly one shard.
 //!
-//! [`Promise::Linearizable`] removes the exceptions from the first two rules. The file `plan.rs` names the combinations of faults
-//! that no seed chooses, because they lose more.
+//! With [`Promise::Linearizable`], the nodes are durable, and the first two rules have no exceptions. A settled shard must then
+//! have all members in step, and confirm a write. The folder `plan/` names the combinations of faults that no seed chooses,
+//! because they lose more.
 
 mod bus;
 mod caller;
@@ -42,15 +45,24 @@ mod network;
 mod operator;
 mod plan;
 mod sabotage;
+mod sockets;
 #[cfg(test)]
 mod tests;
+mod watcher;
 mod world;
 
 use crate::report::{Failure, Report};
 pub use history::Promise;
 use plan::Plan;
+pub(crate) use plan::Topology;
 use world::World;
 
-pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report, Failure> {
-    World::new(seed, Plan::random(seed, promise), keeps_log).run()
+/// Runs one seed on the calling thread.
+pub(crate) fn run(
+    seed: u64,
+    topology: Topology,
+    promise: Promise,
+    keeps_log: bool,
+) -> Result<Report, Failure> {
+    World::new(seed, Plan::random(seed, topology, promise), keeps_log).run()
 }

@@ -46,8 +46,8 @@ impl Sabotage {
     }
 
     /// Changes the bytes that a node receives from another one.
-    pub fn change_input(self, link: NodeLink, bytes: &mut [u8]) {
-        if let (Self::ChangedStream, NodeLink::Primary(_)) = (self, link)
+    pub fn change_input(self, link: Option<NodeLink>, bytes: &mut [u8]) {
+        if let (Self::ChangedStream, Some(NodeLink::Primary(_))) = (self, link)
             && let Some(start) = find(bytes, b"\r\nRPUSH\r\n")
         {
             bytes[start + 2] = b'L';

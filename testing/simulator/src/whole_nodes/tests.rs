@@ -1,7 +1,7 @@
 //! Seeds that must pass, the known loss of writes, and deliberate bugs that the checks must find.
 
 use super::history::{Outcome, Promise};
-use super::plan::{Episode, Fault, Plan, Settings, Step, Storage, Who};
+use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who};
 use super::sabotage::Sabotage;
 use super::world::World;
 use crate::{Options, Simulation};
@@ -9,9 +9,11 @@ use crate::{Options, Simulation};
 const PRIMARY: Who = Who { shard: 0, rank: 0 };
 const REPLICA: Who = Who { shard: 0, rank: 1 };
 
-/// A plan with one step in the first shard, which must not lose anything.
+/// A plan with one step in the first shard, which must not lose anything although the nodes are not durable.
 fn plan_with(step: Step) -> Plan {
     let settings = Settings {
+        topology: Topology::Cluster,
+        durability: Durability::Async,
         shards: 3,
         replicas: 1,
         storage: Storage::Always,
@@ -24,6 +26,18 @@ fn plan_with(step: Step) -> Plan {
         episodes: vec![Episode { shard: 0, steps: vec![(200_000, step)] }],
         promise: Promise::Linearizable,
     }
+}
+
+fn under_sentinels(mut plan: Plan) -> Plan {
+    (plan.settings.topology, plan.settings.shards, plan.settings.replicas) = (Topology::Sentinels, 1, 2);
+    plan
+}
+
+#[track_caller]
+fn check_durable_seeds(simulation: Simulation) {
+    let total = simulation.passes(0..10, Options { promise: Promise::Linearizable, ..Options::default() });
+    let names = ["promotions", "restarts", "joined nodes", "removed nodes", "NOREPLICAS"];
+    assert!(names.iter().all(|name| total[name] > 0), "the faults are too mild: {total}");
 }
 
 #[track_caller]
@@ -65,6 +79,56 @@ fn keys_survive_failovers_restarts_and_moving_slots() {
 #[test]
 fn the_same_seed_gives_the_same_events() {
     Simulation::WholeNodes.repeats(1);
+    Simulation::WholeGroup.repeats(1);
+}
+
+#[test]
+fn a_durable_cluster_is_linearizable() {
+    check_durable_seeds(Simulation::WholeNodes);
+}
+
+#[test]
+fn a_durable_group_under_sentinels_is_linearizable() {
+    check_durable_seeds(Simulation::WholeGroup);
+}
+
+#[test]
+fn a_group_under_sentinels_survives_gentle_faults() {
+    let total = Simulation::WholeGroup.passes(0..10, Options::default());
+    assert!(total["promotions"] > 5 && total["restarts"] > 5, "the faults are too mild: {total}");
+}
+
+#[test]
+fn a_primary_that_is_cut_off_from_its_sentinels_loses_confirmed_writes() {
+    let step = Step::Fault { fault: Fault::CutOff { clients: 2 }, nodes: vec![PRIMARY], for_us: 4_000_000 };
+    let strict = under_sentinels(plan_with(step));
+    check_failure(
+        &Plan { promise: Promise::Asynchronous, ..strict.clone() },
+        &strict,
+        "a confirmed write is lost",
+    );
+}
+
+/// The only client of the old primary never writes. So no write is lost.
+#[test]
+fn stale_reads_of_a_replaced_primary_are_found() {
+    let step = |fault, for_us| Step::Fault { fault, nodes: vec![PRIMARY], for_us };
+    let mut strict = under_sentinels(plan_with(Step::Join));
+    strict.episodes[0].steps = vec![
+        (900_000, step(Fault::Pause, 3_700_000)),
+        (900_000, step(Fault::CutOff { clients: 1 }, 4_000_000)),
+    ];
+    check_failure(&Plan { promise: Promise::Asynchronous, ..strict.clone() }, &strict, "not linearizable");
+}
+
+#[test]
+fn a_spare_node_replaces_a_dead_one() {
+    for who in [PRIMARY, REPLICA] {
+        let mut plan = Plan { promise: Promise::Asynchronous, ..plan_with(Step::Leave(who)) };
+        plan.episodes[0].steps.push((210_000, Step::Join));
+        check_passes(&plan);
+        check_passes(&under_sentinels(plan));
+    }
 }
 
 /// The primary serves its client until it notices that it has lost the majority. The others elect its replica.

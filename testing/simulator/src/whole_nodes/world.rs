@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 
 /// The time after the last step of an episode in which the clients still hurry.
 const HURRY_US: u64 = 150_000;
+/// The longest time in which the clients hurry. Their requests take most of the CPU time.
+const HURRY_MAX_US: u64 = 500_000;
 
 pub(super) struct World {
     seed: u64,
@@ -82,9 +84,9 @@ impl World {
         // All slots with keys may have left the shard.
         let any = layout.owners.keys().next();
         let slot = cluster.network.rng.choose(&slots).or(any).copied().ok_or("no slot has an owner")?;
-        let mut end_us =
-            begin_us + episode.steps.iter().map(|(at_us, _)| *at_us).max().unwrap_or(0) + HURRY_US;
-        cluster.clients.focus_on(&mut cluster.network, slot, end_us);
+        let last_us = episode.steps.iter().map(|(at_us, _)| *at_us).max().unwrap_or(0);
+        let mut end_us = begin_us + last_us + HURRY_US;
+        cluster.clients.focus_on(&mut cluster.network, slot, end_us.min(begin_us + HURRY_MAX_US));
         for (at_us, step) in &episode.steps {
             if let Step::Fault { fault, nodes, for_us } = step {
                 let nodes = nodes.iter().map(|&who| layout.node(who)).collect();
@@ -94,7 +96,7 @@ impl World {
         }
         let (mut forced, mut target) = (Vec::new(), None);
         for (at_us, step) in &episode.steps {
-            cluster.run_for((begin_us + at_us).saturating_sub(cluster.network.now_us()))?;
+            operator.wait_until(cluster, begin_us + at_us)?;
             match *step {
                 Step::Command(who, line) => {
                     let _ = operator.order(cluster, layout.node(who), line);
@@ -108,10 +110,12 @@ impl World {
                 Step::MoveKeys { to } if to != layout.owners[&slot] => {
                     operator.move_keys(cluster, layout, slot, to)?;
                 }
+                Step::Join => operator.add_node(cluster, layout, episode.shard),
+                Step::Leave(who) => operator.remove_node(cluster, layout, layout.node(who)),
                 Step::Fault { .. } | Step::MoveSlot { .. } | Step::MoveKeys { .. } => {}
             }
         }
-        cluster.run_for(end_us.saturating_sub(cluster.network.now_us()))?;
+        operator.wait_until(cluster, end_us)?;
         self.end_episode(forced, target.map(|to| (slot, to)))
     }
 

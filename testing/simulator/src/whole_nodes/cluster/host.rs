@@ -15,6 +15,8 @@ use shoal_node::{
     AppendOnlyFiles, ClusterAnswer, ClusterBus, Configuration, CoreHost, Host, LogLevel, Remote,
     RemoteFailure, RemoteReplies, RemoteRequest, SnapshotFile, Snapshots,
 };
+use shoal_sentinel::SentinelHost;
+use shoal_server_core::AclHost;
 use shoal_state_machine::Now;
 
 /// The time limit of a CLUSTER command.
@@ -51,8 +53,8 @@ impl Cluster {
     }
 
     fn send_to_bus(&mut self, input: Input) {
-        if let Some((process, network)) = self.process_and_network() {
-            process.bus.send(network, input);
+        if let Some((Process { bus: Some(bus), .. }, network)) = self.process_and_network() {
+            bus.send(network, input);
         }
     }
 }
@@ -98,6 +100,7 @@ impl CoreHost for Cluster {
 
     fn log(&mut self, _: LogLevel, text: &str) {
         if self.process_and_network().is_some() {
+            self.takeovers.extend(text.starts_with("+selected-slave").then_some(0));
             self.journal.record_line(self.network.now_us(), self.running.0, text);
         }
     }
@@ -113,7 +116,7 @@ impl Host for Cluster {
     }
 
     fn aof_files(&mut self) -> &mut dyn AppendOnlyFiles {
-        &mut self.files().host
+        self.files()
     }
 
     fn cluster_bus(&mut self) -> &mut dyn ClusterBus {
@@ -133,23 +136,58 @@ impl Host for Cluster {
     }
 }
 
+impl AclHost for Cluster {
+    fn read_file(&mut self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        self.configuration().read(path)
+    }
+
+    fn replace_file(&mut self, path: &str, content: &[u8]) -> Result<(), String> {
+        self.configuration().write(path, content)
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) -> Result<(), String> {
+        self.process().fill_random(bytes)
+    }
+}
+
+impl SentinelHost for Cluster {
+    fn is_executable(&self, _: &str) -> bool {
+        false
+    }
+
+    fn cpu_times_us(&mut self) -> [[u64; 3]; 2] {
+        [[0; 3]; 2]
+    }
+
+    fn local_time(&self, unix_s: u64) -> String {
+        unix_s.to_string()
+    }
+
+    fn set_log_level(&mut self, _: LogLevel) {}
+}
+
 impl ClusterBus for Cluster {
     fn begin_command(&mut self, command: ClusterCommand) -> u64 {
         let Some((process, network)) = self.process_and_network() else { return 0 };
         process.last_ticket += 1;
         process.command_deadline_us = network.now_us() + COMMAND_DEADLINE_US;
-        process.bus.send(network, Input::Command { ticket: process.last_ticket, command });
-        process.last_ticket
+        let ticket = process.last_ticket;
+        self.send_to_bus(Input::Command { ticket, command });
+        ticket
     }
 
     fn wait(&mut self, ticket: u64) -> ClusterAnswer {
         let sabotage = self.sabotage();
         let deadline_us = self.process_and_network().map_or(0, |(process, _)| process.command_deadline_us);
         let answer = self.block(deadline_us, |process, network| {
-            std::iter::from_fn(|| process.bus.next_event(network.now_us())).find_map(|event| match event {
-                BusEvent::ToNode(message) => Some(ClusterAnswer::First(Box::new(sabotage.change(message)))),
-                BusEvent::Reply(answered, result) => {
-                    (answered == ticket).then_some(ClusterAnswer::Done(result))
+            std::iter::from_fn(|| process.bus.as_mut()?.next_event(network.now_us())).find_map(|event| {
+                match event {
+                    BusEvent::ToNode(message) => {
+                        Some(ClusterAnswer::First(Box::new(sabotage.change(message))))
+                    }
+                    BusEvent::Reply(answered, result) => {
+                        (answered == ticket).then_some(ClusterAnswer::Done(result))
+                    }
                 }
             })
         });
@@ -160,10 +198,12 @@ impl ClusterBus for Cluster {
     fn next_message(&mut self) -> Option<MachineMessage> {
         let sabotage = self.sabotage();
         let (process, network) = self.process_and_network()?;
-        std::iter::from_fn(|| process.bus.next_event(network.now_us())).find_map(|event| match event {
-            BusEvent::ToNode(message) => Some(sabotage.change(message)),
-            BusEvent::Reply(..) => None,
-        })
+        std::iter::from_fn(|| process.bus.as_mut()?.next_event(network.now_us())).find_map(
+            |event| match event {
+                BusEvent::ToNode(message) => Some(sabotage.change(message)),
+                BusEvent::Reply(..) => None,
+            },
+        )
     }
 
     fn notify(&mut self, message: NodeMessage) {

@@ -1,4 +1,4 @@
-//! The nodes and their clients on the network, and the faults that hit them.
+//! The nodes, their Sentinels and their clients on the network, and the faults that hit them.
 
 mod host;
 
@@ -6,18 +6,22 @@ use super::bus::{Bus, Outside};
 use super::caller::Caller;
 use super::clients::Clients;
 use super::executor::Executor;
-use super::files::Files;
+use super::files::{CONFIGURATION_FILE, Files};
 use super::journal::Journal;
 use super::network::{Actor, Network};
-use super::plan::{Fault, Settings, Storage};
+use super::plan::{Fault, Settings, Topology};
 use super::sabotage::Sabotage;
+use super::watcher::{Watcher, ready_states};
+use crate::addresses::address;
 use crate::link::Quality;
 use crate::queue::Queue;
 use crate::scenario::{Scenario, ready_configurations};
+use crate::world::PORT;
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{ClusterMachine, ClusterView};
+use shoal_sentinel::{Sentinel, State};
 use shoal_state_machine::Rng;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The interval of syncs with `appendfsync everysec`.
@@ -27,7 +31,8 @@ pub(super) struct Cluster {
     pub network: Network,
     pub journal: Journal,
     pub clients: Clients,
-    settings: Settings,
+    pub settings: Settings,
+    /// The first nodes, the spare nodes, and the Sentinels.
     members: Vec<Member>,
     schedule: Queue<Event>,
     /// The nodes that were part of a takeover.
@@ -38,7 +43,10 @@ pub(super) struct Cluster {
     discarded_files: Files,
 }
 
+#[derive(Default)]
 struct Member {
+    /// False for a spare node before it joins, and for a node that has left.
+    is_present: bool,
     files: Files,
     process: Option<Process>,
     /// The number of processes that have ended.
@@ -46,9 +54,10 @@ struct Member {
 }
 
 struct Process {
-    bus: Bus,
+    /// `None` outside of a cluster.
+    bus: Option<Bus>,
     /// `None` during a turn.
-    executor: Option<Box<Executor>>,
+    executor: Option<Program>,
     /// The connections of MIGRATE.
     remote: Caller,
     last_ticket: u64,
@@ -61,6 +70,11 @@ struct Process {
     has_signal: bool,
 }
 
+enum Program {
+    Node(Box<Executor>),
+    Sentinel(Box<Watcher>),
+}
+
 #[derive(Debug)]
 enum Event {
     Fault { fault: Fault, nodes: Vec<usize>, for_us: u64 },
@@ -71,22 +85,59 @@ enum Event {
 impl Cluster {
     /// Creates a cluster whose nodes know each other, and start at once.
     pub fn new(settings: Settings, clients: Clients, journal: Journal, mut rng: Rng) -> Self {
-        let saved = ready_configurations(&Scenario::calm(settings.shards, settings.replicas), &mut rng);
-        let members =
-            saved.into_iter().map(|saved| Member { files: Files::new(saved), process: None, life: 0 });
+        let mut members: Vec<Member> = (0..settings.sentinels().end).map(|_| Member::default()).collect();
+        if settings.topology == Topology::Cluster {
+            let saved = ready_configurations(&Scenario::calm(settings.shards, settings.replicas), &mut rng);
+            members.iter_mut().zip(saved).for_each(|(member, saved)| member.files = Files::new(saved));
+        } else {
+            for (node, state) in settings.sentinels().zip(ready_states(&settings, &mut rng)) {
+                members[node].files.sentinel = Some(Arc::new(state));
+            }
+        }
+        let first = (0..settings.nodes()).chain(settings.sentinels());
         let mut cluster = Self {
             network: Network::new(rng),
             journal,
             clients,
             settings,
-            members: members.collect(),
+            members,
             schedule: Queue::new(),
             takeovers: BTreeSet::new(),
             running: (0, 0),
             discarded_files: Files::default(),
         };
-        (0..cluster.members.len()).for_each(|node| cluster.schedule(0, Event::Start(node)));
+        first.for_each(|node| cluster.add(node, 0));
         cluster
+    }
+
+    /// Starts a node for the first time. Under Sentinels, its configuration names this primary.
+    pub fn add(&mut self, node: usize, primary: usize) {
+        let mut text = self.settings.configuration();
+        if self.settings.topology == Topology::Sentinels && node != primary {
+            text = format!("{text}replicaof {} {PORT}\n", address(primary));
+        }
+        let member = &mut self.members[node];
+        member.files.host.files.insert(CONFIGURATION_FILE.to_owned(), text.into_bytes());
+        (member.is_present, member.files.is_lying) = (true, self.settings.sabotage == Sabotage::LyingDisk);
+        self.schedule(0, Event::Start(node));
+    }
+
+    /// Kills a node permanently.
+    pub fn remove(&mut self, node: usize) {
+        self.record(|| format!("n{node} ends permanently"));
+        self.members[node].is_present = false;
+        self.crash(node, Fault::Kill, 0);
+    }
+
+    /// Returns the spare node that joins a shard next.
+    pub fn spare(&self, shard: usize) -> Option<usize> {
+        let mut nodes = (shard..self.settings.sentinels().start).step_by(self.settings.shards);
+        nodes.find(|&node| self.members[node].files.host.files.is_empty())
+    }
+
+    /// The present nodes, without the Sentinels.
+    pub fn nodes(&self) -> impl Iterator<Item = usize> {
+        (0..self.settings.sentinels().start).filter(|&node| self.members[node].is_present)
     }
 
     pub fn record(&mut self, text: impl FnOnce() -> String) {
@@ -124,15 +175,28 @@ impl Cluster {
         self.journal.check()
     }
 
-    /// The last view of each node. `None` for a node that is down, or shuts down.
-    pub fn views(&self) -> Vec<Option<Arc<ClusterView>>> {
-        let processes = self.members.iter().map(|member| member.process.as_ref());
-        let staying = processes.map(|process| process.filter(|process| process.terminated_for_us.is_none()));
-        staying.map(|process| process?.bus.view().cloned()).collect()
+    /// The last view of each present node. `None` if a node is down, or shuts down.
+    pub fn views(&self) -> Option<BTreeMap<usize, Arc<ClusterView>>> {
+        self.nodes().map(|node| Some((node, self.view(node)?))).collect()
+    }
+
+    pub fn view(&self, node: usize) -> Option<Arc<ClusterView>> {
+        self.staying(node)?.bus.as_ref()?.view().cloned()
+    }
+
+    /// Whether a node runs, and does not shut down.
+    pub fn is_up(&self, node: usize) -> bool {
+        self.staying(node).is_some()
+    }
+
+    pub fn sentinel(&self, node: usize) -> Option<&Sentinel> {
+        let Program::Sentinel(watcher) = self.staying(node)?.executor.as_ref()? else { return None };
+        Some(watcher.sentinel())
     }
 
     pub fn key_count(&self, node: usize) -> Option<usize> {
-        Some(self.members[node].process.as_ref()?.executor.as_ref()?.key_count())
+        let Program::Node(executor) = self.staying(node)?.executor.as_ref()? else { return None };
+        Some(executor.key_count())
     }
 
     pub fn has_takeovers(&self) -> bool {
@@ -142,6 +206,10 @@ impl Cluster {
     /// Returns the nodes that were part of a takeover since the last call, without those that the operator has forced.
     pub fn take_takeovers(&mut self) -> BTreeSet<usize> {
         std::mem::take(&mut self.takeovers)
+    }
+
+    fn staying(&self, node: usize) -> Option<&Process> {
+        self.members[node].process.as_ref().filter(|process| process.terminated_for_us.is_none())
     }
 
     fn schedule(&mut self, at_us: u64, event: Event) {
@@ -154,6 +222,7 @@ impl Cluster {
             self.record(|| format!("{event:?}"));
             match event {
                 Event::Fault { fault, nodes, for_us } => self.cause(fault, &nodes, for_us),
+                Event::Start(node) if !self.members[node].is_present => {}
                 Event::Start(node) => self.start(node).unwrap_or_else(|text| self.fail(node, &text)),
                 Event::NetworkRecovers => self.network.quality = Quality::good(),
             }
@@ -167,8 +236,9 @@ impl Cluster {
             return;
         }
         let is_in_command = process.is_in_command && process.executor_sleeps_until_us <= network.now_us();
-        process.bus.turn(&mut Outside { network, files, journal }, is_in_command);
-        if process.bus.take_takeover() {
+        let Some(bus) = &mut process.bus else { return };
+        bus.turn(&mut Outside { network, files, journal }, is_in_command);
+        if bus.take_takeover() {
             self.takeovers.insert(node);
         }
     }
@@ -181,15 +251,21 @@ impl Cluster {
         };
         let Some(mut executor) = process.executor.take() else { return };
         if std::mem::take(&mut process.has_signal) {
-            executor.terminate();
+            match &mut executor {
+                Program::Node(executor) => executor.terminate(),
+                Program::Sentinel(watcher) => watcher.terminate(),
+            }
         }
         let outer = std::mem::replace(&mut self.running, (node, life));
-        let next_us = executor.turn(self);
+        let (next_us, has_stopped) = match &mut executor {
+            Program::Node(executor) => (executor.turn(self), executor.has_stopped()),
+            Program::Sentinel(watcher) => (Ok(watcher.turn(self)), watcher.has_stopped()),
+        };
         self.running = outer;
         let member = &mut self.members[node];
         let Some(process) = member.process.as_mut().filter(|_| member.life == life) else { return };
         member.files.sync_aof(now_us, SYNC_INTERVAL_US);
-        if executor.has_stopped() {
+        if has_stopped {
             let down_us = process.terminated_for_us.unwrap_or(0);
             self.record(|| format!("n{node} has shut down"));
             return self.end_process(node, down_us);
@@ -209,14 +285,21 @@ impl Cluster {
 
     fn start(&mut self, node: usize) -> Result<(), String> {
         let (now, rng) = (self.network.now(), &mut self.network.rng);
-        let executor = Executor::new(&self.settings.configuration(), now, rng)?;
         let member = &mut self.members[node];
-        let saved = member.files.read_nodes_conf()?;
-        let machine =
-            ClusterMachine::new(now, rng.fork(), Arc::new(executor.cluster_config()), saved.as_ref());
+        let (program, bus) = if let Some(state) = &member.files.sentinel {
+            (Program::Sentinel(Box::new(Watcher::new(State::clone(state), now, rng)?)), None)
+        } else {
+            let executor = Executor::new(&member.files.host.files[CONFIGURATION_FILE], now, rng)?;
+            let saved = member.files.read_nodes_conf()?;
+            let bus = (self.settings.topology == Topology::Cluster).then(|| {
+                let config = Arc::new(executor.cluster_config());
+                Bus::new(node, ClusterMachine::new(now, rng.fork(), config, saved.as_ref()))
+            });
+            (Program::Node(Box::new(executor)), bus)
+        };
         member.process = Some(Process {
-            bus: Bus::new(node, machine),
-            executor: Some(Box::new(executor)),
+            bus,
+            executor: Some(program),
             remote: Caller::new(Actor::Executor(node)),
             last_ticket: 0,
             command_deadline_us: 0,
@@ -235,10 +318,12 @@ impl Cluster {
 
     fn end_process(&mut self, node: usize, down_us: u64) {
         let Self { network, journal, members, .. } = self;
-        let Member { files, process, life } = &mut members[node];
+        let Member { files, process, life, .. } = &mut members[node];
         let Some(process) = process.take() else { return };
         *life += 1;
-        process.bus.end(&mut Outside { network, files, journal });
+        if let Some(bus) = process.bus {
+            bus.end(&mut Outside { network, files, journal });
+        }
         files.end_process();
         network.end_process(node);
         journal.count("restarts", 1);
@@ -248,7 +333,7 @@ impl Cluster {
     fn cause(&mut self, fault: Fault, nodes: &[usize], for_us: u64) {
         let until_us = self.network.now_us() + for_us;
         match fault {
-            Fault::Kill | Fault::PowerCut | Fault::LoseKeys => {
+            Fault::Kill | Fault::PowerCut | Fault::LoseKeys | Fault::LoseDisk => {
                 nodes.iter().for_each(|&node| self.crash(node, fault, for_us));
             }
             Fault::Terminate | Fault::Pause | Fault::Hang => {
@@ -282,21 +367,21 @@ impl Cluster {
 
     fn crash(&mut self, node: usize, fault: Fault, down_us: u64) {
         let Member { files, process: Some(process), .. } = &mut self.members[node] else { return };
-        let is_primary = process.bus.view().is_some_and(|view| view.role == ViewRole::Primary);
+        let is_primary =
+            process.bus.as_ref().and_then(Bus::view).is_some_and(|view| view.role == ViewRole::Primary);
         if is_primary && self.settings.storage.loses_writes(fault) {
             self.takeovers.insert(node);
         }
         let now_us = self.network.now_us();
         if fault == Fault::PowerCut {
-            if self.settings.storage == Storage::Always && self.settings.sabotage != Sabotage::LyingDisk {
-                files.sync_aof(now_us, 0);
-            }
             files.cut_power(now_us, &mut self.network.rng);
             self.network.cut_power(node, now_us + down_us);
         }
         self.end_process(node, down_us);
-        if fault == Fault::LoseKeys {
-            self.members[node].files.lose_keys();
+        match fault {
+            Fault::LoseKeys => self.members[node].files.lose_keys(),
+            Fault::LoseDisk => self.members[node].files.lose_disk(),
+            _ => {}
         }
     }
 

@@ -1,17 +1,21 @@
 //! The settings and the episodes of a run. A seed or a test chooses them.
 
+mod varied;
+
 use super::clients::Clients;
 use super::history::Promise;
 use super::sabotage::Sabotage;
 use shoal_state_machine::Rng;
+use std::ops::Range;
 
 const EPISODES: usize = 5;
+const SENTINELS: usize = 3;
 /// A replica replaces a silent primary within this time.
 const FAILOVER_US: u64 = 2_500_000;
 
 /// The directives of all nodes. Without replica migration, each node stays in its shard.
 const DIRECTIVES: &str = "\
-    cluster-enabled yes\ncluster-node-timeout 1000\ncluster-allow-replica-migration no\nprotected-mode no\n\
+    cluster-node-timeout 1000\ncluster-allow-replica-migration no\nprotected-mode no\n\
     enable-debug-command yes\nrepl-timeout 3\nrepl-ping-replica-period 1\nrepl-diskless-sync-delay 0\n";
 
 /// Directives whose value a seed chooses.
@@ -34,14 +38,31 @@ pub(super) struct Plan {
 
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
+    pub topology: Topology,
+    pub durability: Durability,
     pub shards: usize,
-    /// The number of replicas of each shard.
+    /// The number of replicas of each shard at the start.
     pub replicas: usize,
     pub storage: Storage,
     /// Without automatic failovers and with [`Storage::Always`], not even a long fault may lose a write.
     pub has_automatic_failover: bool,
     pub directives: Vec<(&'static str, &'static str)>,
     pub sabotage: Sabotage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topology {
+    Cluster,
+    /// One shard without cluster mode, and three Sentinels.
+    Sentinels,
+}
+
+/// The value of the directive `durability`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Durability {
+    Async,
+    Replicated,
+    Disk,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,10 +98,14 @@ pub(super) enum Step {
     MoveKeys {
         to: usize,
     },
+    /// A spare node joins the shard of the episode.
+    Join,
+    /// A node ends permanently. In a cluster, the operator makes the others forget it.
+    Leave(Who),
 }
 
-/// A node, by its role at the begin of an episode. The primary has rank 0.
-#[derive(Clone, Copy, Debug)]
+/// A node, by its role at the begin of an episode. The primary has rank 0. The Sentinels count as the shard after the last one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Who {
     pub shard: usize,
     pub rank: usize,
@@ -92,8 +117,10 @@ pub(super) enum Fault {
     Kill,
     /// The append-only file may end inside a command.
     PowerCut,
-    /// SIGKILL, and the loss of all files except nodes.conf.
+    /// SIGKILL, and the loss of the snapshot and the append-only files.
     LoseKeys,
+    /// The same, and the loss of the file with the members of the shard.
+    LoseDisk,
     /// SIGTERM.
     Terminate,
     /// SIGSTOP.
@@ -112,11 +139,13 @@ pub(super) enum Fault {
 }
 
 impl Plan {
-    pub fn random(seed: u64, promise: Promise) -> Self {
+    pub fn random(seed: u64, topology: Topology, promise: Promise) -> Self {
         let rng = &mut Rng::new(seed ^ 0x706c_616e);
         let storage =
             pick(rng, &[Storage::Always, Storage::Always, Storage::EverySecond, Storage::Snapshots]);
         let mut settings = Settings {
+            topology,
+            durability: Durability::Async,
             shards: 3,
             replicas: pick(rng, &[1, 1, 2]),
             storage,
@@ -126,7 +155,11 @@ impl Plan {
         };
         // A base of commands has no replication offset. After a power cut, a primary may then be unable to compare its data.
         settings.directives.retain(|&(name, _)| name != "aof-use-rdb-preamble" || storage == Storage::Always);
-        let episodes = (0..EPISODES).map(|_| Dice::new(&settings, promise, rng).episode()).collect();
+        if topology == Topology::Sentinels || promise == Promise::Linearizable {
+            return Self::varied(settings, promise, rng);
+        }
+        let sizes = vec![settings.replicas + 1; settings.shards];
+        let episodes = (0..EPISODES).map(|_| Dice::new(&settings, &sizes, rng).episode()).collect();
         Self { settings, episodes, promise }
     }
 }
@@ -134,6 +167,16 @@ impl Plan {
 impl Settings {
     pub fn nodes(&self) -> usize {
         self.shards * (self.replicas + 1)
+    }
+
+    /// The indexes of the Sentinels. They follow one spare node for each shard and episode.
+    pub fn sentinels(&self) -> Range<usize> {
+        let first = self.nodes() + EPISODES * self.shards;
+        first..first + if self.topology == Topology::Sentinels { SENTINELS } else { 0 }
+    }
+
+    pub fn has_varied_clients(&self) -> bool {
+        self.topology == Topology::Sentinels || self.durability != Durability::Async
     }
 
     /// The text of the configuration file.
@@ -146,7 +189,15 @@ impl Settings {
         let no_failover = if self.has_automatic_failover { "no" } else { "yes" };
         let chosen: String =
             self.directives.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
-        format!("{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}")
+        let mode = if self.topology == Topology::Cluster { "cluster-enabled yes\n" } else { "" };
+        let durability = match self.durability {
+            Durability::Async => "",
+            Durability::Replicated => "durability replicated\ndurability-timeout 2000\n",
+            Durability::Disk => "durability disk\ndurability-timeout 2000\n",
+        };
+        format!(
+            "{mode}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{durability}"
+        )
     }
 }
 
@@ -156,7 +207,7 @@ impl Storage {
         match fault {
             Fault::Kill => self == Self::Snapshots,
             Fault::PowerCut => self != Self::Always,
-            _ => fault == Fault::LoseKeys,
+            _ => matches!(fault, Fault::LoseKeys | Fault::LoseDisk),
         }
     }
 }
@@ -164,17 +215,18 @@ impl Storage {
 /// Chooses an episode. Most of its steps concern two shards, and follow each other closely.
 struct Dice<'a> {
     settings: &'a Settings,
-    promise: Promise,
+    /// The number of nodes of each shard.
+    sizes: &'a [usize],
     rng: &'a mut Rng,
     shard: usize,
     other: usize,
 }
 
 impl<'a> Dice<'a> {
-    fn new(settings: &'a Settings, promise: Promise, rng: &'a mut Rng) -> Self {
+    fn new(settings: &'a Settings, sizes: &'a [usize], rng: &'a mut Rng) -> Self {
         let shard = rng.index(settings.shards);
-        let other = (shard + 1 + rng.index(settings.shards - 1)) % settings.shards;
-        Self { settings, promise, rng, shard, other }
+        let other = (shard + 1 + rng.index((settings.shards - 1).max(1))) % settings.shards;
+        Self { settings, sizes, rng, shard, other }
     }
 
     fn episode(mut self) -> Episode {
@@ -212,7 +264,7 @@ impl<'a> Dice<'a> {
         let moves_slot = self.rng.chance(1, 2);
         steps.extend(moves_slot.then_some(Step::MoveSlot { to: self.other }));
         // TAKEOVER asks no other node. So it may take back a slot that has just moved, and no quorum can make it safe.
-        let may_take_over = lossy.is_none() && !moves_slot && self.promise == Promise::Asynchronous;
+        let may_take_over = lossy.is_none() && !moves_slot;
         let primary = Who { shard: self.shard, rank: 0 };
         steps.extend(match self.rng.index(12) {
             0..=3 => Some(Step::Command(self.replica(), "CLUSTER FAILOVER")),
@@ -231,8 +283,8 @@ impl<'a> Dice<'a> {
         let fault = match self.rng.index(16) {
             0..=2 => Fault::Kill,
             3 | 4 => Fault::PowerCut,
-            5 if self.settings.storage == Storage::Always => {
-                let ranks = |shard| (0..=self.settings.replicas).map(move |rank| Who { shard, rank });
+            5 if self.settings.storage == Storage::Always || self.settings.durability == Durability::Disk => {
+                let ranks = |shard: usize| (0..self.sizes[shard]).map(move |rank| Who { shard, rank });
                 nodes = (0..self.settings.shards).flat_map(ranks).collect();
                 Fault::PowerCut
             }
@@ -256,13 +308,20 @@ impl<'a> Dice<'a> {
     }
 
     fn anyone(&mut self) -> Who {
+        if self.settings.topology == Topology::Sentinels && self.rng.chance(1, 5) {
+            return self.sentinel();
+        }
         let replica = self.replica();
         if self.rng.chance(2, 3) { Who { rank: 0, ..replica } } else { replica }
     }
 
     fn replica(&mut self) -> Who {
         let shard = if self.rng.chance(3, 5) { self.shard } else { self.other };
-        Who { shard, rank: 1 + self.rng.index(self.settings.replicas) }
+        Who { shard, rank: 1 + self.rng.index(self.sizes[shard] - 1) }
+    }
+
+    fn sentinel(&mut self) -> Who {
+        Who { shard: self.settings.shards, rank: self.rng.index(SENTINELS) }
     }
 
     /// A migration takes about 60 ms. It begins early, so that most other steps hit it in the middle or soon after its end.

@@ -1,11 +1,14 @@
 //! An operator who sends commands to nodes, moves slots, and waits until the cluster has settled. No partition cuts the
 //! operator off.
 
+mod members;
+
 use super::caller::Caller;
 use super::cluster::Cluster;
 use super::keys::Key;
-use super::network::Actor;
-use super::plan::Who;
+use super::network::{Actor, node_at};
+use super::plan::{Durability, Topology, Who};
+use super::watcher::GROUP;
 use crate::addresses::address;
 use crate::checkers::check_views;
 use crate::replication::member::Facts;
@@ -14,6 +17,7 @@ use shoal_cluster::view::{RestartStage, ViewRole};
 use shoal_cluster::{ClusterView, NodeId};
 use shoal_node::testing::show;
 use shoal_protocol::value::Value;
+use shoal_sentinel::Phase;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -30,12 +34,13 @@ pub(super) struct Layout {
     pub shards: Vec<Vec<usize>>,
     /// The shard of each slot with keys.
     pub owners: BTreeMap<u16, usize>,
-    ids: Vec<NodeId>,
+    ids: BTreeMap<usize, NodeId>,
+    sentinels: Vec<usize>,
 }
 
 impl Layout {
     pub fn node(&self, who: Who) -> usize {
-        self.shards[who.shard][who.rank]
+        self.shards.get(who.shard).unwrap_or(&self.sentinels)[who.rank]
     }
 
     pub fn primary(&self, shard: usize) -> usize {
@@ -56,11 +61,21 @@ pub(super) struct Operator {
     caller: Caller,
     shards: usize,
     keys: Vec<Key>,
+    /// The spare nodes that do not follow their primary yet.
+    joining: Vec<usize>,
+    /// The nodes that have left the cluster.
+    removed: Vec<NodeId>,
 }
 
 impl Operator {
     pub fn new(shards: usize) -> Self {
-        Self { caller: Caller::new(Actor::Operator), shards, keys: Key::all(shards) }
+        Self {
+            caller: Caller::new(Actor::Operator),
+            shards,
+            keys: Key::all(shards),
+            joining: Vec::new(),
+            removed: Vec::new(),
+        }
     }
 
     /// Sends a command, and waits for its reply. An error reply is an error.
@@ -107,7 +122,7 @@ impl Operator {
 
     /// Begins an atomic migration. A fault may prevent it.
     pub fn move_slot(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, to: usize) {
-        let line = migration(slot, layout.ids[layout.primary(to)]);
+        let line = migration(slot, layout.ids[&layout.primary(to)]);
         let _ = self.order(cluster, layout.primary(layout.owners[&slot]), &line);
     }
 
@@ -120,7 +135,7 @@ impl Operator {
         to: usize,
     ) -> Result<(), String> {
         let (source, target) = (layout.primary(layout.owners[&slot]), layout.primary(to));
-        let set = |state: &str, node: usize| format!("CLUSTER SETSLOT {slot} {state} {}", layout.ids[node]);
+        let set = |state: &str, node: usize| format!("CLUSTER SETSLOT {slot} {state} {}", layout.ids[&node]);
         self.insist(cluster, |operator, cluster| {
             operator.order(cluster, target, &set("IMPORTING", source))?;
             operator.order(cluster, source, &set("MIGRATING", target))?;
@@ -144,11 +159,15 @@ impl Operator {
     /// confirmed before this time.
     pub fn settle(&mut self, cluster: &mut Cluster, strays: Strays) -> Result<(Layout, u64), String> {
         let result = self.insist(cluster, |operator, cluster| {
+            operator.change_members(cluster);
             let (layout, settled_us) = (operator.layout(cluster)?, cluster.network.now_us());
             if strays != Strays::None {
                 operator.fetch_stray_nodes(cluster, &layout, strays)?;
             }
             layout.shards.iter().try_for_each(|nodes| operator.check_shard(cluster, nodes))?;
+            if cluster.settings.durability != Durability::Async {
+                (0..operator.shards).try_for_each(|shard| operator.check_promise(cluster, &layout, shard))?;
+            }
             if operator.layout(cluster)? == layout {
                 Ok((layout, settled_us))
             } else {
@@ -159,24 +178,52 @@ impl Operator {
     }
 
     fn layout(&self, cluster: &Cluster) -> Result<Layout, String> {
-        let views = cluster.views();
-        let views: Option<Vec<&ClusterView>> = views.iter().map(Option::as_deref).collect();
-        let views = views.ok_or("a node is down")?;
+        if cluster.settings.topology == Topology::Sentinels {
+            return self.layout_of_group(cluster);
+        }
+        let views = cluster.views().ok_or("a node is down")?;
         let mut layout = Layout { shards: vec![Vec::new(); self.shards], ..Layout::default() };
-        for (node, view) in views.iter().enumerate() {
+        for (&node, view) in &views {
             let is_moving = !view.migrating.is_empty() || !view.importing.is_empty();
             if !view.is_ok || is_moving || view.manual_failover || view.restart == RestartStage::Comparing {
                 return Err(format!("n{node} is not at rest"));
             }
             layout.shards[node % self.shards].push(node);
-            layout.ids.extend(view.my_facts().map(|facts| facts.id));
+            layout.ids.extend(view.my_facts().map(|facts| (node, facts.id)));
             let own = self.keys.iter().filter(|key| view.owns(key.slot));
             layout.owners.extend(own.map(|key| (key.slot, node % self.shards)));
         }
-        let slot_count = |&node: &usize| Reverse(views[node].my_facts().map(|facts| facts.slots.len()));
+        let slot_count = |node: &usize| Reverse(views[node].my_facts().map(|facts| facts.slots.len()));
         layout.shards.iter_mut().for_each(|nodes| nodes.sort_by_key(slot_count));
-        check_views(views.iter().map(|view| Some(*view)))?;
+        check_views(views.values().map(|view| Some(&**view)))
+            .map_err(|text| format!("{text} (numbered by position in {:?})", views.keys()))?;
         Ok(layout)
+    }
+
+    /// Returns the layout if all Sentinels name the same primary, know all replicas, and run no failover.
+    fn layout_of_group(&self, cluster: &Cluster) -> Result<Layout, String> {
+        let sentinels: Vec<usize> = cluster.settings.sentinels().collect();
+        let (primary, _) = group_of(cluster, sentinels[0]).ok_or("a Sentinel is down")?;
+        let mut nodes: Vec<usize> = cluster.nodes().collect();
+        nodes.sort_by_key(|&node| node != primary);
+        for &node in &sentinels {
+            let (named, replicas) = group_of(cluster, node).ok_or("a Sentinel is down")?;
+            let failover =
+                cluster.sentinel(node).and_then(|sentinel| sentinel.failover(GROUP)).map(|(phase, _)| phase);
+            if named != nodes[0]
+                || failover != Some(Phase::None)
+                || !nodes[1..].iter().all(|node| replicas.contains(node))
+            {
+                return Err(format!(
+                    "n{node} names n{named} and {replicas:?} for {nodes:?}, failover: {failover:?}"
+                ));
+            }
+        }
+        if !nodes.iter().all(|&node| cluster.is_up(node)) {
+            return Err("a node is down".to_owned());
+        }
+        let owners = self.keys.iter().map(|key| (key.slot, 0)).collect();
+        Ok(Layout { shards: vec![nodes], owners, ids: BTreeMap::new(), sentinels })
     }
 
     /// A migration and a failover at the same time can leave a shard with two primaries. The old primary of the source may
@@ -188,12 +235,11 @@ impl Operator {
         layout: &Layout,
         strays: Strays,
     ) -> Result<(), String> {
-        let views = cluster.views();
         for nodes in &layout.shards {
             for &node in &nodes[1..] {
-                let view = views[node].as_deref().filter(|view| view.role == ViewRole::Primary);
-                let Some(facts) = view.and_then(ClusterView::my_facts) else { continue };
-                let primary = layout.ids[nodes[0]];
+                let view = cluster.view(node).filter(|view| view.role == ViewRole::Primary);
+                let Some(facts) = view.as_deref().and_then(ClusterView::my_facts) else { continue };
+                let primary = layout.ids[&nodes[0]];
                 if let Some(slot) = facts.slots.iter().next() {
                     if strays == Strays::WithSlots || cluster.has_takeovers() {
                         self.order(cluster, node, &migration(slot, primary))?;
@@ -211,8 +257,10 @@ impl Operator {
 
     /// Checks that no migration runs, and that the replicas reach the offset of the primary.
     fn check_shard(&mut self, cluster: &mut Cluster, nodes: &[usize]) -> Result<(), String> {
-        let migrations = self.ask(cluster, nodes[0], "CLUSTER GETSLOTMIGRATIONS")?;
-        for migration in migrations.as_elements().unwrap_or_default() {
+        let is_cluster = cluster.settings.topology == Topology::Cluster;
+        let migrations =
+            is_cluster.then(|| self.ask(cluster, nodes[0], "CLUSTER GETSLOTMIGRATIONS")).transpose()?;
+        for migration in migrations.as_ref().and_then(Value::as_elements).unwrap_or_default() {
             let state = migration.field("state").and_then(Value::as_text).unwrap_or_default();
             if !["success", "failed", "cancelled"].contains(&&*state) {
                 return Err(format!("a migration of n{} is in the state {state}", nodes[0]));
@@ -222,6 +270,7 @@ impl Operator {
         for &node in &nodes[1..] {
             let replica = self.facts(cluster, node)?;
             if replica.is_primary
+                || !primary.is_primary
                 || !replica.is_link_up
                 || replica.id != primary.id
                 || replica.offset < primary.offset
@@ -232,10 +281,39 @@ impl Operator {
         Ok(())
     }
 
+    /// Checks that a durable shard has exactly these members, that they are in step, and that it confirms a write.
+    fn check_promise(&mut self, cluster: &mut Cluster, layout: &Layout, shard: usize) -> Result<(), String> {
+        let (primary, count) = (layout.primary(shard), layout.shards[shard].len());
+        for &node in &layout.shards[shard] {
+            let text = show(&self.ask(cluster, node, "INFO replication")?);
+            let fields: Vec<&str> =
+                text.split("\\r\\n").filter_map(|line| line.strip_prefix("durability_")).collect();
+            let wanted = match node == primary {
+                true => format!("holds:1 members:{count} members_in_step:{count}"),
+                false => "is_member:1".to_owned(),
+            };
+            if !wanted.split(' ').all(|field| fields.contains(&field)) {
+                return Err(format!("n{node} has {fields:?} instead of {wanted}"));
+            }
+        }
+        let key = Key::probe(self.shards, shard);
+        self.ask(cluster, primary, &key.write(0))?;
+        self.ask(cluster, primary, &format!("DEL {key}")).map(drop)
+    }
+
     fn facts(&mut self, cluster: &mut Cluster, node: usize) -> Result<Facts, String> {
         let text = show(&self.ask(cluster, node, "INFO replication")?);
         Facts::read(&text).ok_or_else(|| format!("n{node} INFO replication: {text}"))
     }
+}
+
+/// Returns the primary and the replicas that a Sentinel names. `None` if the Sentinel is down.
+fn group_of(cluster: &Cluster, sentinel: usize) -> Option<(usize, Vec<usize>)> {
+    let group = cluster.sentinel(sentinel)?.state().groups.remove(GROUP)?;
+    Some((
+        node_at(&group.master.host)?,
+        group.replicas.iter().filter_map(|replica| node_at(&replica.host)).collect(),
+    ))
 }
 
 fn migration(slot: u16, target: NodeId) -> String {

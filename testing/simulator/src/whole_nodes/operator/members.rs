@@ -1,0 +1,93 @@
+//! Changes the members of shards. Faults may let each command fail, so the operator repeats the missing ones.
+
+use super::{ATTEMPT_INTERVAL_US, Layout, Operator, group_of};
+use crate::addresses::address;
+use crate::whole_nodes::cluster::Cluster;
+use crate::whole_nodes::plan::Topology;
+use crate::world::PORT;
+use shoal_cluster::ClusterView;
+use shoal_cluster::view::ViewRole;
+
+impl Operator {
+    /// Starts a spare node for a shard.
+    pub fn add_node(&mut self, cluster: &mut Cluster, layout: &Layout, shard: usize) {
+        let Some(node) = cluster.spare(shard) else { return };
+        cluster.add(node, layout.primary(shard));
+        cluster.journal.count("joined nodes", 1);
+        self.joining.push(node);
+    }
+
+    pub fn remove_node(&mut self, cluster: &mut Cluster, layout: &Layout, node: usize) {
+        cluster.remove(node);
+        cluster.journal.count("removed nodes", 1);
+        self.removed.extend(layout.ids.get(&node));
+    }
+
+    /// Lets time pass, and continues the changes of members meanwhile.
+    pub fn wait_until(&mut self, cluster: &mut Cluster, end_us: u64) -> Result<(), String> {
+        let is_changing = !self.joining.is_empty() || !self.removed.is_empty();
+        while is_changing && cluster.network.now_us() + ATTEMPT_INTERVAL_US < end_us {
+            cluster.run_for(ATTEMPT_INTERVAL_US / 2)?;
+            self.change_members(cluster);
+        }
+        cluster.run_for(end_us.saturating_sub(cluster.network.now_us()))
+    }
+
+    /// Sends the next commands of all changes.
+    pub(super) fn change_members(&mut self, cluster: &mut Cluster) {
+        let mut orders = self.orders_to_forget(cluster);
+        self.joining.retain(|&node| {
+            let (has_joined, line) = match cluster.settings.topology {
+                Topology::Cluster => order_to_join_cluster(cluster, node),
+                Topology::Sentinels => order_to_join_group(cluster, node),
+            };
+            orders.extend(line.map(|line| (node, line)));
+            !has_joined
+        });
+        for (node, line) in orders {
+            let _ = self.order(cluster, node, &line);
+        }
+    }
+
+    /// A failover needs voters that know the old primary. So a node is forgotten only after all nodes know its successor.
+    fn orders_to_forget(&self, cluster: &Cluster) -> Vec<(usize, String)> {
+        let (views, mut orders) = (cluster.views().unwrap_or_default(), Vec::new());
+        for &id in &self.removed {
+            let is_needed = |view: &ClusterView| {
+                let primary = view.my_facts().and_then(|facts| view.node(facts.primary?));
+                primary.is_some_and(|primary| primary.id == id)
+                    || view.nodes.iter().any(|facts| facts.id == id && !facts.slots.is_empty())
+            };
+            if !views.values().any(|view| is_needed(view)) {
+                let knowing = views.iter().filter(|(_, view)| view.nodes.iter().any(|facts| facts.id == id));
+                orders.extend(knowing.map(|(&node, _)| (node, format!("CLUSTER FORGET {id}"))));
+            }
+        }
+        orders
+    }
+}
+
+/// Returns whether a spare node has joined, and its next command.
+fn order_to_join_cluster(cluster: &Cluster, node: usize) -> (bool, Option<String>) {
+    let (Some(view), shards) = (cluster.view(node), cluster.settings.shards) else { return (false, None) };
+    if view.role != ViewRole::Primary {
+        return (true, None);
+    }
+    let order = |other| {
+        let id = cluster.view(other)?.my_facts().filter(|facts| !facts.slots.is_empty())?.id;
+        Some(match view.nodes.iter().any(|facts| facts.id == id) {
+            true => format!("CLUSTER REPLICATE {id}"),
+            false => format!("CLUSTER MEET {} {PORT}", address(other)),
+        })
+    };
+    (false, cluster.nodes().filter(|other| other % shards == node % shards).find_map(order))
+}
+
+/// Sentinels find a replica only through its primary. So the operator corrects the primary until a Sentinel knows the node.
+fn order_to_join_group(cluster: &Cluster, node: usize) -> (bool, Option<String>) {
+    let groups: Vec<_> =
+        cluster.settings.sentinels().filter_map(|sentinel| group_of(cluster, sentinel)).collect();
+    let is_known = groups.iter().any(|(primary, replicas)| *primary == node || replicas.contains(&node));
+    let primary = groups.first().filter(|_| !is_known).map(|(primary, _)| address(*primary));
+    (is_known, primary.map(|host| format!("REPLICAOF {host} {PORT}")))
+}

@@ -1,0 +1,232 @@
+//! The connections of a node or a Sentinel, wired as in `crates/event-loop`.
+
+use super::executor::NodeHost;
+use super::network::{Actor, Packet, Socket, node_at};
+use crate::addresses::address;
+use shoal_node::{ClientService, Handle, NodeLink, RequestStatus};
+use shoal_protocol::RequestReader;
+use shoal_protocol::request::Limits;
+use shoal_server_core::{Close, Identity, LinkFailure};
+use std::collections::BTreeMap;
+
+/// A program that runs on the simulated network.
+pub(super) trait Wired: ClientService {
+    fn host_of<H: NodeHost>(host: &mut H) -> &mut Self::Host;
+
+    /// Returns the link if it belongs to a node. Only such links can be sabotaged.
+    fn node_link(_: Self::Link) -> Option<NodeLink> {
+        None
+    }
+}
+
+pub(super) struct Sockets<L> {
+    connections: BTreeMap<Handle, Connection<L>>,
+    opening: Vec<(Socket, L)>,
+    /// The next turn must begin at once.
+    pub has_more: bool,
+}
+
+struct Connection<L> {
+    socket: Socket,
+    /// `None` for a client.
+    link: Option<L>,
+    reader: RequestReader,
+    /// Bytes that have arrived while the client was waiting.
+    unread: Vec<u8>,
+    /// The program has resumed the client.
+    is_queued: bool,
+    is_ended: bool,
+}
+
+/// The connections and the outside world during a turn.
+pub(super) struct Wiring<'a, S: Wired, H> {
+    pub sockets: &'a mut Sockets<S::Link>,
+    pub host: &'a mut H,
+}
+
+impl<L> Sockets<L> {
+    pub fn new() -> Self {
+        Self { connections: BTreeMap::new(), opening: Vec::new(), has_more: false }
+    }
+
+    /// Continues with the input of a client whose command has waited.
+    pub fn resume(&mut self, handle: Handle) {
+        self.has_more = true;
+        self.connections.entry(handle).and_modify(|connection| connection.is_queued = true);
+    }
+}
+
+impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
+    /// Passes all input to the program.
+    pub fn receive(&mut self, program: &mut S) {
+        for (socket, link) in std::mem::take(&mut self.sockets.opening) {
+            self.finish_opening(program, socket, link);
+        }
+        for handle in self.sockets.connections.keys().copied().collect::<Vec<_>>() {
+            match self.sockets.connections.get(&handle).and_then(|connection| connection.link) {
+                Some(link) => self.read_link(program, handle, link),
+                None => self.serve_client(program, handle),
+            }
+        }
+    }
+
+    /// Sends all output, closes connections, and accepts new ones.
+    pub fn send(&mut self, program: &mut S) {
+        let mut pending = Vec::new();
+        ClientService::take_pending(program, &mut pending);
+        pending.retain(|&handle| self.write(program, handle));
+        let ended = self.sockets.connections.iter().filter(|(_, connection)| connection.is_ended);
+        pending.extend(ended.map(|(&handle, _)| handle));
+        pending.into_iter().for_each(|handle| self.close(program, handle));
+        while let Some(socket) = self.host.accept() {
+            let identity = self.identity(socket);
+            match program.core_mut().connect(self.host.now(), identity) {
+                Ok(handle) => self.add(handle, socket, None),
+                Err(_) => self.host.network().close(socket),
+            }
+        }
+    }
+
+    /// Closes links that the program has already forgotten, so it is not told.
+    pub fn drop_links(&mut self, is_dropped: impl Fn(S::Link) -> bool) {
+        let Sockets { connections, opening, .. } = &mut *self.sockets;
+        let open = connections.extract_if(.., |_, connection| connection.link.is_some_and(&is_dropped));
+        let opening = opening.extract_if(.., |(_, link)| is_dropped(*link)).map(|(socket, _)| socket);
+        for socket in open.map(|(_, connection)| connection.socket).chain(opening) {
+            self.host.network().close(socket);
+        }
+    }
+
+    pub fn open(&mut self, link: S::Link, address: &str) {
+        let socket = self.host.connect(node_at(address).unwrap_or(usize::MAX));
+        self.sockets.opening.extend(socket.map(|socket| (socket, link)));
+    }
+
+    fn identity(&mut self, socket: Socket) -> Identity {
+        let host = match self.host.network().peer_of(socket) {
+            Actor::Executor(node) => address(node),
+            _ => "10.0.1.1".into(),
+        };
+        let local_address = format!("{}:6379", address(self.host.node()));
+        Identity { address: format!("{host}:50000"), local_address, ..Identity::default() }
+    }
+
+    fn add(&mut self, handle: Handle, socket: Socket, link: Option<S::Link>) {
+        let reader = RequestReader::new();
+        let connection =
+            Connection { socket, link, reader, unread: Vec::new(), is_queued: false, is_ended: false };
+        if let Some(forgotten) = self.sockets.connections.insert(handle, connection) {
+            self.host.network().close(forgotten.socket);
+        }
+        self.sockets.has_more = true;
+    }
+
+    fn finish_opening(&mut self, program: &mut S, socket: Socket, link: S::Link) {
+        let now = self.host.now();
+        match self.host.network().receive(socket) {
+            None => return self.sockets.opening.push((socket, link)),
+            Some(Packet::Closed { is_refused }) => {
+                let reason =
+                    if is_refused { "Connection refused" } else { "Connection timed out" }.to_owned();
+                program.link_failed(now, S::host_of(self.host), link, &LinkFailure { reason, is_refused });
+            }
+            Some(_) => {
+                let identity = self.identity(socket);
+                if let Some(handle) = program.link_opened(now, S::host_of(self.host), link, identity) {
+                    return self.add(handle, socket, Some(link));
+                }
+            }
+        }
+        self.host.network().close(socket);
+    }
+
+    fn read_link(&mut self, program: &mut S, handle: Handle, link: S::Link) {
+        let Some(connection) = self.sockets.connections.get_mut(&handle) else { return };
+        while !connection.is_ended && program.wants_link_input(link, handle) {
+            match self.host.network().receive(connection.socket) {
+                None => break,
+                Some(Packet::Bytes(mut bytes)) => {
+                    self.host.sabotage().change_input(S::node_link(link), &mut bytes);
+                    program.link_input(self.host.now(), S::host_of(self.host), link, handle, &bytes);
+                }
+                Some(_) => connection.is_ended = true,
+            }
+        }
+    }
+
+    fn serve_client(&mut self, program: &mut S, handle: Handle) {
+        let Some(connection) = self.sockets.connections.get_mut(&handle) else { return };
+        while !connection.is_ended
+            && let Some(packet) = self.host.network().receive(connection.socket)
+        {
+            match packet {
+                Packet::Bytes(bytes) => {
+                    connection.unread.extend(bytes);
+                    connection.is_queued = true;
+                }
+                _ => connection.is_ended = true,
+            }
+        }
+        if !std::mem::take(&mut connection.is_queued) || ClientService::is_waiting(program, handle) {
+            return;
+        }
+        let (now, bytes) = (self.host.now(), std::mem::take(&mut connection.unread));
+        let reader = &mut connection.reader;
+        if !bytes.is_empty() {
+            reader.feed(&bytes);
+            ClientService::input_arrived(
+                program,
+                now,
+                handle,
+                bytes.len(),
+                reader.waiting_bytes(),
+                reader.free_bytes(),
+            );
+        }
+        program.requests_begin(now, S::host_of(self.host), handle);
+        while !ClientService::is_waiting(program, handle) {
+            match reader.next(&Limits::default()) {
+                Ok(Some(request)) => {
+                    match ClientService::execute(program, now, S::host_of(self.host), handle, request) {
+                        RequestStatus::Done => continue,
+                        RequestStatus::Blocked => {}
+                        RequestStatus::Deferred => reader.put_back(),
+                    }
+                }
+                Ok(None) => {}
+                Err(error) => program.protocol_error(handle, error),
+            }
+            break;
+        }
+        program.requests_end(S::host_of(self.host));
+    }
+
+    /// Sends the output of a connection. Returns true if the connection must be closed.
+    fn write(&mut self, program: &mut S, handle: Handle) -> bool {
+        let Some(connection) = self.sockets.connections.get(&handle) else { return false };
+        if program.core().close_of(handle) == Close::Now {
+            return true;
+        }
+        loop {
+            let mut bytes = Vec::new();
+            ClientService::output_slices(program, handle, 64)
+                .iter()
+                .for_each(|slice| bytes.extend_from_slice(slice));
+            if bytes.is_empty() {
+                break;
+            }
+            ClientService::output_sent(program, handle, bytes.len());
+            self.host.sabotage().change_output(connection.link.and_then(S::node_link), &mut bytes);
+            self.host.network().send(connection.socket, bytes);
+        }
+        let close = program.core().close_of(handle);
+        close == Close::Now || close == Close::AfterReply && !ClientService::has_output(program, handle)
+    }
+
+    fn close(&mut self, program: &mut S, handle: Handle) {
+        if let Some(connection) = self.sockets.connections.remove(&handle) {
+            self.host.network().close(connection.socket);
+            ClientService::disconnected(program, self.host.now(), S::host_of(self.host), handle);
+        }
+    }
+}
