@@ -12,6 +12,15 @@ pub struct Options {
     /// Selects the faults and the load
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Run shards of three members with this level, and allow no loss at a failover. Needs Go. The level async fails
+    #[arg(long, value_name = "LEVEL", value_parser = ["async", "replicated", "disk"], conflicts_with = "proxy")]
+    durability: Option<String>,
+    /// Only cut a primary off with its client for 12 seconds, and count the lost writes. Needs redis-cli
+    #[arg(long, conflicts_with_all = ["proxy", "seconds"])]
+    experiment: bool,
+    /// The replicas of each primary in the experiment [default: 2]
+    #[arg(long, value_name = "N", value_parser = ["1", "2"], requires = "experiment")]
+    replicas: Option<String>,
     /// Let the clients use a proxy in front of the cluster
     #[arg(long)]
     proxy: bool,
@@ -28,15 +37,18 @@ pub struct Options {
 
 /// Runs one seed. Needs the rights of root.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { seconds, seed, proxy, tls, keep, binary } = options;
+    let Options { seconds, seed, durability, experiment, replicas, proxy, tls, keep, binary } = options;
     let binary = match binary {
-        Some(path) => path,
+        named @ Some(_) => workspace::program_or(named)?,
         None => workspace::program(true)?,
     };
     let mut cargo = workspace::cargo();
     cargo.args(["run", "--quiet", "--package", "shoal-chaos", "--release", "--", "--program"]).arg(binary);
     cargo
         .args(["--seed", &seed.to_string(), "--seconds", &seconds.to_string()])
+        .args(durability.iter().flat_map(|level| ["--durability", level]))
+        .args(experiment.then_some("--experiment"))
+        .args(replicas.iter().flat_map(|count| ["--replicas", count]))
         .args(proxy.then_some("--proxy"))
         .args(tls.then_some("--tls"))
         .args(keep.then_some("--keep"));

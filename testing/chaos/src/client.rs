@@ -31,21 +31,41 @@ pub enum Answer {
 }
 
 /// Connects to a node. Returns `None` if the node does not answer in time.
-fn connect(target: SocketAddr) -> Option<Connection> {
-    Connection::connect(&target.into(), TIMEOUTS).ok()
+fn connect(target: SocketAddr, timeouts: Timeouts) -> Option<Connection> {
+    Connection::connect(&target.into(), timeouts).ok()
 }
 
 /// Sends one command to a node on a new connection. Returns `None` if the node does not answer.
 pub fn ask(node: usize, words: &[&str]) -> Option<String> {
-    match connect(SocketAddr::new(address(node).into(), PORT))?.text(words) {
+    match connect(SocketAddr::new(address(node).into(), PORT), TIMEOUTS)?.text(words) {
         Ok(text) | Err(ClientError::Refused(text)) => Some(text),
         Err(_) => None,
+    }
+}
+
+/// The nodes that a client can reach. All clients have one address, so each applies its side of a partition itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    All,
+    Only(usize),
+    AllBut(usize),
+}
+
+impl Reach {
+    fn includes(self, target: SocketAddr) -> bool {
+        match self {
+            Self::All => true,
+            Self::Only(node) => target.ip() == address(node),
+            Self::AllBut(node) => target.ip() != address(node),
+        }
     }
 }
 
 /// A client that follows redirections.
 #[derive(Debug)]
 pub struct Client {
+    pub reach: Reach,
+    timeouts: Timeouts,
     nodes: usize,
     rng: Rng,
     connections: BTreeMap<SocketAddr, Connection>,
@@ -62,7 +82,13 @@ pub struct Written<'a> {
 
 impl Client {
     pub fn new(nodes: usize, rng: Rng) -> Self {
-        Self { nodes, rng, connections: BTreeMap::new(), owners: BTreeMap::new() }
+        let (connections, owners) = (BTreeMap::new(), BTreeMap::new());
+        Self { reach: Reach::All, timeouts: TIMEOUTS, nodes, rng, connections, owners }
+    }
+
+    /// Sets the time after which the outcome of a request is unknown.
+    pub fn with_reply_timeout(self, limit: Duration) -> Self {
+        Self { timeouts: Timeouts { reply: Some(limit), ..TIMEOUTS }, ..self }
     }
 
     /// Whether a write of another connection is on this number of replicas. The node that has the value now must also confirm a
@@ -79,7 +105,8 @@ impl Client {
     /// Sends a command on `key`. The second value is the address of the connection, for [`Client::wait`].
     pub fn call(&mut self, key: &str, words: &[&str]) -> (Answer, Option<SocketAddr>) {
         let slot = key_slot(key.as_bytes());
-        let anyone = SocketAddr::new(address(self.rng.index(self.nodes)).into(), PORT);
+        let node = if let Reach::Only(node) = self.reach { node } else { self.rng.index(self.nodes) };
+        let anyone = SocketAddr::new(address(node).into(), PORT);
         let mut target = self.owners.get(&slot).copied().unwrap_or(anyone);
         let mut is_asking = false;
         for _ in 0..REDIRECTIONS_MAX {
@@ -126,8 +153,11 @@ impl Client {
     }
 
     fn connection(&mut self, target: SocketAddr) -> Option<&mut Connection> {
+        if !self.reach.includes(target) {
+            return None;
+        }
         if let std::collections::btree_map::Entry::Vacant(entry) = self.connections.entry(target) {
-            entry.insert(connect(target)?);
+            entry.insert(connect(target, self.timeouts)?);
         }
         self.connections.get_mut(&target)
     }

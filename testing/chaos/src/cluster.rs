@@ -4,8 +4,9 @@ use crate::Outcome;
 use crate::client::{PORT, ask};
 use crate::disk::Disk;
 use crate::network::{Network, address};
+use crate::run::Settings;
 use shoal_client::wait_for;
-use shoal_harness::{Daemon, process, trial};
+use shoal_harness::{Daemon, field, process, trial};
 use shoal_protocol::cluster_nodes::{parse_node, ranges};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,11 +21,21 @@ const HEALING_LIMIT: Duration = Duration::from_secs(60);
 const STOP_LIMIT: Duration = Duration::from_secs(15);
 /// The time limit for creating the cluster and for moving slots.
 const MANAGER_LIMIT: Duration = Duration::from_secs(90);
+/// The pause after a look at a cluster that is not whole. Each look opens many connections.
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
-/// The processes of a cluster. Half of them are replicas.
+/// A value of the directive `durability`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    Async,
+    Replicated,
+    Disk,
+}
+
+/// The processes of a cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    program: PathBuf,
+    settings: Settings,
     directory: PathBuf,
     prefix: String,
     nodes: Vec<Option<Daemon>>,
@@ -63,11 +74,14 @@ impl View {
         own.flat_map(|&(first, last, _)| first..=last)
     }
 
+    /// The replicas of this node.
+    pub fn replicas_of(&self, node: usize) -> impl Iterator<Item = usize> + '_ {
+        self.replicas.iter().filter(move |&(_, &primary)| primary == node).map(|(&replica, _)| replica)
+    }
+
     /// The other node of the shard of this node.
     pub fn partner(&self, node: usize) -> Option<usize> {
-        let follower =
-            || self.replicas.iter().find(|&(_, &primary)| primary == node).map(|(&replica, _)| replica);
-        self.replicas.get(&node).copied().or_else(follower)
+        self.replicas.get(&node).copied().or_else(|| self.replicas_of(node).next())
     }
 
     /// Whether every slot has exactly one owner.
@@ -81,15 +95,16 @@ impl View {
 }
 
 impl Cluster {
-    /// Starts `nodes` nodes of `program` and joins them to a cluster. Half of them become replicas.
+    /// Starts the nodes and joins them to a cluster.
     ///
     /// # Errors
     /// Returns a text that describes the failure.
-    pub fn start(program: &Path, directory: &Path, prefix: &str, nodes: usize) -> Outcome<Self> {
+    pub fn start(settings: &Settings, directory: &Path, prefix: &str) -> Outcome<Self> {
+        let nodes = settings.nodes;
         let disks = (0..nodes).map(|index| Disk::mount(&node_directory(directory, index).join("data")));
         let mut cluster = Self {
             disks: disks.collect::<Outcome<_>>()?,
-            program: program.to_owned(),
+            settings: settings.clone(),
             directory: directory.to_owned(),
             prefix: prefix.to_owned(),
             nodes: (0..nodes).map(|_| None).collect(),
@@ -105,7 +120,8 @@ impl Cluster {
         let addresses: Vec<String> = (0..nodes).map(|index| format!("{}:{PORT}", address(index))).collect();
         let mut words = vec!["create"];
         words.extend(addresses.iter().map(String::as_str));
-        words.extend(["--cluster-replicas", "1", "--cluster-yes"]);
+        let replicas = settings.replicas.to_string();
+        words.extend(["--cluster-replicas", &replicas, "--cluster-yes"]);
         cluster.manage(&words)?;
         cluster.wait_until_whole()?;
         Ok(cluster)
@@ -128,16 +144,30 @@ impl Cluster {
         let log = node_directory(&self.directory, index).join("log");
         let namespace = Network::existing(&self.prefix, self.nodes.len()).node(index);
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &namespace]).arg(&self.program).arg("server");
+        command.args(["netns", "exec", &namespace]).arg(&self.settings.program).arg("server");
         command.args(trial::server_options(PORT));
         command.args(["--bind", &address, "--protected-mode", "no", "--save", ""]);
         command.args(["--cluster-enabled", "yes", "--cluster-node-timeout", &NODE_TIMEOUT_MS.to_string()]);
-        // The data that a killed process has written stay in the page cache. Replicas must keep their primary.
-        command.args(["--appendonly", "yes", "--appendfsync", "everysec"]);
+        command.args(self.persistence_options(index));
+        // Replicas must keep their primary.
         command.args(["--cluster-allow-replica-migration", "no", "--cluster-announce-ip", &address]);
         command.arg("--dir").arg(self.disks[index].directory());
         self.nodes[index] = Some(Daemon::spawn(&mut command, &log)?);
         Ok(())
+    }
+
+    fn persistence_options(&self, index: usize) -> Vec<&'static str> {
+        // The data that a killed process has written stay in the page cache.
+        const FILE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "everysec"];
+        // In a strict run below `disk`, half of the nodes restart without data.
+        let mixed = if index.is_multiple_of(2) { &[][..] } else { &FILE };
+        match self.settings.durability {
+            None => FILE.to_vec(),
+            // The default needs no directive, so that older versions can run too.
+            Some(Durability::Async) => mixed.to_vec(),
+            Some(Durability::Replicated) => [mixed, &["--durability", "replicated"]].concat(),
+            Some(Durability::Disk) => vec!["--durability", "disk"],
+        }
     }
 
     /// Kills a node with SIGKILL.
@@ -178,13 +208,18 @@ impl Cluster {
         self.nodes[index].as_ref().map_or(Ok(()), |node| process::signal(node.id(), name))
     }
 
-    /// Runs the cluster manager with the arguments `words`.
+    /// Runs the cluster manager with the arguments `words`. The fixed scenario uses that of Redis.
     ///
     /// # Errors
     /// Returns the output of the manager if it fails or times out.
     pub fn manage(&self, words: &[&str]) -> Outcome<String> {
-        let mut command = Command::new(&self.program);
-        command.arg("cli").args(trial::client_options()).arg("--cluster").args(words);
+        let Settings { program, is_experiment, .. } = &self.settings;
+        let mut command = Command::new(if *is_experiment { Path::new("redis-cli") } else { program });
+        command
+            .args((!is_experiment).then_some("cli"))
+            .args(trial::client_options())
+            .arg("--cluster")
+            .args(words);
         let finished = process::caught(&mut command, MANAGER_LIMIT)?;
         match finished.success {
             true => Ok(finished.output),
@@ -193,7 +228,7 @@ impl Cluster {
     }
 
     /// Waits until the whole cluster is healthy. All nodes must run, serve all slots and agree about the owners. Each replica
-    /// must have a link to its primary.
+    /// must have a link to its primary. With a durable level, all members must be in step.
     ///
     /// # Errors
     /// Returns the last problem if the time limit is over.
@@ -203,6 +238,7 @@ impl Cluster {
             Ok(view) => Some(view),
             Err(problem) => {
                 last = problem;
+                std::thread::sleep(LOOK_PAUSE);
                 None
             }
         });
@@ -239,10 +275,25 @@ impl Cluster {
                 return Err(format!("replica {replica} has no link to its primary"));
             }
         }
-        if view.replicas.len() * 2 != self.nodes.len() || view.primaries().len() * 2 != self.nodes.len() {
-            return Err(format!("not every primary has its replica: {view:?}"));
+        let (primaries, replicas) = (view.primaries(), self.settings.replicas);
+        let is_complete = |&primary: &usize| view.replicas_of(primary).count() == replicas;
+        if primaries.len() * (replicas + 1) != self.nodes.len() || !primaries.iter().all(is_complete) {
+            return Err(format!("not every primary has its replicas: {view:?}"));
+        }
+        if matches!(self.settings.durability, Some(Durability::Replicated | Durability::Disk)) {
+            primaries.into_iter().try_for_each(|primary| check_members(primary, replicas + 1))?;
         }
         Ok(view)
+    }
+}
+
+/// Checks that a primary keeps the promise of its level, with this number of members in step.
+fn check_members(primary: usize, members: usize) -> Outcome<()> {
+    let info = ask(primary, &["INFO", "replication"]).unwrap_or_default();
+    let has = |name, value: usize| field(&info, name) == Some(value.to_string());
+    match has("durability_holds", 1) && has("durability_members_in_step", members) {
+        true => Ok(()),
+        false => Err(format!("the shard of primary {primary} is not ready:\n{info}")),
     }
 }
 

@@ -13,6 +13,8 @@
 //! - Every slot has one owner, and all nodes agree about it. No short fault caused a failover.
 //! - No write is missing that WAIT confirmed on every replica of its shard. No write is there twice.
 //! - The history of each key is linearizable between unplanned failovers.
+//!
+//! The module [`strict`] has the runs for the directive `durability`, which allow no loss at a failover.
 
 pub mod client;
 pub mod cluster;
@@ -22,5 +24,6 @@ pub mod load;
 pub mod network;
 pub mod proxy;
 pub mod run;
+pub mod strict;
 
 pub use shoal_harness::Outcome;

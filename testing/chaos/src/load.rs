@@ -1,7 +1,8 @@
 //! Clients that write and read during the whole run and record the replies.
 
 use crate::Outcome;
-use crate::client::{Answer, Client, ProxyClient, Written};
+use crate::client::{Answer, Client, ProxyClient, Reach, Written};
+use crate::run::Settings;
 use shoal_client::wait_for;
 use shoal_linearizability::{self as linearizability, Action, Before, Operation};
 use shoal_protocol::slot::key_slot;
@@ -9,7 +10,7 @@ use shoal_protocol::value::Value;
 use shoal_state_machine::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 /// The number of keys that all clients write and read.
@@ -25,12 +26,24 @@ const REFUSED_PACE: Duration = Duration::from_millis(20);
 const READ_LIMIT: Duration = Duration::from_secs(10);
 /// The number of replicas of each shard. All of them must confirm a write.
 const REPLICAS: usize = 1;
+/// The pause between two requests in a strict run. It bounds the length of the history, which is checked as a whole.
+const STRICT_PACE: Duration = Duration::from_millis(8);
+/// The clients of a strict run take these roles in turn. A role has a reply timeout, and says whether the client writes. The
+/// first timeout outlasts the wait before NOREPLICAS, and the second outlasts `durability-timeout`. The third client reads
+/// while the writers wait.
+const STRICT_ROLES: [(Duration, bool); 3] = [
+    (Duration::from_millis(1500), true),
+    (Duration::from_secs(7), true),
+    (Duration::from_millis(300), false),
+];
+/// The value of [`Common::divider`] while all clients reach all nodes.
+const UNDIVIDED: usize = usize::MAX;
 
 /// The write history of a key that only one client writes.
 #[derive(Debug, Default)]
 struct Own {
     sent: u64,
-    /// Numbers that every replica has confirmed.
+    /// Numbers that every replica has confirmed. In a strict run, the reply is the confirmation.
     confirmed: BTreeSet<u64>,
     /// Numbers whose write has an unknown result. Such a write can still take effect later.
     unknown: BTreeSet<u64>,
@@ -62,6 +75,29 @@ pub struct Common {
     pub stop: AtomicBool,
     /// The number of successful requests of all clients.
     pub served: AtomicU64,
+    /// The node of [`Self::divide_clients`].
+    divider: AtomicUsize,
+}
+
+impl Default for Common {
+    fn default() -> Self {
+        Self { began: Instant::now(), stop: false.into(), served: 0.into(), divider: UNDIVIDED.into() }
+    }
+}
+
+impl Common {
+    /// Lets the even clients reach only this node, and the odd clients only the other nodes. `None` ends the division.
+    pub fn divide_clients(&self, node: Option<usize>) {
+        self.divider.store(node.unwrap_or(UNDIVIDED), Ordering::Relaxed);
+    }
+
+    fn reach(&self, client: usize) -> Reach {
+        match self.divider.load(Ordering::Relaxed) {
+            UNDIVIDED => Reach::All,
+            node if client.is_multiple_of(2) => Reach::Only(node),
+            node => Reach::AllBut(node),
+        }
+    }
 }
 
 /// The way of a client's requests.
@@ -70,6 +106,8 @@ pub struct Caller {
     direct: Client,
     /// If it is there, it carries all requests except those that check the replicas.
     proxy: Option<ProxyClient>,
+    /// Whether a reply confirms a write without WAIT.
+    is_strict: bool,
 }
 
 impl Caller {
@@ -82,9 +120,13 @@ impl Caller {
 }
 
 /// Runs one client until [`Common::stop`] is set.
-pub fn run(number: usize, nodes: usize, has_proxy: bool, mut rng: Rng, common: &Common) -> History {
-    let mut client =
-        Caller { direct: Client::new(nodes, rng.fork()), proxy: has_proxy.then(ProxyClient::default) };
+pub fn run(number: usize, settings: &Settings, mut rng: Rng, common: &Common) -> History {
+    let is_strict = settings.durability.is_some();
+    let (timeout, writes) = STRICT_ROLES[number % STRICT_ROLES.len()];
+    let direct = Client::new(settings.nodes, rng.fork());
+    let (direct, pace) =
+        if is_strict { (direct.with_reply_timeout(timeout), STRICT_PACE) } else { (direct, PACE) };
+    let mut client = Caller { direct, proxy: settings.has_proxy.then(ProxyClient::default), is_strict };
     let mut history = History {
         number,
         strings: BTreeMap::new(),
@@ -96,7 +138,11 @@ pub fn run(number: usize, nodes: usize, has_proxy: bool, mut rng: Rng, common: &
     };
     let mut written = 0;
     while !common.stop.load(Ordering::Relaxed) {
+        client.direct.reach = common.reach(number);
         let answer = match rng.below(10) {
+            _ if is_strict && !writes => {
+                history.use_register(&mut client, rng.below(REGISTERS), None, common.began)
+            }
             0..4 => history.write_own(&mut client, rng.below(OWN_KEYS), false),
             4..6 => history.write_own(&mut client, rng.below(OWN_KEYS), true),
             kind => {
@@ -115,7 +161,7 @@ pub fn run(number: usize, nodes: usize, has_proxy: bool, mut rng: Rng, common: &
             Answer::Reply(_) => {
                 history.counts[0] += 1;
                 common.served.fetch_add(1, Ordering::Relaxed);
-                PACE
+                pace
             }
             Answer::Refused(text) => {
                 history.counts[1] += 1;
@@ -125,7 +171,7 @@ pub fn run(number: usize, nodes: usize, has_proxy: bool, mut rng: Rng, common: &
             }
             Answer::Unknown => {
                 history.counts[2] += 1;
-                PACE
+                pace
             }
         };
         std::thread::sleep(pace);
@@ -154,6 +200,7 @@ impl History {
                 let read: &[&str] = if is_list { &["LINDEX", &key, "-1"] } else { &["GET", &key] };
                 let written = Written { key: &key, read, value: &number };
                 let is_confirmed = match target {
+                    _ if client.is_strict => true,
                     Some(target) => client.direct.wait(target, REPLICAS, WAIT_TIMEOUT) >= REPLICAS,
                     None => client.direct.confirm(&written, REPLICAS, WAIT_TIMEOUT),
                 };
@@ -191,7 +238,21 @@ impl History {
         answer
     }
 
-    /// Returns the number of writes that every replica has confirmed.
+    /// Reads each shared key from a healthy cluster, and records the reads. Times count from `began`.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub fn read_registers(&mut self, client: &mut Client, began: Instant) -> Outcome<()> {
+        let now = || u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        for index in 0..REGISTERS {
+            let (key, begin) = (register_key(index), now());
+            let action = Action::Read(number_in(&read(client, &key, &["GET", &key])?));
+            self.registers.entry(index).or_default().push(Operation { begin, end: Some(now()), action });
+        }
+        Ok(())
+    }
+
+    /// Returns the number of confirmed writes.
     pub fn confirmed_len(&self) -> usize {
         self.strings.values().chain(self.lists.values()).map(|own| own.confirmed.len()).sum()
     }
@@ -229,7 +290,7 @@ impl Own {
         if value >= last || self.unknown.contains(&value) {
             return Ok(());
         }
-        Err(format!("{last} was confirmed by every replica, there is {found:?}"))
+        Err(format!("{last} was confirmed, there is {found:?}"))
     }
 
     /// Checks a list. It must hold every confirmed number, no number twice, and only numbers that were sent.
@@ -239,7 +300,7 @@ impl Own {
             return Err("a number is there twice".to_owned());
         }
         if let Some(missing) = self.confirmed.difference(&there).next() {
-            return Err(format!("{missing} was confirmed by every replica and is missing"));
+            return Err(format!("{missing} was confirmed and is missing"));
         }
         match there.iter().find(|&&number| number > self.sent || self.refused.contains(&number)) {
             Some(stranger) => Err(format!("{stranger} was never written")),
@@ -259,6 +320,12 @@ pub struct TakeOver {
     pub slots: BTreeSet<u16>,
 }
 
+/// Returns each shared key with the operations of all clients on it.
+pub fn registers(histories: &[History]) -> Vec<(String, Vec<Operation>)> {
+    let of_key = |index| histories.iter().filter_map(move |history| history.registers.get(&index)).flatten();
+    (0..REGISTERS).map(|index| (register_key(index), of_key(index).copied().collect())).collect()
+}
+
 /// Checks all registers. Each history is split at the unplanned failovers of its slot. Returns the number of parts and the
 /// number of operations in them.
 ///
@@ -266,11 +333,8 @@ pub struct TakeOver {
 /// The history of a register is not linearizable.
 pub fn check_registers(histories: &[History], take_overs: &[TakeOver]) -> Outcome<(usize, usize)> {
     let (mut parts, mut operations) = (0, 0);
-    for index in 0..REGISTERS {
-        let key = register_key(index);
+    for (key, of_the_key) in registers(histories) {
         let slot = key_slot(key.as_bytes());
-        let of_the_key = histories.iter().filter_map(|history| history.registers.get(&index)).flatten();
-        let of_the_key: Vec<Operation> = of_the_key.copied().collect();
         let gaps = take_overs.iter().filter(|take_over| take_over.slots.contains(&slot));
         let mut from = 0;
         for (gap_from, gap_to) in gaps.map(|gap| (gap.from, gap.to)).chain([(u64::MAX, u64::MAX)]) {
@@ -286,7 +350,7 @@ pub fn check_registers(histories: &[History], take_overs: &[TakeOver]) -> Outcom
 }
 
 /// Repeats a read until it succeeds. The cluster is healthy, so a reply must come.
-fn read(client: &mut Client, key: &str, words: &[&str]) -> Outcome<Value> {
+pub(crate) fn read(client: &mut Client, key: &str, words: &[&str]) -> Outcome<Value> {
     let mut last = String::new();
     let reply = wait_for("a reply", READ_LIMIT, || match client.call(key, words).0 {
         Answer::Reply(value) => Some(value),
@@ -298,7 +362,7 @@ fn read(client: &mut Client, key: &str, words: &[&str]) -> Outcome<Value> {
     reply.map_err(|error| format!("{}: {error}: {last}", words.join(" ")))
 }
 
-fn number_in(value: &Value) -> Option<u64> {
+pub(crate) fn number_in(value: &Value) -> Option<u64> {
     value.as_text()?.parse().ok()
 }
 

@@ -2,16 +2,22 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
+use shoal_chaos::cluster::Durability;
 use shoal_chaos::network::Network;
 use shoal_chaos::run::{Settings, run};
+use shoal_chaos::strict::porcupine;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 const USAGE: &str = "Usage: shoal-chaos --program PATH [--seed S] [--seconds N] [--nodes N] [--clients N] [--proxy] [--tls] [--keep]
+                   [--durability async|replicated|disk] [--experiment [--replicas 1|2]]
 
 Runs a cluster of PATH, each node in a network namespace, under faults and load, and compares in the end. Takes root's
-rights for the namespaces. With --proxy, the clients use a proxy that knows the cluster. --keep leaves the nodes' files and logs, and says where.";
+rights for the namespaces. With --proxy, the clients use a proxy that knows the cluster. --keep leaves the nodes' files and logs, and says where.
+
+With --durability, each shard has three members and no failover may lose a write. Porcupine also checks the history, which
+needs Go. --experiment only cuts a primary off with its client, and counts the lost writes. It needs redis-cli.";
 
 struct Arguments {
     settings: Settings,
@@ -44,14 +50,18 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             program: PathBuf::new(),
             seed: 1,
             duration: Duration::from_secs(60),
-            nodes: 6,
-            clients: 4,
+            nodes: 0,
+            replicas: 0,
+            durability: None,
+            is_experiment: false,
+            clients: 0,
             has_proxy: false,
             uses_tls: false,
             keep: false,
         },
         inside: None,
     };
+    let (mut nodes, mut replicas, mut clients) = (None, None, None);
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
@@ -60,8 +70,11 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--program" => settings.program = value()?.into(),
             "--seed" => settings.seed = number(value()?)?,
             "--seconds" => settings.duration = Duration::from_secs(number(value()?)?),
-            "--nodes" => settings.nodes = number(value()?)? as usize,
-            "--clients" => settings.clients = number(value()?)? as usize,
+            "--nodes" => nodes = Some(number(value()?)? as usize),
+            "--replicas" => replicas = Some(number(value()?)? as usize),
+            "--durability" => settings.durability = Some(durability(value()?)?),
+            "--experiment" => settings.is_experiment = true,
+            "--clients" => clients = Some(number(value()?)? as usize),
             "--proxy" => settings.has_proxy = true,
             "--tls" => settings.uses_tls = true,
             "--keep" => settings.keep = true,
@@ -69,17 +82,45 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             _ => return Err(format!("unknown word: {word}\n{USAGE}")),
         }
     }
-    let settings = &arguments.settings;
+    let settings = &mut arguments.settings;
+    if replicas.is_some_and(|replicas| !settings.is_experiment || !(1..=2).contains(&replicas)) {
+        return Err("--replicas is 1 or 2, and needs --experiment".to_owned());
+    }
+    if settings.is_experiment {
+        settings.durability.get_or_insert(Durability::Async);
+    }
+    let is_strict = settings.durability.is_some();
+    settings.replicas = replicas.unwrap_or(if is_strict { 2 } else { 1 });
+    settings.nodes = nodes.unwrap_or(3 * (settings.replicas + 1));
+    settings.clients = clients.unwrap_or(if is_strict { 6 } else { 4 });
+    check(settings)?;
+    Ok(arguments)
+}
+
+fn check(settings: &Settings) -> Result<(), String> {
     if settings.program.as_os_str().is_empty() {
         return Err(format!("--program is missing\n{USAGE}"));
     }
-    if !(6..=64).contains(&settings.nodes) || !settings.nodes.is_multiple_of(2) {
-        return Err("--nodes is an even number from 6 to 64".to_owned());
+    let members = settings.replicas + 1;
+    if !(3 * members..=64).contains(&settings.nodes) || !settings.nodes.is_multiple_of(members) {
+        return Err(format!("--nodes is a multiple of {members} from {} to 64", 3 * members));
+    }
+    if settings.has_proxy && settings.durability.is_some() {
+        return Err("--proxy does not work with --durability or --experiment".to_owned());
     }
     if !(1..=32).contains(&settings.clients) {
         return Err("--clients is a number from 1 to 32".to_owned());
     }
-    Ok(arguments)
+    Ok(())
+}
+
+fn durability(word: &str) -> Result<Durability, String> {
+    match word {
+        "async" => Ok(Durability::Async),
+        "replicated" => Ok(Durability::Replicated),
+        "disk" => Ok(Durability::Disk),
+        _ => Err(format!("--durability is async, replicated or disk, not {word}")),
+    }
 }
 
 fn number(word: &str) -> Result<u64, String> {
@@ -91,6 +132,9 @@ fn outside(words: &[String], arguments: &Arguments) -> Result<(), String> {
     let prefix = format!("shoal-chaos-{}", std::process::id());
     let directory =
         tempfile::Builder::new().prefix("shoal-chaos-").tempdir().map_err(|error| error.to_string())?;
+    if arguments.settings.durability.is_some() && !arguments.settings.is_experiment {
+        porcupine::build(directory.path())?;
+    }
     let network = Network::create(&prefix, arguments.settings.nodes)?;
     let itself = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new("ip");

@@ -2,17 +2,17 @@
 
 use crate::Outcome;
 use crate::client::Client;
-use crate::cluster::{Cluster, View};
+use crate::cluster::{Cluster, Durability, View};
 use crate::faults::Fault;
 use crate::load::{self, Common, History, TakeOver};
 use crate::network::Network;
 use crate::proxy::Proxy;
+use crate::strict;
 use shoal_client::wait_for;
 use shoal_state_machine::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// The number of successful requests between two faults.
@@ -27,8 +27,14 @@ pub struct Settings {
     /// The seed of faults and load.
     pub seed: u64,
     pub duration: Duration,
-    /// The number of nodes. Half of them are replicas.
+    /// The number of nodes, with the replicas.
     pub nodes: usize,
+    /// The number of replicas of each primary.
+    pub replicas: usize,
+    /// The level of a [strict] run.
+    pub durability: Option<Durability>,
+    /// Whether the run is the [fixed scenario](strict::experiment).
+    pub is_experiment: bool,
     pub clients: usize,
     /// Whether the clients use a proxy in front of the cluster.
     pub has_proxy: bool,
@@ -46,25 +52,23 @@ pub fn run(settings: &Settings, prefix: &str, directory: &Path, mut say: impl Fn
     if settings.uses_tls {
         shoal_harness::trial::encrypt(directory)?;
     }
+    if settings.is_experiment {
+        return strict::experiment::run(settings, prefix, directory, say);
+    }
+    if settings.durability.is_some() {
+        return strict::run(settings, prefix, directory, say);
+    }
     let network = Network::existing(prefix, settings.nodes);
     let mut rng = Rng::new(settings.seed);
-    let mut cluster = Cluster::start(&settings.program, directory, prefix, settings.nodes)?;
+    let mut cluster = Cluster::start(settings, directory, prefix)?;
     let proxy = settings.has_proxy.then(|| Proxy::start(&settings.program, directory, settings.nodes));
     let proxy = proxy.transpose()?;
-    let common =
-        Arc::new(Common { began: Instant::now(), stop: AtomicBool::new(false), served: AtomicU64::new(0) });
-    let clients: Vec<_> = (0..settings.clients)
-        .map(|number| {
-            let (rng, common, nodes) = (rng.fork(), Arc::clone(&common), settings.nodes);
-            let has_proxy = settings.has_proxy;
-            std::thread::spawn(move || load::run(number, nodes, has_proxy, rng, &common))
-        })
-        .collect();
-    let result = break_things(settings, &mut cluster, &network, &mut rng, &common, &mut say);
-    common.stop.store(true, Ordering::Relaxed);
-    let histories: Option<Vec<History>> = clients.into_iter().map(|client| client.join().ok()).collect();
+    let common = Common::default();
+    let (result, histories) = with_clients(settings, &mut rng, &common, |rng| {
+        break_things(settings, &mut cluster, &network, rng, &common, &mut say)
+    });
     let result = result.and_then(|take_overs| {
-        let histories = histories.ok_or("a client has failed")?;
+        let histories = histories?;
         cluster.wait_until_whole()?;
         compare(settings, &histories, &take_overs, &mut rng, &mut say)?;
         proxy.map_or(Ok(()), |proxy| proxy.check(&histories, &mut say))
@@ -73,6 +77,41 @@ pub fn run(settings: &Settings, prefix: &str, directory: &Path, mut say: impl Fn
         cluster.keep_files()?;
     }
     result
+}
+
+/// Runs the clients during `work`. Returns its result and their histories.
+pub(crate) fn with_clients<T>(
+    settings: &Settings,
+    rng: &mut Rng,
+    common: &Common,
+    work: impl FnOnce(&mut Rng) -> T,
+) -> (T, Outcome<Vec<History>>) {
+    /// Stops the clients also after a panic, because the scope waits for them.
+    struct Stopper<'a>(&'a Common);
+    impl Drop for Stopper<'_> {
+        fn drop(&mut self) {
+            self.0.stop.store(true, Ordering::Relaxed);
+        }
+    }
+    std::thread::scope(|scope| {
+        let stopper = Stopper(common);
+        let start = |number| {
+            let rng = rng.fork();
+            scope.spawn(move || load::run(number, settings, rng, common))
+        };
+        let clients: Vec<_> = (0..settings.clients).map(start).collect();
+        let result = work(rng);
+        drop(stopper);
+        let histories =
+            clients.into_iter().map(|client| client.join().map_err(|_| "a client has failed".to_owned()));
+        (result, histories.collect())
+    })
+}
+
+/// Waits until the clients have got some more replies.
+pub(crate) fn wait_until_served(common: &Common) -> Outcome<()> {
+    let target = common.served.load(Ordering::Relaxed) + SERVED_BETWEEN;
+    Ok(wait_for("clients are served", SERVED_LIMIT, || common.served.load(Ordering::Relaxed) >= target)?)
 }
 
 /// Causes faults until the time is over. Returns the times of unplanned failovers.
@@ -89,8 +128,7 @@ fn break_things(
     let now = || u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
     let mut before = cluster.wait_until_whole()?;
     while began.elapsed() < settings.duration {
-        let target = common.served.load(Ordering::Relaxed) + SERVED_BETWEEN;
-        wait_for("clients are served", SERVED_LIMIT, || common.served.load(Ordering::Relaxed) >= target)?;
+        wait_until_served(common)?;
         let fault = Fault::draw(rng, &before, settings.nodes);
         let from = now();
         let at = began.elapsed().as_secs_f64();
@@ -117,7 +155,7 @@ fn break_things(
     Ok(take_overs)
 }
 
-fn changed_slots(before: &View, after: &View) -> Vec<u16> {
+pub(crate) fn changed_slots(before: &View, after: &View) -> Vec<u16> {
     (0..16384).filter(|&slot| before.owner(slot) != after.owner(slot)).collect()
 }
 
@@ -133,19 +171,24 @@ fn compare(
         history.compare_own(&mut client)?;
     }
     let (parts, operations) = load::check_registers(histories, take_overs)?;
-    let sum = |index: usize| histories.iter().map(|history| history.counts[index]).sum::<u64>();
     let confirmed: usize = histories.iter().map(History::confirmed_len).sum();
-    let mut refusals: BTreeMap<&str, u64> = BTreeMap::new();
-    for (code, count) in histories.iter().flat_map(|history| &history.refusals) {
-        *refusals.entry(code).or_default() += count;
-    }
-    say(&format!("requests: {} carried out, {} refused {refusals:?}, {} unknown", sum(0), sum(1), sum(2)));
+    say(&requests_line(histories));
     say(&format!("{confirmed} writes confirmed by every replica, none missing, none there twice"));
     say(&format!(
         "{operations} operations on shared keys, in {parts} parts around {} unasked take-overs: linearizable",
         take_overs.len()
     ));
     Ok(())
+}
+
+/// Describes the outcomes of all requests.
+pub(crate) fn requests_line(histories: &[History]) -> String {
+    let sum = |index: usize| histories.iter().map(|history| history.counts[index]).sum::<u64>();
+    let mut refusals: BTreeMap<&str, u64> = BTreeMap::new();
+    for (code, count) in histories.iter().flat_map(|history| &history.refusals) {
+        *refusals.entry(code).or_default() += count;
+    }
+    format!("requests: {} carried out, {} refused {refusals:?}, {} unknown", sum(0), sum(1), sum(2))
 }
 
 #[cfg(test)]
