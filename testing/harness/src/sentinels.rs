@@ -30,7 +30,12 @@ impl Watched {
 
     /// Does the same as [`Watched::start`], with these lines for the Sentinels after `sentinel monitor`.
     pub fn start_with(servers: Kind, sentinels: &[Kind], lines: &str) -> Self {
-        let setup = || Setup::new(servers).conf("repl-diskless-sync-delay 0\nrepl-ping-replica-period 1");
+        Self::start_from(&Setup::new(servers), sentinels, lines)
+    }
+
+    /// Does the same as [`Watched::start_with`], with this setup for each server.
+    pub fn start_from(servers: &Setup, sentinels: &[Kind], lines: &str) -> Self {
+        let setup = || servers.clone().conf("repl-diskless-sync-delay 0\nrepl-ping-replica-period 1");
         let primary = setup().start();
         let follow = format!("replicaof 127.0.0.1 {}", primary.port());
         let replicas = [setup().conf(&follow).start(), setup().conf(&follow).start()];
@@ -56,16 +61,21 @@ impl Watched {
         }
     }
 
-    /// Waits until all Sentinels name the same new primary, it accepts writes, and the other running servers follow it. Returns
-    /// its index.
-    pub fn wait_for_failover(&self, old: usize) -> usize {
-        let new = wait_for("all Sentinels name a new primary", LATER, || {
+    /// Waits until all Sentinels name the same new primary. Returns its index.
+    pub fn wait_for_new_primary(&self, old: usize) -> usize {
+        wait_for("all Sentinels name a new primary", LATER, || {
             let running = self.sentinels.iter().filter(|sentinel| sentinel.is_started());
             let ports: Vec<u16> = running.map(|sentinel| primary_port(sentinel, NAME)).collect();
             let index =
                 self.servers.iter().position(|server| ports.iter().all(|port| *port == server.port()));
             index.filter(|index| *index != old)
-        });
+        })
+    }
+
+    /// Waits until all Sentinels name the same new primary, it accepts writes, and the other running servers follow it. Returns
+    /// its index.
+    pub fn wait_for_failover(&self, old: usize) -> usize {
+        let new = self.wait_for_new_primary(old);
         self.servers[new].wait_for_info("replication", "role", "master");
         wait_for("writes succeed", LATER, || self.servers[new].call(&["SET", "failover", "ended"]) == "OK");
         let port = self.servers[new].port().to_string();

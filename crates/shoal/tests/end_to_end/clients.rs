@@ -2,3 +2,4 @@
 
 mod documents;
 mod java;
+mod jobs;
