@@ -37,19 +37,29 @@ fn connect(port: u16) -> Result<Client, ClientError> {
 }
 
 fn failover_ms(binary: &str, options: &[&str]) -> Outcome<f64> {
+    let nodes = sentinel_group(binary, options)?;
+    process::signal(nodes.process(nodes.port)?, "KILL")?;
+    until_write_ms(Instant::now(), &[nodes.port + 1, nodes.port + 2], "key")
+}
+
+/// Starts a primary, two replicas and three Sentinels, with further options of `shoal up`.
+pub fn sentinel_group(binary: &str, options: &[&str]) -> Outcome<Launched> {
     let nodes = Launched::start(binary, &[&["--sentinel"], options].concat())?;
     let failed = |error: ClientError| error.to_string();
     for port in nodes.ports().skip(3) {
         let words = ["SENTINEL", "SET", NAME, "down-after-milliseconds", DOWN_AFTER_MS];
         connect(port).and_then(|mut client| client.run(&words)).map_err(failed)?;
     }
-    process::signal(nodes.process(nodes.port)?, "KILL")?;
-    let began = Instant::now();
+    Ok(nodes)
+}
+
+/// Writes to the replicas at these ports until one confirms. Returns the milliseconds since `began`.
+pub fn until_write_ms(began: Instant, ports: &[u16], key: &str) -> Outcome<f64> {
     let mut replicas: Vec<(u16, Option<Client>)> =
-        nodes.ports().skip(1).take(2).map(|port| (port, connect(port).ok())).collect();
+        ports.iter().map(|&port| (port, connect(port).ok())).collect();
     wait_for("a write at the new primary", TIMEOUT, || {
         replicas.iter_mut().any(|(port, client)| {
-            let reply = client.as_mut().map(|client| client.run(&["SET", "key", "value"]));
+            let reply = client.as_mut().map(|client| client.run(&["SET", key, "value"]));
             match reply {
                 Some(Ok(_)) => return true,
                 // A replica refuses writes.

@@ -12,6 +12,7 @@
 mod chart;
 mod cluster;
 mod commands;
+mod durability;
 mod elements;
 mod everysec;
 mod failover;
@@ -162,7 +163,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 28] = [
+const PARTS: [(&str, Measure, Peers); 29] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -180,6 +181,7 @@ const PARTS: [(&str, Measure, Peers); 28] = [
     ("idle", Measure::One(idle::measure), NONE),
     ("cluster", Measure::One(cluster::measure), REDIS),
     ("failover", Measure::One(failover::measure), REDIS),
+    ("durability", Measure::One(durability::measure), Peers::Servers(&[Kind::Redis8])),
     ("proxy", Measure::One(proxy::measure), Peers::Twemproxy),
     ("threads", Measure::One(threads::measure), NEWEST),
     ("settings", Measure::One(settings::measure), NEWEST),

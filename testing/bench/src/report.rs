@@ -38,6 +38,9 @@ enum Limit {
     Both(f64),
     /// Better than the best peer's figure.
     Ahead,
+    /// At least this multiple of the best peer's figure.
+    LeastRatio(f64),
+    LeastValue(f64),
     None,
 }
 
@@ -141,6 +144,16 @@ impl Row {
         Self { limit: Limit::Ratio(ratio), ..self }
     }
 
+    /// Sets a fixed lower limit.
+    pub fn at_least(self, limit: f64) -> Self {
+        Self { limit: Limit::LeastValue(limit), ..self }
+    }
+
+    /// Sets a lower limit that is a multiple of the best peer's figure.
+    pub fn at_least_times(self, ratio: f64) -> Self {
+        Self { limit: Limit::LeastRatio(ratio), ..self }
+    }
+
     /// Sets the ratio to the median of the ratios of single rounds.
     pub fn paired(self, ratio: f64) -> Self {
         Self { paired_ratio: Some(ratio), ..self }
@@ -156,6 +169,8 @@ impl Row {
             Limit::Value(value) => is_below(value),
             Limit::Both(value) => is_below(value) && is_within(1.0),
             Limit::Ahead => self.ratio().is_some_and(is_ahead),
+            Limit::LeastRatio(limit) => self.ratio().is_some_and(|ratio| ratio >= limit),
+            Limit::LeastValue(limit) => self.ours.is_some_and(|ours| ours >= limit),
             Limit::None => self.failure.is_none(),
         }
     }
@@ -186,6 +201,8 @@ impl Row {
             Limit::Value(value) => number(value),
             Limit::Both(value) => format!("{}, 1 ×", number(value)),
             Limit::Ahead => "better than 1 ×".to_owned(),
+            Limit::LeastRatio(ratio) => format!("at least {ratio} ×"),
+            Limit::LeastValue(value) => format!("at least {}", number(value)),
             Limit::None => return [ratio, String::new(), String::new()],
         };
         [ratio, limit, if self.is_met() { "kept" } else { "missed" }.to_owned()]
@@ -220,7 +237,7 @@ pub fn summary(title: &str, rows: &[Row]) -> [Row; 2] {
 
 pub fn table<'a>(rows: impl IntoIterator<Item = &'a Row>) -> String {
     let mut text =
-        "| figure | unit | Shoal | best peer | ratio | at most | |\n|---|---|---:|---:|---:|---:|---|\n"
+        "| figure | unit | Shoal | best peer | ratio | limit | |\n|---|---|---:|---:|---:|---:|---|\n"
             .to_owned();
     for row @ Row { name, unit, .. } in rows {
         let (ours, best) = (row.our_text(), row.best().map(number).unwrap_or_default());
@@ -292,6 +309,13 @@ mod tests {
         let is_met = |unit, ours| Row::ahead("a".to_owned(), unit, Some(ours), [2.0, 4.0]).is_met();
         assert_eq!([1.0, 2.0].map(|ours| is_met("%", ours)), [true, false]);
         assert_eq!([4.0, 5.0].map(|ours| is_met(KEYS_HELD, ours)), [false, true]);
+    }
+
+    #[test]
+    fn lower_limits_include_their_value() {
+        let row = |ours| Row::shown("a".to_owned(), RATE, ours, 2.0);
+        assert_eq!([3.9, 4.0].map(|ours| row(ours).at_least_times(2.0).is_met()), [false, true]);
+        assert_eq!([0.6, 0.7].map(|ours| row(ours).at_least(0.7).is_met()), [false, true]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `peer_figures`, `peers` | lists in the same order, separated by ` / `. `best of A, B` is one entry |
 //! | `ratio` | Shoal's figure divided by that of the best peer. For CPU time in `threads` and `profiles`, it is the median of the ratios of single rounds |
-//! | `limit` | `0.8 ×` is at most 0.8 times the best peer. `65.00` is at most this value. `65.00, 1 ×` is both |
+//! | `limit` | `0.8 ×` is at most 0.8 times the best peer. `65.00` is at most this value. `65.00, 1 ×` is both. A lower limit begins with `at least` |
 //! | `verdict` | `kept`, `missed`, or `failed: ` with the reason why the row has no figures |
 //! | `profile` | the cargo profile of the measured program |
 //!

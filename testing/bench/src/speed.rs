@@ -111,7 +111,12 @@ fn load(options: &[&str], test: &Test<'_>) -> Outcome<f64> {
     };
     command.args(options).args(["-n", &test.requests.to_string(), "-P", &test.pipeline.to_string()]);
     command.args(["-r", &test.keys.to_string(), "-c", "50", "--csv"]).args(test.words);
-    let text = process::output(&mut command)?;
+    rate_of(&mut command)
+}
+
+/// Runs a load generator that has the option `--csv`. Returns its requests per second.
+pub fn rate_of(command: &mut Command) -> Outcome<f64> {
+    let text = process::output(command)?;
     // The name of the test comes before the figures and may contain any text.
     let figures = text.lines().last().unwrap_or_default().rsplit("\",\"");
     // The rate is the second of eight columns, so it is the seventh from the end.
