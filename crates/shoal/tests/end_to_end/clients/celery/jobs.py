@@ -6,8 +6,6 @@ import sys
 import time
 
 from celery import Celery
-from kombu.exceptions import OperationalError
-from redis.exceptions import RedisError
 
 role, name, *ports = sys.argv[1:]
 app = Celery("jobs", broker=";".join(f"sentinel://127.0.0.1:{port}" for port in ports))
@@ -55,7 +53,8 @@ def produce():
         try:
             work.delay(number)
             record("accepted", number)
-        except (OperationalError, RedisError) as error:
+        # Kombu can raise even AttributeError, if the connection breaks after a refusal.
+        except Exception as error:
             print(f"job {number} is not accepted: {error!r}", flush=True)
         time.sleep(0.02)
 
