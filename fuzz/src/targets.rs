@@ -248,7 +248,13 @@ fn replication(data: &[u8]) {
         resume: None,
         is_failover: false,
         has_dual_channel: true,
-        expectation: Some(Expectation { own, node, protects_keys: true, consent: Consent::None }),
+        expectation: Some(Expectation {
+            own,
+            node,
+            process: None,
+            protects_keys: true,
+            consent: Consent::None,
+        }),
     };
     let mut outputs = Vec::new();
     let mut handshake = Handshake::new(settings, &mut outputs);
@@ -267,5 +273,20 @@ fn replication(data: &[u8]) {
             }
         }
         assert!(bytes <= data.len(), "no more comes out than went in");
+    }
+    members(data);
+}
+
+/// Reads the messages and the file of members. A value that was read must survive its own text.
+fn members(data: &[u8]) {
+    use shoal_replication::quorum::{Notice, Report, Saved};
+    if let Some(report) = Report::parse(data) {
+        assert_eq!(Report::parse(report.to_string().as_bytes()), Some(report));
+    }
+    if let Some(notice) = Notice::parse(&String::from_utf8_lossy(data)) {
+        assert_eq!(Notice::parse(&notice.to_string()), Some(notice));
+    }
+    if let Ok(saved) = Saved::parse(data) {
+        assert_eq!(Saved::parse(saved.to_string().as_bytes()), Ok(saved));
     }
 }

@@ -29,6 +29,9 @@ pub struct Options {
     /// With --whole-nodes or --whole-group: make the nodes durable, and allow no lost write and no stale read
     #[arg(long, requires = "whole")]
     linearizable: bool,
+    /// With --linearizable: let the nodes ignore one safety rule, so that seeds must fail
+    #[arg(long, value_name = "RULE", requires = "linearizable")]
+    without: Option<String>,
     /// Simulate replication between whole nodes instead of a cluster
     #[arg(long, conflicts_with_all = ["moving", "nodes"])]
     replication: bool,
@@ -104,6 +107,7 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo.args(options.whole_nodes.then_some("--whole-nodes"));
     cargo.args(options.whole_group.then_some("--whole-group"));
     cargo.args(options.linearizable.then_some("--linearizable"));
+    cargo.args(options.without.as_ref().map(|rule| format!("--without={rule}")));
     cargo.args(options.containers.then_some("--containers"));
     cargo.args(log.then_some("--log")).args(checksums.then_some("--checksums"));
     cargo.args(nodes.map(|nodes| format!("--nodes={nodes}")));

@@ -53,6 +53,8 @@ pub struct ClusterConfig {
     /// `repl-ping-replica-period` in seconds.
     pub replication_ping_period_s: u64,
     pub migration_barrier: usize,
+    /// The shard has `durability`. Its members keep their data across failovers, whichever of them is promoted.
+    pub is_durable: bool,
     pub allow_replica_migration: bool,
     pub require_full_coverage: bool,
     pub replica_no_failover: bool,
@@ -95,6 +97,7 @@ impl Default for ClusterConfig {
             replica_validity_factor: 10,
             replication_ping_period_s: 10,
             migration_barrier: 1,
+            is_durable: false,
             allow_replica_migration: true,
             require_full_coverage: true,
             replica_no_failover: false,

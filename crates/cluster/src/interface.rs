@@ -189,7 +189,7 @@ pub enum NodeMessage {
         ticket: u64,
         /// The new epoch must be greater than this one.
         above: u64,
-        /// The owner of the slots.
+        /// The owner of the slots. If that is this node, the primaries only confirm its claim, and the epoch stays unused.
         source: NodeId,
         slots: SlotRanges,
     },
@@ -210,6 +210,8 @@ pub struct NodeStatus {
     pub is_without_data: bool,
     /// Whether the node has keys in the slots that it or its primary owns.
     pub has_keys_of_shard: bool,
+    /// The number of members of its shard. 0 without `durability`.
+    pub members: usize,
 }
 
 /// A replica's link to its primary.

@@ -173,6 +173,7 @@ impl ClusterMachine {
         for link in links {
             self.send_gossip(link, Body::Pong, entries.clone());
         }
+        self.election.inherit_late(&mut self.state);
         if self.state.take(Check::ManualFailover) {
             self.election.run_manual(&mut self.state, self.health.status());
         }
@@ -554,7 +555,7 @@ impl ClusterMachine {
         let Some(old) = state.my_primary() else { return };
         slots::set_as_primary(state, state.myself());
         state.change_slots(|slots, nodes| slots.inherit(nodes, old));
-        self.election.record_promotion();
+        self.election.record_promotion(Some(old));
         state.timers().clear(Timer::Election);
         self.health.record_promotion(state);
         state.when_safe(Action::BroadcastPong);

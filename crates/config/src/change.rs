@@ -110,7 +110,10 @@ impl Config {
                 consequences.entry(*consequence).or_insert(row.name);
             }
         }
-        if let Some((name, reason)) = self.unsupported() {
+        let drops_file =
+            self.durability == crate::Durability::Disk && previous.appendonly && !self.appendonly;
+        let conflict = drops_file.then_some(("appendonly", "'durability disk' needs the append-only file"));
+        if let Some((name, reason)) = conflict.or_else(|| self.unsupported()) {
             *self = *previous;
             return Err(refused(name.as_bytes(), reason));
         }
@@ -129,8 +132,9 @@ impl Config {
         self.clone_from(&change.previous);
     }
 
-    /// Limits the values that Redis also limits silently instead of refusing them.
+    /// Limits the values that Redis also limits silently instead of refusing them. Sets those that others imply.
     pub(crate) fn keep_in_range(&mut self) {
+        self.appendonly |= self.durability == crate::Durability::Disk;
         self.hz = self.hz.clamp(HZ_BOUNDS.0, HZ_BOUNDS.1);
     }
 

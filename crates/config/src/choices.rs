@@ -157,6 +157,16 @@ choices! {
         SwapDatabase = "swapdb",
     }
 
+    /// Where the changes that a reply shows must be before it leaves.
+    Durability {
+        /// In the memory of this server.
+        Async = "async",
+        /// In the memory of a majority of the shard's members.
+        Replicated = "replicated",
+        /// In the append-only files of such a majority.
+        Disk = "disk",
+    }
+
     /// Whether a replica keeps its keys when its primary has lost them.
     ProtectData {
         /// While Shoal's Sentinels watch the replica.

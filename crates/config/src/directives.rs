@@ -305,6 +305,11 @@ directives! {
     primary_auth: Vec<u8> = Vec::new(), "masterauth" / "primaryauth", OPTIONAL, [SENSITIVE];
     /// The user name with which a replica logs in to its primary.
     primary_user: Vec<u8> = Vec::new(), "masteruser" / "primaryuser", OPTIONAL, [SENSITIVE];
+    /// With `replicated`, a reply leaves when a majority of the shard's members has its changes in memory. With `disk`, they
+    /// must be synced to their append-only files; it turns `appendonly` on. Set it on all members.
+    durability: Durability = Durability::Async, "durability", Kind::Choice(Durability::WORDS), [NEWER DENIED_WHILE_LOADING] => data_locks append_only;
+    /// Milliseconds after which a client is disconnected if no majority has confirmed its reply.
+    durability_timeout_ms: u32 = 5000, "durability-timeout", integer(100, INT), [NEWER];
     /// Seconds within which a replica must have answered to count for `min-replicas-to-write`.
     min_replicas_max_lag_seconds: u32 = 10, "min-replicas-max-lag" / "min-slaves-max-lag", integer(0, INT), [];
     /// How many replicas must be connected for writes to be accepted.

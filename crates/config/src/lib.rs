@@ -41,7 +41,7 @@ mod wrong_values;
 
 pub use change::{Change, SetContext, SetError};
 pub use choices::{
-    AclPubsubDefault, AppendFsync, AuthClients, DisklessLoad, EndpointType, LogFormat, LogLevel,
+    AclPubsubDefault, AppendFsync, AuthClients, DisklessLoad, Durability, EndpointType, LogFormat, LogLevel,
     LogTimestampFormat, MaxmemoryPolicy, OomScoreAdjust, PropagationErrorBehavior, ProtectData,
     ProtectedAction, RdbVersionCheck, SanitizePayload, SaveBehavior, SnapshotMethod, Supervised,
     SyslogFacility, TlsClientUser,

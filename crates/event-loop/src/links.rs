@@ -141,15 +141,20 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
     }
 
-    /// Closes connections to other servers, also those that are not open yet. The service has already forgotten them, so it is
-    /// not told.
-    pub fn drop_links(&mut self, is_dropped: impl Fn(L) -> bool) {
+    /// Gives up connections to other servers that are not open yet. The service is not told.
+    pub fn drop_opening(&mut self, is_dropped: impl Fn(L) -> bool) {
         self.named_links.forget(&is_dropped);
         for place in &mut self.opening {
             if let Some(mut opening) = place.take_if(|opening| is_dropped(opening.link)) {
                 let _ = self.registry.deregister(opening.stream.source());
             }
         }
+    }
+
+    /// Closes connections to other servers, also those that are not open yet. The service has already forgotten them, so it is
+    /// not told.
+    pub fn drop_links(&mut self, is_dropped: impl Fn(L) -> bool) {
+        self.drop_opening(&is_dropped);
         for place in &mut self.connections {
             if let Some(mut connection) = place.take_if(|connection| connection.link.is_some_and(&is_dropped))
             {

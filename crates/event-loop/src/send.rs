@@ -99,8 +99,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             }
         }
         let has_output = service.has_output(handle);
-        if has_output && !connection.is_write_blocked {
-            // The rest follows in the next turn, after the output of other clients.
+        if has_output && !connection.is_write_blocked && written >= WRITTEN_PER_TURN_BYTES {
+            // The rest follows in the next turn, after the output of other clients. The service reports held output again itself.
             service.core_mut().clients.mark_pending(handle);
         }
         let close = service.core().close_of(handle);

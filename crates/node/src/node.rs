@@ -65,7 +65,7 @@ impl Node {
 
     /// Whether this node follows a primary.
     pub fn is_replica(&self) -> bool {
-        self.base.is_replica()
+        self.replication.is_replica()
     }
 
     /// The part of the configuration that the cluster state machine needs.

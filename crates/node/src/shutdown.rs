@@ -191,9 +191,11 @@ impl Shutdown {
         }
         persistence.aof.flush(below);
         let is_configured = !below.core.config.save.0.is_empty();
+        let mut is_snapshot_saved = false;
         if request.save || is_configured && !request.no_save {
             below.notice("Saving the final RDB snapshot before exiting.");
-            if persistence.save_now(below).is_err() {
+            is_snapshot_saved = persistence.save_now(below).is_ok();
+            if !is_snapshot_saved {
                 if !request.force {
                     below.warn("Error trying to save the DB, can't exit.");
                     return self.fail(below);
@@ -201,7 +203,10 @@ impl Shutdown {
                 below.warn("Error trying to save the DB. Exiting anyway.");
             }
         }
+        let is_saved = is_snapshot_saved && !persistence.aof.is_enabled()
+            || persistence.aof.is_synced(0) && persistence.aof.write_error().is_none();
         persistence.aof.finish(below);
+        replication.quorum.stop(below, is_saved);
         self.pending = None;
         below.ask(Action::Shutdown(request));
         ShutdownProgress::Stopping

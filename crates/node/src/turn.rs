@@ -1,6 +1,6 @@
 //! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
 
-use crate::base::{Base, Defragmentation, Eviction, Expiry, end_blocking};
+use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, NO_MAJORITY, end_blocking};
 use crate::cluster::ClusterState;
 use crate::commands::info;
 use crate::commands::is_implemented;
@@ -57,6 +57,7 @@ impl Service for Node {
             let now = host.now();
             self.with_parts(now, host, |parts| {
                 parts.replication.load_piece(&mut parts.below, parts.persistence);
+                parts.cluster.resume_orders(&mut parts.below, parts.persistence, parts.replication);
             });
             self.apply_stream(now, host);
             host.cluster_bus().set_working(false);
@@ -64,14 +65,17 @@ impl Service for Node {
     }
 
     fn commit(&mut self, host: &mut Self::Host) {
+        if !self.replication.quorum.is_idle(&self.base.core.config) {
+            self.advance_quorum(host);
+        }
         if !self.base.changes.aof.is_empty() {
             self.flush_aof(host);
         }
     }
 
     fn wake_at(&self) -> Option<Monotonic> {
-        let regular = self.cron.next_at();
-        Some(self.next_deadline().map_or(regular, |deadline| deadline.min(regular)))
+        let timers_at = self.timers_at();
+        Some(self.replication.quorum.wake_at().map_or(timers_at, |at| at.min(timers_at)))
     }
 
     fn has_more(&self) -> bool {
@@ -84,6 +88,7 @@ impl Service for Node {
             || !self.base.changes.aof.is_empty()
             || self.base.core.clients.has_pending()
             || self.base.has_actions()
+            || self.base.has_events()
     }
 }
 
@@ -121,7 +126,9 @@ impl ClientService for Node {
     fn uses_tls(&self, link: NodeLink) -> bool {
         let config = &self.base.core.config;
         match link {
-            NodeLink::Primary(_) | NodeLink::SnapshotChannel(_) => config.tls_replication,
+            NodeLink::Primary(_) | NodeLink::SnapshotChannel(_) | NodeLink::Member(_) => {
+                config.tls_replication
+            }
             NodeLink::Target(_) => config.tls_cluster,
         }
     }
@@ -190,8 +197,31 @@ impl ClientService for Node {
             ClientKind::Import | ClientKind::Export => {
                 parts.cluster.migrations.link_lost(&mut parts.below, handle);
             }
+            ClientKind::Member | ClientKind::Server => {
+                parts.replication.quorum.link_ended(&mut parts.below, handle);
+            }
             _ => parts.replication.disconnected(&mut parts.below, handle, &session),
         });
+    }
+
+    /// The client still gets the replies that wait for a majority.
+    fn input_ended(&mut self, handle: Handle) -> bool {
+        let session = self.base.core.clients.session(handle);
+        let must_wait = self.replication.quorum.holding().is_some()
+            && session.is_some_and(|session| {
+                session.kind == ClientKind::Normal
+                    && session.close != Close::Now
+                    && !session.output.is_approved()
+            });
+        if must_wait {
+            self.base.core.close(handle, Close::AfterReply);
+        }
+        must_wait
+    }
+
+    fn only_answers(&self, handle: Handle) -> bool {
+        let is_simple = |session: &Session| session.only_answers() && !session.output.has_held();
+        !self.is_waiting(handle) && self.base.core.clients.session(handle).is_some_and(is_simple)
     }
 
     fn take_pending(&mut self, handles: &mut Vec<Handle>) {
@@ -226,6 +256,7 @@ impl ClientService for Node {
                 replication.upstream_mut()?.channel_connected(below, ticket, identity)
             }
             NodeLink::Target(ticket) => Some(cluster.migrations.target_connected(below, ticket, identity)),
+            NodeLink::Member(ticket) => replication.quorum.link_opened(below, ticket, identity),
         })
     }
 
@@ -239,17 +270,21 @@ impl ClientService for Node {
                     .for_each(|upstream| upstream.channel_unreachable(below, ticket, &failure.reason));
             }
             NodeLink::Target(ticket) => cluster.migrations.target_unreachable(below, ticket, &failure.reason),
+            NodeLink::Member(ticket) => replication.quorum.link_failed(below, ticket),
         });
     }
 
     fn wants_link_input(&self, link: NodeLink, handle: Handle) -> bool {
-        matches!(link, NodeLink::Target(_))
+        matches!(link, NodeLink::Target(_) | NodeLink::Member(_))
             || !self.replication.holds_input(handle) && !self.base.pauses.is_script_running()
     }
 
     fn link_input(&mut self, now: Now, host: &mut Self::Host, link: NodeLink, handle: Handle, bytes: &[u8]) {
         if let Some(session) = self.base.core.clients.session_mut(handle) {
             session.last_input_at = now.monotonic;
+        }
+        if matches!(link, NodeLink::Member(_)) {
+            return self.replication.quorum.link_input(&mut self.base.below(now, host), handle, bytes);
         }
         if matches!(link, NodeLink::Target(_)) {
             return self.with_parts(now, host, |parts| {
@@ -411,9 +446,24 @@ impl Node {
         self.replication.upstream().is_some_and(Upstream::has_piece_to_load)
     }
 
+    fn timers_at(&self) -> Monotonic {
+        let regular = self.cron.next_at();
+        self.next_deadline().map_or(regular, |deadline| deadline.min(regular))
+    }
+
+    /// Decides which output may leave. No output must follow in this turn, because it would not be held. So its events wait
+    /// for the next turn.
+    #[inline(never)]
+    fn advance_quorum(&mut self, host: &mut dyn Host) {
+        let (observers, mut audience) = self.base.observers(None);
+        observers.tracking.end_turn(&mut audience);
+        let now = host.now();
+        self.replication.advance_quorum(&mut self.base.below(now, host), &mut self.persistence.aof);
+    }
+
     /// Runs the periodic tasks if they are due, or if a deadline has passed.
     fn run_timers(&mut self, now: Now, host: &mut dyn Host) {
-        if self.wake_at().is_some_and(|at| at > now.monotonic) {
+        if self.timers_at() > now.monotonic {
             return;
         }
         self.resume_script(host);
@@ -442,10 +492,11 @@ impl Node {
         self.base.changes.aof.set_time(&self.base.core.config, now);
         self.apply_stream(now, host);
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| {
-            let replicas = replication.primary.replicas();
-            cluster.migrations.tick(below, |offset| replicas.acknowledged(offset) >= replicas.online().len());
+            cluster.migrations.tick(below, |offset| replication.has_spread(offset));
+            // The reply of a timeout would show that the keys are empty.
+            let refusal = below.pauses.gate().filter(|gate| gate.stops == Hold::All).map(|_| NO_MAJORITY);
             while let Some(handle) = below.observers.blocking.first_expired(now.monotonic) {
-                end_blocking(below, handle, None);
+                end_blocking(below, handle, refusal.clone());
             }
         });
         let (observers, mut audience) = self.base.observers(None);
@@ -464,7 +515,9 @@ impl Node {
             shutdown.tick(below, persistence, replication);
             if !below.dataset.is_loading() {
                 replication.tick(below, persistence);
+                cluster.resume_orders(below, persistence, replication);
             }
+            cluster.claims.review(below);
             cluster.report(below, replication);
         });
     }

@@ -607,8 +607,13 @@ mod tests {
             (redis("-ERR This instance has cluster support disabled"), "Objected(OtherNode)"),
             (redis("-NOPERM no"), "> PSYNC ? -1"),
         ];
-        let expectation =
-            Expectation { own, node: primary.node, protects_keys: true, consent: crate::Consent::None };
+        let expectation = Expectation {
+            own,
+            node: primary.node,
+            process: None,
+            protects_keys: true,
+            consent: crate::Consent::None,
+        };
         for (replies, expected) in cases {
             let settings = HandshakeSettings { expectation: Some(expectation.clone()), ..settings() };
             let (outputs, _) = run(settings, format!("+PONG\r\n+OK\r\n{replies}").as_bytes(), 7);

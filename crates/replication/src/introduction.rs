@@ -45,6 +45,8 @@ pub struct Expectation {
     pub own: Introduction,
     /// The name of the primary in the cluster.
     pub node: Option<String>,
+    /// The only process that may answer.
+    pub process: Option<u64>,
     /// The replica has keys that it must not lose.
     pub protects_keys: bool,
     pub consent: Consent,
@@ -77,7 +79,9 @@ impl Expectation {
     pub fn objection_to(&self, other: &Introduction) -> Option<Objection> {
         if other.process == self.own.process {
             Some(Objection::Myself)
-        } else if self.node.is_some() && self.node != other.node {
+        } else if self.node.is_some() && self.node != other.node
+            || self.process.is_some_and(|process| process != other.process)
+        {
             Some(Objection::OtherNode)
         } else if !self.protects_keys || self.consent.covers(other) {
             None
@@ -93,12 +97,17 @@ impl Expectation {
 impl Introduction {
     /// The reason why a copy of `other` may lack data of this server.
     pub fn loss_by_copying(&self, other: &Self) -> Option<Objection> {
-        let end_at_other = |id| other.histories().find(|&(known, _)| known == id).map(|(_, end)| end);
-        match self.histories().find_map(|(id, end)| Some(end.min(end_at_other(id)?))) {
+        match self.common_end(other) {
             Some(common_end) => (common_end < self.end).then_some(Objection::Behind),
             None if other.has_keys => Some(Objection::OtherHistory),
             None => Some(Objection::Empty),
         }
+    }
+
+    /// The first offset that the streams of the two servers do not share. `None` without a common ID.
+    pub fn common_end(&self, other: &Self) -> Option<u64> {
+        let end_at_other = |id| other.histories().find(|&(known, _)| known == id).map(|(_, end)| end);
+        self.histories().find_map(|(id, end)| Some(end.min(end_at_other(id)?)))
     }
 
     fn histories(&self) -> impl Iterator<Item = (ReplicationId, u64)> {

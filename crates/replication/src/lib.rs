@@ -9,6 +9,7 @@ mod handshake;
 mod id;
 mod introduction;
 mod line;
+pub mod quorum;
 mod stream;
 mod transfer;
 

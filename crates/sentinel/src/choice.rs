@@ -2,7 +2,7 @@
 
 use crate::common::Common;
 use crate::group::{Group, Server};
-use crate::info::Role;
+use crate::info::{Membership, Role};
 use crate::interface::Address;
 use crate::lineage::{GRACE_MS, Standing};
 use crate::watch::is_due;
@@ -32,6 +32,7 @@ impl fmt::Display for NoReplica {
 
 impl Group {
     /// Of the replicas with the data, the one with the smallest priority, then the greatest offset, then the smallest run ID.
+    /// With `durability`, the newest data come before the priority, unless the master can still send its data.
     pub fn choose(&self, common: &Common) -> Result<Address, NoReplica> {
         let mut refused = Vec::new();
         let mut usable = Vec::new();
@@ -52,10 +53,14 @@ impl Group {
             };
             let is_cut_off =
                 self.is_master_alive(common) && !(server.role == Role::Replica && server.replica.is_link_up);
+            let Membership { votes_needed, counts, epoch, .. } = server.sighting.report().membership;
+            let newness =
+                (votes_needed > 0 && !self.is_master_alive(common)).then_some((counts, epoch, offset));
             let lacks_data = !server.sighting.standing().has_data();
             (
                 lacks_data,
                 is_cut_off,
+                std::cmp::Reverse(newness),
                 server.replica.priority,
                 std::cmp::Reverse(offset),
                 run_id.is_none(),
@@ -63,6 +68,20 @@ impl Group {
             )
         };
         let best = usable.iter().min_by_key(rank).ok_or(NoReplica(refused))?;
+        // A master that is down for its role or its data can still vote.
+        let answers = |server: &&Server| {
+            let link = common.links.get(server.link);
+            link.is_some_and(|link| {
+                link.is_up() && link.silent_ms(common.now.monotonic) <= self.settings.down_after_ms
+            })
+        };
+        let voters = self.replicas.values().chain([&self.master]).filter(answers).count();
+        if voters < best.sighting.report().membership.votes_needed {
+            return Err(NoReplica(vec![(
+                best.address.clone(),
+                "needs the votes of more members".to_owned(),
+            )]));
+        }
         match self.awaited(common, best) {
             Some(better) => {
                 Err(NoReplica(vec![(better.address.clone(), "has newer data, and may return".to_owned())]))
@@ -164,7 +183,8 @@ impl Group {
         let limit_ms =
             self.settings.down_after_ms.saturating_mul(LINK_DOWN_FACTOR).saturating_add(master_down_ms);
         let lost_ms = server.link_down_ms;
-        (lost_ms > limit_ms && self.witness(common).is_none())
+        // A member gets the newest data in its election.
+        (lost_ms > limit_ms && self.witness(common).is_none() && !server.sighting.report().membership.counts)
             .then(|| format!("lost its link to the master {} s ago", lost_ms / 1000))
     }
 }

@@ -371,7 +371,9 @@ impl Group {
                 continue;
             }
             waiting += 1;
-            let has_room = busy < self.settings.parallel_syncs as usize;
+            // With `durability`, the new master serves no replica before enough of them have voted for it.
+            let is_voter = server.sighting.report().membership.votes_needed > 0;
+            let has_room = is_voter || busy < self.settings.parallel_syncs as usize;
             let name = if is_late { "+slave-reconf-sent-be" } else { "+slave-reconf-sent" };
             if state == Reconfiguration::None
                 && (has_room || is_late)

@@ -108,6 +108,19 @@ pub(crate) fn is_id(text: &str) -> bool {
     text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
+/// What a server with `durability` reports about its shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Membership {
+    /// The members that must elect a promoted replica. 0 without `durability`.
+    pub votes_needed: usize,
+    /// The server is a member, and has kept its data.
+    pub counts: bool,
+    pub epoch: u64,
+    /// The ID of the shard. It survives all restarts, also those that lose the replication ID.
+    pub shard: Option<String>,
+    pub members: Vec<Address>,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     pub run_id: Option<String>,
@@ -120,6 +133,7 @@ pub struct Report {
     pub dataset: Dataset,
     pub uptime_s: u64,
     pub is_shoal: bool,
+    pub membership: Membership,
 }
 
 impl Report {
@@ -142,6 +156,13 @@ impl Report {
                 "master_sync_refused" => report.replica.is_refusing = true,
                 "uptime_in_seconds" => report.uptime_s = value.parse().unwrap_or(0),
                 "shoal_version" => report.is_shoal = true,
+                "durability_votes_needed" => report.membership.votes_needed = value.parse().unwrap_or(0),
+                "durability_is_member" => report.membership.counts = value == "1",
+                "durability_epoch" => report.membership.epoch = value.parse().unwrap_or(0),
+                "durability_shard" if is_id(value) => report.membership.shard = Some(value.to_owned()),
+                _ if name.starts_with("durability_member") => {
+                    report.membership.members.extend(member_address(value));
+                }
                 _ if is_replica_line(name) => report.replicas.extend(replica_address(value)),
                 _ => report.dataset.read_field(name, value),
             }
@@ -155,6 +176,12 @@ impl Report {
 fn is_replica_line(name: &str) -> bool {
     name.strip_prefix("slave")
         .is_some_and(|number| !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit()))
+}
+
+/// Reads `name=host:port,…`.
+fn member_address(value: &str) -> Option<Address> {
+    let (host, port) = value.strip_prefix("name=")?.split(',').next()?.rsplit_once(':')?;
+    Some(Address::new(host, port.parse().ok()?))
 }
 
 /// Reads `ip=…,port=…,…`, or the old form `address,port,state`.

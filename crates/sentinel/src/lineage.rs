@@ -87,7 +87,12 @@ impl Lineage {
 
 /// A master keeps its data when it changes its replication ID, so its run ID counts too.
 fn ids_of(report: &Report) -> impl Iterator<Item = &String> {
-    report.run_id.iter().filter(|_| report.role == Some(Role::Master)).chain(report.dataset.ids())
+    report
+        .run_id
+        .iter()
+        .filter(|_| report.role == Some(Role::Master))
+        .chain(report.dataset.ids())
+        .chain(&report.membership.shard)
 }
 
 /// The relation of a server's data to those of the group.

@@ -58,6 +58,12 @@ impl Group {
         {
             self.add_replicas(common, report.replicas);
         }
+        // The election of a new master may need a member that has joined since the last report of the old one.
+        if self.master.down_since.is_some()
+            && self.server(member).is_some_and(|server| server.sighting.standing().has_data())
+        {
+            self.add_replicas(common, report.membership.members);
+        }
         if common.tilt.is_on() {
             return;
         }

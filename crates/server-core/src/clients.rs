@@ -144,6 +144,15 @@ impl Clients {
         !self.pending.is_empty()
     }
 
+    /// Visits the connections that have new output or must be closed.
+    pub fn for_each_pending(&mut self, mut visit: impl FnMut(Handle, &mut Session)) {
+        for &handle in &self.pending {
+            if let Some(Place::Present(session)) = self.places.get_mut(handle.0 as usize) {
+                visit(handle, session);
+            }
+        }
+    }
+
     /// Replaces the content of `handles` with the recorded connections, and clears the record.
     pub fn take_pending(&mut self, handles: &mut Vec<Handle>) {
         handles.clear();

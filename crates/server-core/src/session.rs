@@ -19,6 +19,8 @@ pub enum ClientKind {
     Import,
     /// A primary that receives slots from this node.
     Export,
+    /// A replica that reports to this node as a member of its shard, beside the connection of its stream.
+    Member,
     /// Another server that this program has connected to. It is not a client, so lists and limits of clients leave it out.
     Server,
 }

@@ -263,6 +263,10 @@ impl Io<Node> for NodeIo {
             Action::ConnectSnapshotChannel { ticket, host, port } => {
                 connect(&mut self.sockets, NodeLink::SnapshotChannel(ticket), &host, port);
             }
+            Action::ConnectMember { ticket, host, port } => {
+                self.sockets.drop_opening(|link| matches!(link, NodeLink::Member(_)));
+                connect(&mut self.sockets, NodeLink::Member(ticket), &host, port);
+            }
             Action::ConnectTarget { ticket, host, port } => {
                 connect(&mut self.sockets, NodeLink::Target(ticket), &host, port);
             }

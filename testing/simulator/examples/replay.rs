@@ -4,7 +4,8 @@
 #![allow(clippy::print_stdout, reason = "a command-line tool prints its results")]
 
 use clap::Parser;
-use shoal_simulator::{Failure, Options, Promise, Report, Simulation};
+use shoal_replication::quorum::Rule;
+use shoal_simulator::{Failure, Options, Promise, RULES, Report, Simulation};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::ExitCode;
@@ -21,6 +22,8 @@ struct Arguments {
     whole_group: bool,
     #[arg(long)]
     linearizable: bool,
+    #[arg(long, value_parser = rule_named)]
+    without: Option<Rule>,
     #[arg(long)]
     replication: bool,
     #[arg(long)]
@@ -54,11 +57,19 @@ impl Arguments {
     }
 }
 
+fn rule_named(name: &str) -> Result<Rule, String> {
+    RULES
+        .into_iter()
+        .find(|rule| format!("{rule:?}") == name)
+        .ok_or_else(|| format!("the rules are {RULES:?}"))
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let Arguments { first, end, nodes, .. } = arguments;
     let promise = if arguments.linearizable { Promise::Linearizable } else { Promise::Asynchronous };
-    let options = Options { nodes, promise, log: arguments.log || arguments.checksums };
+    let options =
+        Options { nodes, promise, waived: arguments.without, log: arguments.log || arguments.checksums };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let (mut done, mut checksums) = (0_u64, BTreeMap::new());
     let see = |seed, result: &Result<Report, Failure>| {

@@ -158,7 +158,8 @@ impl NodeModel {
     pub(crate) fn may_copy(&self, other: &Self) -> bool {
         let own = self.introduction(0);
         let node = self.following.map(|primary| primary.to_string());
-        let expectation = Expectation { protects_keys: own.has_keys, own, node, consent: Consent::None };
+        let expectation =
+            Expectation { process: None, protects_keys: own.has_keys, own, node, consent: Consent::None };
         let serves_replicas = other.view.as_ref().is_some_and(|view| view.restart != RestartStage::Comparing)
             && (other.following.is_none() || other.link_up);
         serves_replicas && expectation.objection_to(&other.introduction(1)).is_none()
@@ -206,6 +207,7 @@ impl NodeModel {
 
     pub(crate) fn status(&mut self, now_us: u64) -> Option<NodeMessage> {
         let status = NodeStatus {
+            members: 0,
             replication_offset: self.offset,
             primary_link: if self.link_up {
                 PrimaryLink::Up { last_interaction_ms: 0 }

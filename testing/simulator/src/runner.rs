@@ -4,6 +4,7 @@ use crate::report::{Failure, Report};
 use crate::scenario::Scenario;
 use crate::whole_nodes::{self, Promise, Topology};
 use crate::{play, proxy, replication, sentinel};
+use shoal_replication::quorum::Rule;
 use std::sync::{Mutex, PoisonError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +32,27 @@ pub struct Options {
     pub log: bool,
     /// The promise that [`Simulation::WholeNodes`] and [`Simulation::WholeGroup`] must keep.
     pub promise: Promise,
+    /// The safety rule of `durability` that the nodes ignore.
+    pub waived: Option<Rule>,
 }
+
+/// All safety rules of `durability`.
+pub const RULES: [Rule; 14] = [
+    Rule::HoldReplies,
+    Rule::DropHeldReplies,
+    Rule::Lease,
+    Rule::AwaitLease,
+    Rule::KeepPromise,
+    Rule::EnoughVotes,
+    Rule::NewestData,
+    Rule::EpochFirst,
+    Rule::LostDataDoNotCount,
+    Rule::CatchUpFirst,
+    Rule::BothSets,
+    Rule::SyncFirst,
+    Rule::ConfirmImports,
+    Rule::ConfirmClaims,
+];
 
 /// The results of several seeds.
 #[derive(Debug, Default)]
@@ -48,6 +69,9 @@ impl Simulation {
     /// # Errors
     /// An invariant is broken.
     pub fn run(self, seed: u64, options: Options) -> Result<Report, Failure> {
+        if let Some(rule) = options.waived {
+            return rule.without(|| self.run(seed, Options { waived: None, ..options }));
+        }
         let model = |scenario: Scenario| play::run(seed, &scenario, options.log);
         match self {
             Self::Model => model(Scenario::random(seed, options.nodes)),

@@ -100,6 +100,7 @@ const LAYERS: &[Layer] = &[
     shell("cli", &["protocol", "client", "formats", "tls"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
     shell("launcher", &["state-machine", "protocol", "formats", "cluster", "system", "tls", "client", "cli"]),
+    shell("model", &["state-machine", "protocol", "formats", "replication"]),
     shell(
         "simulator",
         &[

@@ -15,6 +15,7 @@ use super::vote::Voter;
 use super::{hand_over, links, ranking};
 use crate::messages::{Body, Header};
 use crate::nodes_conf::NodesConf;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{LogLevel, MachineMessage, NodeStatus, PrimaryLink};
 use shoal_state_machine::{Monotonic, Rng};
@@ -59,6 +60,8 @@ pub(super) struct Election {
     never_synced: bool,
     /// The time of the last status of the executor.
     status_at: Monotonic,
+    /// The primary that this node has replaced, until one of the two becomes a replica.
+    replaced: Option<NodeKey>,
     voter: Voter,
 }
 
@@ -125,6 +128,7 @@ impl Election {
             cannot_failover: BTreeMap::new(),
             never_synced: saved.is_some_and(|saved| saved.never_synced),
             status_at: state.now(),
+            replaced: None,
             voter: Voter::new(state, saved),
         }
     }
@@ -234,13 +238,31 @@ impl Election {
 
     /// Records that this node is about to follow `primary`.
     pub fn record_follow(&mut self, state: &State, primary: NodeKey) {
-        self.never_synced |= state.my_primary() != Some(primary);
-        (self.phase, self.manual) = (Phase::Idle, None);
+        let is_same_shard = state.node(primary).is_some_and(|node| node.shard_id == state.me().shard_id);
+        self.never_synced |=
+            state.my_primary() != Some(primary) && !(state.config().is_durable && is_same_shard);
+        (self.phase, self.manual, self.replaced) = (Phase::Idle, None, None);
     }
 
     /// Records that this node is a primary now.
-    pub fn record_promotion(&mut self) {
-        (self.phase, self.manual, self.never_synced) = (Phase::Idle, None, false);
+    pub fn record_promotion(&mut self, replaced: Option<NodeKey>) {
+        (self.phase, self.manual, self.never_synced, self.replaced) = (Phase::Idle, None, false, replaced);
+    }
+
+    /// Takes the slots that the replaced primary had claimed without the knowledge of this node. With `durability`, this node
+    /// has their keys, and the other one can never serve them.
+    pub fn inherit_late(&mut self, state: &mut State) {
+        self.replaced.take_if(|key| state.node(*key).is_none_or(Node::is_replica));
+        let has_leftovers = |node: &Node| node.has_slots() && node.config_epoch < state.me().config_epoch;
+        if let Some(old) = self
+            .replaced
+            .filter(|key| state.config().is_durable && state.node(*key).is_some_and(has_leftovers))
+        {
+            state.log(LogLevel::Warning, "Taking the slots that the replaced master had just claimed.");
+            state.change_slots(|slots, nodes| slots.inherit(nodes, old));
+            state.health_changed();
+            state.when_safe(Action::BroadcastPong);
+        }
     }
 
     pub fn is_manual(&self) -> bool {
@@ -322,7 +344,11 @@ impl Election {
                 "This replica lacks recent data, so the master gets 'cluster-node-timeout' to return.",
             );
         }
-        if config.replica_validity_factor == 0 {
+        if ranking::working_replicas(state) < status.members.div_ceil(2) {
+            return Err("Too few members of the shard are up to elect this replica. See 'durability'.");
+        }
+        // The members give the promoted node their newest data, however old its own are.
+        if config.replica_validity_factor == 0 || status.members > 1 && !self.never_synced {
             return Ok(());
         }
         // This replica has no data, or those of another primary. Redis refuses an election in this case, too.

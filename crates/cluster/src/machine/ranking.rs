@@ -3,7 +3,7 @@
 //!
 //! Redis ranks replicas only by their data. If all replicas run Shoal, they know each other's `replica-priority` and agree
 //! on one order. Replicas without data come last. Then the lower priority comes first, then more data, and then the smaller
-//! name.
+//! name. With `durability`, more data come before the priority.
 
 use super::state::State;
 use crate::tables::Node;
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 const RECENT_TIMEOUTS: u64 = 4;
 
 /// The sort key of a replica. The smallest key comes first.
-type Standing = (bool, u32, Reverse<u64>);
+type Standing = (bool, Option<Reverse<u64>>, u32, Reverse<u64>);
 
 /// Returns the number of replicas of the same primary that come before this one. Only those that may start an election
 /// count.
@@ -25,7 +25,7 @@ pub(super) fn rank(state: &State, status: &NodeStatus) -> u64 {
     let by_priority = are_siblings_shoal(state);
     let (mine, my_offset) = (own_standing(state, status), status.replication_offset);
     let is_before = |node: &Node| {
-        if by_priority { standing(node) < mine } else { node.replication_offset > my_offset }
+        if by_priority { standing(state, node) < mine } else { node.replication_offset > my_offset }
     };
     let before =
         siblings(state, primary).filter(|node| !node.flags.has(NodeFlags::NO_FAILOVER) && is_before(node));
@@ -37,8 +37,13 @@ pub(super) fn rank(state: &State, status: &NodeStatus) -> u64 {
 pub(super) fn is_first_in_line(state: &State, status: &NodeStatus) -> bool {
     let Some(primary) = state.my_primary() else { return false };
     let mine = (own_standing(state, status), state.me().id);
-    let is_behind = |node: &Node| !node.may_take_over() || mine < (standing(node), node.id);
+    let is_behind = |node: &Node| !node.may_take_over() || mine < (standing(state, node), node.id);
     are_siblings_shoal(state) && siblings(state, primary).all(is_behind)
+}
+
+/// Returns the number of replicas of the same primary that are up, with this one.
+pub(super) fn working_replicas(state: &State) -> usize {
+    1 + state.my_primary().map_or(0, |primary| siblings(state, primary).filter(|node| node.is_up()).count())
 }
 
 /// Returns the number of failed primaries that come before the primary of this node, because their names are smaller. See
@@ -84,11 +89,14 @@ fn siblings(state: &State, primary: NodeKey) -> impl Iterator<Item = &Node> {
 }
 
 fn own_standing(state: &State, status: &NodeStatus) -> Standing {
-    let offset = status.replication_offset;
-    (offset == 0, state.config().replica_priority, Reverse(offset))
+    standing_of(state, status.replication_offset, state.config().replica_priority)
+}
+
+fn standing(state: &State, node: &Node) -> Standing {
+    standing_of(state, node.replication_offset, node.replica_priority)
 }
 
 /// Returns the sort key of a replica. A replica without data comes last, whatever its priority.
-fn standing(node: &Node) -> Standing {
-    (node.replication_offset == 0, node.replica_priority, Reverse(node.replication_offset))
+fn standing_of(state: &State, offset: u64, priority: u32) -> Standing {
+    (offset == 0, state.config().is_durable.then_some(Reverse(offset)), priority, Reverse(offset))
 }

@@ -104,7 +104,8 @@ impl RestartCheck {
         self.has_served |= self.stage != RestartStage::Comparing;
         self.has_had_keys |= status.has_keys_of_shard;
         let has_served_writes = self.stage == RestartStage::Empty && status.has_keys_of_shard;
-        if has_served_writes || !state.me().votes() {
+        // Members compare their data in their own election.
+        if has_served_writes || !state.me().votes() || status.members > 1 {
             self.stage = RestartStage::Settled;
         }
         if self.stage == RestartStage::Settled || !self.is_loaded || self.needs_status {

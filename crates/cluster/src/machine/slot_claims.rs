@@ -30,6 +30,9 @@
 //!
 //! So a voter that knows the claim of the target, or an election against the source, does not let the source take a grant back.
 //! It sends the new owner with UPDATE.
+//!
+//! A *confirmation* names slots that the claimant announces already. It uses no epoch up. A primary gives it if it has saved the
+//! claim, and has not voted for a replica of another shard that may still win these slots. It denies such votes from then on.
 
 use super::effects::{Action, Effect, Timer};
 use super::state::State;
@@ -64,6 +67,8 @@ const ASK_AGAIN_MAX_MS: u64 = 128;
 const ATTEMPT_MS: u64 = 50;
 /// The maximum of `ATTEMPT_MS` after it has doubled.
 const ATTEMPT_MAX_MS: u64 = 800;
+
+const CONTESTED: &str = "I have voted for a replica that claims these slots";
 
 /// One attempt to agree on an epoch.
 #[derive(Clone, Debug)]
@@ -142,6 +147,10 @@ impl SlotClaim {
             .filter(|attempt| attempt.epoch <= state.saved_epoch() && !attempt.votes.contains(&voter))
     }
 
+    fn is_confirmation(&self, state: &State) -> bool {
+        matches!(self.purpose, Purpose::Take { .. }) && self.source == state.me().id
+    }
+
     fn request(&self, state: &State, epoch: u64) -> ClaimRequest {
         let source_epoch = state.nodes().find(&self.source).map_or(0, |key| state.nodes().config_epoch(key));
         ClaimRequest { epoch, source: self.source, source_epoch, slots: self.slots.clone() }
@@ -168,7 +177,11 @@ impl SlotClaims {
         source: NodeId,
         slots: &SlotRanges,
     ) -> bool {
-        self.add(state, SlotClaim::new(state, Purpose::Take { ticket }, above, source, slots.to_set()))
+        let claim = SlotClaim::new(state, Purpose::Take { ticket }, above, source, slots.to_set());
+        if claim.is_confirmation(state) {
+            self.claims.retain(|earlier| !earlier.is_confirmation(state));
+        }
+        self.add(state, claim)
     }
 
     /// Ends a grant. A node that has failed may have claimed the slots, with an epoch up to `above`. In that case a majority of
@@ -248,8 +261,12 @@ impl SlotClaims {
             return Vec::new();
         }
         let epoch = request.epoch;
-        if !self.given.contains(&(epoch, claimant)) {
-            let result = if state.last_vote_epoch() >= epoch {
+        let is_confirmation =
+            request.source == header.sender && request.slots.minus(&header.slots).is_empty();
+        if is_confirmation || !self.given.contains(&(epoch, claimant)) {
+            let result = if is_confirmation {
+                check_confirmation(state, claimant, &header.slots, header.config_epoch, &request.slots)
+            } else if state.last_vote_epoch() >= epoch {
                 Err((None, "already voted in that epoch or a later one".to_owned()))
             } else {
                 self.check_claim(state, claimant, &header.slots, header.config_epoch, request)
@@ -263,6 +280,8 @@ impl SlotClaims {
                 let text = format!("Vote on slots denied to {}: {reason}", header.sender);
                 return update.into_iter().chain([Effect::Log(LogLevel::Verbose, text)]).collect();
             }
+        }
+        if !is_confirmation && !self.given.contains(&(epoch, claimant)) {
             if self.given.len() >= VOTES_REMEMBERED {
                 self.given.pop_front();
             }
@@ -327,7 +346,11 @@ impl SlotClaims {
         let voters = state.nodes().voters().filter(can_vote).count();
         let known = (voters < state.nodes().quorum()).then(|| epoch.saturating_add(1));
         let request = agreement.request(state, epoch);
-        let check = || self.check_claim(state, myself, me.slots(), me.config_epoch, &request);
+        let is_confirmation = agreement.is_confirmation(state);
+        let check = || match is_confirmation {
+            true => check_confirmation(state, myself, me.slots(), me.config_epoch, &request.slots),
+            false => self.check_claim(state, myself, me.slots(), me.config_epoch, &request),
+        };
         let own_vote = me.votes() && (known.is_some() || check().is_ok());
         let jitter_ms = rng.below(agreement.attempt_ms);
         let now = state.now();
@@ -343,7 +366,7 @@ impl SlotClaims {
         agreement.attempt_ms = (agreement.attempt_ms * 2).min(ATTEMPT_MAX_MS);
         agreement.interval_ms = ASK_AGAIN_MS;
         state.raise_epoch(known.unwrap_or(epoch));
-        if own_vote && known.is_none() {
+        if own_vote && known.is_none() && !is_confirmation {
             state.record_vote(epoch);
         }
         state.when_safe(Action::AskPrimaries);
@@ -386,6 +409,9 @@ impl SlotClaims {
         let voted_against = |key: NodeKey| state.node(key).is_some_and(Node::is_voted_against);
         if voted_against(claimant) || source.is_some_and(voted_against) {
             return Err((None, "I have voted for a replica in its place".to_owned()));
+        }
+        if source == Some(claimant) && is_contested(state, claimant, &request.slots) {
+            return Err((None, CONTESTED.to_owned()));
         }
         if source.and_then(|key| state.node(key)).is_some_and(|node| !node.is_primary()) {
             return Err((None, "the slots are those of a replica".to_owned()));
@@ -448,6 +474,33 @@ impl SlotClaims {
             }
         }
     }
+}
+
+/// Checks that the claimant owns these slots here, and that no vote of this node can take them from it.
+fn check_confirmation(
+    state: &State,
+    claimant: NodeKey,
+    own: &SlotSet,
+    own_epoch: u64,
+    slots: &SlotSet,
+) -> Result<(), (Option<NodeKey>, String)> {
+    let claimed = state.slots().check_claimed(state.nodes(), own, own_epoch, claimant);
+    claimed.map_err(|(owner, reason)| (Some(owner), reason))?;
+    if state.node(claimant).is_none_or(|node| !slots.minus(node.slots()).is_empty()) {
+        return Err((None, "it is not the owner of these slots".to_owned()));
+    }
+    if is_contested(state, claimant, slots) { Err((None, CONTESTED.to_owned())) } else { Ok(()) }
+}
+
+/// Whether a replica outside the claimant's shard has a vote of this node for some of these slots, and may still win.
+fn is_contested(state: &State, claimant: NodeKey, slots: &SlotSet) -> bool {
+    let shard = state.node(claimant).map(|node| node.shard_id);
+    state.nodes().iter().any(|(_, primary)| {
+        let is_open = |(_, replica)| state.node(replica).is_some_and(Node::is_replica);
+        primary.voted_at.is_some_and(is_open)
+            && Some(primary.shard_id) != shard
+            && primary.voted_slots.as_ref().is_none_or(|voted| !voted.intersection(slots).is_empty())
+    })
 }
 
 /// Claims those of the granted slots again that this node still owns. Uses `epoch` as the new config epoch, if there is one.

@@ -177,6 +177,14 @@ fn learn_slots(state: &mut State, sender: NodeKey, header: &Header, known_epoch:
             effects.extend(learn_claims(state, Claim { claimant: sender, epoch, slots, known_epoch }));
         }
         state.nodes_mut().share_slots(sender, slots);
+        if state.config().is_durable
+            && let Some(node) = state.node_mut(sender)
+        {
+            node.withholds_slots = !is_known && !node.slots().minus(slots).is_empty();
+        }
+        // The sender may have replaced a node that had just claimed slots.
+        let replaced = primary_of_shard(state, sender).filter(|key| state.nodes().config_epoch(*key) < epoch);
+        effects.extend(replaced.map(|about| Effect::Update { receiver: sender, about, granted: Vec::new() }));
     }
     if !is_known {
         effects.extend(answer_old_claims(state, sender, epoch, slots));
@@ -207,6 +215,10 @@ fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
     }
     let taken = learned.taken_from_shard;
     let is_emptied = taken > 0 && state.nodes().slots(state.nodes().my_shard()).is_empty();
+    // The members of a shard stay together, even if another shard has taken its last slots.
+    if let Some(successor) = primary_of_shard(state, state.nodes().my_shard()).filter(|_| is_emptied) {
+        return decide_to_follow(state, SHARD_IS_EMPTY, successor);
+    }
     if is_emptied && (state.config().allow_replica_migration || claim.slots.len() == taken) {
         return decide_to_follow(state, SHARD_IS_EMPTY, claim.claimant);
     }
@@ -218,6 +230,16 @@ fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
         release_keys(state, &learned.lost.into_iter().collect());
     }
     None
+}
+
+/// With `durability`, returns another node of the same shard that owns slots.
+fn primary_of_shard(state: &State, key: NodeKey) -> Option<NodeKey> {
+    let shard = state.node(key).filter(|_| state.config().is_durable)?.shard_id;
+    state
+        .nodes()
+        .voters()
+        .find(|(other, node)| *other != key && node.shard_id == shard)
+        .map(|(other, _)| other)
 }
 
 fn release_keys(state: &mut State, lost: &SlotSet) {

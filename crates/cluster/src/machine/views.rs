@@ -143,6 +143,7 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         replication_offset: if is_me { own_offset } else { node.replication_offset },
         failure_reports: node.failure_reports.len(),
         takes_slots: node.takes_slots || is_me,
+        withholds_slots: node.withholds_slots,
         link_to: None,
         link_from: None,
     }

@@ -9,9 +9,10 @@ use super::state::State;
 use crate::messages::Header;
 use crate::nodes_conf::NodesConf;
 use crate::view::NodeKey;
-use crate::{LogLevel, NodeId};
+use crate::{LogLevel, NodeId, SlotSet};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The number of node-timeouts between two votes about the same primary.
 const VOTE_REST: u64 = 2;
@@ -32,7 +33,7 @@ impl Voter {
         for (primary, replica) in saved.iter().flat_map(|saved| &saved.voted_against) {
             if let (Some(primary), Some(replica)) = (state.nodes().find(primary), state.nodes().find(replica))
             {
-                voter.record(state, primary, replica);
+                voter.record(state, primary, replica, None);
             }
         }
         voter
@@ -68,7 +69,7 @@ impl Voter {
         let epoch = state.current_epoch();
         state.record_vote(epoch);
         self.last_vote = Some((epoch, replica));
-        self.record(state, primary, replica);
+        self.record(state, primary, replica, Some(header.slots.clone()));
         state.when_safe(Action::Vote { replica, epoch });
         state.log(LogLevel::Warning, format!("Failover auth granted to {} for epoch {epoch}", header.sender));
         Vec::new()
@@ -110,10 +111,10 @@ impl Voter {
         self.last_vote == Some((epoch, replica)) && vote.is_some_and(|(_, voted_for)| voted_for == replica)
     }
 
-    fn record(&mut self, state: &mut State, primary: NodeKey, replica: NodeKey) {
+    fn record(&mut self, state: &mut State, primary: NodeKey, replica: NodeKey, slots: Option<Arc<SlotSet>>) {
         let now = state.now();
         if let Some(node) = state.node_mut(primary) {
-            node.voted_at = Some((now, replica));
+            (node.voted_at, node.voted_slots) = (Some((now, replica)), slots);
             self.voted_against.insert(primary);
         }
     }
@@ -174,7 +175,7 @@ mod tests {
     }
 
     fn vote_for(state: &mut State, replica: u32) {
-        Voter::default().record(state, NodeKey(2), NodeKey(replica));
+        Voter::default().record(state, NodeKey(2), NodeKey(replica), None);
     }
 
     #[test]

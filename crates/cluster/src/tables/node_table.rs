@@ -75,6 +75,10 @@ pub struct Node {
     /// The time of this node's last vote for a replica of the node, and that replica. `None` once the result of the election is
     /// known.
     pub voted_at: Option<(Monotonic, NodeKey)>,
+    /// See [`crate::view::NodeFacts::withholds_slots`]. Only nodes with `durability` record it.
+    pub withholds_slots: bool,
+    /// The slots that the replica has claimed in the vote of `voted_at`. `None` after a restart.
+    pub voted_slots: Option<Arc<SlotSet>>,
     /// The last known replication offset of the node.
     pub replication_offset: u64,
     /// The `replica-priority` of the node, if it runs Shoal.
@@ -111,6 +115,8 @@ impl Node {
             failed_at: Monotonic(0),
             has_failed_early: false,
             voted_at: None,
+            voted_slots: None,
+            withholds_slots: false,
             replication_offset: 0,
             failure_reports: FailureReports::default(),
             takes_extensions: false,

@@ -2,6 +2,7 @@
 
 mod render;
 
+use crate::command::{ClusterCommand, SetSlotAction};
 use crate::link_id::LinkId;
 use crate::messages::MESSAGE_TYPES;
 use crate::{ClientAddress, ClusterConfig, HostAddress, NodeFlags, NodeId, SlotRanges, SlotSet};
@@ -9,6 +10,10 @@ use shoal_protocol::slot::SLOT_COUNT;
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The signs between an open slot and the other node.
+const MIGRATING: char = '>';
+const IMPORTING: char = '<';
 
 pub use render::{NodeLine, ShardInfo, SlotRangeInfo, node_line};
 
@@ -142,6 +147,8 @@ pub struct NodeFacts {
     pub failure_reports: usize,
     /// Whether the node supports atomic slot migration as a target.
     pub takes_slots: bool,
+    /// Its last message has left out some of its slots, because it has granted them.
+    pub withholds_slots: bool,
     pub link_to: Option<LinkFacts>,
     pub link_from: Option<LinkFacts>,
 }
@@ -216,5 +223,32 @@ impl ClusterView {
             ViewRole::Replica(primary) => primary,
         };
         key.and_then(|key| self.node(key)).map(|node| node.slots.ranges()).unwrap_or_default()
+    }
+
+    /// The slots that move key by key, as words for [`ClusterView::reopening`].
+    pub fn open_slots(&self) -> Vec<String> {
+        let words = [(&self.migrating, MIGRATING), (&self.importing, IMPORTING)].into_iter().flat_map(
+            |(slots, sign)| {
+                slots
+                    .iter()
+                    .filter_map(move |(slot, key)| Some(format!("{slot}{sign}{}", self.node(*key)?.id)))
+            },
+        );
+        words.collect()
+    }
+
+    /// The command with which this node opens a slot that another primary of its shard had open. The other side of the move may
+    /// have been replaced too.
+    pub fn reopening(&self, word: &str) -> Option<ClusterCommand> {
+        let (slot, name) = word.split_once([MIGRATING, IMPORTING])?;
+        let node = self.node_by_name(name.as_bytes())?;
+        let name = node.primary.and_then(|key| self.node(key)).unwrap_or(node).id.as_bytes().to_vec().into();
+        let action = if word.contains(MIGRATING) {
+            SetSlotAction::Migrating(name)
+        } else {
+            SetSlotAction::Importing(name)
+        };
+        let slot = slot.parse().ok().filter(|slot| *slot < shoal_protocol::slot::SLOT_COUNT)?;
+        Some(ClusterCommand::SetSlot { slot, action, keys_in_slot: 0 })
     }
 }

@@ -14,7 +14,9 @@ mod unblocking;
 pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Pressure};
 pub(crate) use expiry::Expiry;
-pub(crate) use pause::{Hold, PauseKind, PauseReason, is_paused, may_write};
+pub(crate) use pause::{
+    Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, is_paused, may_write, needed_access,
+};
 pub(crate) use record::Cause;
 pub use stats::NodeStats;
 pub(crate) use unblocking::{ROLE_CHANGED, UNBLOCKED_BY_CLIENT, end_blocking};
@@ -27,7 +29,7 @@ use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{RunningSnapshot, Snapshots, Step};
 use pause::Pauses;
 use shoal_cluster::ClusterView;
-use shoal_config::{LogLevel, MaxmemoryPolicy};
+use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::ReplicationId;
 use shoal_server_core::{ClientCore, Close, Handle};
@@ -49,6 +51,8 @@ pub(crate) enum Event {
     HistoryChanged,
     /// A snapshot begins to arrive. The cluster must know it at once, because the node sends no reports while it loads.
     SynchronisationBegan,
+    /// This primary has begun or ceased to write to its stream, because of `durability`.
+    LeadChanged,
 }
 
 pub(crate) struct Base {
@@ -81,9 +85,10 @@ pub(crate) struct Below<'a> {
 
 impl Base {
     pub fn new(core: ClientCore, mut rng: Rng, hasher: Hasher) -> Self {
+        let is_following = core.config.replica_of.0.is_some() || core.config.durability != Durability::Async;
         let mut base = Self {
             dataset: Dataset::new(&core.config, hasher),
-            changes: ChangeLog::new(ReplicationId::random(&mut rng), core.config.replica_of.0.is_some()),
+            changes: ChangeLog::new(ReplicationId::random(&mut rng), is_following),
             observers: KeyObservers::new(hasher),
             snapshots: Snapshots::default(),
             pauses: Pauses::default(),
@@ -98,6 +103,7 @@ impl Base {
             rng,
         };
         base.configure();
+        base.set_gate((base.core.config.durability != Durability::Async).then_some(Gate::WAIT));
         base
     }
 
@@ -143,6 +149,7 @@ impl Base {
             || self.snapshots.is_walking()
     }
 
+    /// Whether the data change only through the stream of another node. This includes a primary before its election.
     #[inline]
     pub fn is_replica(&self) -> bool {
         self.changes.stream.is_following()
@@ -253,6 +260,13 @@ impl Base {
                 session.is_deferred = false;
                 self.ask(Action::Resume(handle));
             }
+        }
+    }
+
+    /// Stops commands on data, or lets them run again.
+    pub fn set_gate(&mut self, gate: Option<Gate>) {
+        if self.pauses.set_gate(gate) {
+            self.resume_deferred();
         }
     }
 

@@ -1,9 +1,9 @@
-//! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots and slow scripts.
+//! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots, slow scripts and a missing majority.
 
 use shoal_cluster::SlotSet;
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
-use shoal_protocol::{Command, CommandId};
+use shoal_protocol::{Command, CommandId, ErrorReply};
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::Monotonic;
 
@@ -27,8 +27,24 @@ pub enum PauseReason {
 
 const REASONS: usize = 3;
 
-/// The commands on a slot that must wait.
+/// The reply to a command that a [`Gate`] refuses.
+pub(crate) const NO_MAJORITY: ErrorReply =
+    ErrorReply::new("NOREPLICAS No majority of the shard's members is in step. The command has not run.");
+
+/// Stops commands whose replies no majority could confirm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Gate {
+    pub stops: Hold,
+    /// The commands get an error. Otherwise they wait.
+    pub refuses: bool,
+}
+
+impl Gate {
+    pub const WAIT: Self = Self { stops: Hold::All, refuses: false };
+}
+
+/// The commands on data that must wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Hold {
     Writes,
     All,
@@ -41,6 +57,9 @@ pub struct Pauses {
     held_writes: Option<Box<SlotSet>>,
     /// Slots for which all commands must wait.
     held_all: Option<Box<SlotSet>>,
+    /// Own slots that the other primaries have not confirmed yet. All commands on them must wait.
+    unconfirmed: Option<Box<SlotSet>>,
+    gate: Option<Gate>,
     is_script_running: bool,
     /// The clients whose command is deferred.
     deferred: Vec<Handle>,
@@ -94,7 +113,7 @@ impl Pauses {
     /// Whether the data must not change. Keys must not expire or be evicted then.
     #[inline]
     pub fn holds_data(&self) -> bool {
-        self.kind().is_some() || self.holds_slots() || self.is_script_running
+        self.kind().is_some() || self.holds_slots() || self.is_script_running || self.gate.is_some()
     }
 
     /// Whether a slow script is suspended. The data may be half changed, so other commands must not use it.
@@ -110,17 +129,36 @@ impl Pauses {
     /// Whether the commands on some slots must wait.
     #[inline]
     pub fn holds_slots(&self) -> bool {
-        self.held_writes.is_some() || self.held_all.is_some()
+        self.held_writes.is_some() || self.held_all.is_some() || self.unconfirmed.is_some()
     }
 
     /// The commands on this slot that must wait.
     pub fn hold_of(&self, slot: u16) -> Option<Hold> {
         let has = |set: &Option<Box<SlotSet>>| set.as_ref().is_some_and(|set| set.contains(slot));
-        if has(&self.held_all) { Some(Hold::All) } else { has(&self.held_writes).then_some(Hold::Writes) }
+        if has(&self.held_all) || has(&self.unconfirmed) {
+            Some(Hold::All)
+        } else {
+            has(&self.held_writes).then_some(Hold::Writes)
+        }
     }
 
     pub fn hold_slots(&mut self, writes: Option<Box<SlotSet>>, all: Option<Box<SlotSet>>) {
         (self.held_writes, self.held_all) = (writes, all);
+    }
+
+    /// Returns whether the slots have changed.
+    pub fn hold_unconfirmed(&mut self, slots: Option<Box<SlotSet>>) -> bool {
+        std::mem::replace(&mut self.unconfirmed, slots) != self.unconfirmed
+    }
+
+    #[inline]
+    pub fn gate(&self) -> Option<Gate> {
+        self.gate
+    }
+
+    /// Returns whether the gate has changed.
+    pub(super) fn set_gate(&mut self, gate: Option<Gate>) -> bool {
+        std::mem::replace(&mut self.gate, gate) != gate
     }
 
     pub fn defer(&mut self, handle: Handle, session: &mut Session) {
@@ -149,6 +187,25 @@ pub fn may_write(command: &Command, flags: Flags) -> bool {
     flags.contains(Flags::WRITE)
         || command.has(Properties::PROPAGATES)
         || command.has(Properties::SCRIPT) && !flags.contains(Flags::READONLY)
+}
+
+/// The smallest gate that stops a command. `None` if its reply shows no data. Messages of Pub/Sub are not data.
+pub(crate) fn needed_access(session: &Session, command: &Command, flags: Flags) -> Option<Hold> {
+    let of = |command: &Command, flags: Flags| {
+        if command.id == CommandId::Publish || command.has(Properties::SHARD_CHANNELS) {
+            None
+        } else if may_write(command, flags) {
+            Some(Hold::Writes)
+        } else {
+            (flags.contains(Flags::READONLY) || !command.key_specs.is_empty()).then_some(Hold::All)
+        }
+    };
+    if command.id != CommandId::Exec {
+        return of(command, flags);
+    }
+    let queue = session.transaction.iter().flat_map(|transaction| &transaction.queue);
+    let watches = (!session.watched.is_empty()).then_some(Hold::All);
+    queue.filter_map(|(command, _)| of(command, command.flags)).chain(watches).min()
 }
 
 #[cfg(test)]

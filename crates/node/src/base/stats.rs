@@ -37,6 +37,8 @@ pub struct NodeStats {
     pub defragmentation_us: u64,
     /// Errors that were answered on links between primaries and replicas.
     pub unexpected_errors: u64,
+    /// The clients that were disconnected because no majority had confirmed their replies.
+    pub unknown_outcomes: u64,
     /// Full synchronisations served.
     pub full_syncs: u64,
     /// Partial synchronisations served.

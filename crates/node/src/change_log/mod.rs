@@ -220,7 +220,8 @@ impl ChangeLog {
         self.scratch.clear();
         encode(request, &mut self.scratch);
         if recipients.replicas && self.stream.takes_effects() {
-            self.stream.append(database, &self.scratch);
+            let is_message = command.is_none() && matches!(request.argument(0), b"PUBLISH" | b"SPUBLISH");
+            self.stream.append(database, &self.scratch, !is_message);
         }
         if recipients.aof && self.aof.is_open() {
             self.aof.append(database, &self.scratch);

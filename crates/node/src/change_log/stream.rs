@@ -40,6 +40,12 @@ pub(crate) struct StreamLog {
     followed_database: usize,
     /// The end of the stream after the last `REPLCONF GETACK`.
     asked_at: u64,
+    /// The data are the result of the stream up to its end.
+    has_known_offset: bool,
+    /// The offset after the last change of data that this node has written. PING and messages do not count.
+    changed_until: u64,
+    /// This replica was a primary, and the stream still ends with its own writes.
+    has_own_tail: bool,
 }
 
 impl StreamLog {
@@ -54,6 +60,9 @@ impl StreamLog {
             selected_database: None,
             followed_database: 0,
             asked_at: 0,
+            has_known_offset: false,
+            changed_until: 0,
+            has_own_tail: false,
         }
     }
 
@@ -71,6 +80,29 @@ impl StreamLog {
     #[inline]
     pub fn offset(&self) -> u64 {
         self.bytes.end() - 1
+    }
+
+    /// The offset of the last byte, if the data are the result of the stream.
+    pub fn known_offset(&self) -> Option<u64> {
+        self.has_known_offset.then(|| self.offset())
+    }
+
+    /// Records that the data have been dropped, or differ from the stream.
+    pub fn lose_offset(&mut self) {
+        (self.can_resume, self.has_known_offset) = (false, false);
+    }
+
+    /// Declares the data to be the result of the stream, whatever their origin. Records the stream from now on.
+    pub fn take_as_own(&mut self, rng: &mut Rng) {
+        if !self.has_backlog {
+            self.begin_history(rng);
+        }
+        (self.has_known_offset, self.changed_until) = (true, self.offset());
+    }
+
+    #[inline]
+    pub fn changed_until(&self) -> u64 {
+        self.changed_until
     }
 
     pub fn id(&self) -> ReplicationId {
@@ -101,6 +133,16 @@ impl StreamLog {
         if self.is_following { self.followed_database } else { self.selected_database.unwrap_or(0) }
     }
 
+    /// The database that this node has selected last as a primary.
+    pub fn last_selected_database(&self) -> usize {
+        self.selected_database.unwrap_or(0)
+    }
+
+    /// Whether this former primary still has its own writes. Returns true only once.
+    pub fn take_own_tail(&mut self) -> bool {
+        std::mem::take(&mut self.has_own_tail)
+    }
+
     /// The current position, for files. `None` if writes are not recorded.
     pub fn place(&self) -> Option<ReplicationPlace> {
         let (offset, database) = (self.offset(), self.database() as u64);
@@ -116,11 +158,15 @@ impl StreamLog {
         self.can_resume = can_resume;
     }
 
-    pub(super) fn append(&mut self, database: usize, command: &[u8]) {
+    /// Appends a command. `is_change` is false for a message.
+    pub(super) fn append(&mut self, database: usize, command: &[u8], is_change: bool) {
         if self.selected_database.replace(database) != Some(database) {
             self.append_words(&["SELECT", &database.to_string()]);
         }
         self.bytes.append(command);
+        if is_change {
+            self.changed_until = self.offset();
+        }
     }
 
     /// Appends a command that does not touch keys. No database is selected for it.
@@ -174,7 +220,7 @@ impl StreamLog {
         if id != self.id {
             self.rename(id);
         }
-        self.has_backlog = true;
+        (self.has_backlog, self.has_own_tail) = (true, false);
     }
 
     /// Ends the history, because new data belongs to another one. Neither a replica nor this node can continue it.
@@ -186,7 +232,7 @@ impl StreamLog {
     pub fn adopt(&mut self, id: ReplicationId, offset: u64, database: usize) {
         self.set_id(id);
         self.bytes.restart(offset.saturating_add(1));
-        (self.has_backlog, self.followed_database) = (true, database);
+        (self.has_backlog, self.has_known_offset, self.followed_database) = (true, true, database);
     }
 
     /// Restores the position from a file at the start. A replica continues from there. The replicas of a primary can continue
@@ -203,7 +249,7 @@ impl StreamLog {
 
     /// Makes a primary a replica. Its data may be an earlier state of the new primary's data, so it can try to resume.
     pub fn demote(&mut self, has_replicas: bool) {
-        (self.is_following, self.can_resume) = (true, true);
+        (self.is_following, self.can_resume, self.has_own_tail) = (true, true, true);
         // Without a backlog, writes do not change the end of the stream.
         match self.second_id.filter(|(_, end)| self.has_backlog && *end == self.end() && !has_replicas) {
             // Nothing was written since the promotion, and more nodes know the previous ID. The new primary is in the middle of

@@ -1,6 +1,7 @@
 //! The node's side of a cluster. It exchanges messages with the cluster state machine, and carries out its orders. Outside a
 //! cluster it only remembers the targets of MIGRATE, and the imports of a primary or a file.
 
+mod claims;
 mod events;
 mod routing;
 mod slot_migration;
@@ -16,6 +17,7 @@ use crate::base::{Below, PauseKind, PauseReason, end_blocking};
 use crate::host::{ClusterAnswer, NO_PACKET_FILTER, cluster_config};
 use crate::persistence::Persistence;
 use crate::replication::{Reason, Replication};
+use claims::Claims;
 use events::ClusterEvents;
 use routing::{Router, refusal_to_wait};
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
@@ -40,6 +42,7 @@ pub(crate) struct ClusterState {
     /// The slots that are moving from or to this node.
     pub migrations: Migrations,
     pub targets: Targets,
+    pub claims: Claims,
     /// The last report to the cluster state machine, and its time.
     reported: Option<(NodeStatus, Monotonic)>,
     /// The replication offset at which the cluster state machine wants the next report.
@@ -85,6 +88,7 @@ impl ClusterState {
     pub fn configure(&mut self, below: &mut Below<'_>) {
         if below.is_cluster() {
             self.count_slots(&below.core.config);
+            self.claims.review(below);
             let config = Arc::new(self.machine_config(&below.core.config));
             below.host.cluster_bus().notify(NodeMessage::ConfigChanged(config));
         }
@@ -118,6 +122,7 @@ impl ClusterState {
             }
             MachineMessage::Unpause => below.end_pause(PauseReason::Failover),
             MachineMessage::EpochAgreed { ticket, epoch } => {
+                self.claims.record_confirmed(below, ticket);
                 self.migrations.epoch_agreed(below, ticket, epoch);
             }
             MachineMessage::Reclaimed { slots } => self.migrations.slots_reclaimed(below, &slots),
@@ -204,16 +209,42 @@ impl ClusterState {
         if !below.is_cluster() {
             return;
         }
-        let orders = std::mem::take(&mut self.orders_after_load);
-        self.carry_out_orders(below, persistence, replication, orders);
+        self.resume_orders(below, persistence, replication);
         self.migrations.after_loading(below);
         let mut slots = SlotSet::default();
         let database = below.dataset.keys().database(0);
-        for slot in (0..SLOT_COUNT).filter(|&slot| database.slot_len(slot) > 0) {
+        for slot in
+            (0..SLOT_COUNT).filter(|&slot| database.slot_len(slot) > 0 && !self.migrations.is_importing(slot))
+        {
             slots.insert(slot);
         }
         self.report_at_once(below, replication);
         below.host.cluster_bus().notify(NodeMessage::Loaded { slots_with_keys: Box::new(slots) });
+    }
+
+    /// Continues after this primary was elected by its shard, or has lost that lead.
+    pub fn see_lead(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        replication: &mut Replication,
+    ) {
+        let Some(view) = below.view().cloned().filter(|_| !replication.is_replica()) else { return };
+        if below.is_replica() {
+            self.migrations.abort_exports(below, "The source has lost the lead of its shard");
+        }
+        for command in
+            replication.quorum.take_inherited_slots().iter().filter_map(|word| view.reopening(word))
+        {
+            // The slot may have another owner by now.
+            let _ = self.run_command(below, persistence, replication, command);
+        }
+        if !below.is_replica() {
+            self.migrations.spare_keys_of_others(below);
+        }
+        if let Some(view) = below.view().cloned() {
+            self.migrations.see_view(below, &view);
+        }
     }
 
     fn apply_view(
@@ -235,25 +266,26 @@ impl ClusterState {
         }
         self.migrations.finish_drops_of_own_slots(below, &view);
         redirect_blocked(below, &view);
-        if below.dataset.is_loading() {
-            self.orders_after_load.extend(orders);
-        } else {
-            self.carry_out_orders(below, persistence, replication, orders);
-        }
+        self.orders_after_load.extend(orders);
+        self.resume_orders(below, persistence, replication);
         self.migrations.see_view(below, &view);
         end_lost_subscriptions(&mut below.core, &view);
         below.host.cluster_bus().notify(NodeMessage::Applied { version: view.version });
+        self.claims.review(below);
         self.report(below, replication);
     }
 
-    fn carry_out_orders(
+    /// Runs the orders of the cluster, unless they must wait for the end of a load.
+    pub fn resume_orders(
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,
         replication: &mut Replication,
-        orders: Vec<NodeOrder>,
     ) {
-        for order in orders {
+        if below.dataset.is_loading() || replication.must_finish_loading(&below.core.config) {
+            return;
+        }
+        for order in std::mem::take(&mut self.orders_after_load) {
             match order {
                 NodeOrder::Follow { primary, host: address, port } => {
                     replication.follow(below, primary, &address, port);
@@ -261,7 +293,10 @@ impl ClusterState {
                 }
                 NodeOrder::BecomePrimary => {
                     replication.unset_primary(below, Reason::Cluster);
-                    self.migrations.drop_keys_of_others(below);
+                    // A candidate decides after its election.
+                    if !below.is_replica() {
+                        self.migrations.drop_keys_of_others(below);
+                    }
                 }
                 NodeOrder::HideSlots { slots } => self.migrations.keep_hidden(below, &slots),
                 NodeOrder::DropSlots { slots } => self.migrations.drop_slots(below, &slots),

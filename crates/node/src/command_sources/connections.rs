@@ -3,7 +3,7 @@
 //! The replies on links are not sent. An error reply means that the datasets may differ. A reply to a replica would corrupt the
 //! stream.
 
-use crate::base::Base;
+use crate::base::{Base, needed_access};
 use crate::context::{Caller, Source};
 use crate::dataset::Libraries;
 use crate::host::{Crash, Host};
@@ -51,7 +51,12 @@ impl Node {
         }
         let mark = session.output.mark();
         let status = match session.kind {
-            ClientKind::Normal => self.dispatch(now, host, connection(handle, &mut session), request),
+            ClientKind::Normal => match self.replication.quorum.holding() {
+                None => self.dispatch(now, host, connection(handle, &mut session), request),
+                Some(abdications) => {
+                    self.process_at_leader(now, host, (handle, &mut session), request, abdications)
+                }
+            },
             ClientKind::Import => self.process_import(now, host, handle, &mut session, request),
             _ => self.process_link(now, host, handle, &mut session, request),
         };
@@ -59,6 +64,36 @@ impl Node {
         self.settle(now, host);
         self.check_fast_path(handle);
         if is_closing { RequestStatus::Blocked } else { status }
+    }
+
+    /// Runs the request of a client while replies are held. A reply that shows no data need not wait, so that PING, INFO and
+    /// CONFIG work without a majority.
+    #[inline(never)]
+    fn process_at_leader(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        (handle, session): (Handle, &mut Session),
+        request: Request<'_>,
+        abdications: u64,
+    ) -> RequestStatus {
+        let command = self.base.core.names.find(&request).ok();
+        let is_free = session.output.is_approved()
+            && command.is_none_or(|command| needed_access(session, command, command.flags).is_none());
+        let changed_until = self.base.changes.stream.changed_until();
+        let status = self.dispatch(now, host, connection(handle, session), request);
+        let quorum = &self.replication.quorum;
+        // The open slots are a part of the shard's state.
+        let has_changed = self.base.changes.stream.changed_until() != changed_until
+            || command.is_some_and(|command| command.id == CommandId::ClusterSetslot);
+        if quorum.abdications() != abdications && !is_free {
+            session.close = Close::Now;
+        } else if quorum.holding().is_none() {
+            session.output.release(usize::MAX);
+        } else if is_free && !has_changed {
+            session.output.approve_new();
+        }
+        status
     }
 
     /// Runs a request that arrived on a link.

@@ -70,12 +70,14 @@ impl Node {
         })
     }
 
-    /// Opens the append-only file, after its content was loaded.
+    /// Opens the append-only file and the file of members, after the data were loaded.
     ///
     /// # Errors
     /// Returns the reason if the files cannot be opened or created. The server must not start then.
     pub fn open_aof(&mut self, now: Now, host: &mut dyn Host) -> Result<(), String> {
-        self.persistence.aof.open(&mut self.base.below(now, host))
+        let below = &mut self.base.below(now, host);
+        self.persistence.aof.open(below)?;
+        self.replication.open_quorum(below, &mut self.persistence.aof)
     }
 
     /// Runs the orders of the cluster that arrived while the files were being loaded, and reports the slots that have keys.

@@ -3,6 +3,7 @@
 use super::migrate::delete_keys;
 use crate::cluster::{client_network, endpoint};
 use crate::context::NodeContext;
+use crate::node::Parts;
 use shoal_cluster::command::{NodeName, SetSlotAction};
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{
@@ -168,7 +169,19 @@ pub(super) fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         return Err(errors::SYNTAX);
     };
     arguments.finish()?;
-    run(context, ClusterCommand::Failover { kind })
+    if kind != FailoverKind::Takeover {
+        return run(context, ClusterCommand::Failover { kind });
+    }
+    // The cluster may have promoted this node already, while its shard cannot elect it.
+    if context.node.replication.quorum.lacks_majority() {
+        context.reply().ok();
+    } else {
+        run(context, ClusterCommand::Failover { kind })?;
+    }
+    let Parts { below, replication, cluster, .. } = &mut context.parts();
+    replication.quorum.force(below.now.monotonic);
+    cluster.claims.trust_all(below);
+    Ok(())
 }
 
 pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -181,7 +194,9 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     };
     arguments.finish()?;
     let database_is_empty = context.keys().database(0).is_empty();
-    run(context, ClusterCommand::Reset { kind, database_is_empty })
+    run(context, ClusterCommand::Reset { kind, database_is_empty })?;
+    context.node.replication.quorum.start_again(context.now.monotonic);
+    Ok(())
 }
 
 pub(super) fn my_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

@@ -37,8 +37,9 @@ pub(super) fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
             return Err(as_reply(SetError::failed(directive, reason)));
         }
     }
-    let Parts { below, replication, cluster, .. } = &mut context.parts();
+    let Parts { below, persistence, replication, cluster, .. } = &mut context.parts();
     below.configure();
+    replication.follow_durability(below, &mut persistence.aof);
     cluster.configure(below);
     replication.primary.count_good_replicas(below);
     let core = &mut context.node.base.core;

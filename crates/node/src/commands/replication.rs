@@ -11,6 +11,7 @@ use shoal_config::LogLevel;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_replication::INTRODUCTION_CAPABILITY;
+use shoal_replication::quorum::Report;
 use shoal_server_core::{ClientKind, write_line};
 use shoal_store::commands::timeout::timeout_given_in_ms;
 
@@ -33,6 +34,10 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
             context
                 .host
                 .log(LogLevel::Notice, &format!("MASTER MODE enabled (user request from '{client}')"));
+        }
+        // All Sentinels send the command in a transaction. An operator's command is the way out of a lost majority.
+        if !context.session.is_in_exec && !context.session.name.starts_with(b"sentinel-") {
+            context.node.replication.quorum.force(context.now.monotonic);
         }
         context.reply().ok();
         return Ok(());
@@ -222,18 +227,17 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
                 return Ok(());
             }
             b"getack" => return Ok(()),
-            b"rdb-only" => {
-                greeting(context).is_snapshot_only = parse_switch(value)?;
-            }
+            b"forget-member" => forget_member(context, value)?,
+            b"member" => return report(context, value),
+            b"member-ack" => return member_ack(context, value),
+            b"rdb-only" => greeting(context).is_snapshot_only = parse_switch(value)?,
             // The replicas of Valkey open a second connection for the snapshot. This option marks that connection, and the next
             // one links both connections.
             b"rdb-channel" => {
                 let is_channel = parse_switch(value)?;
                 greeting(context).is_snapshot_channel = is_channel;
             }
-            b"set-rdb-client-id" => {
-                link_channels(context, value)?;
-            }
+            b"set-rdb-client-id" => link_channels(context, value)?,
             b"rdb-filter-only" => {
                 greeting(context).without_keys = Some(match value {
                     b"" => WithoutKeys::Nothing,
@@ -256,6 +260,33 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     };
     context.reply().simple(&answer);
     Ok(())
+}
+
+/// Takes the report of a member. The node answers with notices instead of a reply.
+fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
+    let is_link = matches!(context.session.kind, ClientKind::Normal | ClientKind::Member)
+        && !context.session.is_in_exec;
+    let report =
+        Report::parse(text).filter(|_| is_link).ok_or(ErrorReply::new("ERR Invalid report of a member"))?;
+    (context.session.kind, context.session.no_evict) = (ClientKind::Member, true);
+    let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
+    if replication.quorum.record_report(below, (context.handle, context.session), report)
+        && !below.is_cluster()
+    {
+        below.notice("MASTER MODE enabled (failover request from the primary)");
+        replication.unset_primary(below, Reason::User);
+    }
+    Ok(())
+}
+
+fn member_ack(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
+    let offset = parse_i64(value).and_then(|offset| u64::try_from(offset).ok());
+    context.node.replication.quorum.record_ack(context.handle, offset.ok_or(errors::NOT_AN_INTEGER)?);
+    Ok(())
+}
+
+fn forget_member(context: &mut NodeContext<'_>, name: &[u8]) -> Outcome {
+    context.node.replication.quorum.forget(&mut context.node.base, name).map_err(ErrorReply::new)
 }
 
 fn greeting<'a>(context: &'a mut NodeContext<'_>) -> &'a mut Replica {
@@ -331,11 +362,8 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
     if context.session.is_monitor || replica.is_some_and(Replica::is_replica) {
         return Ok(());
     }
-    if context.node.replication.is_failing_over() {
-        return Err(ErrorReply::new("NOMASTERLINK Can't SYNC while failing over"));
-    }
-    if !context.node.replication.is_link_up() {
-        return Err(ErrorReply::new("NOMASTERLINK Can't SYNC while not connected with my master"));
+    if let Some(text) = context.node.replication.refusal_to_synchronise(&context.node.base) {
+        return Err(ErrorReply::new(text));
     }
     // The replica wants an earlier node at this address. An empty snapshot would delete the last copy of that node's keys.
     let is_alone =

@@ -22,9 +22,11 @@ fn error(text: &str) -> ErrorReply {
 }
 
 /// Checks whether a slot migration can start on this node, as the source or the target.
-fn check_can_start(view: &ClusterView) -> Result<(), ErrorReply> {
+fn check_can_start(context: &NodeContext<'_>, view: &ClusterView) -> Result<(), ErrorReply> {
     let text = if view.role != ViewRole::Primary {
         "Slot migration can only be used on primary nodes."
+    } else if context.node.replication.quorum.lacks_majority() {
+        "No majority of the shard's members is in step."
     } else if !view.importing.is_empty() {
         "Slots are being manually imported"
     } else if !view.migrating.is_empty() {
@@ -81,7 +83,7 @@ fn parse_ranges(arguments: &mut Arguments<'_>, view: Option<&ClusterView>) -> Re
 
 pub(super) fn migrate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let view = context.view()?;
-    check_can_start(&view)?;
+    check_can_start(context, &view)?;
     let mut all = SlotSet::empty();
     let mut wanted: Vec<(SlotRanges, NodeId)> = Vec::new();
     while !arguments.is_empty() {
@@ -252,7 +254,7 @@ pub(super) fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
 /// A source announces a migration to this node.
 fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let view = context.view()?;
-    check_can_start(&view)?;
+    check_can_start(context, &view)?;
     if context.session.kind != ClientKind::Normal || context.session.transaction.is_some() {
         return Err(errors::SYNTAX);
     }
@@ -275,6 +277,10 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         }
     }
     let (Some(name), Some(source), Some(parsed)) = (name, source, slots) else { return Err(errors::SYNTAX) };
+    if parsed.owner == Some(source.key) {
+        let Parts { below, cluster, .. } = &mut context.parts();
+        cluster.migrations.end_spared(below, &parsed.set);
+    }
     if parsed.set.iter().any(|slot| context.node.cluster.migrations.is_importing(slot)) {
         return Err(error("Slot is already being imported on the target by a different migration"));
     }

@@ -1,8 +1,8 @@
 //! Decides whether a command can run now. The order of the checks is the same as in Redis.
 
 use super::{Admission, Refusal};
-use crate::base::{Base, Hold, PauseKind, Pressure, is_paused, may_write};
-use crate::cluster::RequestKeys;
+use crate::base::{Base, Hold, PauseKind, Pressure, is_paused, may_write, needed_access};
+use crate::cluster::{Misroute, RequestKeys};
 use crate::commands::waits_for_name;
 use crate::context::{Caller, Source};
 use crate::host::Host;
@@ -64,10 +64,16 @@ impl Node {
         prepare_tracking(base, handle, session, command);
         self.scripts.set_out_of_memory(is_out_of_memory);
         let flags = base.dataset.flags_of(command, &keys.request);
-        self.check(now, session, keys, flags, is_out_of_memory)?;
+        match self.check(now, session, keys, flags, is_out_of_memory) {
+            Err(Refusal::Gate) if self.base.pauses.gate().is_some_and(|gate| !gate.refuses) => {
+                return Ok(Admission::Defer);
+            }
+            checked => checked?,
+        }
         let pauses = &self.base.pauses;
         let must_wait = pauses.kind().is_some_and(|kind| {
-            session.kind != ClientKind::Replica && is_paused(kind, session, command, flags)
+            !matches!(session.kind, ClientKind::Replica | ClientKind::Member)
+                && is_paused(kind, session, command, flags)
         }) || pauses.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags);
@@ -96,8 +102,18 @@ impl Node {
             ClientKind::Primary | ClientKind::Import => return Ok(()),
             _ => {}
         }
-        if self.base.is_cluster() {
-            self.cluster.router.check(&self.base, now, session, keys, flags).map_err(Refusal::Route)?;
+        let route =
+            self.base.is_cluster().then(|| self.cluster.router.check(&self.base, now, session, keys, flags));
+        let misroute = route.and_then(Result::err);
+        // ASK and TRYAGAIN show which keys exist.
+        if let Some(gate) = self.base.pauses.gate().filter(|_| !self.base.dataset.is_loading())
+            && matches!(misroute, None | Some(Misroute::HalfMoved | Misroute::Elsewhere { is_ask: true, .. }))
+            && needed_access(session, command, flags).is_some_and(|needed| needed <= gate.stops)
+        {
+            return Err(Refusal::Gate);
+        }
+        if let Some(misroute) = misroute {
+            return Err(Refusal::Route(misroute));
         }
         if lacks_memory {
             return Err(errors::OUT_OF_MEMORY.into());

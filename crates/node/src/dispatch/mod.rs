@@ -4,7 +4,7 @@ mod checks;
 mod fast_path;
 mod run;
 
-use crate::base::may_write;
+use crate::base::{NO_MAJORITY, may_write};
 use crate::clients::end_asking;
 use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
@@ -18,6 +18,8 @@ use shoal_state_machine::Now;
 /// The reason why a command does not run.
 enum Refusal {
     Route(Misroute),
+    /// No majority could confirm the reply.
+    Gate,
     Error(ErrorReply),
 }
 
@@ -134,6 +136,7 @@ impl Node {
     ) {
         let (mut error, is_misroute) = match refusal {
             Refusal::Route(misroute) => (misroute.reply(&self.base, session), true),
+            Refusal::Gate => (NO_MAJORITY, false),
             Refusal::Error(error) => (error, false),
         };
         if matches!(source, Source::File) {

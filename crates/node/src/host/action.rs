@@ -10,6 +10,8 @@ pub enum NodeLink {
     SnapshotChannel(u64),
     /// A node that slots are moved to.
     Target(u64),
+    /// The connection on which a replica reports to its primary as a member.
+    Member(u64),
 }
 
 /// An action that the shell performs after the call to the node has returned.
@@ -28,6 +30,8 @@ pub enum Action {
     ConnectSnapshotChannel { ticket: u64, host: String, port: u16 },
     /// Connect to a node that receives slots from this node. The link is [`NodeLink::Target`].
     ConnectTarget { ticket: u64, host: String, port: u16 },
+    /// Connect to the primary as a member, and give up earlier attempts. The link is [`NodeLink::Member`].
+    ConnectMember { ticket: u64, host: String, port: u16 },
     /// Let the system join small packets to a replica.
     DelaySmallPackets(Handle),
     /// Close all connections to the primary, also those that are not established yet. The node has already forgotten them, so

@@ -2,14 +2,17 @@
 
 use shoal_cluster::{ClientAddress, ClusterConfig, EndpointKind};
 use shoal_config::LogLevel;
-use shoal_config::{Config, EndpointType};
+use shoal_config::{Config, Durability, EndpointType};
 use std::sync::Arc;
 
+/// With `durability`, a replica migrates only if this number stays. Three members are writable after a failure.
+const DURABLE_REPLICAS: usize = 2;
 /// No messages are dropped.
 pub(crate) const NO_PACKET_FILTER: i32 = -1;
 
 pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
     let text = |text: &str| (!text.is_empty()).then(|| Arc::from(text));
+    let is_durable = config.durability != Durability::Async;
     ClusterConfig {
         port: config.port,
         tls_port: config.tls_port,
@@ -37,7 +40,12 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         ping_interval_ms: u64::from(config.cluster_ping_interval_ms),
         replica_validity_factor: u64::from(config.cluster_replica_validity_factor),
         replication_ping_period_s: u64::from(config.repl_ping_replica_period_seconds),
-        migration_barrier: config.cluster_migration_barrier as usize,
+        migration_barrier: (config.cluster_migration_barrier as usize).max(if is_durable {
+            DURABLE_REPLICAS
+        } else {
+            0
+        }),
+        is_durable,
         allow_replica_migration: config.cluster_allow_replica_migration,
         fast_failure_detection: config.cluster_fast_failure_detection,
         require_full_coverage: config.cluster_require_full_coverage,

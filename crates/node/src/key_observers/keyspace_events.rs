@@ -69,6 +69,7 @@ mod tests {
             port: 6379,
             other_port: 0,
             bus_port: 16379,
+            withholds_slots: false,
             flags: NodeFlags::default(),
             primary: None,
             ping_sent_ms: 0,

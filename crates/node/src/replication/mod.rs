@@ -11,6 +11,7 @@
 mod failover;
 mod info;
 mod primary;
+mod quorum;
 mod replica;
 mod waits;
 
@@ -23,12 +24,14 @@ pub(crate) use replica::{LoadKind, Stop, Upstream};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
 use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
-use crate::persistence::{Persistence, Restored};
+use crate::persistence::{Aof, Persistence, Restored};
 use failover::Failover;
-use replica::{Answer, Guard, Standing};
+use quorum::{Quorum, Wiring};
+use replica::{Answer, Guard, Permit, Standing};
 use shoal_cluster::{NodeId, NodeStatus, PrimaryLink};
-use shoal_config::Config;
+use shoal_config::{Config, Durability};
 use shoal_protocol::{ErrorReply, Reply, errors};
+use shoal_replication::quorum::{Notice, Rule};
 use shoal_replication::{Introduction, ReplicationId};
 use shoal_server_core::{Close, Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
@@ -51,7 +54,8 @@ pub(crate) struct Replication {
     /// The replicas of this node.
     pub primary: Primary,
     pub waits: Waits,
-    /// The primary that this node follows.
+    pub quorum: Quorum,
+    /// The primary that this node follows, or the voter whose data this candidate copies.
     upstream: Option<Upstream>,
     guard: Guard,
     /// The running failover to a replica, if there is one.
@@ -62,19 +66,87 @@ pub(crate) struct Replication {
 
 impl Replication {
     pub fn new(base: &Base, now: Monotonic) -> Self {
+        let (config, guard) = (&base.core.config, Guard::new(base.rng.clone().fork().next_u64()));
+        let permit = if config.durability == Durability::Async { Permit::Any } else { Permit::Nothing };
         Self {
             primary: Primary::new(now),
             waits: Waits::default(),
-            upstream: base
-                .core
-                .config
+            quorum: Quorum::new(config, guard.process()),
+            upstream: config
                 .replica_of
                 .0
                 .as_ref()
-                .map(|(host, port)| Upstream::new(host, *port, now)),
-            guard: Guard::new(base.rng.clone().fork().next_u64()),
+                .map(|(host, port)| Upstream::new(host, *port, now, permit)),
+            guard,
             failover: None,
             next_cron_at: now,
+        }
+    }
+
+    /// Whether this node has the role of a replica.
+    pub fn is_replica(&self) -> bool {
+        self.followed().is_some()
+    }
+
+    /// Reads the saved state of this member, after the data were loaded.
+    ///
+    /// # Errors
+    /// The reason why the server must not start.
+    pub fn open_quorum(&mut self, below: &mut Below<'_>, aof: &mut Aof) -> Result<(), String> {
+        let (quorum, mut wiring) = self.wiring(aof);
+        quorum.open(below, &mut wiring)
+    }
+
+    /// Begins or ends the promise after a change of `durability`. In a transaction, that waits for the end of the turn.
+    pub fn follow_durability(&mut self, below: &mut Below<'_>, aof: &mut Aof) {
+        if !below.changes.is_collecting() {
+            let (quorum, mut wiring) = self.wiring(aof);
+            quorum.follow_directive(below, &mut wiring);
+        }
+    }
+
+    /// Does the work of `durability` at the end of a turn, and flushes the append-only file.
+    pub fn advance_quorum(&mut self, below: &mut Below<'_>, aof: &mut Aof) {
+        let (quorum, mut wiring) = self.wiring(aof);
+        quorum.advance(below, &mut wiring);
+        if wiring.hands_over
+            && matches!(self.quorum.notice(), Some(Notice::Candidate(_) | Notice::Leading(_)))
+        {
+            self.failover = None;
+            below.end_pause(PauseReason::Failover);
+        }
+    }
+
+    /// Whether a failover cannot lose the stream up to this offset: a majority has it, or all replicas with `async`.
+    pub fn has_spread(&self, offset: u64) -> bool {
+        let replicas = self.primary.replicas();
+        let confirmed = self
+            .quorum
+            .has_confirmed(offset)
+            .map(|is_confirmed| is_confirmed || !Rule::ConfirmImports.applies());
+        confirmed.unwrap_or_else(|| {
+            !self.quorum.is_candidate() && replicas.acknowledged(offset) >= replicas.online().len()
+        })
+    }
+
+    /// Whether a member is loading a complete snapshot file. Its old data are gone, so a new role must wait.
+    pub fn must_finish_loading(&self, config: &Config) -> bool {
+        config.durability != Durability::Async
+            && self.load_kind() == LoadKind::Blocking
+            && self.upstream.as_ref().is_some_and(Upstream::has_piece_to_load)
+    }
+
+    /// The reason why this node cannot serve its stream now. A voter serves it without a link, because its candidate may need it.
+    pub fn refusal_to_synchronise(&self, base: &Base) -> Option<&'static str> {
+        let is_voting = matches!(self.quorum.notice(), Some(Notice::Candidate(_)))
+            && base.changes.stream.known_offset().is_some();
+        if self.is_failing_over() {
+            Some("NOMASTERLINK Can't SYNC while failing over")
+        } else if self.quorum.is_candidate() {
+            Some("NOMASTERLINK Can't SYNC before the members have elected this node")
+        } else {
+            (!self.is_link_up() && !is_voting)
+                .then_some("NOMASTERLINK Can't SYNC while not connected with my master")
         }
     }
 
@@ -93,8 +165,8 @@ impl Replication {
     }
 
     /// Whether the link to the primary is up. Always true for a primary.
-    pub fn is_link_up(&self) -> bool {
-        self.upstream.as_ref().is_none_or(Upstream::is_up)
+    fn is_link_up(&self) -> bool {
+        self.followed().is_none_or(Upstream::is_up)
     }
 
     /// Whether the data may be old and must not be served.
@@ -233,10 +305,13 @@ impl Replication {
     pub fn follow(&mut self, below: &mut Below<'_>, node: NodeId, address: &str, port: u16) {
         let is_same_node = self.guard.node() == Some(node);
         self.guard.expect_node(node);
-        match self.upstream.as_mut().filter(|_| is_same_node) {
+        match self.upstream.as_mut().filter(|_| is_same_node && !self.quorum.is_fetching()) {
             None => self.set_primary(below, address, port, Reason::Cluster),
             Some(upstream) if upstream.is_at(address, port) => {}
-            Some(upstream) => upstream.move_to(below, address, port),
+            Some(upstream) => {
+                let permit = self.quorum.follow(below, &mut self.primary);
+                upstream.move_to(below, address, port, permit);
+            }
         }
     }
 
@@ -249,7 +324,10 @@ impl Replication {
         port: u16,
         caller: &[u8],
     ) -> Option<bool> {
-        let present = self.upstream.as_mut().filter(|upstream| upstream.is_at(address, port));
+        let present = self
+            .upstream
+            .as_mut()
+            .filter(|upstream| upstream.is_at(address, port) && !self.quorum.is_fetching());
         let is_retried = present.map(|upstream| upstream.confirm(below, &mut self.guard));
         if is_retried.is_none() {
             self.set_primary(below, address, port, Reason::User);
@@ -260,19 +338,13 @@ impl Replication {
         is_retried
     }
 
-    /// Becomes a primary with a new replication ID. Does nothing on a primary.
+    /// Becomes a primary. With `durability`, it serves after its election. Does nothing on a primary.
     pub fn unset_primary(&mut self, below: &mut Below<'_>, reason: Reason) {
-        let Some(mut upstream) = self.upstream.take() else { return };
-        below.dataset.own_keys().clear();
+        let Some(mut upstream) = self.upstream.take_if(|_| !self.quorum.is_fetching()) else { return };
         upstream.drop_link(below);
-        let stream = &mut below.base.changes.stream;
-        let (old, end) = (stream.id(), stream.end());
-        stream.promote(&mut below.base.rng);
-        let id = stream.id();
-        below.warn(&format!(
-            "Setting secondary replication ID to {old}, valid up to offset: {end}. New replication ID is {id}"
-        ));
-        self.primary.disconnect_replicas(below);
+        if !self.quorum.promote(below) {
+            begin_own_stream(below, &mut self.primary);
+        }
         if reason == Reason::User {
             below.core.config.replica_of.0 = None;
         }
@@ -294,6 +366,7 @@ impl Replication {
             is_without_data: below.dataset.is_loading()
                 || !below.changes.stream.has_backlog() && below.dataset.keys().is_empty(),
             has_keys_of_shard: self.guard.has_keys_of_shard(below, standing),
+            members: self.quorum.member_count(),
         }
     }
 
@@ -327,8 +400,8 @@ impl Replication {
 
     /// Appends the lines of INFO's section `Replication`, without its heading.
     pub fn info(&self, below: &Below<'_>, text: &mut String) {
-        let _ = write!(text, "role:{}\r\n", if self.upstream.is_some() { "slave" } else { "master" });
-        if let Some(upstream) = &self.upstream {
+        let _ = write!(text, "role:{}\r\n", if self.is_replica() { "slave" } else { "master" });
+        if let Some(upstream) = self.followed() {
             upstream.info(below, &self.guard, text);
         }
         info::replicas_info(below, &self.primary, text);
@@ -340,13 +413,24 @@ impl Replication {
         );
         let has_started_empty = !self.guard.has_started_with_keys() && !below.dataset.is_loading();
         let _ = write!(text, "started_empty:{}\r\n", i32::from(has_started_empty));
+        self.quorum.info(below, text);
     }
 
     pub fn reply_role(&self, base: &Base, reply: &mut Reply<'_>) {
-        match &self.upstream {
+        match self.followed() {
             Some(upstream) => upstream.reply_role(base, reply),
             None => info::reply_role(base, &self.primary, reply),
         }
+    }
+
+    fn followed(&self) -> Option<&Upstream> {
+        self.upstream.as_ref().filter(|_| !self.quorum.is_fetching())
+    }
+
+    fn wiring<'a>(&'a mut self, aof: &'a mut Aof) -> (&'a mut Quorum, Wiring<'a>) {
+        let Self { quorum, upstream, primary, guard, failover, .. } = self;
+        let hands_over = failover.as_ref().is_some_and(Failover::is_in_progress);
+        (quorum, Wiring { upstream, primary, guard, aof, hands_over })
     }
 
     fn advance_failover(&mut self, below: &mut Below<'_>) {
@@ -359,26 +443,43 @@ impl Replication {
 
     /// Follows a primary, or switches to another one. Waiting clients get an error, and their connections are closed.
     fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
-        let was_primary = self.upstream.take().map(|mut upstream| upstream.drop_link(below)).is_none();
+        let (was_primary, has_replicas) = (!self.is_replica(), self.primary.replicas().count() > 0);
+        self.upstream.take().into_iter().for_each(|mut upstream| upstream.drop_link(below));
+        let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers.blocking.iter().map(|(handle, ..)| handle).collect();
         for handle in blocked {
             end_blocking(below, handle, Some(ROLE_CHANGED));
             below.core.close(handle, Close::AfterReply);
         }
         self.waits.abort(below);
-        if was_primary {
+        if !below.is_replica() {
             below.notice(
                 "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be \
                  able to synchronize with the new master with just a partial transfer.",
             );
-            below.changes.stream.demote(self.primary.replicas().count() > 0);
+            below.changes.stream.demote(has_replicas);
         }
         if reason == Reason::User {
             self.guard.consent(was_primary);
             below.core.config.replica_of.0 = Some((address.to_owned(), port));
         }
-        self.upstream.insert(Upstream::new(address, port, below.now.monotonic)).connect(below, "Connecting");
+        self.upstream
+            .insert(Upstream::new(address, port, below.now.monotonic, permit))
+            .connect(below, "Connecting");
     }
+}
+
+/// Continues the stream of another node under a new replication ID.
+fn begin_own_stream(below: &mut Below<'_>, primary: &mut Primary) {
+    below.dataset.own_keys().clear();
+    let stream = &mut below.base.changes.stream;
+    let (old, end) = (stream.id(), stream.end());
+    stream.promote(&mut below.base.rng);
+    let id = stream.id();
+    below.warn(&format!(
+        "Setting secondary replication ID to {old}, valid up to offset: {end}. New replication ID is {id}"
+    ));
+    primary.disconnect_replicas(below);
 }
 
 /// Whether writes require a minimum number of good replicas.

@@ -41,6 +41,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
             replication_offset: 0,
             failure_reports: 0,
             takes_slots: true,
+            withholds_slots: false,
             link_to: None,
             link_from: None,
         }

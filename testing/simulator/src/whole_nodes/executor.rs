@@ -214,6 +214,7 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
                 self.open(NodeLink::SnapshotChannel(ticket), &host);
             }
             Action::ConnectTarget { ticket, host, .. } => self.open(NodeLink::Target(ticket), &host),
+            Action::ConnectMember { ticket, host, .. } => self.open(NodeLink::Member(ticket), &host),
             Action::DisconnectPrimary => self.drop_links_to_primary(),
             Action::SendSnapshotFile(handle) => {
                 self.shell.sockets.has_more = true;

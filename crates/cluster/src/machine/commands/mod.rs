@@ -153,7 +153,7 @@ impl ClusterMachine {
         if was_replica {
             let myself = self.state.myself();
             set_as_primary(&mut self.state, myself);
-            self.election.record_promotion();
+            self.election.record_promotion(None);
             self.state.order([NodeOrder::DropAllKeys]);
             let shard_id = NodeId::random(&mut self.rng);
             self.state.me_mut().shard_id = shard_id;

@@ -11,8 +11,9 @@ use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use shoal_cluster::slot_migration::{
     Export, ExportInput, ExportOutput, ExportState, JobName, LinkMessage, SlotsOf,
 };
-use shoal_cluster::view::{NodeKey, ViewRole};
+use shoal_cluster::view::{NodeFacts, NodeKey, ViewRole};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
+use shoal_config::Durability;
 use shoal_protocol::value::{Decoder, Value};
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Monotonic;
@@ -195,7 +196,7 @@ impl ExportJob {
         let input = ExportInput::View {
             slots_of: owner_of(view, &self.facts.slots, self.target),
             epoch: view.current_epoch,
-            is_target_gone: is_gone(view, self.target),
+            is_target_gone: is_gone(view, self.target, below.core.config.durability),
             is_primary: view.role == ViewRole::Primary,
         };
         self.input(below, input);
@@ -431,11 +432,17 @@ fn owner_of(view: &ClusterView, slots: &SlotRanges, target: NodeId) -> SlotsOf {
     }
 }
 
-/// Whether a target is unknown, is not a primary any more, or has failed without a replica that can replace it.
-fn is_gone(view: &ClusterView, target: NodeId) -> bool {
+/// Whether a target is unknown, is not a primary any more, or has failed without a replica that can replace it. With
+/// `durability`, a failed target may have confirmed writes, so the slots wait for it or its successor.
+fn is_gone(view: &ClusterView, target: NodeId, durability: Durability) -> bool {
     let Some(node) = view.node_by_name(target.as_bytes()) else { return true };
     if !node.flags.has(NodeFlags::PRIMARY) {
         return true;
+    }
+    if durability != Durability::Async {
+        let is_successor =
+            |other: &NodeFacts| other.shard_id == node.shard_id && other.config_epoch > node.config_epoch;
+        return view.nodes.iter().any(|other| is_successor(other) && !other.slots.is_empty());
     }
     let may_be_replaced = view.replicas_of(node.key).any(|replica| !replica.flags.has(NodeFlags::FAILED));
     node.flags.has(NodeFlags::FAILED) && !may_be_replaced

@@ -22,6 +22,7 @@ mod export;
 mod facts;
 mod import;
 mod key_deletion;
+mod spared;
 #[cfg(test)]
 mod tests;
 
@@ -40,6 +41,7 @@ use shoal_protocol::slot::SLOT_COUNT;
 use shoal_server_core::{ClientKind, Close, Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
+use spared::Spared;
 use std::collections::VecDeque;
 
 /// The maximum number of running migrations on one node. Further migrations are refused.
@@ -58,6 +60,7 @@ pub(crate) struct Migrations {
     /// again.
     reclaiming: Vec<SlotRanges>,
     drops: Drops,
+    spared: Spared,
     /// [`Migrations::tick`] must run soon.
     is_urgent: bool,
 }
@@ -110,6 +113,7 @@ impl Migrations {
     /// Runs the tasks that are due. `has_acknowledged` tells whether all replicas have an offset.
     pub fn tick(&mut self, below: &mut Below<'_>, has_acknowledged: impl Fn(u64) -> bool) {
         self.is_urgent = false;
+        self.decide_spared(below);
         self.each_export(below, |_| true, ExportJob::tick);
         self.each_import(below, |_| true, |job, below, drops| job.tick(below, drops, &has_acknowledged));
     }
@@ -128,7 +132,7 @@ impl Migrations {
     /// Aborts all migrations, because all keys were deleted.
     pub fn see_flush(&mut self, below: &mut Below<'_>) {
         const REASON: &str = "Data was flushed";
-        self.export_input(below, |_| true, &ExportInput::Abort(REASON));
+        self.abort_exports(below, REASON);
         self.import_input(below, |_| true, &ImportInput::Abort(REASON.to_owned()));
     }
 
@@ -148,6 +152,11 @@ impl Migrations {
     ) {
         self.exports.push(ExportJob::begin(below, view, slots, target));
         self.refresh(below);
+    }
+
+    /// Ends the exports that have not granted their slots.
+    pub fn abort_exports(&mut self, below: &mut Below<'_>, reason: &'static str) {
+        self.export_input(below, |_| true, &ExportInput::Abort(reason));
     }
 
     /// Cancels all exports. Returns false if there are none.
@@ -340,7 +349,8 @@ impl Migrations {
     pub(super) fn see_view(&mut self, below: &mut Below<'_>, view: &ClusterView) {
         self.each_export(below, |_| true, |job, below| job.see_view(below, view));
         if !below.dataset.is_loading() {
-            self.each_import(below, |_| true, |job, below, drops| job.see_view(below, drops, view));
+            self.decide_spared(below);
+            self.show_to_imports(below, view);
         }
     }
 
@@ -357,7 +367,7 @@ impl Migrations {
 
     /// Discards the list of slots, because this node is a replica now. Its primary deletes the keys.
     pub(super) fn forget_drops(&mut self, base: &mut Base) {
-        self.drops = Drops::default();
+        (self.drops, self.spared) = Default::default();
         self.hide_slots(base);
     }
 
@@ -371,7 +381,10 @@ impl Migrations {
     /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped, because they were
     /// emptied before their first key arrived.
     pub(super) fn drop_slots(&mut self, base: &mut Base, slots: &SlotRanges) {
-        let slots = slots.iter().filter(|&slot| !self.is_importing(slot)).collect();
+        let slots = slots
+            .iter()
+            .filter(|&slot| !self.is_importing(slot) && !self.spared.slots().contains(slot))
+            .collect();
         invalidate_slots(base, &slots);
         self.drops.add(&slots);
         self.hide_slots(base);
@@ -387,6 +400,52 @@ impl Migrations {
         };
         let slots = (0..SLOT_COUNT).filter(|&slot| base.dataset.keys().database(0).slot_len(slot) > 0);
         self.drop_slots(base, &slots.filter(is_anothers).collect());
+    }
+
+    /// Hides the keys of foreign slots after the shard has elected this node, and deletes them when their owner is certain.
+    pub(super) fn spare_keys_of_others(&mut self, below: &mut Below<'_>) {
+        let Some(view) = below.view() else { return };
+        let has_keys = |slot| below.dataset.keys().database(0).slot_len(slot) > 0 || self.is_importing(slot);
+        let slots = (0..SLOT_COUNT)
+            .filter(|&slot| !view.owns(slot) && !view.importing.contains_key(&slot) && has_keys(slot));
+        let slots = slots.filter(|slot| {
+            self.imports.iter().all(|job| job.is_elsewhere() || !job.facts().set.contains(*slot))
+        });
+        self.spared = Spared::new(below, slots.collect());
+        self.hide_slots(below);
+    }
+
+    /// Ends the imports of a predecessor, because a new one wants their slots.
+    pub fn end_spared(&mut self, below: &mut Below<'_>, slots: &SlotSet) {
+        let overlaps = |job: &&ImportJob| {
+            job.is_elsewhere() && job.facts().slots.iter().any(|slot| slots.contains(slot))
+        };
+        let slots =
+            self.imports.iter().filter(overlaps).fold(slots.clone(), |all, job| all.union(&job.facts().set));
+        let unspared: SlotRanges = self.spared.slots().iter().filter(|slot| slots.contains(*slot)).collect();
+        self.spared.remove(&slots);
+        self.settle_spared(below, &unspared);
+    }
+
+    fn decide_spared(&mut self, below: &mut Below<'_>) {
+        if let Some(view) = below.view().filter(|_| !self.spared.slots().is_empty() && !below.is_replica()) {
+            let decided = self.spared.take_decided(view, below.now.monotonic);
+            self.settle_spared(below, &decided);
+        }
+    }
+
+    fn settle_spared(&mut self, below: &mut Below<'_>, slots: &SlotRanges) {
+        let Some(view) = below.view().cloned().filter(|_| !slots.is_empty()) else { return };
+        self.show_to_imports(below, &view);
+        self.drop_at_once(below, &slots.iter().filter(|slot| !view.owns(*slot)).collect());
+    }
+
+    fn show_to_imports(&mut self, below: &mut Below<'_>, view: &ClusterView) {
+        let spared = self.spared.slots().clone();
+        let is_decided = |job: &ImportJob| {
+            spared.is_empty() || !job.facts().slots.iter().any(|slot| spared.contains(slot))
+        };
+        self.each_import(below, is_decided, |job, below, drops| job.see_view(below, drops, view));
     }
 
     /// Deletes old keys of slots that have returned or are being imported manually. They must be deleted now, because the slots
@@ -541,7 +600,9 @@ impl Migrations {
         base.dataset.set_imports(self.imports.iter().map(ImportJob::facts).map(mark).collect());
         if base.is_cluster() {
             let imported = base.dataset.imports().iter().flat_map(|(_, ranges)| ranges).copied();
-            let ranges: Vec<_> = imported.chain(self.drops.hidden().map(|slot| (slot, slot))).collect();
+            let ranges: Vec<_> = imported
+                .chain(self.drops.hidden().chain(self.spared.slots().iter()).map(|slot| (slot, slot)))
+                .collect();
             base.dataset.keys_mut().database_mut(0).hide_slots(&ranges);
         }
     }

@@ -160,7 +160,7 @@ mod tests {
             .find(|(title, _)| title == "Replication")
             .unwrap()
             .1
-            .push("started_empty".to_owned());
+            .extend(["started_empty", "durability", "durability_holds"].map(str::to_owned));
         assert_eq!(shown.len(), expected.len());
         for ((title, fields), (expected_title, expected_fields)) in shown.iter().zip(&expected) {
             assert_eq!(title, expected_title);

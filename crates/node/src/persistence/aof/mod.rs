@@ -32,7 +32,7 @@ use crate::base::{Base, Below, Event};
 use crate::host::{Crash, SnapshotContext, SnapshotReport};
 use files::{AofFiles, files_identity};
 use rewrites::{Rewrite, Rewrites};
-use shoal_config::AppendFsync;
+use shoal_config::{AppendFsync, Durability};
 use shoal_formats::aof::BaseForm;
 use shoal_server_core::info::Lines;
 
@@ -175,15 +175,24 @@ impl Aof {
 
     /// Gives the buffer to the shell. Returns when the data is as safe as `appendfsync` requires.
     pub fn flush(&mut self, below: &mut Below<'_>) {
-        if !below.changes.aof.is_open() {
-            return;
-        }
         if !below.changes.aof.is_empty() {
             below.changes.note_place();
         }
-        let bytes = below.changes.aof.take();
         let is_put_off = below.core.config.no_appendfsync_on_rewrite && below.snapshots.running().is_some();
-        let policy = if is_put_off { AppendFsync::No } else { below.core.config.appendfsync };
+        self.write(below, if is_put_off { AppendFsync::No } else { below.core.config.appendfsync });
+    }
+
+    /// Returns when all effects and the offset after them are on the disk, whatever `appendfsync` says.
+    pub fn sync(&mut self, below: &mut Below<'_>) {
+        below.changes.note_place();
+        self.write(below, AppendFsync::Always);
+    }
+
+    fn write(&mut self, below: &mut Below<'_>, policy: AppendFsync) {
+        if !below.changes.aof.is_open() {
+            return;
+        }
+        let bytes = below.changes.aof.take();
         let health = below.host.aof_files().append(&bytes, policy);
         self.current_size += bytes.len() as u64;
         self.increment_size += bytes.len() as u64;
@@ -458,8 +467,10 @@ impl Aof {
         let mut context = self.snapshot_context(below);
         let (options, config) = (&mut context.options, &below.core.config);
         options.aof_base = true;
-        // A snapshot also keeps libraries that cannot be loaded here.
-        options.as_commands = !config.aof_use_rdb_preamble && options.functions.is_empty();
+        // A snapshot also keeps libraries that cannot be loaded here, and the offset that a member needs.
+        options.as_commands = !config.aof_use_rdb_preamble
+            && options.functions.is_empty()
+            && config.durability == Durability::Async;
         options.timestamps = config.aof_timestamp_enabled;
         let form = if options.as_commands { BaseForm::Commands } else { BaseForm::Snapshot };
         (SnapshotContext { sync_often: config.aof_rewrite_incremental_fsync, ..context }, form)

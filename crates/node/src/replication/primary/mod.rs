@@ -30,6 +30,7 @@ use refusal::log_refusal;
 use refused_snapshots::RefusedSnapshots;
 use replicas::{ReplicaTable, Stage};
 use sharing::{is_enough_for_snapshot, joinable_origin, rdb_version_for};
+use shoal_config::Durability;
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::Choice;
 use shoal_replication::{History, ReplicationId, SnapshotEnd, choose};
@@ -481,6 +482,7 @@ impl Primary {
         if limit_seconds == 0
             || !below.changes.stream.has_backlog()
             || below.is_replica()
+            || below.core.config.durability != Durability::Async
             || self.replicas.count() > 0
             || below.now.monotonic.ms_since(self.no_replicas_since) <= limit_seconds.saturating_mul(1000)
         {

@@ -34,7 +34,9 @@ pub(super) fn is_enough_for_snapshot(replicas: &ReplicaTable, base: &Base) -> bo
     let wanted = base.core.config.repl_diskless_sync_max_replicas as usize;
     let waiting = replicas.in_stage(|replica| matches!(replica.stage, Stage::AwaitSnapshot { .. }));
     let connected = replicas.count();
-    wanted > 0 && waiting.len() >= wanted
+    // A shard with `durability` is weaker while a replica waits.
+    base.core.config.durability != shoal_config::Durability::Async
+        || wanted > 0 && waiting.len() >= wanted
         || replicas_in_cluster(base).is_some_and(|expected| connected >= expected)
 }
 

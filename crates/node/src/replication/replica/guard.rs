@@ -23,6 +23,27 @@ pub(crate) enum Standing {
     Up,
 }
 
+/// The servers whose stream a replica may ask for. With `durability`, only an elected leader may change its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Permit {
+    Any,
+    Nothing,
+    Process {
+        process: u64,
+        /// The server has all confirmed writes of this replica, even if it has fewer keys.
+        is_trusted: bool,
+    },
+}
+
+impl Permit {
+    pub fn limit(self, expectation: &mut Expectation) {
+        if let Self::Process { process, is_trusted } = self {
+            expectation.process = Some(process);
+            expectation.protects_keys &= !is_trusted;
+        }
+    }
+}
+
 /// The knowledge of a replica about the server that it should follow, and about itself.
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
@@ -39,11 +60,17 @@ pub(crate) struct Guard {
     objection: Option<Objection>,
     /// The primary does not know the history of this replica, and no operator has chosen it.
     is_unrelated: bool,
+    /// The first offset that differs between this replica and the server of the present attempt.
+    common_end: Option<u64>,
 }
 
 impl Guard {
     pub fn new(process: u64) -> Self {
         Self { process, ..Self::default() }
+    }
+
+    pub fn process(&self) -> u64 {
+        self.process
     }
 
     pub fn has_started_with_keys(&self) -> bool {
@@ -99,6 +126,10 @@ impl Guard {
         self.is_unrelated
     }
 
+    pub fn common_end(&self) -> Option<u64> {
+        self.common_end
+    }
+
     /// Records the order of the cluster to follow this node.
     pub fn expect_node(&mut self, node: NodeId) {
         *self = Self { node: Some(node), ..self.reset() };
@@ -151,6 +182,7 @@ impl Guard {
             node: self.node.map(|node| node.to_string()),
             protects_keys: is_wanted && own.has_keys,
             consent: self.consent,
+            process: None,
             own,
         }
     }
@@ -160,7 +192,7 @@ impl Guard {
         if self.consent.covers(other) {
             self.consent = Consent::Process(other.process);
         }
-        (self.objection, self.was_primary) = (None, false);
+        (self.objection, self.was_primary, self.common_end) = (None, false, own.common_end(other));
         // A history that continues this one through several failovers is ahead.
         self.is_unrelated = own.has_keys
             && !self.consent.covers(other)

@@ -14,27 +14,30 @@
 //! Each attempt to connect has a ticket, because the node can give up an attempt and start another one before the shell reports
 //! the result.
 
+mod discarded;
 mod dual_channel;
 mod guard;
 mod install;
 mod link;
+mod pause;
 mod snapshot_check;
 mod snapshot_receive;
 mod stream;
 
-pub(crate) use guard::{Guard, Standing};
+pub(crate) use guard::{Guard, Permit, Standing};
 pub(crate) use snapshot_receive::LoadKind;
+pub(crate) use stream::Stop;
 
 use crate::base::{Base, Below, Event};
-use crate::change_log::FailedEffect;
 use crate::host::{Action, cluster_config};
 use crate::persistence::{Aof, LoadProgress, Persistence};
 use dual_channel::{DualChannel, Fault, Joined, converse};
 use install::{cancel_snapshot_for_load, install_dataset, keep_larger_dataset, replace_keyspace};
 use link::{Link, Single, insert_primary};
+use pause::Pause;
 use shoal_cluster::PrimaryLink;
 use shoal_protocol::Reply;
-use shoal_protocol::request::{ProtocolError, RequestReader};
+use shoal_protocol::request::RequestReader;
 use shoal_replication::{Failure, Framing, Handshake, HandshakeSettings, Objection, Output};
 use shoal_server_core::{Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
@@ -42,11 +45,6 @@ use snapshot_receive::{Arrival, SnapshotReceiver};
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 use stream::Incoming;
-
-/// The first and the longest pause after a failure. A full synchronisation follows it, so the pause protects the primary if the
-/// same command fails again and again. Each pause takes twice as long as the last one.
-const PAUSE_FIRST_MS: u64 = 10_000;
-const PAUSE_LONGEST_MS: u64 = 320_000;
 
 /// The primary that this node follows.
 #[derive(Debug)]
@@ -64,10 +62,10 @@ pub(crate) struct Upstream {
     refuses_dual_channel: bool,
     /// The last snapshot could not be stored or loaded.
     has_rejected_snapshot: bool,
-    /// The end and the length of the pause after a command or a snapshot of the primary has failed here. REPLICAOF ends it.
-    pause: Option<(Monotonic, u64)>,
+    pause: Pause,
     /// A connection that the shell must not read for now.
     held_input: Option<Handle>,
+    permit: Permit,
 }
 
 /// The end of a handshake.
@@ -79,19 +77,9 @@ pub(super) enum Answer {
     Objected,
 }
 
-/// The reason why a stream cannot be applied any further.
-///
-/// A command that fails at the replica has succeeded at the primary, so their data would differ. Scripts are excepted, because
-/// they fail on both sides. So are commands that a writable replica understands (`replica-read-only no`), because its own clients
-/// change data, too.
-pub(crate) enum Stop {
-    Malformed(ProtocolError),
-    Failed(FailedEffect),
-}
-
 impl Upstream {
     /// Creates the state for a primary without a connection.
-    pub(super) fn new(host: &str, port: u16, now: Monotonic) -> Self {
+    pub(super) fn new(host: &str, port: u16, now: Monotonic, permit: Permit) -> Self {
         Self {
             host: host.to_owned(),
             port,
@@ -100,8 +88,9 @@ impl Upstream {
             down_since: None,
             refuses_dual_channel: false,
             has_rejected_snapshot: false,
-            pause: None,
+            pause: Pause::default(),
             held_input: None,
+            permit,
         }
     }
 
@@ -121,6 +110,23 @@ impl Upstream {
     pub(super) fn link_status(&self, now: Monotonic) -> Option<PrimaryLink> {
         let up = self.is_up().then(|| PrimaryLink::Up { last_interaction_ms: now.ms_since(self.last_io) });
         up.or(self.down_since.map(|since| PrimaryLink::Down { since_ms: now.ms_since(since) }))
+    }
+
+    pub(super) fn address(&self) -> (&str, u16) {
+        (&self.host, self.port)
+    }
+
+    /// Whether the link is read, and nothing has arrived for this time.
+    pub(super) fn is_silent_for(&self, now: Monotonic, time_ms: u64) -> bool {
+        self.held_input.is_none() && !self.is_delayed() && now.ms_since(self.last_io) >= time_ms
+    }
+
+    /// Sets the server that the next connection may reach. A new permit begins a connection at once.
+    pub(super) fn set_permit(&mut self, below: &mut Below<'_>, aof: &Aof, permit: Permit) {
+        let is_new = std::mem::replace(&mut self.permit, permit) != permit && permit != Permit::Nothing;
+        if is_new && !self.is_up() && !self.is_synchronising() && !self.is_paused(below, aof) {
+            self.reconnect(below);
+        }
     }
 
     pub(super) fn is_at(&self, host: &str, port: u16) -> bool {
@@ -168,6 +174,9 @@ impl Upstream {
 
     /// Asks the shell to connect to the primary. The log line begins with `verb`.
     pub(super) fn connect(&mut self, below: &mut Below<'_>, verb: &str) {
+        if self.permit == Permit::Nothing {
+            return;
+        }
         below.notice(&format!("{verb} to MASTER {}:{}", self.host, self.port));
         let ticket = below.new_ticket();
         (self.link, self.last_io) = (Link::Connecting { ticket }, below.now.monotonic);
@@ -176,14 +185,14 @@ impl Upstream {
     }
 
     /// Connects to the same primary at its new address. The data of this replica are as recent as before.
-    pub(super) fn move_to(&mut self, below: &mut Below<'_>, host: &str, port: u16) {
-        (self.host, self.port) = (host.to_owned(), port);
+    pub(super) fn move_to(&mut self, below: &mut Below<'_>, host: &str, port: u16, permit: Permit) {
+        (self.host, self.port, self.permit) = (host.to_owned(), port, permit);
         self.reconnect(below);
     }
 
     /// Handles REPLICAOF with this primary. Returns whether this ends a refusal or a pause.
     pub(super) fn confirm(&mut self, below: &mut Below<'_>, guard: &mut Guard) -> bool {
-        let was_paused = self.pause.take_if(|(until, _)| below.now.monotonic < *until).is_some();
+        let was_paused = self.pause.end(below.now.monotonic);
         let is_retried = was_paused || guard.objection().is_some();
         if is_retried {
             guard.consent(false);
@@ -218,6 +227,7 @@ impl Upstream {
             guard.expectation(own, core.config.replica_protect_data, core.started_at.monotonic, now);
         // A cluster node that never takes over would keep its keys for nothing.
         expectation.protects_keys &= !below.is_cluster() || cluster_config(&core.config).stands_by_itself();
+        self.permit.limit(&mut expectation);
         let settings = HandshakeSettings {
             expectation: Some(expectation),
             is_failover,
@@ -334,10 +344,10 @@ impl Upstream {
             Err(Stop::Failed(failure)) => format!(
                 "{failure} from the primary. The data would differ from now on, so the link is closed. A full \
                  synchronisation follows in {} seconds.",
-                self.begin_pause(below.now.monotonic) / 1000
+                self.pause.begin(below.now.monotonic)
             ),
         };
-        below.changes.stream.set_resumable(false);
+        below.changes.stream.lose_offset();
         self.fail(below, Fault::Link(text));
     }
 
@@ -354,10 +364,8 @@ impl Upstream {
             below.warn(text);
             self.reconnect(below);
         }
-        let is_paused = self.pause.is_some_and(|(until, _)| below.now.monotonic < until)
-            || is_stopped_by_disk(below, aof);
         match &self.link {
-            Link::Waiting if !is_paused => self.connect(below, "Connecting"),
+            Link::Waiting if !self.is_paused(below, aof) => self.connect(below, "Connecting"),
             // An empty line prevents a timeout at the primary while a snapshot is loaded.
             Link::Transfer(single) if single.receiver.has_arrived() => {
                 below.write_to(single.handle, &mut None, b"\n");
@@ -491,9 +499,13 @@ impl Upstream {
     }
 
     /// Connects again immediately, while the primary still has the missing part of the stream in its backlog.
-    fn reconnect(&mut self, below: &mut Below<'_>) {
+    pub(super) fn reconnect(&mut self, below: &mut Below<'_>) {
         self.drop_link(below);
         self.connect(below, "Reconnecting");
+    }
+
+    fn is_paused(&self, below: &Below<'_>, aof: &Aof) -> bool {
+        self.pause.lasts(below.now.monotonic) || is_stopped_by_disk(below, aof)
     }
 
     /// Takes the bytes that belong to the current state of the link. Returns their number, and the progress of the snapshot.
@@ -549,6 +561,13 @@ impl Upstream {
         output: Output,
         answer: &mut Option<Answer>,
     ) -> Result<Arrival, Fault> {
+        // A leader has all writes that a client knows about.
+        if matches!(output, Output::DualChannel | Output::Snapshot { .. })
+            && below.changes.stream.take_own_tail()
+            && !matches!(self.permit, Permit::Process { is_trusted: true, .. })
+        {
+            guard.common_end().into_iter().for_each(|from| discarded::save(below, from));
+        }
         match output {
             Output::Introduced(other) => {
                 let own = guard.introduction(below, Some(self.standing()));
@@ -764,17 +783,9 @@ impl Upstream {
         }
         self.drop_link(below);
         if matches!(fault, Fault::Snapshot(_)) && std::mem::replace(&mut self.has_rejected_snapshot, true) {
-            let seconds = self.begin_pause(below.now.monotonic) / 1000;
+            let seconds = self.pause.begin(below.now.monotonic);
             below.warn(&format!("The next synchronisation follows in {seconds} seconds."));
         }
-    }
-
-    /// Returns the length of the pause in milliseconds.
-    fn begin_pause(&mut self, now: Monotonic) -> u64 {
-        let duration_ms =
-            self.pause.map_or(PAUSE_FIRST_MS, |(_, last_ms)| (last_ms * 2).min(PAUSE_LONGEST_MS));
-        self.pause = Some((now.plus_ms(duration_ms), duration_ms));
-        duration_ms
     }
 
     /// Records the end of a link that was up, now or at an earlier time.

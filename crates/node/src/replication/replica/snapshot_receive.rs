@@ -102,6 +102,7 @@ fn kind_of(base: &Base, origin: Option<(ReplicationId, u64)>) -> Option<LoadKind
 /// Ends the current history, because the new data belongs to another one.
 fn leave_history(base: &mut Base) {
     base.changes.stream.leave_history();
+    base.changes.stream.lose_offset();
     base.raise(Event::HistoryChanged);
 }
 

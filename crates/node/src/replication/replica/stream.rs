@@ -1,11 +1,21 @@
 //! The stream of the primary, from its arrival until its commands are applied.
 
 use crate::base::Base;
-use crate::change_log::encoded;
+use crate::change_log::{FailedEffect, encoded};
 use crate::persistence::Aof;
-use shoal_protocol::request::RequestReader;
+use shoal_protocol::request::{ProtocolError, RequestReader};
 use shoal_server_core::Handle;
 use std::collections::VecDeque;
+
+/// The reason why a stream cannot be applied any further.
+///
+/// A command that fails at the replica has succeeded at the primary, so their data would differ. Scripts are excepted, because
+/// they fail on both sides. So are commands that a writable replica understands (`replica-read-only no`), because its own clients
+/// change data, too.
+pub(crate) enum Stop {
+    Malformed(ProtocolError),
+    Failed(FailedEffect),
+}
 
 /// The state of an arriving stream.
 #[derive(Debug)]

@@ -3,10 +3,12 @@
 use super::{ATTEMPT_INTERVAL_US, Layout, Operator, group_of};
 use crate::addresses::address;
 use crate::whole_nodes::cluster::Cluster;
+use crate::whole_nodes::network::node_at;
 use crate::whole_nodes::plan::Topology;
 use crate::world::PORT;
 use shoal_cluster::ClusterView;
 use shoal_cluster::view::ViewRole;
+use shoal_node::testing::show;
 
 impl Operator {
     /// Starts a spare node for a shard.
@@ -49,6 +51,27 @@ impl Operator {
         }
     }
 
+    /// Tells the primaries outside a cluster which of their members are lost.
+    pub(super) fn forget_removed_members(&mut self, cluster: &mut Cluster) {
+        let nodes: Vec<usize> = cluster.nodes().collect();
+        for &primary in &nodes {
+            let text =
+                self.ask(cluster, primary, "INFO replication").map(|reply| show(&reply)).unwrap_or_default();
+            let absent = text
+                .split("\\r\\n")
+                .filter_map(|line| line.split_once(":name=")?.1.strip_suffix(",state=absent"));
+            for name in absent {
+                if name
+                    .split_once(':')
+                    .and_then(|(host, _)| node_at(host))
+                    .is_some_and(|node| !nodes.contains(&node))
+                {
+                    let _ = self.order(cluster, primary, &format!("REPLCONF FORGET-MEMBER {name}"));
+                }
+            }
+        }
+    }
+
     /// A failover needs voters that know the old primary. So a node is forgotten only after all nodes know its successor.
     fn orders_to_forget(&self, cluster: &Cluster) -> Vec<(usize, String)> {
         let (views, mut orders) = (cluster.views().unwrap_or_default(), Vec::new());
@@ -70,8 +93,14 @@ impl Operator {
 /// Returns whether a spare node has joined, and its next command.
 fn order_to_join_cluster(cluster: &Cluster, node: usize) -> (bool, Option<String>) {
     let (Some(view), shards) = (cluster.view(node), cluster.settings.shards) else { return (false, None) };
+    let own_id = view.my_facts().map(|facts| facts.id);
     if view.role != ViewRole::Primary {
-        return (true, None);
+        // A power cut can make the other nodes forget a node that they have just met.
+        let is_known = |other| {
+            cluster.view(other).is_some_and(|other| other.nodes.iter().any(|facts| Some(facts.id) == own_id))
+        };
+        let stranger = cluster.nodes().find(|other| !is_known(*other));
+        return (stranger.is_none(), stranger.map(|other| format!("CLUSTER MEET {} {PORT}", address(other))));
     }
     let order = |other| {
         let id = cluster.view(other)?.my_facts().filter(|facts| !facts.slots.is_empty())?.id;

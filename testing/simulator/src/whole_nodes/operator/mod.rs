@@ -160,6 +160,11 @@ impl Operator {
     pub fn settle(&mut self, cluster: &mut Cluster, strays: Strays) -> Result<(Layout, u64), String> {
         let result = self.insist(cluster, |operator, cluster| {
             operator.change_members(cluster);
+            if cluster.settings.topology == Topology::Sentinels
+                && cluster.settings.durability != Durability::Async
+            {
+                operator.forget_removed_members(cluster);
+            }
             let (layout, settled_us) = (operator.layout(cluster)?, cluster.network.now_us());
             if strays != Strays::None {
                 operator.fetch_stray_nodes(cluster, &layout, strays)?;

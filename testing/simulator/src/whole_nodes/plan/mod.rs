@@ -192,8 +192,10 @@ impl Settings {
         let mode = if self.topology == Topology::Cluster { "cluster-enabled yes\n" } else { "" };
         let durability = match self.durability {
             Durability::Async => "",
-            Durability::Replicated => "durability replicated\ndurability-timeout 2000\n",
-            Durability::Disk => "durability disk\ndurability-timeout 2000\n",
+            Durability::Replicated => {
+                "durability replicated\ndurability-timeout 2000\nreplica-protect-data yes\n"
+            }
+            Durability::Disk => "durability disk\ndurability-timeout 2000\nreplica-protect-data yes\n",
         };
         format!(
             "{mode}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{durability}"

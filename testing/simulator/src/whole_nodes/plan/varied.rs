@@ -145,14 +145,13 @@ impl Dice<'_> {
         steps
     }
 
-    /// Under Sentinels, no command removes a member. So a node leaves only if another one replaces it.
     fn change_of_members(&mut self) -> Steps {
         let size = self.sizes[self.shard];
         let rank = self.rng.index(size);
         let leave = Step::Leave(self.member(rank));
         let steps = match self.rng.index(4) {
             0 if size < MEMBERS_MAX => vec![Step::Join],
-            1 if size > 2 && self.settings.topology == Topology::Cluster => vec![leave],
+            1 if size > 2 => vec![leave],
             _ => vec![leave, Step::Join],
         };
         steps.into_iter().map(|step| self.timed(step)).collect()

@@ -1,0 +1,140 @@
+//! A replica as a member: it votes, takes only the stream of an elected leader, and acknowledges it.
+
+use super::peers::announced_name;
+use super::uplink::Uplink;
+use super::{Own, facts_of};
+use crate::base::Below;
+use crate::persistence::Aof;
+use crate::replication::replica::{Permit, Upstream};
+use shoal_config::Durability;
+use shoal_replication::quorum::{Facts, Lead, Notice, Report};
+use shoal_state_machine::Monotonic;
+
+/// A member waits this long for a replica to become the primary. Then it follows that replica, and leaves the shard.
+const PROMOTION_MS: u64 = 10_000;
+/// A stream that is behind and silent for this time is connected again. TCP retries rarely after a long partition.
+const STALLED_MS: u64 = 1000;
+
+#[derive(Debug)]
+pub(super) struct Following {
+    pub link: Uplink,
+    /// The last acknowledged offset.
+    ack: Option<u64>,
+    /// The time since which the server has been a replica, and that since which it has been the leader.
+    replica_since: Option<Monotonic>,
+    leader_since: Option<Monotonic>,
+    /// The last primary has made no promise, so this node can begin a shard if it is promoted.
+    follows_async: bool,
+}
+
+impl Following {
+    pub fn new() -> Self {
+        Self { link: Uplink::new(), ack: None, replica_since: None, leader_since: None, follows_async: false }
+    }
+
+    pub fn notice(&self) -> Option<&Notice> {
+        self.link.heard().map(|(notice, _)| notice)
+    }
+
+    pub fn follows_async(&self) -> bool {
+        self.follows_async
+    }
+
+    pub fn is_in_step(&self) -> bool {
+        self.ack.is_some()
+    }
+
+    /// Handles the last notice and the progress of the stream. With `hands_over`, the server must become the primary.
+    pub fn advance(
+        &mut self,
+        below: &mut Below<'_>,
+        own: &mut Own,
+        upstream: &mut Upstream,
+        aof: &Aof,
+        hands_over: bool,
+    ) {
+        self.link.keep_open(below, upstream.address());
+        let facts = facts_of(below, aof);
+        let is_leaving = below.core.config.durability == Durability::Async;
+        if facts.offset.is_none() && upstream.is_synchronising()
+            || !own.with_disk(below, |seat, disk| seat.check_data(facts, disk))
+        {
+            return;
+        }
+        let permit = if is_leaving { Permit::Any } else { self.obey(below, own, upstream) };
+        upstream.set_permit(below, aof, permit);
+        let heard =
+            self.link.heard().and_then(|(notice, at)| Some((notice.lead()?, at))).filter(|_| !is_leaving);
+        let followed = heard.filter(|(lead, _)| upstream.is_up() && below.changes.stream.id() == lead.stream);
+        let ack = followed.and_then(|(lead, _)| acknowledge(below, own, lead, facts));
+        if self.link.is_report_due() || ack.is_some() != self.ack.is_some() {
+            let granted = heard.and_then(|(lead, at)| own.seat.grant(lead, at));
+            let (name, process) = (announced_name(below), own.process);
+            let report =
+                Report { name, process, ack, granted, is_leaving, hands_over, ..own.seat.report(facts) };
+            self.link.send_report(below, &report);
+        } else if let Some(offset) = ack.filter(|_| ack != self.ack) {
+            self.link.send_ack(below, offset);
+        }
+        self.ack = ack;
+    }
+
+    /// Votes, and returns the server whose stream this node may ask for.
+    fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, upstream: &mut Upstream) -> Permit {
+        let (now, notice) = (below.now.monotonic, self.link.heard().map(|(notice, _)| notice));
+        let since = |time: Option<Monotonic>, is_so: bool| is_so.then(|| time.unwrap_or(now));
+        self.replica_since = since(self.replica_since, notice == Some(&Notice::Replica));
+        self.leader_since = since(self.leader_since, notice.is_some_and(|notice| notice.lead().is_some()));
+        let Some(notice) = notice else { return Permit::Nothing };
+        own.with_disk(below, |seat, disk| seat.hear(notice, disk));
+        let has_waited = |time: Option<Monotonic>, ms| time.is_some_and(|time| now.ms_since(time) >= ms);
+        match notice {
+            Notice::Leading(lead) if own.seat.may_follow(lead) => {
+                self.follows_async = false;
+                let is_stalled = below.changes.stream.offset() < lead.target
+                    && has_waited(self.leader_since, STALLED_MS / 2)
+                    && upstream.is_silent_for(now, STALLED_MS);
+                if upstream.is_up() && (is_stalled || below.changes.stream.id() != lead.stream) {
+                    upstream.reconnect(below);
+                }
+                Permit::Process {
+                    process: lead.process,
+                    is_trusted: own.seat.is_of_shard(lead.members.shard),
+                }
+            }
+            Notice::Leading(_) | Notice::Candidate(_) => {
+                self.follows_async = false;
+                upstream.drop_link(below);
+                Permit::Nothing
+            }
+            Notice::Twin if self.link.is_report_due() => {
+                own.leave(below, "another node has a copy of its file of members");
+                Permit::Nothing
+            }
+            Notice::Twin => Permit::Nothing,
+            Notice::Replica
+                if own.seat.is_complete_member() && !has_waited(self.replica_since, PROMOTION_MS) =>
+            {
+                Permit::Nothing
+            }
+            Notice::Async | Notice::Replica => {
+                if upstream.is_up() {
+                    self.follows_async = *notice == Notice::Async;
+                    if own.seat.members().is_some() {
+                        own.leave(below, "it follows a server that is a replica, or has 'durability async'");
+                    }
+                }
+                Permit::Any
+            }
+        }
+    }
+}
+
+/// Accepts the state of the leader whose stream arrives, as soon as possible. Returns the acknowledged offset.
+fn acknowledge(below: &mut Below<'_>, own: &mut Own, lead: &Lead, facts: Facts) -> Option<u64> {
+    if own.seat.members().is_some_and(|members| members.shard != lead.members.shard) {
+        own.leave(below, "it follows the primary of another shard");
+    }
+    own.with_disk(below, |seat, disk| seat.follow(lead, facts, disk));
+    own.seat.acknowledge(lead, facts)
+}

@@ -1,0 +1,95 @@
+//! The replies that wait for a majority. Each turn puts the new output of a client behind one mark.
+
+use crate::base::Base;
+use shoal_replication::quorum::Rule;
+use shoal_server_core::{ClientKind, Close, Handle, Session};
+use shoal_state_machine::Monotonic;
+use std::collections::VecDeque;
+
+/// The conditions that output must meet. Marks of a later turn never have smaller ones.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Need {
+    /// The end of the last change that the output may show.
+    pub offset: u64,
+    /// A time after the commands have run. The lease must reach beyond it.
+    pub at: Monotonic,
+}
+
+#[derive(Debug)]
+struct Mark {
+    handle: Handle,
+    /// The ID of the client. Its handle may be in use again.
+    client: u64,
+    bytes: usize,
+    need: Need,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct HeldReplies {
+    marks: VecDeque<Mark>,
+    bytes: usize,
+}
+
+impl HeldReplies {
+    /// The memory of the replies and their marks.
+    pub fn size_bytes(&self) -> usize {
+        self.bytes + self.marks.len() * size_of::<Mark>()
+    }
+
+    pub fn oldest(&self) -> Option<Monotonic> {
+        self.marks.front().map(|mark| mark.need.at)
+    }
+
+    /// Holds the new output of all clients. Without a need, output is only held behind earlier output.
+    pub fn hold(&mut self, base: &mut Base, need: Option<Need>) {
+        let need = need.filter(|_| Rule::HoldReplies.applies());
+        base.core.clients.for_each_pending(|handle, session| {
+            let behind = || self.marks.back().filter(|_| session.output.has_held()).map(|mark| mark.need);
+            match need.or_else(behind).filter(|_| session.kind == ClientKind::Normal) {
+                Some(need) => {
+                    let bytes = session.output.hold_new();
+                    self.bytes += bytes;
+                    self.marks.extend((bytes > 0).then_some(Mark {
+                        handle,
+                        client: session.id,
+                        bytes,
+                        need,
+                    }));
+                }
+                None => session.output.approve_new(),
+            }
+        });
+    }
+
+    /// Lets the output leave whose need is met.
+    pub fn release(&mut self, base: &mut Base, is_met: impl Fn(Need) -> bool) {
+        self.take_while(base, is_met, |session, bytes| session.output.release(bytes));
+    }
+
+    /// Disconnects the clients of these needs, because their outcome is unknown. Returns their number.
+    pub fn give_up(&mut self, base: &mut Base, is_lost: impl Fn(Need) -> bool) -> u64 {
+        let mut count = 0;
+        self.take_while(base, is_lost, |session, _| {
+            count += u64::from(std::mem::replace(&mut session.close, Close::Now) != Close::Now);
+        });
+        count
+    }
+
+    fn take_while(
+        &mut self,
+        base: &mut Base,
+        is_meant: impl Fn(Need) -> bool,
+        mut act: impl FnMut(&mut Session, usize),
+    ) {
+        while let Some(mark) = self.marks.front().filter(|mark| is_meant(mark.need)) {
+            self.bytes -= mark.bytes;
+            if let Some(session) =
+                base.core.clients.session_mut(mark.handle).filter(|session| session.id == mark.client)
+            {
+                act(session, mark.bytes);
+                base.core.clients.mark_pending(mark.handle);
+            }
+            self.marks.pop_front();
+        }
+    }
+}

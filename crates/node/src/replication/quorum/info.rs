@@ -1,0 +1,134 @@
+//! The fields of INFO that say whether the promise of `durability` holds.
+
+use super::following::Following;
+use super::leading::{Leading, is_in_step};
+use super::peers::Peers;
+use super::{Own, Role};
+use crate::base::Base;
+use shoal_config::Durability;
+use shoal_replication::quorum::{Members, Notice};
+use std::fmt::Write as _;
+
+/// A word for programs, and the reason why the promise does not hold.
+type State = (&'static str, Option<&'static str>);
+
+const OK: State = ("ok", None);
+const ELECTING: State = (
+    "electing",
+    Some(
+        "This primary needs the votes of more members, or their data. Start them. If they are lost, send this node \
+         REPLCONF FORGET-MEMBER with each name. A new primary with 'replica-protect-data yes' waits for a replica.",
+    ),
+);
+
+pub(super) fn write(base: &Base, role: &Role, own: Option<&Own>, peers: &Peers, text: &mut String) {
+    let level = base.core.config.durability;
+    let members = own.and_then(|own| own.seat.members());
+    let is_member = own.is_some_and(|own| own.seat.is_complete_member());
+    let (word, reason) = match (role, members) {
+        _ if own.is_some_and(|own| own.file.error().is_some()) => {
+            ("cannot_save", Some("This node cannot write its file of members. The log has the reason."))
+        }
+        (Role::Leader(leading), Some(members)) => leader_state(level, leading, members),
+        (Role::Follower(following), _) => follower_state(following, is_member),
+        _ => ELECTING,
+    };
+    let holds = reason.is_none() && level != Durability::Async;
+    let _ = write!(text, "durability:{}\r\ndurability_holds:{}\r\n", level.name(), u8::from(holds));
+    if level == Durability::Async {
+        return;
+    }
+    let _ = write!(text, "durability_state:{word}\r\n");
+    text.extend(reason.map(|reason| format!("durability_reason:{reason}\r\n")));
+    let (epoch, count, votes) = members
+        .map_or((0, 0, 0), |members| (members.epoch.number, members.current.len(), members.votes_needed()));
+    let _ = write!(
+        text,
+        "durability_epoch:{epoch}\r\ndurability_members:{count}\r\ndurability_votes_needed:{votes}\r\ndurability_is_member:{}\r\n",
+        u8::from(is_member)
+    );
+    text.extend(members.map(|members| format!("durability_shard:{:040x}\r\n", members.shard)));
+    if matches!(role, Role::Follower(_)) {
+        let names = members.into_iter().flat_map(|members| &members.current).map(|member| &member.name);
+        text.extend(
+            names.enumerate().map(|(index, name)| format!("durability_member{index}:name={name}\r\n")),
+        );
+    } else {
+        write_primary(base, role, own.zip(members), peers, text);
+    }
+}
+
+fn write_primary(
+    base: &Base,
+    role: &Role,
+    shard: Option<(&Own, &Members)>,
+    peers: &Peers,
+    text: &mut String,
+) {
+    let leading = if let Role::Leader(leading) = role { Some(leading) } else { None };
+    let mut lines = Vec::new();
+    if let Some((own, members)) = shard {
+        lines.extend(members.current.iter().map(|member| {
+            let is_own = member.id == own.seat.id();
+            let state = match is_own || peers.answering(member.id).is_some() {
+                false => "absent",
+                true if leading.is_some() && (is_own || is_in_step(peers, members, member.id)) => "in_step",
+                true => "behind",
+            };
+            (&member.name, state)
+        }));
+    }
+    let _ = write!(
+        text,
+        "durability_members_in_step:{}\r\ndurability_confirmed_offset:{}\r\ndurability_held_bytes:{}\r\n\
+         durability_unknown_outcomes:{}\r\n",
+        lines.iter().filter(|(_, state)| *state == "in_step").count(),
+        leading.and_then(|leading| leading.confirmed()).unwrap_or(0),
+        leading.map_or(0, |leading| leading.held_bytes()),
+        base.stats.unknown_outcomes,
+    );
+    for (index, (name, state)) in lines.into_iter().enumerate() {
+        let _ = write!(text, "durability_member{index}:name={name},state={state}\r\n");
+    }
+}
+
+fn leader_state(level: Durability, leading: &Leading, members: &Members) -> State {
+    if !leading.has_majority() {
+        let reason = "Too few members are in step, so writes are refused. Start them. If they are lost, send this node \
+                      REPLCONF FORGET-MEMBER with each name.";
+        ("no_majority", Some(reason))
+    } else if level == Durability::Disk && !members.needs_disk {
+        (
+            "not_on_disk",
+            Some("No majority has a complete append-only file yet. Set 'durability disk' on all members."),
+        )
+    } else if members.current.len() == 1 {
+        (
+            "alone",
+            Some(
+                "This node is the only member, so no write has a copy. Add Shoal replicas with the same 'durability'.",
+            ),
+        )
+    } else {
+        OK
+    }
+}
+
+fn follower_state(following: &Following, is_member: bool) -> State {
+    match following.notice() {
+        None => ("no_link", Some("This replica cannot reach its primary.")),
+        Some(Notice::Async | Notice::Replica) => (
+            "primary_differs",
+            Some(
+                "The server that this replica follows is a replica, is not Shoal, or has 'durability async'.",
+            ),
+        ),
+        Some(_) if is_member && following.is_in_step() => OK,
+        Some(_) => (
+            "joining",
+            Some(
+                "This replica waits for an election, or has not caught up. With 'disk', it needs an append-only file.",
+            ),
+        ),
+    }
+}

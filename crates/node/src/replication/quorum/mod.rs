@@ -1,0 +1,588 @@
+//! `durability`: this node as a member of its shard. [`shoal_replication::quorum`] makes the decisions.
+//!
+//! ```text
+//!  Starting ─▶ Follower ◀──── told to follow ────┬────────────┐
+//!      │          │ promoted                     │            │
+//!      └──────────┴─────────▶ Candidate ── elected ──▶ Leader ┘
+//!                                 ▲────── outvoted ──────┘
+//! ```
+//!
+//! The cluster, the Sentinels or an operator give a node its role. For them a candidate is a primary already, but it serves no
+//! data. With `durability async` the role is `Off`.
+
+mod campaign;
+mod file;
+mod following;
+mod held;
+mod info;
+mod leading;
+mod peers;
+mod uplink;
+
+use super::primary::Primary;
+use super::replica::{Guard, Permit, Upstream};
+use crate::base::{Base, Below, Event, Gate, Hold};
+use crate::persistence::Aof;
+use campaign::{Campaign, Founding};
+use file::MembersFile;
+use following::Following;
+use leading::Leading;
+use peers::Peers;
+use shoal_config::{Config, Durability};
+use shoal_replication::quorum::{Disk, Facts, Leader, MemberId, Members, Notice, Report, Seat};
+use shoal_server_core::{Handle, Identity, Session};
+use shoal_state_machine::Monotonic;
+
+/// The time for which commands wait for an election or a majority before they are refused. A forced promotion and a primary
+/// without a saved state wait as long for the other members.
+const PATIENCE_MS: u64 = 1000;
+
+#[derive(Debug)]
+enum Role {
+    Off,
+    /// The files are being loaded.
+    Starting,
+    Follower(Box<Following>),
+    Candidate(Box<Campaign>),
+    Leader(Box<Leading>),
+    /// The process is about to end. Its files must stay complete, so it acknowledges nothing more.
+    Stopped,
+}
+
+/// The parts of replication that a member controls.
+pub(super) struct Wiring<'a> {
+    pub upstream: &'a mut Option<Upstream>,
+    pub primary: &'a mut Primary,
+    pub guard: &'a mut Guard,
+    pub aof: &'a mut Aof,
+    /// FAILOVER has made this node a replica, and its primary must take over.
+    pub hands_over: bool,
+}
+
+/// This node as a member.
+#[derive(Debug)]
+struct Own {
+    seat: Seat,
+    file: MembersFile,
+    process: u64,
+    /// This process has begun its shard without asking all nodes that could know an older one.
+    may_be_lost: bool,
+    /// The members that an operator has declared as lost.
+    forgotten: Vec<MemberId>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Quorum {
+    role: Role,
+    /// `None` while `durability` has always been `async`.
+    own: Option<Own>,
+    peers: Peers,
+    process: u64,
+    /// The time at which this primary gives up the other members, because an operator has forced its promotion.
+    force_at: Option<Monotonic>,
+    /// The number of times that this node has lost the lead.
+    abdications: u64,
+    wake_at: Option<Monotonic>,
+}
+
+impl Quorum {
+    /// `process` is the number by which other nodes recognise this process.
+    pub(super) fn new(config: &Config, process: u64) -> Self {
+        let role = if config.durability == Durability::Async { Role::Off } else { Role::Starting };
+        Self {
+            role,
+            own: None,
+            peers: Peers::default(),
+            process,
+            force_at: None,
+            abdications: 0,
+            wake_at: None,
+        }
+    }
+
+    /// Whether [`Quorum::advance`] has nothing to do.
+    #[inline]
+    pub fn is_idle(&self, config: &Config) -> bool {
+        matches!(self.role, Role::Off)
+            && config.durability == Durability::Async
+            && self.peers.reports().is_empty()
+            && self.wake_at.is_none()
+    }
+
+    /// A number that changes when held replies are dropped. `None` while replies are not held.
+    #[inline]
+    pub fn holding(&self) -> Option<u64> {
+        matches!(self.role, Role::Leader(_)).then_some(self.abdications)
+    }
+
+    pub fn abdications(&self) -> u64 {
+        self.abdications
+    }
+
+    /// Whether a majority has the stream up to this offset. `None` if this node is not a leader.
+    pub fn has_confirmed(&self, offset: u64) -> Option<bool> {
+        self.leading().map(|leading| leading.confirmed() >= Some(offset))
+    }
+
+    /// Whether this is a primary that cannot confirm writes.
+    pub fn lacks_majority(&self) -> bool {
+        self.is_candidate() || self.leading().is_some_and(|leading| !leading.has_majority())
+    }
+
+    pub fn is_candidate(&self) -> bool {
+        matches!(self.role, Role::Candidate(_))
+    }
+
+    /// Whether this primary follows one of its voters, to get newer data.
+    pub(super) fn is_fetching(&self) -> bool {
+        matches!(&self.role, Role::Candidate(campaign) if campaign.is_fetching())
+    }
+
+    /// The last notice of this replica's primary.
+    pub(super) fn notice(&self) -> Option<&Notice> {
+        if let Role::Follower(following) = &self.role { following.notice() } else { None }
+    }
+
+    /// 0 without a shard.
+    pub(super) fn member_count(&self) -> usize {
+        self.own.as_ref().and_then(|own| own.seat.members()).map_or(0, |members| members.current.len())
+    }
+
+    /// The slots that moved key by key under the last leader. Call it once after an election.
+    pub fn take_inherited_slots(&mut self) -> Vec<String> {
+        if let Role::Leader(leading) = &mut self.role { leading.take_inherited_slots() } else { Vec::new() }
+    }
+
+    /// The time at which [`Quorum::advance`] must run, beside the regular ticks.
+    #[inline]
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        self.wake_at
+    }
+
+    /// Reads the saved state, after the data were loaded.
+    pub(super) fn open(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) -> Result<(), String> {
+        let (file, is_on) = (MembersFile::new(&below.core.config), is_on(below));
+        let saved = file.read(below.host).or_else(|reason| if is_on { Err(reason) } else { Ok(None) })?;
+        if !is_on && saved.as_ref().is_none_or(|saved| saved.members.is_none()) {
+            return Ok(());
+        }
+        wiring.aof.flush(below);
+        let facts = facts_of(below, wiring.aof);
+        let facts = Facts { synced: facts.synced.and(facts.offset), ..facts };
+        let seat = saved.map_or_else(|| Seat::new(below.rng.next_u64()), |saved| Seat::restore(saved, facts));
+        let own = self.own.insert(Own::new(seat, file, self.process));
+        if !own.file.write(below.host, own.seat.saved()) {
+            return Err(format!(
+                "'durability' needs a writable directory: {}",
+                own.file.error().unwrap_or_default()
+            ));
+        }
+        if own.seat.members().is_some() && !own.seat.is_complete_member() {
+            below.notice(
+                "This member may have lost writes in its restart. It counts again when it has caught up.",
+            );
+        }
+        if wiring.upstream.is_some() {
+            self.role = Role::Follower(Box::new(Following::new()));
+            below.set_gate(None);
+        } else if is_on {
+            self.campaign(below, Founding::IfNew);
+        }
+        self.follow_directive(below, wiring);
+        Ok(())
+    }
+
+    /// Makes this node a replica, or the replica of another server. Returns the permit for its first connection.
+    pub(super) fn follow(&mut self, below: &mut Below<'_>, primary: &mut Primary) -> Permit {
+        if matches!(self.role, Role::Starting | Role::Stopped) {
+            return Permit::Nothing;
+        }
+        let Some(own) = &mut self.own else { return Permit::Any };
+        // A shard in which nothing has happened must not elect this node later.
+        if below.changes.stream.offset() == 0
+            && own.seat.members().is_some_and(|members| members.all().count() == 1)
+        {
+            own.leave(below, "it follows another node");
+        }
+        self.enter(below, Role::Follower(Box::new(Following::new())));
+        self.force_at = None;
+        below.set_gate(None);
+        if !is_on(below) {
+            return Permit::Any;
+        }
+        primary.disconnect_replicas(below);
+        Permit::Nothing
+    }
+
+    /// Makes this replica a primary. Returns false if it needs no election.
+    pub(super) fn promote(&mut self, below: &mut Below<'_>) -> bool {
+        match &self.role {
+            Role::Follower(following) if is_on(below) => {
+                let founding = if following.follows_async() { Founding::AtOnce } else { Founding::Never };
+                self.campaign(below, founding);
+            }
+            Role::Follower(_) | Role::Off => self.enter(below, Role::Off),
+            _ => {}
+        }
+        !matches!(self.role, Role::Off)
+    }
+
+    /// Lets this primary continue without its members, unless they soon form a majority.
+    pub fn force(&mut self, now: Monotonic) {
+        if self.lacks_majority() {
+            let at = *self.force_at.insert(now.plus_ms(PATIENCE_MS));
+            if let Role::Candidate(campaign) = &mut self.role {
+                campaign.patient_until = at.plus_ms(PATIENCE_MS);
+            }
+        }
+    }
+
+    /// Makes this primary the only member of a new shard at the end of the turn.
+    pub fn start_again(&mut self, now: Monotonic) {
+        self.force_at = self.lacks_majority().then_some(now);
+    }
+
+    /// Declares an absent member of this primary's shard as lost.
+    ///
+    /// # Errors
+    /// This is not a primary, or it has no such member.
+    pub fn forget(&mut self, base: &mut Base, name: &[u8]) -> Result<(), &'static str> {
+        let is_primary = matches!(self.role, Role::Candidate(_) | Role::Leader(_));
+        let own = self
+            .own
+            .as_mut()
+            .filter(|_| is_primary)
+            .ok_or("ERR Only a primary with 'durability' has members")?;
+        let members = own.seat.members().into_iter().flat_map(Members::all);
+        let id = members.clone().find(|member| member.name.as_bytes() == name).map(|member| member.id);
+        let id = id.ok_or("ERR No member has this name. INFO replication lists them")?;
+        if id == own.seat.id() || self.peers.answering(id).is_some() {
+            return Err("ERR This member is running. Stop it first");
+        }
+        own.forgotten.retain(|other| *other != id && members.clone().any(|member| member.id == *other));
+        own.forgotten.push(id);
+        self.peers.disconnect(base, id);
+        Ok(())
+    }
+
+    /// Records that the process ends. With `is_saved`, its files have all data.
+    pub fn stop(&mut self, below: &mut Below<'_>, is_saved: bool) {
+        let Some(own) = &mut self.own else { return };
+        if let Some(offset) = below.changes.stream.known_offset().filter(|_| is_saved) {
+            own.with_disk(below, |seat, disk| seat.stop(offset, disk));
+        }
+        if is_on(below) {
+            self.enter(below, Role::Stopped);
+            below.set_gate(Some(Gate::WAIT));
+        }
+    }
+
+    /// Runs at the end of each turn, before output is sent.
+    pub(super) fn advance(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
+        self.act(below, wiring);
+        let (link_at, grant_at) = match (&self.role, &self.own) {
+            (Role::Follower(following), Some(own)) => (following.link.due_at(), own.seat.granted_until()),
+            (Role::Candidate(_), Some(own)) => (None, own.seat.granted_until()),
+            _ => (None, None),
+        };
+        let times = [link_at, grant_at, self.peers.next_beat_at()];
+        self.wake_at = times.into_iter().flatten().filter(|at| *at > below.now.monotonic).min();
+    }
+
+    fn act(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
+        let is_between_commands = !below.changes.is_collecting() && !below.pauses.is_script_running();
+        if matches!(self.role, Role::Starting | Role::Stopped) || below.dataset.is_loading() {
+            return;
+        }
+        if is_between_commands {
+            self.follow_directive(below, wiring);
+            self.apply_force(below, wiring);
+            self.check_lead(below, wiring);
+        }
+        if self.must_sync(&below.core.config) {
+            sync_files(below, wiring.aof);
+        } else if !below.changes.aof.is_empty() {
+            wiring.aof.flush(below);
+        }
+        // A sync takes time, and the lease is measured from the moment after it.
+        below.now = below.host.now();
+        let wanted = self.elect(below, wiring);
+        let notice = match (&mut self.role, &mut self.own, wiring.upstream.as_mut()) {
+            (Role::Leader(leading), Some(own), _) => {
+                let facts = facts_of(below, wiring.aof);
+                return leading.advance(below, own, &mut self.peers, facts);
+            }
+            (Role::Follower(following), Some(own), Some(upstream)) => {
+                following.advance(below, own, upstream, wiring.aof, wiring.hands_over);
+                if is_on(below) { Notice::Replica } else { Notice::Async }
+            }
+            (Role::Candidate(campaign), ..) => Notice::Candidate(campaign.candidate().wanted()),
+            _ => Notice::Async,
+        };
+        let has_changed = matches!(notice, Notice::Candidate(now_wanted) if now_wanted != wanted);
+        let now = below.now.monotonic;
+        self.peers.notify(below, now, has_changed, |_| notice.clone());
+    }
+
+    /// Records the report of another node. Returns true if that node hands its role over to this replica.
+    pub fn record_report(&mut self, base: &mut Base, caller: (Handle, &mut Session), report: Report) -> bool {
+        self.own.iter_mut().for_each(|own| own.forgotten.retain(|id| *id != report.id));
+        let seat = self.own.as_ref().map(|own| &own.seat).filter(|_| is_on(base));
+        let is_replica = matches!(self.role, Role::Follower(_));
+        let takes_over = is_replica && report.hands_over && seat.is_some();
+        self.peers.record(base, caller, report, seat.filter(|_| !is_replica).map(Seat::id));
+        takes_over
+    }
+
+    pub fn record_ack(&mut self, handle: Handle, offset: u64) {
+        self.peers.record_ack(handle, offset);
+    }
+
+    /// Accepts the connection that [`crate::Action::ConnectMember`] asked for. Returns `None` if it is not needed any more.
+    pub fn link_opened(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Option<Handle> {
+        self.uplink()?.opened(below, ticket, identity)
+    }
+
+    pub fn link_failed(&mut self, below: &mut Below<'_>, ticket: u64) {
+        self.uplink().into_iter().for_each(|link| link.failed(below, ticket));
+    }
+
+    pub fn link_input(&mut self, below: &mut Below<'_>, handle: Handle, bytes: &[u8]) {
+        self.uplink().into_iter().for_each(|link| link.receive(below, handle, bytes));
+    }
+
+    /// Handles the end of a link between members, in either direction.
+    pub fn link_ended(&mut self, below: &mut Below<'_>, handle: Handle) {
+        self.peers.forget(handle);
+        self.uplink().into_iter().for_each(|link| link.ended(below, handle));
+    }
+
+    pub(super) fn info(&self, base: &Base, text: &mut String) {
+        info::write(base, &self.role, self.own.as_ref(), &self.peers, text);
+    }
+
+    fn leading(&self) -> Option<&Leading> {
+        if let Role::Leader(leading) = &self.role { Some(leading) } else { None }
+    }
+
+    fn uplink(&mut self) -> Option<&mut uplink::Uplink> {
+        if let Role::Follower(following) = &mut self.role { Some(&mut following.link) } else { None }
+    }
+
+    /// Whether all changes must be on the disk at the end of a turn. A member also serves a leader with `disk`.
+    fn must_sync(&self, config: &Config) -> bool {
+        let accepted = self.own.as_ref().and_then(|own| own.seat.members());
+        let mut members =
+            accepted.into_iter().chain(self.notice().and_then(Notice::lead).map(|lead| &lead.members));
+        config.durability == Durability::Disk || members.any(|members| members.needs_disk)
+    }
+
+    /// Ends the present role.
+    fn enter(&mut self, below: &mut Below<'_>, role: Role) {
+        match std::mem::replace(&mut self.role, role) {
+            Role::Follower(mut following) => following.link.close(below),
+            Role::Leader(leading) if !is_on(below) => leading.release_all(below),
+            Role::Leader(leading) => {
+                leading.abdicate(below);
+                self.abdications += 1;
+            }
+            Role::Off | Role::Starting | Role::Candidate(_) | Role::Stopped => {}
+        }
+        self.peers.restart();
+    }
+
+    fn campaign(&mut self, below: &mut Below<'_>, founding: Founding) {
+        self.enter(below, Role::Candidate(Box::new(Campaign::new(below.now.monotonic, founding))));
+        below.set_gate(Some(Gate::WAIT));
+    }
+
+    /// Makes a leader, or a primary with `async`, a candidate.
+    fn step_back(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>, founding: Founding) {
+        self.campaign(below, founding);
+        below.changes.stream.demote(true);
+        wiring.primary.disconnect_replicas(below);
+        below.raise(Event::LeadChanged);
+    }
+
+    /// Lets a candidate write to the stream, as a leader or without a promise.
+    fn take_lead(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>, leader: Option<Leader>) {
+        if let Role::Candidate(campaign) = &mut self.role {
+            campaign.end_fetch(below, wiring);
+            super::begin_own_stream(below, wiring.primary);
+        }
+        let members = self.own.as_ref().and_then(|own| own.seat.members());
+        let slots = members.filter(|_| below.is_cluster()).map(|members| members.open_slots.clone());
+        let role = leader.map_or(Role::Off, |leader| {
+            Role::Leader(Box::new(Leading::new(leader, below.now.monotonic, slots)))
+        });
+        self.enter(below, role);
+        below.raise(Event::LeadChanged);
+    }
+
+    /// Begins or ends the promise after a change of `durability`.
+    pub(super) fn follow_directive(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
+        if !is_on(below) {
+            if let Some(own) = self.own.as_mut().filter(|own| own.seat.members().is_some()) {
+                own.leave(below, "it has 'durability async'");
+            }
+            if matches!(self.role, Role::Candidate(_) | Role::Leader(_)) {
+                self.take_lead(below, wiring, None);
+                self.force_at = None;
+                below.set_gate(None);
+            }
+        } else if matches!(self.role, Role::Off) {
+            let own = self.own.get_or_insert_with(|| {
+                let (seat, file) = (Seat::new(below.rng.next_u64()), MembersFile::new(&below.core.config));
+                Own::new(seat, file, self.process)
+            });
+            if wiring.upstream.is_some() {
+                return self.enter(below, Role::Follower(Box::new(Following::new())));
+            }
+            match own.found(below, &self.peers.own_name(below), wiring.aof) {
+                Some(leader) => self.take_lead(below, wiring, Some(leader)),
+                None => self.step_back(below, wiring, Founding::AtOnce),
+            }
+        }
+    }
+
+    fn apply_force(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
+        let Some(at) = self.force_at else { return };
+        if !self.lacks_majority() {
+            self.force_at = None;
+        }
+        let is_due = self.force_at.is_some() && at <= below.now.monotonic && !self.is_fetching();
+        let Some(own) = self.own.as_mut().filter(|_| is_due) else { return };
+        if own.seat.members().is_some() {
+            below.warn(&format!(
+                "Forced promotion: this node continues at offset {} without a majority of the members {}. Confirmed writes \
+                 after that offset are given up, and those members may still serve their own clients.",
+                below.changes.stream.offset(),
+                own.describe_members(),
+            ));
+        }
+        let Some(leader) = own.found(below, &self.peers.own_name(below), wiring.aof) else { return };
+        self.force_at = None;
+        match &mut self.role {
+            Role::Leader(leading) => {
+                leading.continue_with(leader);
+                self.peers.restart();
+            }
+            _ => self.take_lead(below, wiring, Some(leader)),
+        }
+    }
+
+    fn check_lead(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
+        let is_outvoted = |own: &Own| Leader::is_outvoted(&own.seat, self.peers.reports());
+        if self.leading().is_some() && self.own.as_ref().is_some_and(is_outvoted) {
+            below.warn("A member has voted in a later epoch. This primary asks for new votes.");
+            self.step_back(below, wiring, Founding::Never);
+        }
+        // This node has begun a shard only because it had lost its files, and no member had reported in time.
+        let Some(own) = self.own.as_mut().filter(|own| own.may_be_lost) else { return };
+        let name = self.peers.own_name(below);
+        let knows_it = |report: &Report| {
+            report.members.as_ref().is_some_and(|members| {
+                !own.seat.is_of_shard(members.shard) && members.all().any(|member| member.name == name)
+            })
+        };
+        own.may_be_lost = own.seat.members().is_some_and(|members| members.all().count() == 1)
+            && matches!(self.role, Role::Leader(_));
+        if own.may_be_lost && self.peers.reports().iter().any(knows_it) {
+            below.warn("This node was a member of an older shard, and had lost its files. Its writes since then are given up.");
+            own.leave(below, "the older shard counts");
+            self.step_back(below, wiring, Founding::Never);
+        }
+    }
+
+    /// Continues the election of a candidate. Returns the epoch that it wanted before.
+    fn elect(
+        &mut self,
+        below: &mut Below<'_>,
+        wiring: &mut Wiring<'_>,
+    ) -> Option<(u64, shoal_replication::quorum::Epoch)> {
+        let (Role::Candidate(campaign), Some(own)) = (&mut self.role, &mut self.own) else { return None };
+        let wanted = campaign.candidate().wanted();
+        let refuses = campaign.patient_until <= below.now.monotonic;
+        below.set_gate(Some(Gate { stops: Hold::All, refuses }));
+        if let Some(leader) = campaign.advance(below, own, &self.peers, wiring) {
+            self.take_lead(below, wiring, Some(leader));
+        }
+        wanted
+    }
+}
+
+impl Own {
+    fn new(seat: Seat, file: MembersFile, process: u64) -> Self {
+        Self { seat, file, process, may_be_lost: false, forgotten: Vec::new() }
+    }
+
+    fn with_disk<R>(&mut self, below: &mut Below<'_>, act: impl FnOnce(&mut Seat, Disk<'_>) -> R) -> R {
+        act(&mut self.seat, &mut |saved| self.file.write(below.host, saved))
+    }
+
+    /// Gives up the membership. The node can join a shard again as a new member.
+    fn leave(&mut self, below: &mut Below<'_>, reason: &str) {
+        let id = below.rng.next_u64();
+        if self.with_disk(below, |seat, disk| seat.leave(id, disk)) {
+            below.notice(&format!("This node has left the members of its shard, because {reason}."));
+        }
+    }
+
+    /// Begins a new shard with the present data. Its only member is this node, under a new ID.
+    fn found(&mut self, below: &mut Below<'_>, name: &str, aof: &Aof) -> Option<Leader> {
+        below.base.changes.stream.take_as_own(&mut below.base.rng);
+        let (shard, mut seat, facts) =
+            (below.rng.next_u64(), Seat::new(below.rng.next_u64()), facts_of(below, aof));
+        let leader =
+            Leader::found(shard, name, &mut seat, facts, &mut |saved| self.file.write(below.host, saved))?;
+        (self.seat, self.may_be_lost) = (seat, false);
+        below.notice("This node begins a shard as its only member. Replicas with 'durability' join it.");
+        Some(leader)
+    }
+
+    fn describe_members(&self) -> String {
+        let members = self.seat.members().into_iter().flat_map(|members| &members.current);
+        members.map(|member| &*member.name).collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn is_on(base: &Base) -> bool {
+    base.core.config.durability != Durability::Async
+}
+
+fn facts_of(below: &Below<'_>, aof: &Aof) -> Facts {
+    Facts {
+        now: below.now.monotonic,
+        offset: below.changes.stream.known_offset(),
+        synced: aof.synced_offset(),
+    }
+}
+
+/// Brings all changes and the offset after them to the disk.
+fn sync_files(below: &mut Below<'_>, aof: &mut Aof) {
+    if !below.changes.aof.is_empty() || aof.synced_offset() != Some(below.changes.stream.offset()) {
+        aof.sync(below);
+    }
+}
+
+/// The members that an operator or the cluster has forgotten, or that follow the owner of other slots.
+fn forgotten_members(base: &Base, own: &Own) -> Vec<MemberId> {
+    let Some((view, members)) = base.view().zip(own.seat.members()) else { return own.forgotten.clone() };
+    let has_slots = |key| view.node(key).is_some_and(|node| !node.slots.is_empty());
+    let has_left = |name: &str| {
+        view.node_by_name(name.as_bytes()).is_none_or(|node| {
+            let primary =
+                node.primary.and_then(|key| view.node(key)).filter(|primary| has_slots(primary.key));
+            has_slots(view.myself)
+                && primary
+                    .zip(view.my_facts())
+                    .is_some_and(|(primary, myself)| primary.shard_id != myself.shard_id)
+        })
+    };
+    members
+        .all()
+        .filter(|member| has_left(&member.name))
+        .map(|member| member.id)
+        .chain(own.forgotten.iter().copied())
+        .collect()
+}

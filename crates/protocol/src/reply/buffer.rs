@@ -1,0 +1,333 @@
+//! The output buffer of a connection.
+//!
+//! ```text
+//! Reply ──▶ OutputBuffer:  [sealed block][shared value][sealed block] … [tail ▒▒▒▒]
+//!                            ▲ the socket takes bytes here               ▲ replies are written here
+//! ```
+//!
+//! Short replies are written into the tail. Large values are not copied. The buffer keeps a reference to them.
+
+use crate::request::SharedBytes;
+use std::collections::VecDeque;
+use std::io::IoSlice;
+use std::sync::Arc;
+
+/// The size at which the tail becomes a sealed block.
+pub(super) const BLOCK_BYTES: usize = 64 * 1024;
+/// The minimum size of shared values that are referenced instead of copied.
+pub const SHARE_FROM_BYTES: usize = 32 * 1024;
+/// Capacity that an emptied buffer keeps.
+pub const KEPT_BYTES: usize = 4 * 1024;
+
+#[derive(Clone, Debug)]
+enum Block {
+    Owned(Vec<u8>),
+    Shared(SharedBytes),
+}
+
+impl Block {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Owned(bytes) => bytes,
+            Self::Shared(bytes) => bytes,
+        }
+    }
+}
+
+/// The pending output for one client.
+#[derive(Clone, Debug, Default)]
+pub struct OutputBuffer {
+    sealed: VecDeque<Block>,
+    sealed_bytes: usize,
+    pub(super) tail: Vec<u8>,
+    /// The number of bytes of the first block that were sent.
+    sent: usize,
+    /// The number of blocks that were removed from the front since the buffer was created.
+    popped: usize,
+    /// The size of the last tail whose memory was freed. The next one will probably be as large.
+    pub(super) expected: usize,
+    /// The number of pending bytes at the front that need not wait. Only a server that holds replies counts them.
+    approved: usize,
+    /// The number of bytes behind these that must wait. While there are any, only approved bytes can be sent.
+    held: usize,
+}
+
+/// A position in an [`OutputBuffer`]. Callers can remove the bytes after it, or insert a length there later.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark {
+    block: usize,
+    offset: usize,
+}
+
+impl OutputBuffer {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// The number of pending bytes.
+    pub fn len(&self) -> usize {
+        self.sealed_bytes + self.tail.len() - self.sent
+    }
+
+    /// Whether no bytes are pending.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Whether some pending bytes must not be sent yet.
+    pub fn has_held(&self) -> bool {
+        self.held > 0
+    }
+
+    /// Whether no pending bytes are held, or new since the last approval.
+    pub fn is_approved(&self) -> bool {
+        self.approved >= self.len()
+    }
+
+    /// Lets the new bytes leave without waiting, unless earlier ones are held.
+    pub fn approve_new(&mut self) {
+        if self.held == 0 {
+            self.approved = self.len();
+        }
+    }
+
+    /// Keeps the bytes that are neither approved nor held from being sent. Returns their number.
+    pub fn hold_new(&mut self) -> usize {
+        let count = self.len().saturating_sub(self.approved + self.held);
+        self.held += count;
+        count
+    }
+
+    /// Lets the first held bytes leave.
+    pub fn release(&mut self, count: usize) {
+        let count = count.min(self.held);
+        (self.approved, self.held) = (self.approved + count, self.held - count);
+    }
+
+    /// The number of pending blocks, as `CLIENT LIST` shows it.
+    pub fn block_count(&self) -> usize {
+        self.sealed.len()
+    }
+
+    /// The size of the allocated memory.
+    pub fn capacity_bytes(&self) -> usize {
+        self.sealed_bytes + self.tail.capacity()
+    }
+
+    /// The memory that would be free without this buffer. Shared values count in equal parts for all their users.
+    pub fn own_bytes(&self) -> usize {
+        let own_part = |block: &Block| match block {
+            Block::Owned(bytes) => bytes.capacity(),
+            Block::Shared(bytes) => bytes.len() / Arc::strong_count(bytes),
+        };
+        self.tail.capacity() + self.sealed.iter().map(own_part).sum::<usize>()
+    }
+
+    /// Appends bytes.
+    #[inline]
+    pub fn extend(&mut self, bytes: &[u8]) {
+        self.tail.extend_from_slice(bytes);
+        if self.tail.len() >= BLOCK_BYTES {
+            self.seal();
+        }
+    }
+
+    /// Appends a shared value, by reference if it is large.
+    pub fn extend_shared(&mut self, bytes: &SharedBytes) {
+        if bytes.len() < SHARE_FROM_BYTES {
+            self.extend(bytes);
+        } else {
+            self.share(bytes);
+        }
+    }
+
+    /// Appends a reference to bytes that are not empty.
+    pub fn share(&mut self, bytes: &SharedBytes) {
+        self.seal();
+        self.sealed_bytes += bytes.len();
+        self.sealed.push_back(Block::Shared(bytes.clone()));
+    }
+
+    /// Moves all bytes of `other` to the end of this buffer.
+    pub fn append(&mut self, other: &mut OutputBuffer) {
+        if other.sealed.is_empty() {
+            // The fast path for short replies. Both buffers keep their memory.
+            self.extend(&other.tail[other.sent..]);
+            (other.sent, other.approved) = (0, 0);
+            other.tail.clear();
+            return;
+        }
+        let mut skip = std::mem::take(&mut other.sent);
+        for block in other.sealed.drain(..) {
+            match block {
+                Block::Shared(bytes) if skip == 0 => self.extend_shared(&bytes),
+                block => self.extend(&block.bytes()[skip..]),
+            }
+            skip = 0;
+        }
+        self.extend(&other.tail[skip..]);
+        other.clear();
+    }
+
+    /// Discards all pending bytes.
+    pub fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Discards all pending bytes, but keeps the memory of short replies.
+    pub fn recycle(&mut self) {
+        if self.sealed.is_empty() {
+            (self.sent, self.approved) = (0, 0);
+            self.recycle_tail();
+        } else {
+            self.clear();
+        }
+    }
+
+    fn recycle_tail(&mut self) {
+        if self.tail.capacity() > KEPT_BYTES {
+            self.expected = self.tail.len().min(BLOCK_BYTES);
+            self.tail = Vec::new();
+        }
+        self.tail.clear();
+    }
+
+    /// Reserves the memory for a reply of the usual size at once, instead of in many steps.
+    #[inline]
+    pub(super) fn begin(&mut self) {
+        if self.tail.capacity() == 0 {
+            self.tail.reserve(self.expected);
+        }
+    }
+
+    /// The position of the next byte.
+    pub fn mark(&self) -> Mark {
+        Mark { block: self.popped + self.sealed.len(), offset: self.tail.len() }
+    }
+
+    /// The first contiguous bytes written after `mark`, or an empty slice. Bytes after the mark must not have been sent.
+    pub fn written_after(&self, mark: Mark) -> &[u8] {
+        let blocks = self.sealed.iter().map(Block::bytes).chain(std::iter::once(self.tail.as_slice()));
+        let mut after = blocks.skip(mark.block - self.popped.min(mark.block));
+        let first = after.next().and_then(|block| block.get(mark.offset..)).unwrap_or_default();
+        if first.is_empty() { after.find(|block| !block.is_empty()).unwrap_or_default() } else { first }
+    }
+
+    /// Removes all bytes written after `mark`. Bytes after the mark must not have been sent.
+    pub fn truncate(&mut self, mark: Mark) {
+        while self.popped + self.sealed.len() > mark.block {
+            let Some(block) = self.sealed.pop_back() else { break };
+            self.sealed_bytes -= block.bytes().len();
+            if let Block::Owned(bytes) = block {
+                self.tail = bytes;
+            } else {
+                self.tail.clear();
+            }
+        }
+        self.tail.truncate(mark.offset);
+        self.approved = self.approved.min(self.len());
+    }
+
+    /// Removes and returns all bytes written after `mark`. Bytes after the mark must not have been sent.
+    pub fn split_off(&mut self, mark: Mark) -> Vec<u8> {
+        let first = mark.block - self.popped.min(mark.block);
+        let mut bytes = Vec::new();
+        for block in self.sealed.iter().skip(first) {
+            bytes.extend_from_slice(block.bytes());
+        }
+        bytes.extend_from_slice(&self.tail);
+        bytes.drain(..mark.offset);
+        self.truncate(mark);
+        bytes
+    }
+
+    pub(super) fn insert(&mut self, mark: Mark, bytes: &[u8]) {
+        let index = mark.block - self.popped;
+        if index == self.sealed.len() {
+            self.tail.splice(mark.offset..mark.offset, bytes.iter().copied());
+        } else if let Some(Block::Owned(block)) = self.sealed.get_mut(index) {
+            block.splice(mark.offset..mark.offset, bytes.iter().copied());
+            self.sealed_bytes += bytes.len();
+        } else {
+            // The mark was at the start of an empty tail, and a shared block follows it directly.
+            self.sealed.insert(index, Block::Owned(bytes.to_vec()));
+            self.sealed_bytes += bytes.len();
+        }
+    }
+
+    #[inline(never)]
+    fn seal(&mut self) {
+        if !self.tail.is_empty() {
+            self.sealed_bytes += self.tail.len();
+            // A block counts with its length, so it keeps no spare room.
+            let mut block = std::mem::take(&mut self.tail);
+            block.shrink_to_fit();
+            self.sealed.push_back(Block::Owned(block));
+        }
+    }
+
+    /// The first contiguous pending bytes.
+    pub fn front(&self) -> &[u8] {
+        match self.sealed.front() {
+            Some(block) => &block.bytes()[self.sent..],
+            None => &self.tail[self.sent..],
+        }
+    }
+
+    /// Whether [`OutputBuffer::front`] returns all pending bytes.
+    pub fn is_contiguous(&self) -> bool {
+        self.sealed.is_empty()
+    }
+
+    /// The pending bytes that are not held, as at most `limit` slices for one vectored write.
+    pub fn slices(&self, limit: usize) -> Vec<IoSlice<'_>> {
+        let blocks = self.sealed.iter().map(Block::bytes).chain(std::iter::once(self.tail.as_slice()));
+        let (mut skip, mut left) = (self.sent, if self.held > 0 { self.approved } else { usize::MAX });
+        let mut slices = Vec::new();
+        for block in blocks.take(limit) {
+            let count = block.len().saturating_sub(skip).min(left);
+            if count > 0 {
+                slices.push(IoSlice::new(&block[skip..skip + count]));
+            }
+            (skip, left) = (0, left - count);
+        }
+        slices
+    }
+
+    /// Removes the first `count` bytes after they were sent.
+    pub fn consume(&mut self, count: usize) {
+        self.sent += count;
+        self.approved = self.approved.saturating_sub(count);
+        while let Some(block) = self.sealed.front() {
+            let length = block.bytes().len();
+            if self.sent < length {
+                return;
+            }
+            self.sent -= length;
+            self.sealed_bytes -= length;
+            self.sealed.pop_front();
+            self.popped += 1;
+        }
+        if self.sent >= self.tail.len() {
+            self.sent = 0;
+            self.recycle_tail();
+        }
+    }
+
+    /// Frees the memory of an empty buffer.
+    pub fn shrink(&mut self) {
+        if self.is_empty() {
+            self.tail = Vec::new();
+            self.sealed = VecDeque::new();
+        }
+    }
+
+    /// A copy of the pending bytes that are not held, for tests and in-process callers.
+    pub fn to_vec(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.len());
+        for slice in self.slices(usize::MAX) {
+            bytes.extend_from_slice(&slice);
+        }
+        bytes
+    }
+}

@@ -1,0 +1,59 @@
+//! The safety rules by name, so that tests can show that each one is necessary.
+
+/// A rule without which a confirmed write can be lost, or an old value be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rule {
+    /// A reply waits until a majority has all earlier changes.
+    HoldReplies,
+    /// A reply that was not confirmed before its primary lost the role is never sent.
+    DropHeldReplies,
+    /// A reply needs a lease.
+    Lease,
+    /// A member accepts a new leader only after its grant to the old one has ended.
+    AwaitLease,
+    /// A member accepts no epoch below one that it has voted for.
+    KeepPromise,
+    /// A candidate needs a vote from every possible majority.
+    EnoughVotes,
+    /// A candidate first gets the newest data of its voters.
+    NewestData,
+    /// Data of a later epoch are newer, whatever their offset.
+    EpochFirst,
+    /// The vote of a member that has lost its data does not count.
+    LostDataDoNotCount,
+    /// A member accepts an epoch only with the data that its leader had.
+    CatchUpFirst,
+    /// While members change, decisions need the old and the new ones.
+    BothSets,
+    /// With `disk`, a member acknowledges only synced data.
+    SyncFirst,
+    /// The target of a moving slot claims it only after its majority has the keys.
+    ConfirmImports,
+    /// A primary serves a slot only after a majority of the primaries has saved its claim.
+    ConfirmClaims,
+}
+
+#[cfg(feature = "testing")]
+thread_local! {
+    static WAIVED: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+}
+
+impl Rule {
+    /// Always true, except inside [`Rule::without`].
+    #[inline]
+    pub fn applies(self) -> bool {
+        #[cfg(feature = "testing")]
+        return WAIVED.get() != Some(self);
+        #[cfg(not(feature = "testing"))]
+        true
+    }
+
+    /// Runs a test in which the nodes of this thread ignore the rule.
+    #[cfg(feature = "testing")]
+    pub fn without<R>(self, test: impl FnOnce() -> R) -> R {
+        let outer = WAIVED.replace(Some(self));
+        let result = test();
+        WAIVED.set(outer);
+        result
+    }
+}

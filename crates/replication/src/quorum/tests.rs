@@ -1,0 +1,131 @@
+//! Leases, restarts and texts. `testing/model` checks elections and changes of members in all orders.
+
+use super::*;
+use crate::ReplicationId;
+use shoal_state_machine::Monotonic;
+
+fn members(count: u64) -> Members {
+    let current = (1..=count).map(|id| Member { id, name: format!("host:{id}") }).collect();
+    Members { shard: 7, epoch: Epoch { number: 3, leader: 1 }, version: 4, current, ..Members::default() }
+}
+
+fn lead(members: Members) -> Lead {
+    Lead {
+        members,
+        target: 100,
+        beat: Monotonic::from_ms(1000),
+        resigned: None,
+        stream: ReplicationId::NONE,
+        process: 9,
+    }
+}
+
+fn at(now_ms: u64, offset: u64) -> Facts {
+    Facts { now: Monotonic::from_ms(now_ms), offset: Some(offset), synced: Some(offset) }
+}
+
+fn follower(id: MemberId, lead: &Lead) -> Seat {
+    let mut seat = Seat::new(id);
+    seat.follow(lead, at(1000, 100), &mut |_| true);
+    seat
+}
+
+#[test]
+fn an_election_meets_every_majority() {
+    for (count, majority, votes) in [(1, 1, 1), (2, 2, 1), (3, 2, 2), (4, 3, 2), (5, 3, 3)] {
+        let members = members(count);
+        assert!(members.is_majority(|id| id <= majority) && !members.is_majority(|id| id < majority));
+        assert!(members.is_blocking(|id| id <= votes) && !members.is_blocking(|id| id < votes));
+    }
+}
+
+#[test]
+fn a_new_leader_is_accepted_after_the_grant_or_the_resignation_of_the_old_one() {
+    let old = lead(members(3));
+    let new = lead(Members { epoch: Epoch { number: 4, leader: 3 }, ..members(3) });
+    for (now_ms, resigned, is_accepted) in
+        [(1499, None, false), (1500, None, true), (1001, Some(1), true), (1001, Some(3), false)]
+    {
+        let (mut seat, new) = (follower(2, &old), Lead { resigned, ..new.clone() });
+        assert_eq!(seat.grant(&old, Monotonic::from_ms(1000)), Some(old.beat.0));
+        seat.hear(&Notice::Leading(Box::new(new.clone())), &mut |_| true);
+        seat.follow(&new, at(now_ms, 100), &mut |_| true);
+        assert_eq!(seat.acknowledge(&new, at(now_ms, 100)).is_some(), is_accepted, "{now_ms} {resigned:?}");
+        assert_eq!((seat.acknowledge(&old, at(now_ms, 100)), seat.grant(&old, Monotonic(0))), (None, None));
+    }
+}
+
+#[test]
+fn a_lease_begins_when_its_heartbeat_is_sent() {
+    let (lead, mut seat) = (lead(members(3)), Seat::new(1));
+    let victory = Victory { members: members(3), resigned: None, is_certain: true };
+    let mut leader = Leader::begin(&victory, &mut seat, at(0, 100), &mut |_| true).unwrap();
+    leader.observe(&seat, at(1300, 150), &[]);
+    assert_eq!((leader.confirmed(), leader.lease_until()), (None, Monotonic(0)));
+    let report =
+        Report { ack: Some(120), granted: Some(lead.beat.0), ..follower(2, &lead).report(at(0, 120)) };
+    leader.observe(&seat, at(1300, 150), &[report]);
+    assert_eq!((leader.confirmed(), leader.lease_until()), (Some(120), lead.beat.plus_ms(LEASE_MS)));
+}
+
+#[test]
+fn a_restarted_member_counts_only_with_proof_of_its_data() {
+    let in_memory = follower(2, &lead(members(3)));
+    let on_disk = follower(2, &lead(Members { needs_disk: true, ..members(3) }));
+    let mut stopped = in_memory.clone();
+    stopped.stop(130, &mut |_| true);
+    let cases = [
+        (&in_memory, at(0, 500), false),
+        (&on_disk, at(0, 100), true),
+        (&on_disk, at(0, 99), false),
+        (&on_disk, Facts { synced: None, ..at(0, 100) }, false),
+        (&stopped, at(0, 130), true),
+        (&stopped, at(0, 129), false),
+    ];
+    for (seat, facts, counts) in cases {
+        assert_eq!(
+            Seat::restore(seat.saved().clone(), facts).is_complete_member(),
+            counts,
+            "{seat:?} {facts:?}"
+        );
+    }
+}
+
+#[test]
+fn nothing_is_promised_or_acknowledged_without_the_disk() {
+    let (lead, mut seat) = (lead(members(3)), Seat::new(2));
+    seat.follow(&lead, at(0, 100), &mut |_| false);
+    assert_eq!(seat.acknowledge(&lead, at(0, 100)), None);
+    let mut seat = follower(2, &lead);
+    seat.hear(&Notice::Candidate(Some((7, Epoch { number: 9, leader: 3 }))), &mut |_| false);
+    assert_eq!(seat.report(at(0, 100)).promised, lead.members.epoch);
+}
+
+#[test]
+fn texts_are_read_as_they_were_written() {
+    let lead =
+        lead(Members { previous: members(2).current, open_slots: vec!["5>a".to_owned()], ..members(3) });
+    for seat in [Seat::new(5), follower(2, &lead)] {
+        let (saved, report) =
+            (seat.saved(), Report { name: "6379".to_owned(), ack: Some(1), ..seat.report(at(0, 100)) });
+        assert_eq!(Report::parse(report.to_string().as_bytes()), Some(report));
+        let text = saved.to_string();
+        assert_eq!(
+            Saved::parse(format!("\u{feff}{}", text.replace('\n', "\r\n")).as_bytes()).as_ref(),
+            Ok(saved)
+        );
+        assert!((0..text.len() - 1).all(|end| Saved::parse(&text.as_bytes()[..end]).is_err()));
+    }
+    let wanted = Some((7, lead.members.epoch));
+    for notice in [
+        Notice::Async,
+        Notice::Replica,
+        Notice::Twin,
+        Notice::Candidate(None),
+        Notice::Candidate(wanted),
+        Notice::Leading(Box::new(lead)),
+    ] {
+        assert_eq!(Notice::parse(&notice.to_string()), Some(notice));
+    }
+    assert_eq!(Saved::parse(b"shoal-members 2 id 1"), Err("a newer version of Shoal has written it"));
+}
