@@ -9,6 +9,7 @@ mod support;
 
 mod clients;
 mod cluster;
+mod durability;
 mod input;
 mod interop;
 mod launcher;

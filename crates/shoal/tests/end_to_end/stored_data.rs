@@ -184,6 +184,13 @@ fn launched_sentinels_start_again() {
     }
 }
 
+#[test]
+fn launched_durable_groups_start_again() {
+    let launched = Launched::start(&source("stored/format-6/durable"), 6);
+    assert_eq!(launched.ask(0, &["incr", "a"]), "2");
+    assert!(launched.ask(0, &["info", "replication"]).contains("durability_members:3"));
+}
+
 /// Nodes of `shoal up` in a copy of their directory, with reserved ports. Dropping the value stops them.
 struct Launched {
     directory: TempDir,
@@ -201,6 +208,11 @@ impl Launched {
             fs::rename(directory.join((LAUNCHED_PORT + index).to_string()), &node).unwrap();
             let texts = ["redis.conf", "nodes.conf"].map(|name| node.join(name));
             texts.iter().filter(|path| path.exists()).for_each(|path| launched.adapt(path));
+            let members = [LAUNCHED_PORT + index, launched.port(index)]
+                .map(|port| node.join(format!("members-{port}.conf")));
+            if members[0].exists() {
+                fs::rename(&members[0], &members[1]).unwrap();
+            }
         }
         let output = launched.run(&["up", "--detach"]);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

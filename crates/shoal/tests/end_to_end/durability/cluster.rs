@@ -1,0 +1,80 @@
+//! `durability` in a cluster.
+
+use super::{REFUSED, insist, wait_for_members};
+use crate::support::{Cluster, Kind, LATER, wait_for};
+use shoal_harness::cluster::key_of;
+
+/// Starts three shards. The nodes 3, 6, … follow node 0.
+fn cluster(members: usize) -> Cluster {
+    let setup = Cluster::setup(Kind::Shoal).conf("durability replicated\ncluster-allow-replica-migration no");
+    let cluster = Cluster::start(vec![setup; 3 * members]);
+    cluster.join(3);
+    cluster.nodes[..3].iter().for_each(|primary| wait_for_members(primary, members));
+    cluster
+}
+
+#[test]
+fn the_replica_with_the_confirmed_writes_comes_before_a_better_priority() {
+    let (mut cluster, key) = (cluster(3), key_of(0, 3, 0));
+    assert_eq!(cluster.nodes[3].call(&["CONFIG", "SET", "replica-priority", "1"]), "OK");
+    // Without the right password, it cannot connect again.
+    assert_eq!(cluster.nodes[3].call(&["CONFIG", "SET", "masterauth", "wrong"]), "OK");
+    assert_eq!(cluster.nodes[3].call(&["CLIENT", "KILL", "TYPE", "master"]), "1");
+    assert_eq!(cluster.nodes[0].call(&["SET", &key, "1"]), "OK");
+    cluster.nodes[0].kill();
+    assert_eq!(cluster.nodes[3].call(&["CONFIG", "SET", "masterauth", ""]), "OK");
+    let new = cluster.owner(&key);
+    cluster.wait_until_ok();
+    assert_eq!(insist(&cluster.nodes[new], &["INCR", &key]), "2");
+}
+
+#[test]
+fn takeover_continues_without_the_majority() {
+    let (mut cluster, key) = (cluster(2), key_of(0, 3, 0));
+    assert_eq!(cluster.nodes[0].call(&["SET", &key, "1"]), "OK");
+    cluster.nodes[0].kill();
+    cluster.wait_for_promotion(3);
+    cluster.wait_until_ok();
+    assert_eq!(insist(&cluster.nodes[3], &["GET", &key]), "1");
+    assert!(cluster.nodes[3].call(&["INCR", &key]).starts_with(REFUSED));
+    assert_eq!(cluster.nodes[3].call(&["CLUSTER", "FAILOVER", "TAKEOVER"]), "OK");
+    assert_eq!(insist(&cluster.nodes[3], &["INCR", &key]), "2");
+    cluster.nodes[3].wait_for_log("Forced promotion");
+}
+
+#[test]
+fn a_replica_that_moves_to_another_shard_leaves_its_members() {
+    let cluster = cluster(2);
+    assert_eq!(cluster.nodes[3].call(&["CLUSTER", "REPLICATE", &cluster.id(1)]), "OK");
+    wait_for_members(&cluster.nodes[0], 1);
+    wait_for_members(&cluster.nodes[1], 3);
+    assert_eq!(cluster.nodes[0].call(&["SET", &key_of(0, 3, 0), "1"]), "OK");
+}
+
+#[test]
+fn a_slot_that_moves_key_by_key_stays_open_after_failovers() {
+    let (cluster, key) = (cluster(2), key_of(0, 3, 0));
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let slot = source.call(&["CLUSTER", "KEYSLOT", &key]);
+    assert_eq!(source.call(&["SET", &key, "1"]), "OK");
+    assert_eq!(target.call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &cluster.id(0)]), "OK");
+    assert_eq!(source.call(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &cluster.id(1)]), "OK");
+    assert_eq!(
+        source.call(&["MIGRATE", target.host(), &target.port().to_string(), &key, "0", "10000"]),
+        "OK"
+    );
+    for replica in [4, 3] {
+        assert_eq!(cluster.nodes[replica].call(&["CLUSTER", "FAILOVER"]), "OK");
+        cluster.wait_for_promotion(replica);
+        wait_for_members(&cluster.nodes[replica], 2);
+    }
+    assert_eq!(
+        insist(&cluster.nodes[3], &["GET", &key]),
+        format!("ASK {slot} {}", cluster.nodes[4].address())
+    );
+    wait_for("the key at the new target", LATER, || {
+        let mut connection = cluster.nodes[4].connect();
+        connection.call(&["ASKING"]);
+        connection.text(&["GET", &key]) == "1"
+    });
+}
