@@ -141,6 +141,8 @@ pub struct Extensions {
     pub client: Option<Arc<ClientAddress>>,
     /// The sender's `replica-priority`, if it is not the default (Shoal).
     pub replica_priority: Option<u32>,
+    /// The sender's `durability` is not `async` (Shoal).
+    pub is_durable: bool,
     /// The sender is a primary, and asks the receiver to take over (Shoal).
     pub take_over: bool,
     /// The data of the sender, which is a replica of the receiver (Shoal).

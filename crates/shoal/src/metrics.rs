@@ -83,6 +83,8 @@ fn health(info: &str) -> Answer {
         ("loading:1", "The server loads its data."),
         ("master_link_status:down", "The replica has no connection to its primary."),
         ("cluster_state:fail", "The cluster is down."),
+        ("durability_state:electing", "The primary waits for the votes of its members."),
+        ("durability_state:no_majority", "The primary lacks a majority of its members."),
     ];
     let is_there = |wanted: &str| info.lines().any(|line| line.trim_end() == wanted);
     match faults.iter().find(|(line, _)| is_there(line)) {

@@ -161,6 +161,7 @@ impl Gossip {
                 told.map(|(&node, until)| (node, until.ms_since(now).div_ceil(1000))).collect();
             let priority = Some(state.config().replica_priority);
             extensions.replica_priority = priority.filter(|&own| node.is_shoal && own != DEFAULT_PRIORITY);
+            extensions.is_durable = node.is_shoal && state.config().is_durable;
         }
         extensions.client = state.config().announce_client.clone().filter(|_| node.is_shoal);
         extensions
@@ -265,6 +266,7 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     node.takes_extensions = takes_extensions;
     node.is_shoal = header.shoal_version > 0;
     node.replica_priority = extensions.replica_priority.unwrap_or(DEFAULT_PRIORITY);
+    node.is_durable = Some(extensions.is_durable);
     let takes_slots = header.shoal_version >= crate::wire::TAKES_SLOTS_VERSION;
     let mut has_changed = node.hostname != extensions.hostname || node.takes_slots != takes_slots;
     node.takes_slots = takes_slots;

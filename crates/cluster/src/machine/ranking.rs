@@ -83,9 +83,10 @@ fn are_siblings_shoal(state: &State) -> bool {
     state.config().announces_shoal && siblings(state, primary).all(may_differ)
 }
 
+/// With `durability`, replicas without it get no votes, and so are not rivals.
 fn siblings(state: &State, primary: NodeKey) -> impl Iterator<Item = &Node> {
     let others = state.nodes().replicas_of(primary).filter(move |&(key, _)| key != state.myself());
-    others.map(|(_, node)| node)
+    others.map(|(_, node)| node).filter(|node| !state.config().is_durable || node.is_durable != Some(false))
 }
 
 fn own_standing(state: &State, status: &NodeStatus) -> Standing {

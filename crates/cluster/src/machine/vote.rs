@@ -146,6 +146,11 @@ fn check_vote_request(state: &State, replica: NodeKey, header: &Header) -> Resul
     if !primary.is_failed() && !header.force_ack {
         return Err("its master is up".to_owned());
     }
+    let has_members = primary.is_durable != Some(false)
+        && state.nodes().replicas_of(key).any(|(_, replica)| replica.is_durable == Some(true));
+    if has_members && node.is_durable == Some(false) && !header.force_ack {
+        return Err("it may lack confirmed writes, because only other replicas have 'durability'".to_owned());
+    }
     let rest_ms = vote_rest_ms(state);
     if let Some((voted_at, voted_for)) = primary.voted_at {
         let age_ms = state.ms_since(voted_at);

@@ -83,6 +83,8 @@ pub struct Node {
     pub replication_offset: u64,
     /// The `replica-priority` of the node, if it runs Shoal.
     pub replica_priority: u32,
+    /// Whether the node has `durability`. `None` before its first message.
+    pub is_durable: Option<bool>,
 }
 
 impl Node {
@@ -121,6 +123,7 @@ impl Node {
             failure_reports: FailureReports::default(),
             takes_extensions: false,
             is_shoal: false,
+            is_durable: None,
             replica_priority: crate::config::DEFAULT_PRIORITY,
             takes_slots: false,
             votes_on_claims: None,

@@ -331,6 +331,8 @@ impl SlotTable {
         (learned.won, learned.lost) = (won.len(), won.iter().filter(is_lost).collect());
         learned.taken_from_shard = won.intersection(&nodes.slots(shard)).len();
         self.assign(nodes, &won, Some(claimant), Cause::Claim(epoch));
+        let importing: SlotSet = won.iter().filter(|slot| self.importing.contains_key(slot)).collect();
+        importing.iter().for_each(|slot| self.set_importing(slot, Some(claimant)));
         self.deleted_slots = self.deleted_slots.minus(&won);
         if is_overtaken {
             // The claimant has not claimed the slots with its current epoch.
@@ -368,14 +370,21 @@ impl SlotTable {
         (orders, self.retained_keys.unaware_replicas(nodes).map(|(replica, _)| replica).collect())
     }
 
-    /// Whether a node gets a slot that it claims with `epoch`. Only a command can change the owner of an importing slot.
+    /// Whether a node gets a slot that it claims with `epoch`. Only a command or a failover of its source can change the owner of
+    /// an importing slot.
     ///
     /// A greater epoch than that of the owner always wins. A smaller one is enough if the owner has given up the slot, because
     /// an operator can give it to another node with DELSLOTS and ADDSLOTS. But the owner may also have granted it to a node
     /// that has not claimed it yet. So a node that lost the slot earlier, and does not know it, must not get it back.
     fn may_claim(&self, nodes: &NodeTable, claimant: NodeKey, slot: u16, epoch: u64) -> bool {
         let is_outdated = || self.outdated_claims.get(&claimant).is_some_and(|slots| slots.contains(slot));
-        !self.importing.contains_key(&slot)
+        let shard = |key| nodes.get(key).map(|node| node.shard_id);
+        let is_successor = |source: &NodeKey| {
+            *source != claimant
+                && shard(*source) == shard(claimant)
+                && self.owner(slot) != Some(nodes.myself())
+        };
+        self.importing.get(&slot).is_none_or(is_successor)
             && self.claim(nodes, slot).is_none_or(|(owner, claimed_with)| {
                 let is_given_up = owner != nodes.myself() && self.unclaimed.contains(slot);
                 claimed_with < epoch || is_given_up && !is_outdated()

@@ -66,6 +66,7 @@ const EXTENSION_CLIENT_PORTS: u16 = 0x5302;
 const EXTENSION_PRIORITY: u16 = 0x5303;
 const EXTENSION_CLAIM: u16 = 0x5304;
 const EXTENSION_COPY: u16 = 0x5305;
+const EXTENSION_DURABLE: u16 = 0x5306;
 
 /// The reasons why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

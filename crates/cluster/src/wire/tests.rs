@@ -75,6 +75,7 @@ fn bodies() -> Vec<Body> {
             entries: vec![entry(b'c')],
             extensions: Extensions {
                 replica_priority: Some(7),
+                is_durable: true,
                 claims: vec![claim(8), claim(9)],
                 ..Extensions::default()
             },

@@ -77,7 +77,12 @@ impl Node {
     pub fn open_aof(&mut self, now: Now, host: &mut dyn Host) -> Result<(), String> {
         let below = &mut self.base.below(now, host);
         self.persistence.aof.open(below)?;
-        self.replication.open_quorum(below, &mut self.persistence.aof)
+        let configured = below.core.config.durability;
+        self.replication.open_quorum(below, &mut self.persistence.aof)?;
+        if below.core.config.durability != configured {
+            self.cluster.configure(below);
+        }
+        Ok(())
     }
 
     /// Runs the orders of the cluster that arrived while the files were being loaded, and reports the slots that have keys.

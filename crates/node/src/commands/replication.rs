@@ -34,9 +34,8 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
             context
                 .host
                 .log(LogLevel::Notice, &format!("MASTER MODE enabled (user request from '{client}')"));
-        }
-        // All Sentinels send the command in a transaction. An operator's command is the way out of a lost majority.
-        if !context.session.is_in_exec && !context.session.name.starts_with(b"sentinel-") {
+        } else if !context.session.is_in_exec && !context.session.name.starts_with(b"sentinel-") {
+            // All Sentinels send the command in a transaction. An operator's command to a primary gives up a lost majority.
             context.node.replication.quorum.force(context.now.monotonic);
         }
         context.reply().ok();

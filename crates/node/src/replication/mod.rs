@@ -171,7 +171,10 @@ impl Replication {
 
     /// Whether the data may be old and must not be served.
     pub fn is_stale(&self, config: &Config) -> bool {
-        !config.replica_serve_stale_data && !self.is_link_up()
+        // The clients of a replaced durable primary may not know yet that it is a replica.
+        let has_old_data =
+            |upstream: &Upstream| self.quorum.was_replaced() && upstream.standing() == Standing::NeverUp;
+        !config.replica_serve_stale_data && !self.is_link_up() || self.followed().is_some_and(has_old_data)
     }
 
     /// The effect on clients of the snapshot that is being loaded.

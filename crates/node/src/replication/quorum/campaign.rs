@@ -156,7 +156,8 @@ fn begin_epoch(
     let (epoch, offset) = (victory.members.epoch.number, below.changes.stream.offset());
     below.notice(&format!("The members have elected this node for epoch {epoch}, at offset {offset}."));
     if !victory.is_certain {
-        below.warn("Most members have restarted without proof of their data. The shard continues with the newest data that are left.");
+        below.warn("Most members are forgotten, or have restarted without proof of their data. The shard continues with the newest \
+             data that are left, and may have lost confirmed writes.");
     }
     Some(leader)
 }

@@ -13,13 +13,11 @@ use std::fmt::Write as _;
 type State = (&'static str, Option<&'static str>);
 
 const OK: State = ("ok", None);
-const ELECTING: State = (
-    "electing",
-    Some(
-        "This primary needs the votes of more members, or their data. Start them. If they are lost, send this node \
-         REPLCONF FORGET-MEMBER with each name. A new primary with 'replica-protect-data yes' waits for a replica.",
-    ),
-);
+const FETCHING: &str =
+    "This primary copies newer data from a member. If that lasts, check its masterauth and its log.";
+const ELECTING: &str = "This primary needs the votes of more members. Start them. If they are lost, send it CLUSTER FAILOVER TAKEOVER.";
+const ELECTING_ALONE: &str = "This primary needs the votes of more members. Start them, and make them its replicas. If they are \
+                              lost, send it REPLICAOF NO ONE. A new primary with 'replica-protect-data yes' waits for a replica.";
 
 pub(super) fn write(base: &Base, role: &Role, own: Option<&Own>, peers: &Peers, text: &mut String) {
     let level = base.core.config.durability;
@@ -31,7 +29,8 @@ pub(super) fn write(base: &Base, role: &Role, own: Option<&Own>, peers: &Peers, 
         }
         (Role::Leader(leading), Some(members)) => leader_state(level, leading, members),
         (Role::Follower(following), _) => follower_state(following, is_member),
-        _ => ELECTING,
+        (Role::Candidate(campaign), _) if campaign.is_fetching() => ("electing", Some(FETCHING)),
+        _ => ("electing", Some(if base.is_cluster() { ELECTING } else { ELECTING_ALONE })),
     };
     let holds = reason.is_none() && level != Durability::Async;
     let _ = write!(text, "durability:{}\r\ndurability_holds:{}\r\n", level.name(), u8::from(holds));
@@ -72,7 +71,8 @@ fn write_primary(
             let is_own = member.id == own.seat.id();
             let state = match is_own || peers.answering(member.id).is_some() {
                 false => "absent",
-                true if leading.is_some() && (is_own || is_in_step(peers, members, member.id)) => "in_step",
+                true if leading.is_none() => "voting",
+                true if is_own || is_in_step(peers, members, member.id) => "in_step",
                 true => "behind",
             };
             (&member.name, state)
@@ -94,8 +94,8 @@ fn write_primary(
 
 fn leader_state(level: Durability, leading: &Leading, members: &Members) -> State {
     if !leading.has_majority() {
-        let reason = "Too few members are in step, so writes are refused. Start them. If they are lost, send this node \
-                      REPLCONF FORGET-MEMBER with each name.";
+        let reason = "Too few members are in step, so commands on keys are refused. Start them. If they are lost, use CLUSTER \
+                      FORGET, or REPLCONF FORGET-MEMBER outside a cluster.";
         ("no_majority", Some(reason))
     } else if level == Durability::Disk && !members.needs_disk {
         (
@@ -127,7 +127,7 @@ fn follower_state(following: &Following, is_member: bool) -> State {
         Some(_) => (
             "joining",
             Some(
-                "This replica waits for an election, or has not caught up. With 'disk', it needs an append-only file.",
+                "This replica waits for an election, or has not caught up. If its primary has 'durability disk', it needs that too.",
             ),
         ),
     }

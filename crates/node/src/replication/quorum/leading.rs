@@ -74,8 +74,13 @@ impl Leading {
         self.sort_output(below, facts.now);
         let timeout_ms = u64::from(below.core.config.durability_timeout_ms);
         if self.held.oldest().is_some_and(|at| facts.now.ms_since(at) >= timeout_ms) {
-            below.stats.unknown_outcomes +=
-                self.held.give_up(below, |need| facts.now.ms_since(need.at) >= timeout_ms);
+            let count = self.held.give_up(below, |need| facts.now.ms_since(need.at) >= timeout_ms);
+            below.stats.unknown_outcomes += count;
+            if count > 0 {
+                below.warn(&format!(
+                    "{count} clients are disconnected, because no majority confirmed their replies in time."
+                ));
+            }
         }
         let Some(members) = own.seat.members() else { return };
         let (stream, resigned, process) = (below.changes.stream.id(), self.leader.resigned(), own.process);
@@ -151,6 +156,9 @@ impl Leading {
         let is_revised =
             own.with_disk(below, |seat, disk| self.leader.revise(seat, wishes, facts, others, disk));
         if is_revised && own.describe_members() != before {
+            if !self.has_majority && !forgotten.is_empty() {
+                below.warn("This primary continues without a forgotten member. Confirmed writes that only it has are given up.");
+            }
             below.notice(&format!("The members of the shard are now: {}.", own.describe_members()));
         }
         is_revised
@@ -165,7 +173,9 @@ impl Leading {
     ) {
         let had_majority = std::mem::replace(&mut self.has_majority, members.is_majority(is_in_step));
         if had_majority && !self.has_majority {
-            below.warn("No majority of the members is in step. Writes are refused until one is back.");
+            below.warn(
+                "No majority of the members is in step. Commands on keys are refused until one is back.",
+            );
         } else if self.has_majority && !had_majority {
             below.notice("A majority of the members is in step.");
         }

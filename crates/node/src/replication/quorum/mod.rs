@@ -29,7 +29,7 @@ use following::Following;
 use leading::Leading;
 use peers::Peers;
 use shoal_config::{Config, Durability};
-use shoal_replication::quorum::{Disk, Facts, Leader, MemberId, Members, Notice, Report, Seat};
+use shoal_replication::quorum::{Disk, Facts, Leader, MemberId, Members, Notice, Report, Rule, Seat};
 use shoal_server_core::{Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
 
@@ -80,6 +80,8 @@ pub(crate) struct Quorum {
     process: u64,
     /// The time at which this primary gives up the other members, because an operator has forced its promotion.
     force_at: Option<Monotonic>,
+    /// This node was a primary with a promise, before it was told to follow its present one.
+    was_replaced: bool,
     /// The number of times that this node has lost the lead.
     abdications: u64,
     wake_at: Option<Monotonic>,
@@ -95,6 +97,7 @@ impl Quorum {
             peers: Peers::default(),
             process,
             force_at: None,
+            was_replaced: false,
             abdications: 0,
             wake_at: None,
         }
@@ -129,6 +132,10 @@ impl Quorum {
         self.is_candidate() || self.leading().is_some_and(|leading| !leading.has_majority())
     }
 
+    pub(super) fn was_replaced(&self) -> bool {
+        self.was_replaced
+    }
+
     pub fn is_candidate(&self) -> bool {
         matches!(self.role, Role::Candidate(_))
     }
@@ -161,10 +168,14 @@ impl Quorum {
 
     /// Reads the saved state, after the data were loaded.
     pub(super) fn open(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) -> Result<(), String> {
-        let (file, is_on) = (MembersFile::new(&below.core.config), is_on(below));
-        let saved = file.read(below.host).or_else(|reason| if is_on { Err(reason) } else { Ok(None) })?;
-        if !is_on && saved.as_ref().is_none_or(|saved| saved.members.is_none()) {
-            return Ok(());
+        let file = MembersFile::new(&below.core.config);
+        let saved =
+            file.read(below.host).or_else(|reason| if is_on(below) { Err(reason) } else { Ok(None) })?;
+        match saved.as_ref().and_then(|saved| saved.members.as_ref()) {
+            _ if is_on(below) => {}
+            None => return Ok(()),
+            Some(members) if members.all().count() == 1 => {}
+            Some(_) => keep_promise(below, wiring),
         }
         wiring.aof.flush(below);
         let facts = facts_of(below, wiring.aof);
@@ -185,7 +196,7 @@ impl Quorum {
         if wiring.upstream.is_some() {
             self.role = Role::Follower(Box::new(Following::new()));
             below.set_gate(None);
-        } else if is_on {
+        } else if is_on(below) {
             self.campaign(below, Founding::IfNew);
         }
         self.follow_directive(below, wiring);
@@ -204,6 +215,7 @@ impl Quorum {
         {
             own.leave(below, "it follows another node");
         }
+        self.was_replaced = matches!(self.role, Role::Candidate(_) | Role::Leader(_));
         self.enter(below, Role::Follower(Box::new(Following::new())));
         self.force_at = None;
         below.set_gate(None);
@@ -299,7 +311,7 @@ impl Quorum {
             self.apply_force(below, wiring);
             self.check_lead(below, wiring);
         }
-        if self.must_sync(&below.core.config) {
+        if self.must_sync(&below.core.config) && Rule::SyncFirst.applies() {
             sync_files(below, wiring.aof);
         } else if !below.changes.aof.is_empty() {
             wiring.aof.flush(below);
@@ -426,6 +438,7 @@ impl Quorum {
                 own.leave(below, "it has 'durability async'");
             }
             if matches!(self.role, Role::Candidate(_) | Role::Leader(_)) {
+                below.warn("This primary has 'durability async' now. Confirmed writes that only other members have are given up.");
                 self.take_lead(below, wiring, None);
                 self.force_at = None;
                 below.set_gate(None);
@@ -543,6 +556,19 @@ impl Own {
     fn describe_members(&self) -> String {
         let members = self.seat.members().into_iter().flat_map(|members| &members.current);
         members.map(|member| &*member.name).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Turns `durability` on in a member that starts without it. As a primary, it would replace the data of the other members.
+fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
+    below.warn(
+        "This node is a member of a durable shard, so it uses 'durability replicated' although its configuration says 'async'. \
+         CONFIG REWRITE saves that. CONFIG SET durability async ends the membership.",
+    );
+    below.core.config.durability = Durability::Replicated;
+    if let Some(upstream) = wiring.upstream {
+        upstream.drop_link(below);
+        upstream.set_permit(below, wiring.aof, Permit::Nothing);
     }
 }
 

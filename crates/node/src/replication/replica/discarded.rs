@@ -1,4 +1,4 @@
-//! Saves the writes of a former primary that its successor has not received, before a full synchronisation drops them.
+//! Saves the writes of a former primary or member that the new primary lacks, before a full synchronisation drops them.
 
 use crate::base::Below;
 use crate::change_log::encoded;
@@ -36,13 +36,11 @@ pub(super) fn save(below: &mut Below<'_>, from: u64) {
             Ok(()) => format!("They are in the file {FILE_NAME}, which 'shoal cli --pipe' can read"),
             Err(reason) => format!("They cannot be saved: {reason}"),
         };
-        below.warn(&format!(
-            "This former primary discards {saved} writes that the new primary lacks. {place}."
-        ));
+        below.warn(&format!("This node discards {saved} writes that the new primary lacks. {place}."));
     }
     if skipped > 0 || missing_bytes > 0 {
         below.warn(&format!(
-            "This former primary discards {missing_bytes} bytes of writes that its backlog lacks, and {skipped} writes that \
+            "This node discards {missing_bytes} bytes of writes that its backlog lacks, and {skipped} writes that \
              cannot be saved."
         ));
     }

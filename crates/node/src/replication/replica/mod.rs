@@ -36,6 +36,7 @@ use install::{cancel_snapshot_for_load, install_dataset, keep_larger_dataset, re
 use link::{Link, Single, insert_primary};
 use pause::Pause;
 use shoal_cluster::PrimaryLink;
+use shoal_config::Durability;
 use shoal_protocol::Reply;
 use shoal_protocol::request::RequestReader;
 use shoal_replication::{Failure, Framing, Handshake, HandshakeSettings, Objection, Output};
@@ -563,7 +564,7 @@ impl Upstream {
     ) -> Result<Arrival, Fault> {
         // A leader has all writes that a client knows about.
         if matches!(output, Output::DualChannel | Output::Snapshot { .. })
-            && below.changes.stream.take_own_tail()
+            && (below.changes.stream.take_own_tail() || below.core.config.durability != Durability::Async)
             && !matches!(self.permit, Permit::Process { is_trusted: true, .. })
         {
             guard.common_end().into_iter().for_each(|from| discarded::save(below, from));

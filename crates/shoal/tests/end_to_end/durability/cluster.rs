@@ -29,6 +29,22 @@ fn the_replica_with_the_confirmed_writes_comes_before_a_better_priority() {
 }
 
 #[test]
+fn a_replica_without_durability_is_not_promoted() {
+    let (mut cluster, key) = (cluster(3), key_of(0, 3, 0));
+    assert_eq!(
+        cluster.nodes[3].call(&["CONFIG", "SET", "durability", "async", "replica-priority", "1"]),
+        "OK"
+    );
+    wait_for_members(&cluster.nodes[0], 2);
+    assert_eq!(cluster.nodes[0].call(&["SET", &key, "1"]), "OK");
+    assert_eq!(cluster.nodes[6].call(&["CONFIG", "SET", "cluster-replica-no-failover", "yes"]), "OK");
+    cluster.nodes[0].kill();
+    cluster.nodes[1].wait_for_log("only other replicas have 'durability'");
+    assert_eq!(cluster.nodes[6].call(&["CONFIG", "SET", "cluster-replica-no-failover", "no"]), "OK");
+    cluster.wait_for_promotion(6);
+}
+
+#[test]
 fn takeover_continues_without_the_majority() {
     let (mut cluster, key) = (cluster(2), key_of(0, 3, 0));
     assert_eq!(cluster.nodes[0].call(&["SET", &key, "1"]), "OK");

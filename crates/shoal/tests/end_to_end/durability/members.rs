@@ -85,9 +85,33 @@ fn an_operator_can_force_a_promotion() {
     wait_for("the copy", LATER, || servers[2].call(&["GET", "key"]) == "1");
     servers.drain(..2);
     assert_eq!(servers[0].call(&["REPLICAOF", "NO", "ONE"]), "OK");
+    assert!(servers[0].call(&["INCR", "key"]).starts_with(REFUSED), "the first command only asks for votes");
+    assert_eq!(servers[0].call(&["REPLICAOF", "NO", "ONE"]), "OK");
     assert_eq!(insist(&servers[0], &["INCR", "key"]), "2");
     servers[0].wait_for_log("Confirmed writes after that offset are given up");
     wait_for_members(&servers[0], 1);
+}
+
+#[test]
+fn a_primary_that_restarts_without_the_directive_stays_a_member() {
+    let mut servers = [Server::shoal(""), Server::shoal("durability replicated")];
+    assert_eq!(servers[0].call(&["CONFIG", "SET", "durability", "replicated"]), "OK");
+    follow(&servers[1], &servers[0]);
+    wait_for_members(&servers[0], 2);
+    assert_eq!(servers[0].call(&["SET", "key", "1"]), "OK");
+    servers[0].kill();
+    servers[0].start();
+    assert_eq!(insist(&servers[0], &["INCR", "key"]), "2");
+    servers[0].wait_for_log("although its configuration says 'async'");
+}
+
+#[test]
+fn a_replaced_primary_serves_no_reads_before_it_has_caught_up() {
+    let (servers, mut next) = (group(2, ""), Server::shoal("durability replicated"));
+    assert_eq!(servers[0].call(&["SET", "key", "old"]), "OK");
+    next.kill();
+    follow(&servers[0], &next);
+    assert!(servers[0].call(&["GET", "key"]).starts_with("MASTERDOWN"));
 }
 
 #[test]
