@@ -137,6 +137,12 @@ impl Node {
             self.replication.check_writable(config)?;
         }
         check_subscriber(session, command)?;
+        if self.replication.has_replaced_data() && needed_access(session, command, flags).is_some() {
+            return Err(ErrorReply::new(
+                "MASTERDOWN This former primary has not caught up with the new one.",
+            )
+            .into());
+        }
         if self.replication.is_stale(config) {
             let queued = session.transaction.as_ref().filter(|_| command.id == CommandId::Exec);
             if !flags.contains(Flags::STALE)

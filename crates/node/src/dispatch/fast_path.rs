@@ -55,7 +55,9 @@ impl Node {
             scripts: _,
         } = self;
         let config = &base.core.config;
-        let serves = !replication.is_stale(config) && replication.load_kind() == LoadKind::Hidden;
+        let serves = !replication.is_stale(config)
+            && !replication.has_replaced_data()
+            && replication.load_kind() == LoadKind::Hidden;
         let is_ordinary =
             session.is_idle() && session.tracking == TrackingSummary::OFF && base.core.is_admitted(session);
         if !(is_ordinary && serves && base.is_idle() && persistence.is_idle(config) && cluster.is_idle()) {

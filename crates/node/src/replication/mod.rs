@@ -171,10 +171,13 @@ impl Replication {
 
     /// Whether the data may be old and must not be served.
     pub fn is_stale(&self, config: &Config) -> bool {
-        // The clients of a replaced durable primary may not know yet that it is a replica.
-        let has_old_data =
-            |upstream: &Upstream| self.quorum.was_replaced() && upstream.standing() == Standing::NeverUp;
-        !config.replica_serve_stale_data && !self.is_link_up() || self.followed().is_some_and(has_old_data)
+        !config.replica_serve_stale_data && !self.is_link_up()
+    }
+
+    /// Whether this was a durable primary, and has not reached its successor yet. Its clients may not know that.
+    pub fn has_replaced_data(&self) -> bool {
+        self.quorum.was_replaced()
+            && self.followed().is_some_and(|upstream| upstream.standing() == Standing::NeverUp)
     }
 
     /// The effect on clients of the snapshot that is being loaded.

@@ -2,7 +2,7 @@
 
 use super::members::majority_count;
 use super::{
-    Disk, Epoch, Facts, LEASE_MS, MEMBERS_MAX, Member, MemberId, Members, Others, Report, Seat, Victory,
+    Disk, Epoch, Facts, LEASE_MS, MEMBERS_MAX, Member, MemberId, Members, Others, Report, Rule, Seat, Victory,
 };
 use shoal_state_machine::Monotonic;
 
@@ -74,6 +74,7 @@ impl Leader {
         reports
             .iter()
             .any(|report| report.shard().is_some_and(|shard| seat.is_of_shard(shard)) && is_later(report))
+            && Rule::KeepPromise.applies()
     }
 
     /// The offset that a replica has acknowledged in this epoch, at the level that the shard needs.

@@ -27,8 +27,17 @@ const REDIRECTIONS_MAX: u32 = 5;
 const HURRIED_PAUSE_US: u64 = 6000;
 const PAUSE_US: u64 = 150_000;
 /// The errors that tell that a command has not run. Any other error fails the run.
-const REFUSALS: [&str; 8] =
-    ["MOVED", "ASK", "CLUSTERDOWN", "TRYAGAIN", "LOADING", "NOREPLICAS", "READONLY", "EXECABORT"];
+const REFUSALS: [&str; 9] = [
+    "MOVED",
+    "ASK",
+    "CLUSTERDOWN",
+    "TRYAGAIN",
+    "LOADING",
+    "NOREPLICAS",
+    "READONLY",
+    "MASTERDOWN",
+    "EXECABORT",
+];
 
 pub(super) struct Clients {
     pub history: History,
@@ -38,6 +47,7 @@ pub(super) struct Clients {
     replicas: usize,
     sentinels: Range<usize>,
     are_varied: bool,
+    timeout_us: u64,
     /// The slot that gets most requests, or `None` while the clients rest.
     focus: Option<u16>,
     hurry_until_us: u64,
@@ -112,6 +122,7 @@ impl Clients {
             replicas: settings.replicas,
             sentinels: settings.sentinels(),
             are_varied: settings.has_varied_clients(),
+            timeout_us: settings.timeout_us,
             focus: None,
             hurry_until_us: 0,
         }
@@ -199,7 +210,7 @@ impl Clients {
             client.send(network, &mut request, false);
         }
         client.request = Some(request);
-        client.due_us = begin_us + if waits_long { LONG_TIMEOUT_US } else { TIMEOUT_US };
+        client.due_us = begin_us + if waits_long { LONG_TIMEOUT_US } else { self.timeout_us };
         network.wake(Actor::Client(index), client.due_us);
     }
 
@@ -307,7 +318,7 @@ impl Clients {
         let client = &mut self.clients[index];
         let code = error.split(' ').next().unwrap_or_default();
         let outcome = refusal(error, request, journal);
-        if ["NOREPLICAS", "READONLY"].contains(&code) {
+        if ["NOREPLICAS", "READONLY", "MASTERDOWN"].contains(&code) {
             journal.count(code, 1);
         }
         let target = error.rsplit(' ').next().and_then(|address| node_at(address.split(':').next()?));

@@ -14,6 +14,7 @@ const NUMBERS: &[&str] = &[
     "ASK",
     "NOREPLICAS",
     "READONLY",
+    "MASTERDOWN",
     "episodes",
     "episodes with takeovers",
     "promotions",

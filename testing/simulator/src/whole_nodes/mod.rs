@@ -44,6 +44,8 @@ mod keys;
 mod network;
 mod operator;
 mod plan;
+#[cfg(test)]
+mod rule_tests;
 mod sabotage;
 mod sockets;
 #[cfg(test)]

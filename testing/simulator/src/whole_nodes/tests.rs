@@ -1,5 +1,6 @@
 //! Seeds that must pass, the known loss of writes, and deliberate bugs that the checks must find.
 
+use super::clients::TIMEOUT_US;
 use super::history::{Outcome, Promise};
 use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who};
 use super::sabotage::Sabotage;
@@ -19,6 +20,7 @@ fn plan_with(step: Step) -> Plan {
         storage: Storage::Always,
         has_automatic_failover: true,
         directives: Vec::new(),
+        timeout_us: TIMEOUT_US,
         sabotage: Sabotage::None,
     };
     Plan {

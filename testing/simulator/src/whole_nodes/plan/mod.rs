@@ -2,7 +2,7 @@
 
 mod varied;
 
-use super::clients::Clients;
+use super::clients::{Clients, TIMEOUT_US};
 use super::history::Promise;
 use super::sabotage::Sabotage;
 use shoal_state_machine::Rng;
@@ -47,6 +47,8 @@ pub(super) struct Settings {
     /// Without automatic failovers and with [`Storage::Always`], not even a long fault may lose a write.
     pub has_automatic_failover: bool,
     pub directives: Vec<(&'static str, &'static str)>,
+    /// The time after which clients give up most requests.
+    pub timeout_us: u64,
     pub sabotage: Sabotage,
 }
 
@@ -151,6 +153,7 @@ impl Plan {
             storage,
             has_automatic_failover: storage != Storage::Always || rng.chance(1, 2),
             directives: CHOICES.iter().map(|(name, values)| (*name, pick(rng, values))).collect(),
+            timeout_us: TIMEOUT_US,
             sabotage: Sabotage::None,
         };
         // A base of commands has no replication offset. After a power cut, a primary may then be unable to compare its data.
