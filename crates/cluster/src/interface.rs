@@ -212,6 +212,8 @@ pub struct NodeStatus {
     pub has_keys_of_shard: bool,
     /// The number of members of its shard. 0 without `durability`.
     pub members: usize,
+    /// The node's primary is one of these members.
+    pub follows_member: bool,
 }
 
 /// A replica's link to its primary.

@@ -208,7 +208,10 @@ impl Group {
         let has_copied = own.report.dataset.id == master.report.dataset.id;
         let has_other_keys = own.report.dataset.has_keys && !has_copied;
         if master.standing == Standing::Unproven {
-            let may_refuse = own.report.is_shoal && has_other_keys && !own.report.replica.is_refusing;
+            // A durable member never refuses. It gives its data to the master in the election.
+            let is_member = own.report.membership.votes_needed > 0;
+            let may_refuse =
+                own.report.is_shoal && has_other_keys && !own.report.replica.is_refusing && !is_member;
             return server.is_reachable(common)
                 && (is_outdated || may_refuse && self.is_followed_by(common, &own.report));
         }

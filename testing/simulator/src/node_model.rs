@@ -208,6 +208,7 @@ impl NodeModel {
     pub(crate) fn status(&mut self, now_us: u64) -> Option<NodeMessage> {
         let status = NodeStatus {
             members: 0,
+            follows_member: false,
             replication_offset: self.offset,
             primary_link: if self.link_up {
                 PrimaryLink::Up { last_interaction_ms: 0 }

@@ -302,6 +302,7 @@ pub(super) fn apply_config(state: &mut State, config: Arc<ClusterConfig>) {
     }
     let host = config.announce_host.clone().map_or_else(|| me.host.clone(), HostAddress::from);
     let is_same = me.flags == flags
+        && old.is_durable == config.is_durable
         && me.host == host
         && (me.port, me.other_port, me.bus_port) == (ports.port, ports.other_port, ports.bus_port)
         && me.hostname == config.announce_hostname

@@ -348,7 +348,9 @@ impl Election {
             return Err("Too few members of the shard are up to elect this replica. See 'durability'.");
         }
         // The members give the promoted node their newest data, however old its own are.
-        if config.replica_validity_factor == 0 || status.members > 1 && !self.never_synced {
+        if config.replica_validity_factor == 0
+            || status.members > 1 && (!self.never_synced || status.follows_member)
+        {
             return Ok(());
         }
         // This replica has no data, or those of another primary. Redis refuses an election in this case, too.

@@ -95,6 +95,17 @@ fn a_durable_group_under_sentinels_is_linearizable() {
 }
 
 #[test]
+fn durable_shards_recover_from_rare_orders_of_events() {
+    let options = Options { promise: Promise::Linearizable, ..Options::default() };
+    // A late order promotes a replica, while the restarted primary needs its vote.
+    Simulation::WholeGroup.passes(1901..1902, options);
+    // A power cut just after the first synchronisation of the only member that returns.
+    Simulation::WholeNodes.passes(979..980, options);
+    // The target of a migration restarts between the grant and its claim.
+    Simulation::WholeNodes.passes(1144..1145, options);
+}
+
+#[test]
 fn a_group_under_sentinels_survives_gentle_faults() {
     let total = Simulation::WholeGroup.passes(0..10, Options::default());
     assert!(total["promotions"] > 5 && total["restarts"] > 5, "the faults are too mild: {total}");

@@ -228,7 +228,9 @@ impl Migrations {
     /// The status of an import, as its source receives it.
     pub fn import_status(&self, name: JobName) -> &'static str {
         if let Some(job) = self.imports.iter().find(|job| job.facts().name == name) {
-            return job.status();
+            // This node has restarted without the slots. It would wait for the source, and the source for it.
+            let is_spared = job.facts().slots.iter().all(|slot| self.spared.slots().contains(slot));
+            return if is_spared { "unknown" } else { job.status() };
         }
         let past = self.past.iter().find(|facts| facts.is_import && facts.name == name);
         match past {

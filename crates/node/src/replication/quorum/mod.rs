@@ -155,6 +155,11 @@ impl Quorum {
         self.own.as_ref().and_then(|own| own.seat.members()).map_or(0, |members| members.current.len())
     }
 
+    pub(super) fn has_member(&self, name: &[u8]) -> bool {
+        let members = self.own.as_ref().and_then(|own| own.seat.members());
+        members.is_some_and(|members| members.all().any(|member| member.name.as_bytes() == name))
+    }
+
     /// The slots that moved key by key under the last leader. Call it once after an election.
     pub fn take_inherited_slots(&mut self) -> Vec<String> {
         if let Role::Leader(leading) = &mut self.role { leading.take_inherited_slots() } else { Vec::new() }
