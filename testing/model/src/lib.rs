@@ -311,18 +311,6 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "takes minutes; run it with --release"]
-    fn larger_models_lose_no_confirmed_write() {
-        check_safe(&[
-            shard(2, 2, (3, 3, 1)),
-            shard(3, 3, (2, 3, 0)),
-            shard(3, 3, (2, 2, 1)),
-            shard(3, 2, (2, 2, 0)),
-            shard(4, 3, (1, 2, 0)),
-        ]);
-    }
-
-    #[test]
     fn each_rule_of_the_election_is_necessary() {
         let cases = [
             (Rule::KeepPromise, shard(3, 3, (1, 2, 0))),

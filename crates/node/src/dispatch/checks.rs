@@ -140,8 +140,7 @@ impl Node {
         if self.replication.has_replaced_data() && needed_access(session, command, flags).is_some() {
             return Err(ErrorReply::new(
                 "MASTERDOWN This former primary has not caught up with the new one.",
-            )
-            .into());
+            ));
         }
         if self.replication.is_stale(config) {
             let queued = session.transaction.as_ref().filter(|_| command.id == CommandId::Exec);

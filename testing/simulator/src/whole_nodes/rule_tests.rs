@@ -126,7 +126,7 @@ fn a_candidate_needs_the_newest_data() {
     check_necessary(Rule::NewestData, &group(&[fault(400, Fault::LoseKeys, &[A], 10)]));
 }
 
-/// A has a long stream that nobody has confirmed. B leads a short epoch, and fails before A has heard of it.
+/// A has a long stream that is not confirmed. B leads a short epoch, and fails before A receives it.
 #[test]
 fn a_longer_stream_of_an_old_epoch_must_lose() {
     let steps = [
@@ -186,7 +186,7 @@ fn a_moved_slot_must_reach_a_majority_of_its_target() {
     check_necessary(Rule::ConfirmImports, &plan(Topology::Cluster, &steps));
 }
 
-/// The target serves its new slot. But no other shard hears of that before a replica of the source is elected.
+/// The target serves its new slot. But no other shard learns about that before a replica of the source is elected.
 #[test]
 fn a_claim_must_reach_a_majority_of_the_primaries() {
     let nodes = [A, Who { shard: 1, rank: 0 }, Who { shard: 1, rank: 1 }, Who { shard: 1, rank: 2 }];

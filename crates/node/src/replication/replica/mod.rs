@@ -458,16 +458,7 @@ impl Upstream {
             applied + waiting,
         );
         if let Some(receiver) = self.link.snapshot_receiver() {
-            let total = receiver.total_bytes.unwrap_or(0);
-            let read = receiver.read_bytes;
-            let percent = if total > 0 { read as f64 / total as f64 * 100.0 } else { 0.0 };
-            let _ = write!(
-                text,
-                "master_sync_total_bytes:{total}\r\nmaster_sync_read_bytes:{read}\r\nmaster_sync_left_bytes:{}\r\n\
-                 master_sync_perc:{percent:.2}\r\nmaster_sync_last_io_seconds_ago:{}\r\n",
-                total.cast_signed() - read.cast_signed(),
-                seconds_since(self.last_io),
-            );
+            receiver.info(seconds_since(self.last_io), text);
         }
         if let Link::Dual(dual) = &self.link {
             // Valkey uses the same field name.

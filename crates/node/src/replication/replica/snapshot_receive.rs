@@ -29,6 +29,7 @@ use shoal_replication::{Framing, Received, ReplicationId, Transfer};
 use shoal_state_machine::Now;
 use shoal_store::snapshot::Loader;
 use shoal_store::{Keyspace, snapshot};
+use std::fmt::Write as _;
 
 /// The number of bytes that are loaded from a file at once. This takes one or two milliseconds, during which clients wait.
 const FILE_PIECE_BYTES: usize = 256 * 1024;
@@ -107,6 +108,19 @@ fn leave_history(base: &mut Base) {
 }
 
 impl SnapshotReceiver {
+    /// Appends the progress to INFO.
+    pub fn info(&self, silent_s: u64, text: &mut String) {
+        let total = self.total_bytes.unwrap_or(0);
+        let read = self.read_bytes;
+        let percent = if total > 0 { read as f64 / total as f64 * 100.0 } else { 0.0 };
+        let _ = write!(
+            text,
+            "master_sync_total_bytes:{total}\r\nmaster_sync_read_bytes:{read}\r\nmaster_sync_left_bytes:{}\r\n\
+             master_sync_perc:{percent:.2}\r\nmaster_sync_last_io_seconds_ago:{silent_s}\r\n",
+            total.cast_signed() - read.cast_signed(),
+        );
+    }
+
     /// Begins to receive a snapshot, in the way that `repl-diskless-load` selects.
     ///
     /// # Errors
