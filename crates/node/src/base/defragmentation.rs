@@ -26,8 +26,9 @@ const OVERFLOW_SHARE: u64 = 40;
 const OVERFLOW_MIN_BYTES: u64 = 8 * 1024 * 1024;
 /// The interval between looks at the allocator while clients write to a server that is at least half full.
 const WRITING_INTERVAL_US: u64 = 10_000;
-/// The longest slice while writers cause an overflow. Short slices would get too little time between busy clients.
-const OVERFLOW_SLICE_US: u64 = 4000;
+/// The longest slice while writers cause an overflow. A slice follows each turn of the clients, and a turn that evicts many keys
+/// takes several milliseconds. Shorter slices would not get their share then.
+const OVERFLOW_SLICE_US: u64 = 25_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Defragmentation {
@@ -94,7 +95,7 @@ impl Defragmentation {
             && below.core.config.activedefrag
             && below.host.used_memory_bytes() > limit_bytes / 2;
         if self.has_writers {
-            self.look(below, elapsed_us.min(2 * WRITING_INTERVAL_US));
+            self.look(below, elapsed_us.min(2 * OVERFLOW_SLICE_US));
         }
     }
 
