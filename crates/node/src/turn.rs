@@ -74,8 +74,8 @@ impl Service for Node {
     }
 
     fn wake_at(&self) -> Option<Monotonic> {
-        let timers_at = self.timers_at();
-        Some(self.replication.quorum.wake_at().map_or(timers_at, |at| at.min(timers_at)))
+        let others = [self.replication.quorum.wake_at(), self.base.snapshots.wake_at()];
+        Some(others.into_iter().flatten().fold(self.timers_at(), Monotonic::min))
     }
 
     fn has_more(&self) -> bool {

@@ -93,6 +93,10 @@ impl Snapshots {
         self.walk.as_ref().is_some_and(Walk::has_waiting)
     }
 
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        self.walk.as_ref()?.wake_at()
+    }
+
     #[inline]
     pub fn has_work(&self) -> bool {
         self.has_marks || self.walk.as_ref().is_some_and(Walk::has_work)

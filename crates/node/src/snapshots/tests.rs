@@ -64,6 +64,28 @@ fn a_slow_disk_bounds_the_old_values() {
 }
 
 #[test]
+fn a_stall_of_the_disk_opens_a_reserve_that_closes_gradually() {
+    let mut fixture = stalled(SnapshotTarget::File);
+    let writer = fixture.connect();
+    fixture.host.backlog.weight.changed = 1_700_000;
+    fixture.advance_ms(1);
+    fixture.check_as(writer, "MSET key:1 v key:2 v key:3 v key:4 v key:5 v", "");
+    let wake_at = fixture.node.base.snapshots.wake_at().unwrap();
+    fixture.advance_ms(wake_at.ms_since(fixture.host.clock.monotonic));
+    assert_eq!(fixture.received(writer), ["+OK"]);
+
+    // The thread writes a part of the old values, but more than the usual limit is left.
+    fixture.advance_ms(1);
+    fixture.host.backlog.weight.changed = 1_600_000;
+    fixture.advance_ms(1);
+    (fixture.host.backlog.weight.changed, fixture.host.backlog.batches) = (1_400_000, 1);
+    fixture.advance_ms(1);
+    fixture.check_as(writer, "DEL key:6 key:7 key:8 key:9 key:10", ":5");
+    fixture.advance_ms(1);
+    fixture.check_as(writer, "DEL key:11 key:12 key:13 key:14 key:15", "");
+}
+
+#[test]
 fn evicted_keys_count_as_old_values() {
     let mut fixture = stalled(SnapshotTarget::File);
     let writer = fixture.connect();

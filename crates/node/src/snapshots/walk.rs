@@ -19,6 +19,10 @@ const AHEAD_MAX_BYTES: u64 = 4 * 1024 * 1024;
 /// The old values of changed keys can take this share of the used memory (1/25), and at least `CHANGED_MIN_BYTES`.
 const CHANGED_SHARE: u64 = 25;
 const CHANGED_MIN_BYTES: u64 = 1024 * 1024;
+/// While the thread makes no progress for `STALL_MS`, as during a sync of the disk, old values can take a reserve of this many
+/// quarters of their limit.
+const RESERVE_QUARTERS: u64 = 3;
+const STALL_MS: u64 = 15;
 /// A receiver that has taken no bytes for this time is stuck.
 const STUCK_AFTER_MS: u64 = 200;
 /// The same time for a disk. It is also the longest wait for large collections, which are copied afterwards.
@@ -36,6 +40,8 @@ pub(super) struct Walk {
     is_sent: bool,
     ahead_bytes: u64,
     changed_max_bytes: u64,
+    /// The part of the reserve that old values can take now.
+    reserve_bytes: u64,
     backlog: Backlog,
     /// The last time at which the thread made progress, or had nothing to do.
     moved_at: Monotonic,
@@ -77,6 +83,7 @@ impl Walk {
             ahead_bytes: (context.options.used_memory_bytes / AHEAD_SHARE)
                 .clamp(AHEAD_MIN_BYTES, AHEAD_MAX_BYTES),
             changed_max_bytes: CHANGED_MIN_BYTES.max(context.options.used_memory_bytes / CHANGED_SHARE),
+            reserve_bytes: 0,
             backlog: Backlog::default(),
             moved_at: now,
             has_waiting: false,
@@ -93,6 +100,7 @@ impl Walk {
         if has_moved || self.backlog.bytes != before.bytes || self.backlog.weight.work == 0 {
             self.moved_at = now;
         }
+        let has_more_room = self.adjust_reserve(now, before.weight.changed);
         // While the thread is behind, the values of many turns go into one batch.
         if self.has_work() || self.is_visiting && keys.saved_weight().work >= slice_bytes {
             let budget_bytes = if self.has_work() { slice_bytes } else { 0 };
@@ -114,9 +122,32 @@ impl Walk {
             (delay.waited_at, is_delay_over) = (now, delay.is_too_long_at(now));
         }
         self.delay.take_if(|delay| now.ms_since(delay.waited_at) >= CALM_MS);
-        let can_resume = self.has_waiting && (has_moved || is_stuck || is_delay_over);
+        let can_resume = self.has_waiting && (has_moved || has_more_room || is_stuck || is_delay_over);
         self.has_waiting &= !can_resume;
         if can_resume { Step::Resume } else { Step::Nothing }
+    }
+
+    /// Opens the reserve during a stall, and returns whether it has grown. Afterwards it shrinks by half of the written bytes, so
+    /// writers continue at half of the thread's speed.
+    fn adjust_reserve(&mut self, now: Monotonic, changed_before_bytes: u64) -> bool {
+        let before_bytes = self.reserve_bytes;
+        self.reserve_bytes = if now.ms_since(self.moved_at) >= STALL_MS {
+            self.whole_reserve_bytes()
+        } else {
+            let taken_bytes = before_bytes.min(changed_before_bytes.saturating_sub(self.changed_max_bytes));
+            taken_bytes.saturating_sub(changed_before_bytes.saturating_sub(self.backlog.weight.changed) / 2)
+        };
+        self.reserve_bytes > before_bytes
+    }
+
+    fn whole_reserve_bytes(&self) -> u64 {
+        self.changed_max_bytes / 4 * RESERVE_QUARTERS
+    }
+
+    /// The time at which the reserve opens for the commands that wait.
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        let is_closed = self.reserve_bytes < self.whole_reserve_bytes();
+        (self.has_waiting && is_closed).then(|| self.moved_at.plus_ms(STALL_MS))
     }
 
     pub fn has_work(&self) -> bool {
@@ -141,7 +172,7 @@ impl Walk {
             && match keys.database_mut(database).prepare_change(key) {
                 ChangeCost::Nothing if !self.has_evicted => false,
                 ChangeCost::Nothing | ChangeCost::Memory => {
-                    self.backlog.weight.changed > self.changed_max_bytes
+                    self.backlog.weight.changed > self.changed_max_bytes + self.reserve_bytes
                 }
                 ChangeCost::Delay => {
                     !self.delay.get_or_insert(Delay { began_at: now, waited_at: now }).is_too_long_at(now)
