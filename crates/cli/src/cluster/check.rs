@@ -29,7 +29,7 @@ pub(super) struct Findings {
     pub multiple_owners: Option<Vec<(u16, Vec<String>)>>,
     /// Replicas that receive nothing from their primary. The cluster serves all slots without them.
     pub replica_faults: Vec<String>,
-    /// Users and function libraries that only some nodes have.
+    /// Users and function libraries that only some nodes have, and those and directives that differ.
     pub gaps: Vec<String>,
 }
 

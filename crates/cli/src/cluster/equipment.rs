@@ -1,9 +1,29 @@
-//! Users and function libraries. Clients need them at each node, but the nodes do not exchange them.
+//! Users, function libraries and directives. Clients need them at each node, but nodes exchange them only with
+//! `cluster-shared-settings`.
 
 use super::client::{CallError, Member};
 use crate::console::err;
 use shoal_protocol::value::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The directives whose differences clients notice, or that risk data after a failover.
+const COMPARED_DIRECTIVES: [&str; 10] = [
+    "appendfsync",
+    "appendonly",
+    "cluster-node-timeout",
+    "cluster-require-full-coverage",
+    "cluster-shared-settings",
+    "durability",
+    "maxmemory",
+    "maxmemory-policy",
+    "min-replicas-to-write",
+    "notify-keyspace-events",
+];
+/// The rules that only some versions show.
+const IGNORED_RULES: [&str; 3] = ["sanitize-payload", "resetchannels", "alldbs"];
+
+/// The names and contents of one kind on a node.
+type Items = BTreeMap<String, Vec<u8>>;
 
 /// A name and its code.
 pub(super) type Library = (String, Vec<u8>);
@@ -32,31 +52,79 @@ pub(super) fn give_libraries(wanted: &[Library], target: &mut Member) {
     }
 }
 
-/// Names the users and libraries that some nodes have and others lack. A node that refuses the question is left out.
+/// Names the users and libraries that only some nodes have, and all that differ. A node that refuses a question is left out.
+/// The texts show no values, because these can be secret.
 pub(super) fn gaps(members: &mut [Member]) -> Vec<String> {
-    let mut gaps = gaps_of(members, "users", |member| {
-        let users = member.call(&["ACL", "USERS"]).ok()?;
-        Some(users.as_elements()?.iter().filter_map(Value::as_text).map(String::from).collect())
+    let users = of_each(members, users);
+    let libraries = of_each(members, |member| {
+        Some((!member.node.is_replica()).then(|| libraries(member).ok())??.into_iter().collect())
     });
-    gaps.extend(gaps_of(members, "function libraries", |member| {
-        let listed = (!member.node.is_replica()).then(|| libraries(member).ok())??;
-        Some(listed.into_iter().map(|(name, _)| name).collect())
-    }));
-    gaps
+    let shared = of_each(members, |member| pairs(member, &["CLUSTER", "CONFIG", "GET", "*"]));
+    let mut question = vec!["CONFIG", "GET"];
+    let shared_names = shared.iter().flat_map(|(_, items)| items.keys().map(String::as_str));
+    question.extend(shared_names.chain(COMPARED_DIRECTIVES).collect::<BTreeSet<_>>());
+    let directives = of_each(members, |member| pairs(member, &question));
+    [
+        missing("users", &users),
+        missing("function libraries", &libraries),
+        differing("user", &users),
+        differing("function library", &libraries),
+        differing("directive", &directives),
+    ]
+    .concat()
 }
 
-fn gaps_of(
-    members: &mut [Member],
-    kind: &str,
-    names_of: fn(&mut Member) -> Option<BTreeSet<String>>,
-) -> Vec<String> {
-    let lists: Vec<_> =
-        members.iter_mut().filter_map(|member| Some((member.node.address(), names_of(member)?))).collect();
-    let all: BTreeSet<String> = lists.iter().flat_map(|(_, names)| names).cloned().collect();
-    let gap = |(address, names): (String, BTreeSet<String>)| {
-        let missing: Vec<&str> = all.difference(&names).map(String::as_str).collect();
+fn of_each(members: &mut [Member], read: impl Fn(&mut Member) -> Option<Items>) -> Vec<(String, Items)> {
+    members.iter_mut().filter_map(|member| Some((member.node.address(), read(member)?))).collect()
+}
+
+fn users(member: &mut Member) -> Option<Items> {
+    let user = |line: &Value| {
+        let line = line.as_text()?;
+        let mut words = line.split(' ').skip(1);
+        let name = words.next()?.to_owned();
+        Some((
+            name,
+            words.filter(|word| !IGNORED_RULES.contains(word)).collect::<Vec<_>>().join(" ").into_bytes(),
+        ))
+    };
+    Some(member.call(&["ACL", "LIST"]).ok()?.as_elements()?.iter().filter_map(user).collect())
+}
+
+fn pairs(member: &mut Member, question: &[&str]) -> Option<Items> {
+    let pair = |[name, value]: &[Value; 2]| Some((name.as_text()?.into_owned(), value.as_bytes()?.to_vec()));
+    Some(member.call(question).ok()?.as_elements()?.as_chunks().0.iter().filter_map(pair).collect())
+}
+
+fn all_names(nodes: &[(String, Items)]) -> BTreeSet<&str> {
+    nodes.iter().flat_map(|(_, items)| items.keys().map(String::as_str)).collect()
+}
+
+fn missing(kind: &str, nodes: &[(String, Items)]) -> Vec<String> {
+    let all = all_names(nodes);
+    let gap = |(address, items): &(String, Items)| {
+        let missing: Vec<&str> = all.iter().copied().filter(|&name| !items.contains_key(name)).collect();
         (!missing.is_empty())
             .then(|| format!("Node {address} lacks {kind} that other nodes have: {}.", missing.join(", ")))
     };
-    lists.into_iter().filter_map(gap).collect()
+    nodes.iter().filter_map(gap).collect()
+}
+
+/// Names the nodes that differ from the most frequent content.
+fn differing(kind: &str, nodes: &[(String, Items)]) -> Vec<String> {
+    let difference = |name: &str| {
+        let mut groups = BTreeMap::<&[u8], Vec<&str>>::new();
+        for (address, items) in nodes {
+            items.get(name).into_iter().for_each(|content| groups.entry(content).or_default().push(address));
+        }
+        let mut groups: Vec<_> = groups.into_values().collect();
+        groups.sort_by_key(Vec::len);
+        let (usual, others) = groups.split_last().filter(|(_, others)| !others.is_empty())?;
+        Some(format!(
+            "The {kind} {name} on {} differs from that on {}.",
+            others.concat().join(", "),
+            usual.first()?
+        ))
+    };
+    all_names(nodes).into_iter().filter_map(difference).collect()
 }
