@@ -39,6 +39,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "aof", run: aof::fuzz_aof },
     Target { name: "aof_manifest", run: aof_manifest },
     Target { name: "nodes_conf", run: nodes_conf },
+    Target { name: "shared_settings", run: shoal_cluster::sharing::fuzz_settings },
     Target { name: "redis_conf", run: redis_conf },
     Target { name: "replication", run: replication },
     Target { name: "replication_link", run: shoal_simulator::fuzz_link },

@@ -160,6 +160,11 @@ pub enum NodeMessage {
         /// Whether the command was SPUBLISH. The message then goes only to the nodes of this shard.
         sharded: bool,
     },
+    /// Send a message of [`crate::sharing`] to these nodes. It can get lost.
+    Sealed {
+        to: Vec<NodeId>,
+        bytes: Arc<[u8]>,
+    },
     /// The executor has stopped writes, as [`MachineMessage::PauseWrites`] requested. The replication stream ends here until
     /// writes resume. It does not even contain a PING.
     Paused {
@@ -266,6 +271,8 @@ pub enum MachineMessage {
         /// Whether the message comes from SPUBLISH.
         sharded: bool,
     },
+    /// A message of [`crate::sharing`]. The state machine itself answers with an empty one for a node that cannot.
+    Sealed { from: NodeId, bytes: Arc<[u8]> },
     /// Send a status as soon as the replication offset reaches this (a manual failover waits for it).
     ReportOffset { reach: u64 },
 }

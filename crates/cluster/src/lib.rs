@@ -33,6 +33,7 @@ pub mod messages;
 mod name_index;
 pub mod node_id;
 pub mod nodes_conf;
+pub mod sharing;
 pub mod slot_migration;
 pub mod slots;
 mod tables;

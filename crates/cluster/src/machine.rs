@@ -343,6 +343,7 @@ impl ClusterMachine {
             NodeMessage::Published { publication, sharded: true } => {
                 self.send(links::to_shard(&self.state), self.header(), Body::PublishShard(publication));
             }
+            NodeMessage::Sealed { to, bytes } => self.send_sealed(&to, bytes),
             NodeMessage::Paused { ticket, offset } => {
                 if let Some(ping) = self.hand_over.on_paused(ticket, offset) {
                     let status = NodeStatus { replication_offset: offset, ..*self.health.status() };
@@ -402,6 +403,9 @@ impl ClusterMachine {
             Body::Publish(publication) | Body::PublishShard(publication) => {
                 let (publication, sharded) = (publication.clone(), matches!(body, Body::PublishShard(_)));
                 state.tell_executor(MachineMessage::DeliverPublish { publication, sharded });
+            }
+            Body::Sealed(bytes) => {
+                state.tell_executor(MachineMessage::Sealed { from: header.sender, bytes: bytes.clone() });
             }
             Body::AuthRequest => {
                 let effects = self.election.on_vote_request(state, sender, header);
@@ -606,6 +610,19 @@ impl ClusterMachine {
         // Redis 7.2 sends its own extensions only to nodes that set this flag. Redis 7.0 understands the flag correctly.
         let header = Header { extensions_understood: true, ..self.header() };
         self.send(Some(link), header, body(messages::Gossip { entries, extensions }));
+    }
+
+    fn send_sealed(&mut self, receivers: &[NodeId], bytes: Arc<[u8]>) {
+        let mut links = Vec::new();
+        for &id in receivers {
+            let Some(key) = self.state.nodes().find(&id) else { continue };
+            if self.state.node(key).is_some_and(|node| node.takes_sealed == Some(false)) {
+                self.state.tell_executor(MachineMessage::Sealed { from: id, bytes: Arc::default() });
+            } else {
+                links.extend(self.state.open_link(key));
+            }
+        }
+        self.send(links, self.header(), Body::Sealed(bytes));
     }
 
     fn send(&mut self, links: impl IntoIterator<Item = LinkId>, header: Header, body: Body) {

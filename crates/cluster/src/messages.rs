@@ -96,6 +96,8 @@ pub enum Body {
     ManualFailoverStart,
     /// A message between modules. The receiver ignores it.
     Module,
+    /// A message of [`crate::sharing`], in the form of a message between modules. It is empty if the sender shares no settings.
+    Sealed(Arc<[u8]>),
 }
 
 /// The data of PING, PONG and MEET.
@@ -193,7 +195,7 @@ impl Body {
             Self::AuthAck => 6,
             Self::Update { .. } => 7,
             Self::ManualFailoverStart => 8,
-            Self::Module => 9,
+            Self::Module | Self::Sealed(_) => 9,
             Self::PublishShard(_) => 10,
         }
     }

@@ -589,6 +589,10 @@ directives! {
     cluster_slot_migration_max_rate_bytes: u64 = 0, "cluster-slot-migration-max-rate", memory(0, UNSIGNED_LONG), [NEWER];
     /// Whether one slot without an owner stops the whole cluster.
     cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Kind::Bool, [];
+    /// Whether users, function libraries and the directives of `CLUSTER CONFIG SET` reach all nodes. Only Shoal has this directive.
+    cluster_shared_settings: bool = false, "cluster-shared-settings", Kind::Bool, [IMMUTABLE NEWER];
+    /// The key that encrypts shared settings: a random text of at least 16 characters, equal on all nodes. Only Shoal has this directive.
+    cluster_secret: Vec<u8> = Vec::new(), "cluster-secret", OPTIONAL, [SENSITIVE NEWER];
     /// The maximum number of unsent bytes at the end of a slot migration (Valkey 9). -1 means no limit.
     slot_migration_max_failover_repl_bytes: i64 = 0, "slot-migration-max-failover-repl-bytes", memory(-1, LONG), [HIDDEN];
     // Monitoring

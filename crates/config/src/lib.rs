@@ -29,6 +29,7 @@ mod number;
 mod ports;
 mod reconfigure;
 mod rewrite;
+mod sharing;
 mod substitutes;
 #[cfg(test)]
 mod testing;

@@ -60,6 +60,8 @@ pub struct FileDirectives {
     pub users: Vec<UserLine>,
     /// The text of `aclfile`. The startup code of the binary reads it, and the server takes it.
     pub acl_text: Option<Vec<u8>>,
+    /// The text of the file with the shared settings. It reaches the server in the same way.
+    pub shared_text: Option<Vec<u8>>,
     /// `sentinel` lines in their order, in Sentinel mode.
     pub sentinel_lines: Vec<SentinelLine>,
     /// The directives that have a line.

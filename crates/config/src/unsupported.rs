@@ -11,6 +11,8 @@ struct Unsupported {
     reason: &'static str,
 }
 
+const SECRET_MIN_BYTES: usize = 16;
+
 const UNSUPPORTED: &[Unsupported] = &[
     Unsupported {
         directive: "unixsocketgroup",
@@ -26,6 +28,12 @@ const UNSUPPORTED: &[Unsupported] = &[
         directive: "cluster-databases",
         is_set: |config| config.cluster_enabled && config.cluster_databases > 1,
         reason: "A cluster of Shoal has only database 0. Set cluster-databases to 1",
+    },
+    Unsupported {
+        directive: "cluster-shared-settings",
+        is_set: |config| config.shares_settings() && config.cluster_secret.len() < SECRET_MIN_BYTES,
+        reason: "Each program that reaches the bus could add users. Set cluster-secret to the same random text of at least 16 \
+            characters on all nodes",
     },
 ];
 
@@ -67,6 +75,10 @@ mod tests {
             ("unixsocketgroup wheel", Some("unixsocketgroup wheel is refused")),
             ("import-mode yes", Some("import-mode yes is refused")),
             ("cluster-databases 16", None),
+            (
+                "cluster-enabled yes\ncluster-shared-settings yes\ncluster-secret short",
+                Some("cluster-shared-settings yes is refused"),
+            ),
             ("cluster-databases 16\ncluster-enabled yes", Some("cluster-databases 16 is refused")),
             ("user a on\naclfile users.acl", Some("Configuring Redis with users defined in redis.conf and")),
         ];

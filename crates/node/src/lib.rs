@@ -35,7 +35,7 @@ pub mod testing;
 mod turn;
 
 pub use base::NodeStats;
-pub use cluster::TARGETS_MAX as EXCHANGE_CONNECTIONS_MAX;
+pub use cluster::{TARGETS_MAX as EXCHANGE_CONNECTIONS_MAX, apply_saved_directives};
 pub use host::{
     Action, AofHealth, AppendOnlyFiles, Backlog, CertificateInfo, ClusterAnswer, ClusterBus, Configuration,
     Crash, Host, LinkBuffer, LogLevel, NodeLink, Pages, Process, ProcessStats, Remote, RemoteFailure,

@@ -1,7 +1,7 @@
 //! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
 
 use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, NO_MAJORITY, end_blocking};
-use crate::cluster::ClusterState;
+use crate::cluster::{ClusterState, SharedSettings};
 use crate::commands::info;
 use crate::commands::is_implemented;
 use crate::cron::Cron;
@@ -309,14 +309,18 @@ impl Node {
         if core.config.cluster_enabled {
             core.mode = "cluster";
         }
-        let base = Base::new(core, Rng::new(seed), Hasher::new(hash_key.0, hash_key.1));
+        let mut base = Base::new(core, Rng::new(seed), Hasher::new(hash_key.0, hash_key.1));
+        let mut cluster = ClusterState::default();
+        if base.core.config.shares_settings() {
+            cluster.shared = Some(Box::new(SharedSettings::new(&mut base.core, base.rng.next_u64())?));
+        }
         Ok(Self {
             expiry: Expiry::default(),
             eviction: Eviction::default(),
             defragmentation: Defragmentation::default(),
             persistence: Persistence::new(&base, now),
             replication: Replication::new(&base, now.monotonic),
-            cluster: ClusterState::default(),
+            cluster,
             shutdown: Shutdown::default(),
             cron: Cron::default(),
             requests: Requests::default(),
@@ -518,6 +522,7 @@ impl Node {
                 cluster.resume_orders(below, persistence, replication);
             }
             cluster.claims.review(below);
+            cluster.shared.iter_mut().for_each(|shared| shared.tick(below));
             cluster.report(below, replication);
         });
     }

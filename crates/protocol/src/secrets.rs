@@ -3,7 +3,8 @@
 use crate::{Command, CommandId};
 
 /// The directives whose values are secret.
-pub const SECRET_DIRECTIVES: [&str; 7] = [
+pub const SECRET_DIRECTIVES: [&str; 8] = [
+    "cluster-secret",
     "masterauth",
     "masteruser",
     "primaryauth",
@@ -23,6 +24,7 @@ pub fn secret_words<'a>(command: &Command, words: impl Iterator<Item = &'a [u8]>
         CommandId::SentinelSet => |words| after_names(words, 3, &["auth-pass"]),
         CommandId::SentinelConfig => |words| after_names(words, 3, &["sentinel-pass"]),
         CommandId::ConfigSet => |words| after_names(words, 2, &SECRET_DIRECTIVES),
+        CommandId::ClusterConfig => |words| after_names(words, 3, &SECRET_DIRECTIVES),
         _ => return Vec::new(),
     };
     find(&words.collect::<Vec<_>>())
@@ -76,6 +78,7 @@ mod tests {
             ("sentinel config set sentinel-pass secret", &[4]),
             ("config set maxclients 5 masterauth secret", &[5]),
             ("config set proc-title-template requirepass", &[]),
+            ("cluster config set timeout 5 requirepass secret", &[6]),
             ("config get requirepass", &[]),
             ("get auth", &[]),
         ] {

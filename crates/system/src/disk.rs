@@ -165,12 +165,29 @@ pub fn temporary_beside(path: &Path) -> PathBuf {
 /// # Errors
 /// Returns the system's error. The old file still exists, unless only the sync of the directory has failed.
 pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    // A configuration file with a password must keep its permissions.
+    replace_with(disk, path, bytes, fs::metadata(path).ok().map(|metadata| metadata.permissions()))
+}
+
+/// Like [`replace`], for a file that only its owner may read.
+///
+/// # Errors
+/// Returns the system's error. The old file stays.
+pub fn replace_private(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_with(disk, path, bytes, Some(std::os::unix::fs::PermissionsExt::from_mode(0o600)))
+}
+
+fn replace_with(
+    disk: &dyn Disk,
+    path: &Path,
+    bytes: &[u8],
+    permissions: Option<Permissions>,
+) -> io::Result<()> {
     let temporary = temporary_beside(path);
     let attempt = || -> io::Result<()> {
         let file = disk.create(&temporary)?;
-        if let Ok(metadata) = fs::metadata(path) {
-            // A configuration file with a password must keep its permissions.
-            file.set_permissions(metadata.permissions())?;
+        if let Some(permissions) = permissions {
+            file.set_permissions(permissions)?;
         }
         DiskWriter(&*file).write_all(bytes)?;
         file.sync()?;

@@ -151,10 +151,15 @@ impl State {
     }
 }
 
-/// Returns the memory for a published message, or `None` for another message.
+/// Returns the memory for a published or sealed message, which can be dropped, or `None` for another message.
 fn published_bytes(event: &BusEvent) -> Option<usize> {
-    let BusEvent::ToNode(MachineMessage::DeliverPublish { publication, .. }) = event else { return None };
-    Some(publication_bytes(publication))
+    match event {
+        BusEvent::ToNode(MachineMessage::DeliverPublish { publication, .. }) => {
+            Some(publication_bytes(publication))
+        }
+        BusEvent::ToNode(MachineMessage::Sealed { bytes, .. }) => Some(bytes.len() + size_of::<BusEvent>()),
+        _ => None,
+    }
 }
 
 /// The memory for a published message in a queue.

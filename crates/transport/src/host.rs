@@ -269,6 +269,10 @@ impl Configuration for ShellHost {
         let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
         disk::replace(&*self.disk, &target, text).map_err(|error| format!("{}: {error}", target.display()))
     }
+
+    fn write_private(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
+        disk::replace_private(&*self.disk, Path::new(path), text).map_err(|error| format!("{path}: {error}"))
+    }
 }
 
 impl Remote for ShellHost {

@@ -108,7 +108,7 @@ impl NodeModel {
                 MachineMessage::EpochAgreed { ticket, epoch } => self.migrations.agreed.push((ticket, epoch)),
                 MachineMessage::Reclaimed { slots } => self.migrations.reclaimed(&slots),
                 MachineMessage::ReportOffset { reach } => self.report_at = Some(reach),
-                MachineMessage::DeliverPublish { .. } => {}
+                MachineMessage::DeliverPublish { .. } | MachineMessage::Sealed { .. } => {}
             }
         }
     }

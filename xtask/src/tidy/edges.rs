@@ -189,6 +189,7 @@ const LAYERS: &[Layer] = &[
 /// `shoal-script` opens only those of its libraries that do not use them.
 const PURE_LIBRARIES: &[&str] = &[
     "arrayvec",
+    "chacha20poly1305",
     "corosensei",
     "crc-fast",
     "fastrand",

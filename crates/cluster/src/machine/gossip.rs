@@ -271,6 +271,7 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     let mut has_changed = node.hostname != extensions.hostname || node.takes_slots != takes_slots;
     node.takes_slots = takes_slots;
     node.votes_on_claims = Some(header.shoal_version >= crate::wire::VOTES_ON_CLAIMS_VERSION);
+    node.takes_sealed = Some(header.shoal_version >= crate::wire::SEALED_VERSION);
     node.hostname = extensions.hostname.clone();
     // A node that has just started does not know yet which extensions this node understands. It then omits the shard and the
     // facts below.

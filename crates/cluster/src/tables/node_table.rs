@@ -47,6 +47,8 @@ pub struct Node {
     pub takes_slots: bool,
     /// Whether the node votes on claims of slots. `None` until its first message.
     pub votes_on_claims: Option<bool>,
+    /// Whether the node answers sealed messages. `None` until its first message.
+    pub takes_sealed: Option<bool>,
 
     pub link: Option<LinkId>,
     /// The time of the last attempt to open a link to the node.
@@ -127,6 +129,7 @@ impl Node {
             replica_priority: crate::config::DEFAULT_PRIORITY,
             takes_slots: false,
             votes_on_claims: None,
+            takes_sealed: None,
         }
     }
 

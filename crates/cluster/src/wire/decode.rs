@@ -5,7 +5,7 @@ use super::{
     EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_COPY, EXTENSION_DURABLE,
     EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_PRIORITY, EXTENSION_SHARD_ID,
     EXTENSION_TAKE_OVER, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH,
-    HOST_LENGTH, SIGNATURE, WireError,
+    HOST_LENGTH, SEALED_MODULE, SIGNATURE, WireError,
 };
 use crate::messages::{
     Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, ReplicaCopy,
@@ -114,10 +114,7 @@ pub(super) fn body(
             Body::Update { node, config_epoch, slots: Arc::new(SlotSet::from_bitmap(&reader.array()?)) }
         }
         8 => Body::ManualFailoverStart,
-        9 => {
-            module(reader)?;
-            Body::Module
-        }
+        9 => module(reader)?,
         10 => Body::PublishShard(publication(reader)?),
         _ => return Ok(None),
     }))
@@ -244,14 +241,14 @@ fn publication(reader: &mut Reader<'_>) -> Result<Publication, WireError> {
     Ok(Publication { channel, message })
 }
 
-/// Checks and ignores a message between modules. It consists of the module id (8 bytes), a length (4), a type (1) and data
+/// Reads a message between modules. It consists of the module id (8 bytes), a length (4), a type (1) and data
 /// of that length.
-fn module(reader: &mut Reader<'_>) -> Result<(), WireError> {
-    reader.take(8)?;
+fn module(reader: &mut Reader<'_>) -> Result<Body, WireError> {
+    let is_sealed = reader.take(8)? == SEALED_MODULE;
     let length = reader.u32()? as usize;
     reader.take(1)?;
-    reader.take(length)?;
-    Ok(())
+    let data = reader.take(length)?;
+    Ok(if is_sealed { Body::Sealed(data.into()) } else { Body::Module })
 }
 
 pub(super) struct Reader<'a> {

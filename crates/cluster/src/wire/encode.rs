@@ -61,6 +61,12 @@ fn body(bytes: &mut Vec<u8>, message: &Message) -> (usize, u16) {
         }
         // Module id, length zero, type and the three bytes that close the fixed part.
         Body::Module => bytes.extend_from_slice(&[0; 13]),
+        Body::Sealed(data) => {
+            bytes.extend_from_slice(&super::SEALED_MODULE);
+            bytes.extend_from_slice(&(data.len() as u32).to_be_bytes());
+            bytes.push(0);
+            bytes.extend_from_slice(data);
+        }
         Body::AuthRequest | Body::AuthAck | Body::ManualFailoverStart => {}
     }
     (bytes.len() - begins, extensions_count)
@@ -72,6 +78,7 @@ fn body_capacity(body: &Body) -> usize {
         Body::Publish(publication) | Body::PublishShard(publication) => {
             8 + publication.channel.len() + publication.message.len()
         }
+        Body::Sealed(data) => 13 + data.len(),
         Body::Update { .. } => 2096,
         _ => 40,
     }

@@ -27,8 +27,8 @@ pub const MAX_MESSAGE_LENGTH: usize = 1 << 30;
 pub const SHOAL_BYTE: usize = 2245;
 /// The value of the byte at [`SHOAL_BYTE`], which is the version of Shoal's own additions to the bus. Since version 2 a node
 /// supports atomic slot migration as a target. Version 3 added light messages, and version 4 added votes on claims of slots.
-/// Since version 5 a replica tells its primary which data it holds.
-pub const SHOAL_VERSION: u8 = 5;
+/// Since version 5 a replica tells its primary which data it holds. Version 6 added sealed messages.
+pub const SHOAL_VERSION: u8 = 6;
 /// The first version that supports atomic slot migration as a target.
 pub const TAKES_SLOTS_VERSION: u8 = 2;
 /// The first version that understands light messages.
@@ -37,6 +37,10 @@ pub const LIGHT_VERSION: u8 = 3;
 pub const VOTES_ON_CLAIMS_VERSION: u8 = 4;
 /// The first version whose replicas report their data.
 pub const REPORTS_COPY_VERSION: u8 = 5;
+/// The first version that answers sealed messages.
+pub const SEALED_VERSION: u8 = 6;
+/// The module id of sealed messages.
+const SEALED_MODULE: [u8; 8] = *b"shoalset";
 pub const LIGHT_HEADER_LENGTH: usize = 48;
 /// The type number of a light message is this value combined with the type of the message.
 const LIGHT_KIND: u16 = 0x5300;

@@ -102,6 +102,13 @@ fn every_type_survives_a_round_trip() {
 }
 
 #[test]
+fn a_sealed_message_has_the_form_of_a_message_between_modules() {
+    let message = message(Body::Sealed(b"data".as_slice().into()));
+    assert_eq!(encode(&message)[HEADER_LENGTH..], *b"shoalset\0\0\0\x04\0data");
+    assert_eq!(decode(&encode(&message)), Ok(Some(message)));
+}
+
+#[test]
 fn a_primary_asks_to_be_replaced_and_a_replica_reports_its_copy() {
     let take_over = ping(Extensions { take_over: true, ..Extensions::default() });
     let copy = ping(Extensions { copy: Some(crate::messages::ReplicaCopy::Live), ..Extensions::default() });

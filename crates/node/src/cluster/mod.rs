@@ -4,11 +4,14 @@
 mod claims;
 mod events;
 mod routing;
+mod shared;
 mod slot_migration;
 mod slot_stats;
 mod targets;
 
 pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint};
+pub use shared::apply_saved_directives;
+pub(crate) use shared::{Knowledge, SharedSettings, UNINFORMED};
 pub(crate) use slot_migration::{EpochBounds, JobFacts};
 pub(crate) use slot_stats::{SlotCost, SlotStats};
 pub use targets::TARGETS_MAX;
@@ -43,6 +46,8 @@ pub(crate) struct ClusterState {
     pub migrations: Migrations,
     pub targets: Targets,
     pub claims: Claims,
+    /// `None` without `cluster-shared-settings`.
+    pub shared: Option<Box<SharedSettings>>,
     /// The last report to the cluster state machine, and its time.
     reported: Option<(NodeStatus, Monotonic)>,
     /// The replication offset at which the cluster state machine wants the next report.
@@ -60,7 +65,13 @@ pub(crate) struct ClusterState {
 impl ClusterState {
     /// Whether a command needs no step beyond those of the fast path.
     pub fn is_idle(&self) -> bool {
-        self.slot_stats.is_none()
+        self.slot_stats.is_none() && self.knowledge() == Knowledge::Informed
+    }
+
+    /// Whether this node has the shared settings, if it needs them.
+    #[inline]
+    pub fn knowledge(&self) -> Knowledge {
+        self.shared.as_ref().map_or(Knowledge::Informed, |shared| shared.knowledge())
     }
 
     pub fn events(&self) -> &ClusterEvents {
@@ -129,6 +140,14 @@ impl ClusterState {
             MachineMessage::DeliverPublish { publication, sharded } => {
                 below.core.deliver(&publication.channel, &publication.message, sharded, None);
             }
+            MachineMessage::Sealed { from, bytes } => match &mut self.shared {
+                Some(shared) => shared.receive(below, from, &bytes),
+                None if bytes.is_empty() => {}
+                None => below
+                    .host
+                    .cluster_bus()
+                    .notify(NodeMessage::Sealed { to: vec![from], bytes: Arc::default() }),
+            },
             MachineMessage::ReportOffset { reach } => {
                 self.report_at_offset = Some(reach);
                 self.report(below, replication);
@@ -270,6 +289,7 @@ impl ClusterState {
         self.resume_orders(below, persistence, replication);
         self.migrations.see_view(below, &view);
         end_lost_subscriptions(&mut below.core, &view);
+        self.shared.iter_mut().for_each(|shared| shared.see_view(below, &view));
         below.host.cluster_bus().notify(NodeMessage::Applied { version: view.version });
         self.claims.review(below);
         self.report(below, replication);

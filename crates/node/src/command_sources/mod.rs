@@ -4,6 +4,7 @@
 mod connections;
 mod files;
 mod primary;
+mod shared;
 mod waiting;
 
 use crate::base::Event;
@@ -29,6 +30,9 @@ impl Node {
 
     #[inline(never)]
     fn deliver_events(&mut self, now: Now, host: &mut dyn Host) {
+        if self.cluster.shared.as_ref().is_some_and(|shared| shared.has_input()) {
+            self.apply_shared_settings(now, host);
+        }
         let Parts { below, persistence, replication, cluster, .. } = &mut self.parts(now, host);
         loop {
             while let Some(event) = below.next_event() {

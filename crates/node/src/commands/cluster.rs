@@ -451,6 +451,8 @@ pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         "    End the migrations of slots from this node.",
         "COUNT-FAILURE-REPORTS <node-id>",
         "    How many primaries report this node as failing.",
+        "CONFIG (SET <directive> <value> ...|GET <pattern> ...|UNSET <directive> ...)",
+        "    Set, show or remove the directives that all nodes share.",
         "COUNTKEYSINSLOT <slot>",
         "    How many keys this node has in a slot.",
         "DELSLOTS <slot> [<slot> ...]",

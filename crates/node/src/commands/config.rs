@@ -22,11 +22,17 @@ pub(super) fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
 }
 
 pub(super) fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    let words: Vec<&[u8]> = arguments.rest().collect();
+    change(context, &arguments.rest().collect::<Vec<_>>())?;
+    context.reply().ok();
+    Ok(())
+}
+
+/// Changes directives, all of them or none. `words` has names and values in turn.
+pub(super) fn change(context: &mut NodeContext<'_>, words: &[&[u8]]) -> Outcome {
     let is_loading =
         context.node.base.dataset.is_loading() || context.node.replication.load_kind() != LoadKind::Hidden;
     let client = SetContext { is_loading, is_local_client: context.session.identity.is_local };
-    let change = context.node.base.core.config.set(&words, client).map_err(as_reply)?;
+    let change = context.node.base.core.config.set(words, client).map_err(as_reply)?;
     for (consequence, directive) in &change.consequences {
         if let Err(reason) = run(context, *consequence) {
             context.node.base.core.config.restore(&change);
@@ -56,7 +62,6 @@ pub(super) fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
     for warning in &change.warnings {
         context.host.log(LogLevel::Warning, warning);
     }
-    context.reply().ok();
     Ok(())
 }
 

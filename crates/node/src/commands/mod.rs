@@ -21,6 +21,7 @@ mod replay;
 mod replication;
 mod running;
 mod scripting;
+mod shared;
 mod slot_migration;
 mod tracking;
 mod transaction;
@@ -29,6 +30,7 @@ pub(crate) use info::info;
 pub(crate) use migrate::waits_for_name;
 pub(crate) use replay::replay_piece;
 pub(crate) use running::continue_script;
+pub(crate) use shared::{apply_directives, changes_shared, run_and_share};
 
 use crate::context::NodeHandler;
 use shoal_protocol::CommandId;

@@ -2,8 +2,8 @@
 
 use super::{Admission, Refusal};
 use crate::base::{Base, Hold, PauseKind, Pressure, is_paused, may_write, needed_access};
-use crate::cluster::{Misroute, RequestKeys};
-use crate::commands::waits_for_name;
+use crate::cluster::{Knowledge, Misroute, RequestKeys, UNINFORMED};
+use crate::commands::{changes_shared, waits_for_name};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
@@ -57,6 +57,10 @@ impl Node {
         base.core.check_place(session, command)?;
         if !limit_clients(base, now, host, (handle, session), true) {
             return Ok(Admission::Closed);
+        }
+        if self.cluster.knowledge() != Knowledge::Informed && needs_shared_settings(base, session, command) {
+            let is_overdue = self.cluster.knowledge() == Knowledge::Overdue;
+            return if is_overdue { Err(UNINFORMED.into()) } else { Ok(Admission::Defer) };
         }
         let may_evict = base.core.config.maxmemory_bytes > 0 && !base.pauses.is_script_running();
         let is_out_of_memory = may_evict
@@ -164,6 +168,14 @@ impl Node {
         }
         Ok(())
     }
+}
+
+/// Whether a command must not run with outdated users, libraries or directives. A load has its own error.
+#[cold]
+fn needs_shared_settings(base: &Base, session: &Session, command: &Command) -> bool {
+    session.kind == ClientKind::Normal
+        && !base.dataset.is_loading()
+        && (changes_shared(command.id) || needed_access(session, command, command.flags).is_some())
 }
 
 fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission {

@@ -138,12 +138,10 @@ impl Node {
     ) -> bool {
         let mut context =
             NodeContext { node: self, session, handle, host, now, command, dispatch: Self::dispatch };
-        let outcome = if let Some(handler) = commands::handler(command.id) {
-            handler(&mut context, arguments(command, request))
-        } else if let Some(handler) = shoal_server_core::commands::handler(command.id) {
-            handler(&mut context.connection(), arguments(command, request))
+        let outcome = if commands::changes_shared(command.id) {
+            commands::run_and_share(&mut context, arguments(command, request), call_handler)
         } else {
-            Err(errors::unknown_command(command.name.as_bytes(), &[]))
+            call_handler(&mut context, arguments(command, request))
         };
         let is_good = outcome.is_ok();
         if !is_good {
@@ -201,6 +199,17 @@ impl Node {
         if !session.is_blocked {
             core.record_duration(now, session, command, request, duration_us);
         }
+    }
+}
+
+#[inline]
+fn call_handler(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+    if let Some(handler) = commands::handler(context.command.id) {
+        handler(context, arguments)
+    } else if let Some(handler) = shoal_server_core::commands::handler(context.command.id) {
+        handler(&mut context.connection(), arguments)
+    } else {
+        Err(errors::unknown_command(context.command.name.as_bytes(), &[]))
     }
 }
 

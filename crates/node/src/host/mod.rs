@@ -495,6 +495,14 @@ pub trait Configuration {
     /// # Errors
     /// A description of the failure.
     fn write(&mut self, path: &str, text: &[u8]) -> Result<(), String>;
+
+    /// Like [`Configuration::write`], for a file that only its owner may read.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn write_private(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
+        self.write(path, text)
+    }
 }
 
 /// Connections to other servers, for MIGRATE.

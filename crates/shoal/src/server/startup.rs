@@ -315,7 +315,25 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
         let failed = |message| log_error(format!("Aborting Redis startup because of ACL errors: {message}"));
         config.file.acl_text = Some(read_file(Path::new(&config.aclfile)).map_err(failed)?);
     }
+    if run.mode == Mode::Server && config.shares_settings() {
+        read_shared_settings(&mut config).map_err(log_error)?;
+    }
     Ok(config)
+}
+
+fn read_shared_settings(config: &mut Config) -> Result<(), String> {
+    let path = config.shared_settings_file();
+    config.file.shared_text = match std::fs::read(&path) {
+        Ok(text) => Some(text),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => {
+            return Err(format!("Cannot read the shared settings in {path}: {}", error_text(&error)));
+        }
+    };
+    for warning in shoal_node::apply_saved_directives(config)? {
+        log_line!(Warning, "{warning}");
+    }
+    Ok(())
 }
 
 /// Access to the file system for configuration lines.

@@ -7,5 +7,6 @@ mod failover;
 mod newer_servers;
 mod resharding;
 mod restarts;
+mod shared_settings;
 mod slot_migration;
 mod tools;

@@ -38,6 +38,14 @@ pub(super) fn cpu(facts: &mut Facts<'_>, lines: &mut Lines) {
 
 pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("cluster_enabled", u8::from(facts.node.base.is_cluster()));
+    if let Some(shared) = &facts.node.cluster.shared {
+        lines.field(
+            "shared_settings_informed",
+            u8::from(shared.knowledge() == crate::cluster::Knowledge::Informed),
+        );
+        lines.field("shared_settings_bytes", shared.table().size_bytes());
+        lines.field("shared_settings_digest", shared.digest());
+    }
 }
 
 pub(super) fn keyspace(facts: &mut Facts<'_>, lines: &mut Lines) {

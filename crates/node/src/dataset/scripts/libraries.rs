@@ -67,6 +67,10 @@ impl Libraries {
         self.libraries.iter().map(|(name, library)| (name.as_slice(), library))
     }
 
+    pub fn code(&self, name: &[u8]) -> Option<&[u8]> {
+        self.libraries.get(name).map(|library| &library.code[..])
+    }
+
     pub fn function_count(&self) -> usize {
         self.functions.len()
     }
