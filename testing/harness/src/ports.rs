@@ -84,7 +84,8 @@ impl Port {
         self.number + BUS_OFFSET
     }
 
-    fn try_reserve(number: u16) -> Option<Self> {
+    /// Reserves the port with this number, if it is free.
+    pub fn try_reserve(number: u16) -> Option<Self> {
         let name = net::SocketAddr::from_abstract_name(format!("shoal-test-port-{number}")).ok()?;
         let lock = UnixDatagram::bind_addr(&name).ok()?;
         let mut placeholders = Vec::new();
