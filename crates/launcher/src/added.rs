@@ -8,7 +8,7 @@ use super::{connect, connect_to, group};
 use shoal_client::{Address, Client, ClientError};
 use shoal_protocol::cluster_nodes::parse_node;
 use std::collections::BTreeSet;
-use std::fs;
+use std::{fmt, fs};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Added {
@@ -20,6 +20,12 @@ pub(super) struct Added {
 impl Added {
     fn connect(&self) -> Result<Client, ClientError> {
         connect_to(&Address::Tcp { host: self.host.clone(), port: self.port.into() })
+    }
+}
+
+impl fmt::Display for Added {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}", self.host, self.port)
     }
 }
 
@@ -63,9 +69,7 @@ pub(super) fn complete(
 
 /// One line for each of these nodes that accepts connections.
 pub(super) fn still_running(nodes: &BTreeSet<Added>) -> String {
-    let line = |Added { host, port, .. }: &Added| {
-        format!("The added node {host}:{port} still runs. SHUTDOWN stops it.\n")
-    };
+    let line = |node: &Added| format!("The added node {node} still runs. SHUTDOWN stops it.\n");
     nodes.iter().filter(|node| node.connect().is_ok()).map(line).collect()
 }
 

@@ -12,7 +12,7 @@ use shoal_protocol::quoting::{quote, split_arguments};
 use shoal_tls::{MadeFiles, Settings, Tls, Trust};
 
 use super::options::DEFAULT_DIRECTORY;
-use super::plan::Plan;
+use super::plan::{Plan, Services};
 use super::{Failure, group, promise};
 
 const STATE_FILE: &str = "shoal.json";
@@ -23,6 +23,14 @@ const GROUP_VERSION: u64 = 2;
 const LOCK_FILE: &str = "shoal.lock";
 /// The directory of the certificates, if the nodes use TLS.
 const TLS_DIRECTORY: &str = "shoal.tls";
+/// The working directory of the web console.
+const CONSOLE_DIRECTORY: &str = "shoal.console";
+/// The directory that keeps the directories of removed nodes.
+const REMOVED_DIRECTORY: &str = "shoal.removed";
+/// The output of the last run of the cluster manager.
+const MANAGER_LOG: &str = "shoal.manager.log";
+/// The directives that a new node copies from an existing one, so that its keys are as safe as the others.
+const PERSISTENCE_DIRECTIVES: [&str; 3] = ["appendonly", "appendfsync", "save"];
 /// The beginning of every configuration file that this launcher writes.
 const MARK: &str = "# Written by `shoal up`.";
 /// The node timeout. It allows a failover within a few seconds, but is long enough for a busy machine.
@@ -44,6 +52,8 @@ pub(super) struct State {
     replicas: u64,
     has_sentinels: bool,
     is_durable: bool,
+    wanted_nodes: Option<u16>,
+    services: Services,
     /// Whether the nodes have formed a cluster.
     pub is_formed: bool,
 }
@@ -57,6 +67,8 @@ impl State {
             replicas,
             has_sentinels: !plan.is_cluster(),
             is_durable: plan.is_durable,
+            wanted_nodes: plan.wanted_nodes,
+            services: plan.services,
             is_formed,
         }
     }
@@ -68,7 +80,8 @@ impl State {
             true => Plan::with_sentinels(port),
             false => Plan::new(port, number(self.nodes), number(self.replicas)),
         };
-        Ok(Plan { is_durable: self.is_durable, ..plan? })
+        let plan = Plan { is_durable: self.is_durable, ..plan? };
+        self.wanted_nodes.map_or(Ok(plan), |wanted| plan.resized(wanted))?.with_services(self.services)
     }
 
     fn encode(&self) -> String {
@@ -78,6 +91,9 @@ impl State {
             "nodes": self.nodes,
             "replicas": self.replicas,
             "durable": self.is_durable,
+            "wanted_nodes": self.wanted_nodes,
+            "metrics_port": self.services.metrics_port,
+            "forwarding": self.services.is_forwarding,
             "formed": self.is_formed,
         });
         format!("{state:#}\n")
@@ -88,13 +104,23 @@ impl State {
         let number = |name: &str| state.get(name).and_then(Value::as_u64);
         let version = number("version")?;
         [CLUSTER_VERSION, GROUP_VERSION].contains(&version).then_some(())?;
+        // Files of earlier versions lack some fields.
+        let flag = |name: &str| state.get(name).map_or(Some(false), Value::as_bool);
+        let optional = |name: &str| match &state[name] {
+            Value::Null => Some(None),
+            value => u16::try_from(value.as_u64()?).ok().map(Some),
+        };
         Some(Self {
             port: number("port")?,
             nodes: number("nodes")?,
             replicas: number("replicas")?,
             has_sentinels: version == GROUP_VERSION,
-            // Files of earlier versions lack this field.
-            is_durable: state.get("durable").map_or(Some(false), Value::as_bool)?,
+            is_durable: flag("durable")?,
+            wanted_nodes: optional("wanted_nodes")?.filter(|_| version == CLUSTER_VERSION),
+            services: Services {
+                metrics_port: optional("metrics_port")?.unwrap_or(0),
+                is_forwarding: flag("forwarding")?,
+            },
             is_formed: state.get("formed")?.as_bool()?,
         })
     }
@@ -137,6 +163,14 @@ impl DataDirectory {
 
     pub(super) fn pid_path(&self, port: u16) -> PathBuf {
         self.node_path(port).join("redis.pid")
+    }
+
+    pub(super) fn console_path(&self) -> PathBuf {
+        self.root.join(CONSOLE_DIRECTORY)
+    }
+
+    pub(super) fn manager_log_path(&self) -> PathBuf {
+        self.root.join(MANAGER_LOG)
     }
 
     /// Creates the directory and locks it against other launchers until the result is dropped.
@@ -187,7 +221,8 @@ impl DataDirectory {
             let mut file = File::create(&temporary)?;
             file.write_all(state.encode().as_bytes())?;
             file.sync_all()?;
-            fs::rename(&temporary, &path)
+            fs::rename(&temporary, &path)?;
+            File::open(&self.root)?.sync_all()
         };
         write().map_err(|error| format!("cannot write {}/{STATE_FILE}: {error}", self.shown()))
     }
@@ -241,7 +276,7 @@ impl DataDirectory {
                 self.option()
             ));
         }
-        let level = promise::config_line(plan, &files);
+        let level = promise::config_line(plan, &files) + &persistence_lines(plan, &files);
         missing.into_iter().try_for_each(|port| self.prepare_node(plan, port, role(port), &level))?;
         plan.ports().try_for_each(|port| self.relocate(port))
     }
@@ -286,12 +321,15 @@ impl DataDirectory {
         written.map_err(|error| format!("cannot change {}: {error}", path.display()))
     }
 
-    /// `level` is the line with the directive `durability`, or empty.
+    /// `level` has the lines about durability and persistence, or is empty.
     fn prepare_node(&self, plan: &Plan, port: u16, role: Option<String>, level: &str) -> Result<(), Failure> {
         let level = if plan.is_sentinel(port) { "" } else { level };
         let write = || -> io::Result<()> {
             fs::create_dir_all(self.node_path(port))?;
-            fs::write(self.config_path(port), self.config_text(plan, port, role) + level)
+            // A node must not start with a part of its configuration.
+            let temporary = self.config_path(port).with_extension("tmp");
+            fs::write(&temporary, self.config_text(plan, port, role) + level)?;
+            fs::rename(temporary, self.config_path(port))
         };
         write().map_err(|error| format!("cannot make {}/{port}: {error}", self.shown()))
     }
@@ -326,7 +364,20 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Deletes the nodes, the certificates and the state file. Other files stay.
+    /// Moves the directory of a removed node away. It may contain files that the user still needs.
+    pub(super) fn set_aside(&self, port: u16) -> Result<(), Failure> {
+        let removed = self.root.join(REMOVED_DIRECTORY);
+        let mut places = (1..=u16::MAX).map(|number| removed.join(format!("{port}-{number}")));
+        let mut rename = || {
+            fs::create_dir_all(&removed)?;
+            let place = places.find(|place| !place.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
+            fs::rename(self.node_path(port), place)
+        };
+        rename()
+            .map_err(|error| format!("cannot move {}/{port} to {}: {error}", self.shown(), removed.display()))
+    }
+
+    /// Deletes the nodes, also removed ones, the certificates and the state file. Other files stay.
     pub(super) fn erase(&self) -> Result<(), Failure> {
         for name in self.entries() {
             if self.is_node(&name) {
@@ -336,6 +387,7 @@ impl DataDirectory {
             }
         }
         let _ = fs::remove_dir_all(self.root.join(TLS_DIRECTORY));
+        let _ = fs::remove_dir_all(self.root.join(REMOVED_DIRECTORY));
         let _ = fs::remove_file(self.root.join(STATE_FILE));
         Ok(())
     }
@@ -352,7 +404,7 @@ impl DataDirectory {
     }
 
     /// Whether this entry is a node that the launcher created.
-    fn is_node(&self, name: &str) -> bool {
+    pub(super) fn is_node(&self, name: &str) -> bool {
         name.parse::<u16>().is_ok_and(|port| {
             fs::read_to_string(self.config_path(port)).is_ok_and(|text| text.starts_with(MARK))
         })
@@ -394,18 +446,43 @@ impl DataDirectory {
     }
 }
 
+/// The lines about persistence in the first configuration of a server among `files`.
+fn persistence_lines(plan: &Plan, files: &[(u16, String)]) -> String {
+    let is_copied = |line: &&str| {
+        let name = line.split_whitespace().next().unwrap_or_default();
+        PERSISTENCE_DIRECTIVES.iter().any(|directive| name.eq_ignore_ascii_case(directive))
+    };
+    let first = files.iter().find(|(port, _)| !plan.is_sentinel(*port));
+    first.iter().flat_map(|(_, text)| text.lines()).filter(is_copied).flat_map(|line| [line, "\n"]).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const PLAN: Plan = Plan { port: 30001, nodes: 6, replicas: 1, sentinels: 0, is_durable: false };
+    const PLAN: Plan = Plan {
+        port: 30001,
+        nodes: 6,
+        replicas: 1,
+        sentinels: 0,
+        is_durable: false,
+        wanted_nodes: None,
+        services: Services { metrics_port: 0, is_forwarding: false },
+    };
 
     #[test]
     fn the_state_reads_back() {
         let group = Plan::with_sentinels(30001).unwrap();
-        for (plan, is_formed) in
-            [(PLAN, true), (PLAN, false), (group, true), (Plan { is_durable: true, ..PLAN }, true)]
-        {
+        let changing = Plan { services: Services { metrics_port: 9121, is_forwarding: true }, ..PLAN }
+            .resized(8)
+            .unwrap();
+        for (plan, is_formed) in [
+            (PLAN, true),
+            (changing, true),
+            (PLAN, false),
+            (group, true),
+            (Plan { is_durable: true, ..PLAN }, true),
+        ] {
             let state = State::new(&plan, is_formed);
             assert_eq!(state.plan().unwrap(), plan);
             assert_eq!(State::decode(&state.encode()), Some(state));
@@ -437,6 +514,19 @@ mod tests {
             let text = fs::read_to_string(directory.config_path(port)).unwrap();
             assert_eq!(text.contains("\ndurability replicated\n"), !plan.is_sentinel(port), "{text}");
         }
+    }
+
+    #[test]
+    fn a_new_node_persists_like_the_first() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        directory.prepare(&PLAN).unwrap();
+        fs::write(directory.node_path(30001).join("nodes.conf"), "").unwrap();
+        directory.append_to_config(30001, "appendonly yes\ncluster-port 7\nSAVE 1 1\n").unwrap();
+        let grown = PLAN.resized(7).unwrap();
+        directory.restore(&grown).unwrap();
+        let expected = directory.config_text(&grown, 30007, None) + "appendonly yes\nSAVE 1 1\n";
+        assert_eq!(fs::read_to_string(directory.config_path(30007)).unwrap(), expected);
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! ```text
 //! shoal-data/shoal.json      which nodes there are, and whether the cluster was formed
 //! shoal-data/PORT/           one node: redis.conf, nodes.conf, log, redis.pid and its data
+//! shoal-data/shoal.console/  the process id and the address of the web console
+//! shoal-data/shoal.removed/  the directories of removed nodes
 //! ```
 //! `up` starts one process per node and waits until the cluster is healthy. The first time, it also forms the cluster. Then
 //! it prints the nodes and runs until Ctrl-C, which stops all nodes. Every command finds the nodes through their process
@@ -11,11 +13,13 @@
 //! The module [`plan`] interprets the options and assigns slots and replicas. It has no side effects.
 
 mod added;
+mod console;
 mod create_cluster;
 mod directory;
 mod form;
 mod group;
 mod identity;
+mod manager;
 mod nodes;
 mod options;
 mod plan;
@@ -24,6 +28,8 @@ mod progress;
 mod promise;
 mod repair;
 mod report;
+mod resize;
+mod steps;
 mod survey;
 
 use std::ffi::OsString;
@@ -96,67 +102,115 @@ fn up(options: &UpOptions) -> Result<i32, Failure> {
     let lock = directory.lock()?;
     if options.fresh {
         refuse_to_erase_a_running_cluster(&directory)?;
+        console::stop(&directory);
         directory.erase()?;
     }
-    let (plan, is_formed) = match directory.load()? {
-        Some(state) => (continue_with(&directory, &state, options)?, true),
-        None => {
-            directory.must_be_unused()?;
-            (options.plan()?, false)
-        }
-    };
-    if options.tls && !is_formed {
+    let saved = directory.load()?.map(|state| continue_with(&directory, &state, options)).transpose()?;
+    if saved.is_none() {
+        directory.must_be_unused()?;
+    }
+    let mut plan = saved.map_or_else(|| options.plan(), Ok)?;
+    if options.tls && saved.is_none() {
         directory.make_certificates()?;
     }
     directory.use_certificates()?;
-    let mut progress = Progress::new();
-    let mut interrupt = Interrupt::install()?;
-    if is_formed {
+    if saved.is_some() {
         nodes::restore_pid_files(&directory, &plan);
+        plan = with_changes(&directory, plan, options)?;
     }
     let mut nodes = Nodes::find(&directory, &plan, options);
-    if nodes.missing().is_empty() {
+    if nodes.missing().is_empty() && plan.wanted_nodes.is_none() {
         return already_running(&directory, &plan, options);
     }
     nodes.check_ports()?;
-    if !is_formed {
-        directory.prepare(&plan)?;
-        if !plan.is_cluster() && options.server_binary.is_none() {
-            plan.ports()
-                .try_for_each(|port| directory.append_to_config(port, &group::shoal_line(&plan, port)))?;
+    prepare(&directory, saved.as_ref(), &plan, options)?;
+    let mut progress = Progress::new();
+    let mut interrupt = Interrupt::install()?;
+    let started = bring_up(&directory, &mut plan, &mut nodes, saved.as_ref(), &mut progress, &mut interrupt);
+    progress.end();
+    let (reports, mut remarks, is_healthy) = started.map_err(|failure| {
+        if !nodes.is_guest {
+            progress.show("Stopping the nodes", "");
+            nodes.stop_started();
+            progress.end();
         }
-    }
-    let started = bring_up(&directory, &plan, &mut nodes, is_formed, &mut progress, &mut interrupt);
-    let (reports, remarks, is_healthy) = started.inspect_err(|_| {
-        progress.end();
-        nodes.stop_started();
+        format!("{failure}\n{}", resize::reminder(&directory, &plan)).trim_end().to_owned()
     })?;
+    if !nodes.were_running {
+        // The console of an earlier start may have other options.
+        console::stop(&directory);
+    }
+    remarks.extend(console::start(&directory, &plan, &options.console));
     drop(lock);
     show(&plan, &added::complete(&directory, &plan, reports));
-    say(&report::how_to_connect(&directory, &plan, options.detach));
+    say(&report::how_to_connect(&directory, &plan, nodes.is_detached));
+    warn(remarks);
+    say(&resize::reminder(&directory, &plan));
+    if nodes.is_detached {
+        Ok(i32::from(!is_healthy))
+    } else {
+        Ok(stay(&directory, plan, &mut nodes, &mut interrupt))
+    }
+}
+
+fn warn(remarks: impl IntoIterator<Item = String>) {
     for remark in remarks {
         let _ = writeln!(io::stderr(), "shoal up: {remark}");
     }
-    if options.detach {
-        Ok(i32::from(!is_healthy))
-    } else {
-        Ok(stay(&directory, &plan, &mut nodes, &mut interrupt))
+}
+
+/// Returns the saved plan with the size and the services that the options ask for.
+fn with_changes(directory: &DataDirectory, saved: Plan, options: &UpOptions) -> Result<Plan, Failure> {
+    let plan =
+        resize::requested(directory, saved, options)?.with_services(options.services(saved.services))?;
+    if plan.services != saved.services && !nodes::running(directory, &saved).is_empty() {
+        return Err(format!(
+            "--forwarding and --metrics-port take effect when the nodes start. Stop them first with `shoal down{}`.",
+            directory.option()
+        ));
     }
+    Ok(plan)
+}
+
+/// Writes the files of new nodes, and the goal of a change. `saved` is the plan of an existing cluster.
+fn prepare(
+    directory: &DataDirectory,
+    saved: Option<&Plan>,
+    plan: &Plan,
+    options: &UpOptions,
+) -> Result<(), Failure> {
+    let Some(saved) = saved else {
+        directory.prepare(plan)?;
+        if !plan.is_cluster() && options.server_binary.is_none() {
+            plan.ports()
+                .try_for_each(|port| directory.append_to_config(port, &group::shoal_line(plan, port)))?;
+        }
+        return Ok(());
+    };
+    if plan.wanted_nodes != saved.wanted_nodes {
+        resize::confirm(saved, plan, options)?;
+        // The saved metrics ports may not fit the new size, if the options name other ones.
+        let earlier = plan.with_services(saved.services).unwrap_or(*plan);
+        directory.save(&State::new(&earlier, true))?;
+        directory.restore(plan)?;
+    }
+    Ok(())
 }
 
 /// The nodes, what the user should know, and whether the cluster is healthy.
 type Started = (Vec<survey::NodeReport>, Vec<String>, bool);
 
-/// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first, and an old one repaired. If
-/// something is wrong with an old one, the healthy nodes continue.
+/// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first. An old one is repaired, and
+/// gets its new size. If something is wrong with an old one, the healthy nodes continue.
 fn bring_up(
     directory: &DataDirectory,
-    plan: &Plan,
+    plan: &mut Plan,
     nodes: &mut Nodes,
-    is_formed: bool,
+    saved: Option<&Plan>,
     progress: &mut Progress,
     interrupt: &mut Interrupt,
 ) -> Result<Started, Failure> {
+    let is_formed = saved.is_some();
     let mut remarks = Vec::new();
     if is_formed && plan.is_cluster() {
         remarks = identity::set_aside_lost(directory, plan, nodes.missing())?;
@@ -167,14 +221,22 @@ fn bring_up(
     if !failures.is_empty() && (!is_formed || nodes::running(directory, plan).is_empty()) {
         return Err(failures.swap_remove(0));
     }
+    if !is_formed && plan.is_cluster() {
+        form::form(plan, progress, interrupt)?;
+    }
+    // Services are saved only after the nodes have accepted them.
+    if saved != Some(plan) {
+        directory.save(&State::new(plan, true))?;
+    }
     if is_formed && plan.is_cluster() {
         remarks.extend(repair::repair(plan, progress, interrupt)?);
     }
-    if !is_formed {
-        if plan.is_cluster() {
-            form::form(plan, progress, interrupt)?;
+    if failures.is_empty() && plan.wanted_nodes.is_some() {
+        match (resize::Change { directory, plan, nodes, progress, interrupt }).finish() {
+            Err(failure) if interrupt.has_arrived => return Err(failure),
+            Err(failure) => failures.push(format!("{failure}. The nodes continue to run.")),
+            Ok(()) => {}
         }
-        directory.save(&State::new(plan, true))?;
     }
     let is_complete = failures.is_empty();
     remarks.extend(failures);
@@ -203,10 +265,11 @@ fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) 
     let plan = state.plan()?;
     if !options.fits(&plan) {
         return Err(format!(
-            "{} holds {plan}. Run `shoal up{}` without --nodes, --replicas, --sentinel and --port to start it again, \
+            "{} holds {plan}. Run `shoal up{}` without {}--replicas, --sentinel and --port to start it again, \
              `shoal up --fresh …` to erase it, or choose another directory with --dir.",
             directory.shown(),
-            directory.option()
+            directory.option(),
+            if plan.is_cluster() { "" } else { "--nodes, " }
         ));
     }
     if options.tls && directory.certificates().is_none() {
@@ -254,7 +317,9 @@ fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Fa
 
 fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Result<i32, Failure> {
     if options.detach {
+        warn(console::start(directory, plan, &options.console));
         show(plan, &added::complete(directory, plan, survey::survey(directory, plan)));
+        say(&report::services(directory, plan));
         say(&format!("The cluster in {} was running already.\n", directory.shown()));
         return Ok(0);
     }
@@ -266,16 +331,26 @@ fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) 
 }
 
 /// Waits for Ctrl-C and then stops all nodes. Reports nodes that end earlier.
-fn stay(directory: &DataDirectory, plan: &Plan, nodes: &mut Nodes, interrupt: &mut Interrupt) -> i32 {
-    while !interrupt.wait(WATCH_INTERVAL) {
+fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt: &mut Interrupt) -> i32 {
+    loop {
+        let is_interrupted = interrupt.wait(WATCH_INTERVAL);
         let ended = nodes.reap();
-        let running = nodes::running(directory, plan);
-        if running.is_empty() {
-            let others = added::still_running(&added::find(directory, plan));
+        // A launcher in another terminal can add and remove nodes.
+        plan = directory.existing().and_then(|state| state.plan()).unwrap_or(plan);
+        if is_interrupted {
+            return finish(directory, &plan, Some(nodes));
+        }
+        if nodes::running(directory, &plan).is_empty() {
+            console::stop(directory);
+            let others = added::still_running(&added::find(directory, &plan));
             say(if others.is_empty() { "All nodes have stopped.\n" } else { &others });
             return 0;
         }
         for (port, how) in ended {
+            let was_removed = how == nodes::STOPPED && (plan.wanted_nodes.is_some() || !plan.has(port));
+            if was_removed || nodes::process_of(directory, port).is_some() {
+                continue;
+            }
             say(&format!(
                 "Node 127.0.0.1:{port} {how}. The other nodes keep running. Its log is {}. \
                  `shoal up --detach{}` in another terminal starts it again.\n",
@@ -284,7 +359,6 @@ fn stay(directory: &DataDirectory, plan: &Plan, nodes: &mut Nodes, interrupt: &m
             ));
         }
     }
-    finish(directory, plan, Some(nodes))
 }
 
 fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
@@ -294,6 +368,7 @@ fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
     let _ = directory.use_certificates();
     nodes::restore_pid_files(&directory, &plan);
     if nodes::running(&directory, &plan).is_empty() {
+        console::stop(&directory);
         let others = added::still_running(&added::find(&directory, &plan));
         let whose = if others.is_empty() { "of the cluster" } else { "of `shoal up`" };
         say(&format!("No node {whose} in {} is running.\n{others}", directory.shown()));
@@ -302,10 +377,11 @@ fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
     Ok(finish(&directory, &plan, None))
 }
 
-/// Stops all nodes, prints the result and returns the exit code.
+/// Stops the console and all nodes, prints the result and returns the exit code.
 fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>) -> i32 {
     let running = nodes::running(directory, plan);
     say(&format!("\nStopping {} nodes…\n", running.len()));
+    console::stop(directory);
     let added = added::find(directory, plan);
     let left = nodes::stop(directory, plan, &plan.ports().collect::<Vec<_>>(), nodes);
     if left.is_empty() {
@@ -340,10 +416,12 @@ fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     }
     let health = survey::health(&plan, &reports);
     if options.json {
-        say(&report::json(&directory, &reports, &health));
+        say(&report::json(&directory, &plan, &reports, &health));
     } else {
         show(&plan, &reports);
+        say(&report::services(&directory, &plan));
         say(&report::summary(&directory, &reports, &health));
+        say(&resize::reminder(&directory, &plan));
     }
     Ok(i32::from(health.is_err()))
 }

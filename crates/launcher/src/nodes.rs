@@ -17,6 +17,8 @@ use super::{Failure, connect, ports};
 use rustix::process::{Pid, Signal, kill_process};
 use shoal_client::ClientError;
 
+/// The description of a process that has ended with success.
+pub(super) const STOPPED: &str = "has stopped";
 /// The timeout until the nodes answer. It includes the time to load a large dataset.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout until a background node has written its process id.
@@ -31,7 +33,11 @@ const LOG_TAIL_LINES: usize = 8;
 pub(super) struct Nodes<'a> {
     directory: &'a DataDirectory,
     plan: Plan,
-    is_detached: bool,
+    /// Whether any node ran before this launcher.
+    pub were_running: bool,
+    /// Whether this launcher changes the size of a running cluster. It then leaves all nodes running, also after a failure.
+    pub is_guest: bool,
+    pub is_detached: bool,
     server_binary: Option<PathBuf>,
     missing: Vec<u16>,
     children: Vec<(u16, Child)>,
@@ -112,12 +118,17 @@ fn stop_together(
 impl<'a> Nodes<'a> {
     /// Finds out which nodes are already running.
     pub(super) fn find(directory: &'a DataDirectory, plan: &Plan, options: &UpOptions) -> Self {
+        let missing: Vec<u16> = plan.ports().filter(|port| process_of(directory, *port).is_none()).collect();
+        let were_running = missing.len() < plan.ports().count();
+        let is_guest = were_running && plan.wanted_nodes.is_some();
         Self {
             directory,
             plan: *plan,
-            is_detached: options.detach,
+            were_running,
+            is_guest,
+            is_detached: options.detach || is_guest,
             server_binary: options.server_binary.clone(),
-            missing: plan.ports().filter(|port| process_of(directory, *port).is_none()).collect(),
+            missing,
             children: Vec::new(),
             spare_ports: Vec::new(),
         }
@@ -131,7 +142,10 @@ impl<'a> Nodes<'a> {
     /// Returns an error if a missing node needs a port that is not free.
     pub(super) fn check_ports(&self) -> Result<(), Failure> {
         let bus_port = |port: u16| self.bus_port(port).filter(|port| !ports::is_lent(*port));
-        let needed = self.missing.iter().flat_map(|port| [Some(*port), bus_port(*port)]).flatten();
+        let of_node = |port: u16| {
+            [Some(port), bus_port(port), self.plan.metrics_port(port), self.plan.forwarding_port(port)]
+        };
+        let needed = self.missing.iter().copied().flat_map(of_node).flatten();
         let taken: Vec<String> = needed
             .filter_map(|port| {
                 let error = ports::bind_error(port)?;
@@ -149,8 +163,9 @@ impl<'a> Nodes<'a> {
         }
         Err(format!(
             "these ports of 127.0.0.1 are in use by other programs: {}. Stop those (`ss -atnp` shows them), or choose \
-             other ports with --port (a cluster made for other ports needs --dir too).",
-            taken.join(", ")
+             other ports with --port (a cluster made for other ports needs --dir too){}.",
+            taken.join(", "),
+            if self.plan.services.metrics_port == 0 { "" } else { " or --metrics-port" }
         ))
     }
 
@@ -196,6 +211,12 @@ impl<'a> Nodes<'a> {
         {
             command.args(["--cluster-port", &spare.to_string()]);
             self.spare_ports.push((port, spare));
+        }
+        if let Some(metrics_port) = self.plan.metrics_port(port) {
+            command.args(["--metrics-port", &metrics_port.to_string()]);
+        }
+        if self.plan.services.is_forwarding {
+            command.args(["--cluster-forwarding", "yes", "--cluster-shared-settings", "yes"]);
         }
         // A node that has rewritten its file has also saved the value of an earlier start.
         command.args(["--daemonize", if self.is_detached { "yes" } else { "no" }]);
@@ -286,6 +307,17 @@ impl<'a> Nodes<'a> {
         stop(directory, &plan, &started, Some(self));
     }
 
+    /// Stops a node that leaves the cluster. [`Self::reap`] does not report it.
+    pub(super) fn dismiss(&mut self, port: u16) -> Result<(), Failure> {
+        if !stop_together(self.directory, &[port], None).is_empty() {
+            return Err(format!("node 127.0.0.1:{port} does not stop"));
+        }
+        for (_, mut child) in self.children.extract_if(.., |(own, _)| *own == port) {
+            let _ = child.wait();
+        }
+        Ok(())
+    }
+
     fn start_failure(&self, port: u16, how: &str) -> Failure {
         let log = self.directory.log_path(port);
         let text = fs::read(&log).unwrap_or_default();
@@ -318,7 +350,7 @@ fn answers(port: u16) -> bool {
 
 fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
-        (Some(0), _) => "has stopped".into(),
+        (Some(0), _) => STOPPED.into(),
         (Some(code), _) => format!("has ended with exit code {code}"),
         (None, Some(signal)) => format!("was killed by signal {signal}"),
         (None, None) => "has ended".into(),

@@ -5,6 +5,8 @@ use std::fmt;
 pub(super) const SLOT_COUNT: u32 = 16384;
 /// The difference between the bus port and the client port of a node.
 pub(super) const BUS_PORT_OFFSET: u16 = 10000;
+/// The difference between the port for plain clients and the client port of a node.
+const FORWARDING_PORT_OFFSET: u16 = 1000;
 /// The minimum number of primaries. With fewer primaries, the cluster cannot elect a replica after the loss of one.
 pub(super) const PRIMARIES_MIN: u16 = 3;
 /// The maximum number of nodes. A larger number on one machine is probably a typing error.
@@ -15,7 +17,7 @@ const GROUP_REPLICAS: u16 = 2;
 const GROUP_SENTINELS: u16 = 3;
 
 /// A cluster on this machine, or a primary with replicas and Sentinels.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Plan {
     /// The port of the first node. The other nodes use the next ports.
     pub port: u16,
@@ -26,6 +28,18 @@ pub(super) struct Plan {
     pub sentinels: u16,
     /// Whether the servers were created with `durability replicated`.
     pub is_durable: bool,
+    /// The goal of an unfinished change. It is at most `nodes`, which counts new and leaving nodes too.
+    pub wanted_nodes: Option<u16>,
+    pub services: Services,
+}
+
+/// The optional services of the nodes. Each needs one more port per node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Services {
+    /// The metrics port of the first node. The other nodes use the next ports. 0 for none.
+    pub metrics_port: u16,
+    /// Whether the nodes forward requests and share their settings.
+    pub is_forwarding: bool,
 }
 
 impl Plan {
@@ -34,7 +48,7 @@ impl Plan {
     /// # Errors
     /// The reason why the plan is impossible, and a possible alternative.
     pub(super) fn new(port: u16, nodes: u16, replicas: u16) -> Result<Self, String> {
-        let plan = Self { port, nodes, replicas, sentinels: 0, is_durable: false };
+        let plan = Self { port, nodes, replicas, ..Self::default() };
         if nodes > NODES_MAX {
             return Err(format!("--nodes {nodes} is more than the {NODES_MAX} that fit one machine."));
         }
@@ -67,7 +81,68 @@ impl Plan {
         if port == 0 || port > highest {
             return Err(format!("--port {port} leaves no room. Choose one from 1 to {highest}."));
         }
-        Ok(Self { port, nodes, replicas, sentinels, is_durable: false })
+        Ok(Self { port, nodes, replicas, sentinels, ..Self::default() })
+    }
+
+    /// Returns this cluster at the beginning of a change to `wanted` nodes.
+    ///
+    /// # Errors
+    /// No such cluster is possible with the same first port and the same number of replicas.
+    pub(super) fn resized(self, wanted: u16) -> Result<Self, String> {
+        let least = PRIMARIES_MIN * (self.replicas + 1);
+        let most = NODES_MAX.min(u16::MAX - BUS_PORT_OFFSET - self.port + 1);
+        if !(least..=most).contains(&wanted) {
+            return Err(format!(
+                "{self} cannot change to {wanted} nodes. It needs {PRIMARIES_MIN} primaries, and two ports per node. \
+                 Use --nodes {least} to {most}."
+            ));
+        }
+        Ok(Self { nodes: self.nodes.max(wanted), wanted_nodes: Some(wanted), ..self })
+    }
+
+    /// The plan after the unfinished change, if there is one.
+    pub(super) fn goal(&self) -> Self {
+        Self { nodes: self.wanted_nodes.unwrap_or(self.nodes), wanted_nodes: None, ..*self }
+    }
+
+    /// Returns this plan with other services.
+    ///
+    /// # Errors
+    /// The services are not possible with these nodes or ports.
+    pub(super) fn with_services(self, services: Services) -> Result<Self, String> {
+        let plan = Self { services, ..self };
+        if services.is_forwarding && !plan.is_cluster() {
+            return Err(format!("--forwarding needs a cluster, but this is {plan}."));
+        }
+        let (first, count) = (services.metrics_port, plan.nodes + plan.sentinels);
+        let offsets = [
+            (0, true),
+            (BUS_PORT_OFFSET, plan.is_cluster()),
+            (FORWARDING_PORT_OFFSET, services.is_forwarding),
+        ];
+        let overlaps = |(offset, is_used): (u16, bool)| is_used && first.abs_diff(plan.port + offset) < count;
+        if first != 0 && (first.checked_add(count - 1).is_none() || offsets.into_iter().any(overlaps)) {
+            return Err(format!(
+                "the metrics need {count} ports from {first} on, which must be below 65536 and differ from the other \
+                 ports of the nodes. Choose another --metrics-port."
+            ));
+        }
+        Ok(plan)
+    }
+
+    /// The port on which a node serves metrics.
+    pub(super) fn metrics_port(&self, port: u16) -> Option<u16> {
+        (self.services.metrics_port != 0).then(|| self.services.metrics_port + (port - self.port))
+    }
+
+    /// The port on which a node serves plain clients.
+    pub(super) fn forwarding_port(&self, port: u16) -> Option<u16> {
+        self.services.is_forwarding.then(|| port + FORWARDING_PORT_OFFSET)
+    }
+
+    /// Whether a node of the plan has this port.
+    pub(super) fn has(&self, port: u16) -> bool {
+        port.checked_sub(self.port).is_some_and(|index| index < self.nodes + self.sentinels)
     }
 
     pub(super) const fn is_cluster(&self) -> bool {
@@ -164,6 +239,30 @@ mod tests {
         assert!(Plan::new(0, 6, 1).is_err());
         assert!(Plan::new(1, 1001, 1).is_err());
         assert!(Plan::with_sentinels(65531).unwrap_err().contains("1 to 65530"));
+    }
+
+    #[test]
+    fn a_change_lists_new_and_leaving_nodes() {
+        let plan = Plan::new(55526, 8, 1).unwrap();
+        let sizes = |wanted| plan.resized(wanted).map(|plan| (plan.nodes, plan.goal().nodes));
+        assert_eq!((sizes(6), sizes(10)), (Ok((8, 6)), Ok((10, 10))));
+        for wanted in [0, 5, 11, u16::MAX] {
+            assert!(sizes(wanted).unwrap_err().ends_with("Use --nodes 6 to 10."), "{wanted}");
+        }
+    }
+
+    #[test]
+    fn services_need_ports_of_their_own() {
+        let plan = Plan::new(100, 6, 1).unwrap();
+        let fits = |metrics_port, is_forwarding| {
+            plan.with_services(Services { metrics_port, is_forwarding }).is_ok()
+        };
+        assert!([0, 94, 106, 1094, 1106, 10094, 10106, 65530].into_iter().all(|port| fits(port, true)));
+        assert!(![95, 105, 1095, 1105, 10095, 10105, 65531].into_iter().any(|port| fits(port, true)));
+        assert!(fits(1100, false));
+        let group = Plan::with_sentinels(65530).unwrap();
+        assert!(group.with_services(Services { metrics_port: 9000, is_forwarding: false }).is_ok());
+        assert!(group.with_services(Services { metrics_port: 0, is_forwarding: true }).is_err());
     }
 
     #[test]

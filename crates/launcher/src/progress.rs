@@ -53,6 +53,8 @@ impl Progress {
 pub(super) struct Interrupt {
     signals: Signals,
     wakes: UnixStream,
+    /// Whether a wait has seen a stop signal. All later waits then end at once.
+    pub has_arrived: bool,
 }
 
 impl Interrupt {
@@ -61,7 +63,7 @@ impl Interrupt {
             Signals::install(|text| shoal_system::write_descriptor(STANDARD_OUTPUT, text.as_bytes()))
                 .and_then(|(signals, wakes)| {
                     wakes.set_nonblocking(false)?;
-                    Ok(Self { signals, wakes })
+                    Ok(Self { signals, wakes, has_arrived: false })
                 });
         installed.map_err(|error| format!("cannot take over the signals: {error}"))
     }
@@ -70,7 +72,8 @@ impl Interrupt {
     pub(super) fn wait(&mut self, time: Duration) -> bool {
         let deadline = Instant::now() + time;
         loop {
-            if self.signals.take_stop().is_some() {
+            self.has_arrived |= self.signals.take_stop().is_some();
+            if self.has_arrived {
                 return true;
             }
             let left = deadline.saturating_duration_since(Instant::now());
@@ -83,6 +86,6 @@ impl Interrupt {
 
     /// Works like [`Self::wait`], but returns an error after a stop signal.
     pub(super) fn pause(&mut self, time: Duration) -> Result<(), Failure> {
-        if self.wait(time) { Err("interrupted; the nodes are being stopped.".into()) } else { Ok(()) }
+        if self.wait(time) { Err("interrupted.".into()) } else { Ok(()) }
     }
 }

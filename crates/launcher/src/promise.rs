@@ -6,6 +6,9 @@ use super::plan::Plan;
 use super::survey::{Answer, NodeReport, Role};
 use shoal_cli::Durability;
 
+/// A shard has at most this many members. Further replicas do not count.
+const MEMBERS_MAX: usize = 9;
+
 /// The line for the configuration of a server. `files` are the configurations of the other nodes, if they exist already.
 /// A node that has lost its directory gets their level.
 pub(super) fn config_line(plan: &Plan, files: &[(u16, String)]) -> String {
@@ -26,6 +29,7 @@ pub(super) fn readiness(reports: &[NodeReport]) -> Result<(), String> {
                 && answer.durability.as_ref().is_some_and(|own| own.level == durability.level)
         };
         let expected = 1 + reports.iter().flat_map(|report| &report.answer).filter(is_member).count();
+        let expected = expected.min(MEMBERS_MAX);
         let (address, in_step) = (report.address(), durability.members_in_step);
         if durability.state == "alone" && expected == 1 {
             continue;
@@ -76,9 +80,18 @@ fn level_of_line(line: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::plan::Services;
     use super::*;
 
-    const PLAN: Plan = Plan { port: 1, nodes: 9, replicas: 2, sentinels: 0, is_durable: true };
+    const PLAN: Plan = Plan {
+        port: 1,
+        nodes: 9,
+        replicas: 2,
+        sentinels: 0,
+        is_durable: true,
+        wanted_nodes: None,
+        services: Services { metrics_port: 0, is_forwarding: false },
+    };
 
     fn report(answer: Answer) -> NodeReport {
         NodeReport { port: 1, added_host: None, process: Some(1), answer: Ok(answer) }
@@ -105,6 +118,7 @@ mod tests {
     fn a_shard_is_ready_with_all_its_members() {
         assert_eq!(readiness(&[shard("a", "ok", 3, 2), shard("b", "ok", 2, 1)].concat()), Ok(()));
         assert_eq!(readiness(&shard("a", "alone", 1, 0)), Ok(()));
+        assert_eq!(readiness(&shard("a", "ok", 9, 11)), Ok(()));
         assert_eq!(readiness(&shard("a", "ok", 2, 2)).unwrap_err(), "127.0.0.1:1 has 2 of 3 members in step");
         for state in ["alone", "electing"] {
             assert!(readiness(&shard("a", state, 3, 2)).unwrap_err().ends_with(state));

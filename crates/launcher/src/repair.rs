@@ -24,10 +24,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a running node says about itself and the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct View {
-    port: u16,
-    id: String,
-    nodes: Vec<Node>,
+pub(super) struct View {
+    pub port: u16,
+    pub id: String,
+    pub nodes: Vec<Node>,
 }
 
 impl View {
@@ -41,8 +41,12 @@ impl View {
         self.nodes.iter().any(|node| node.id == id)
     }
 
-    fn own(&self) -> Option<&Node> {
+    pub(super) fn own(&self) -> Option<&Node> {
         self.nodes.iter().find(|node| node.id == self.id)
+    }
+
+    pub(super) fn has_slots(&self) -> bool {
+        self.own().is_some_and(|own| !own.slots.is_empty())
     }
 
     /// Whether the node is a primary without slots.
@@ -58,6 +62,8 @@ pub(super) fn repair(
     interrupt: &mut Interrupt,
 ) -> Result<Vec<String>, Failure> {
     let mut done = Vec::new();
+    // During a change of size, empty nodes are new, and the change gives them their roles.
+    let is_changing = plan.wanted_nodes.is_some();
     announce_bus_ports(&views(plan));
     // This comes before strangers meet. A new node on the port of a lost one refuses its replicas only as long as it is a stranger.
     replace_lost(plan, &mut done, interrupt)?;
@@ -67,13 +73,15 @@ pub(super) fn repair(
         progress.show("Bringing the nodes together", &format!("{} are apart", strangers.len()));
         let Some(hub) = hub(&views) else { return Ok(done) };
         for view in &strangers {
-            done.push(format!("127.0.0.1:{} had left the cluster, and belongs to it again.", view.port));
+            if !(is_changing && view.is_bare()) {
+                done.push(format!("127.0.0.1:{} had left the cluster, and belongs to it again.", view.port));
+            }
             let _ = call(hub.port, &meet_words(view.port).each_ref().map(String::as_str));
         }
         wait(interrupt, || self::strangers(&self::views(plan)).is_empty())?;
     }
     let bare: Vec<u16> = strangers.iter().filter(|view| view.is_bare()).map(|view| view.port).collect();
-    if plan.replicas > 0 {
+    if plan.replicas > 0 && !is_changing {
         for port in bare {
             done.extend(make_replica(plan, port, interrupt)?);
         }
@@ -91,11 +99,12 @@ fn announce_bus_ports(views: &[View]) {
     }
 }
 
-fn views(plan: &Plan) -> Vec<View> {
+/// The views of the nodes that answer.
+pub(super) fn views(plan: &Plan) -> Vec<View> {
     plan.ports().filter_map(view_of).collect()
 }
 
-fn view_of(port: u16) -> Option<View> {
+pub(super) fn view_of(port: u16) -> Option<View> {
     View::read(port, &connect(port).ok()?.text(&["CLUSTER", "NODES"]).ok()?)
 }
 
@@ -168,8 +177,7 @@ fn take_over(all: &[View], lost: &Node, interrupt: &mut Interrupt) -> Result<Opt
         all.iter().filter(follows).map(|view| (view.port, info(view.port).unwrap_or_default())).collect();
     let Some((port, info)) = newest(&heirs) else { return Ok(None) };
     let owner = || {
-        let has_slots = |view: &View| view.own().is_some_and(|own| !own.slots.is_empty());
-        heirs.iter().map(|(port, _)| *port).find(|port| view_of(*port).as_ref().is_some_and(has_slots))
+        heirs.iter().map(|(port, _)| *port).find(|port| view_of(*port).as_ref().is_some_and(View::has_slots))
     };
     let mut fail_over = |mode| {
         let _ = call(*port, &["CLUSTER", "FAILOVER", mode]);
@@ -257,10 +265,19 @@ fn call(port: u16, words: &[&str]) -> Result<(), ClientError> {
 }
 
 /// Repeats a check until it succeeds. Returns whether it did in time.
-fn wait(interrupt: &mut Interrupt, mut is_done: impl FnMut() -> bool) -> Result<bool, Failure> {
+pub(super) fn wait(interrupt: &mut Interrupt, is_done: impl FnMut() -> bool) -> Result<bool, Failure> {
+    wait_at_most(STEP_TIMEOUT, interrupt, is_done)
+}
+
+/// Works like [`wait`], with another time limit.
+pub(super) fn wait_at_most(
+    limit: Duration,
+    interrupt: &mut Interrupt,
+    mut is_done: impl FnMut() -> bool,
+) -> Result<bool, Failure> {
     let start = Instant::now();
     while !is_done() {
-        if start.elapsed() > STEP_TIMEOUT {
+        if start.elapsed() > limit {
             return Ok(false);
         }
         interrupt.pause(POLL_INTERVAL)?;

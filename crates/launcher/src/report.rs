@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 
+use super::console;
 use super::directory::DataDirectory;
 use super::group::NAME;
 use super::plan::Plan;
@@ -55,7 +56,28 @@ pub(super) fn how_to_connect(directory: &DataDirectory, plan: &Plan, is_detached
         let sentinels = sentinels.join(",");
         format!("shoal cli{tls} --sentinel {sentinels}   (or any client of Sentinel, with the name {NAME})")
     };
-    format!("Connect:  {connect}\nStop:     {stop}\nThe data stays in {}.\n", directory.shown())
+    let services = services(directory, plan);
+    format!("Connect:  {connect}\n{services}Stop:     {stop}\nThe data stays in {}.\n", directory.shown())
+}
+
+/// One line each with the address for plain clients, of the metrics and of the console, if they are in use.
+pub(super) fn services(directory: &DataDirectory, plan: &Plan) -> String {
+    let mut text = String::new();
+    if let Some(port) = plan.forwarding_port(plan.port) {
+        let tls = directory.tls_options();
+        let _ =
+            writeln!(text, "Plain:    shoal cli{tls} -p {port}   (or any Redis client, at 127.0.0.1:{port})");
+    }
+    if let Some((first, last)) =
+        plan.metrics_port(plan.port).zip(plan.ports().last().and_then(|port| plan.metrics_port(port)))
+    {
+        let _ =
+            writeln!(text, "Metrics:  http://127.0.0.1:{first}/metrics   (one port per node, up to {last})");
+    }
+    if let Some(address) = console::address(directory) {
+        let _ = writeln!(text, "Console:  {address}");
+    }
+    text
 }
 
 /// Describes the health of the cluster in one sentence.
@@ -84,7 +106,12 @@ pub(super) fn summary(
 }
 
 /// The status as JSON, for programs.
-pub(super) fn json(directory: &DataDirectory, reports: &[NodeReport], health: &Result<(), String>) -> String {
+pub(super) fn json(
+    directory: &DataDirectory,
+    plan: &Plan,
+    reports: &[NodeReport],
+    health: &Result<(), String>,
+) -> String {
     let running = reports.iter().filter(|report| report.process.is_some()).count();
     let state = match health {
         Ok(()) => "ok",
@@ -97,6 +124,8 @@ pub(super) fn json(directory: &DataDirectory, reports: &[NodeReport], health: &R
         "state": state,
         "reason": health.as_ref().err(),
         "nodes": nodes,
+        "wanted_nodes": plan.wanted_nodes,
+        "console": console::address(directory),
     });
     format!("{status:#}\n")
 }

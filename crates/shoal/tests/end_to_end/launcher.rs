@@ -1,5 +1,8 @@
 //! Tests of `shoal up`, `down` and `status`, with Shoal nodes and with an installed `redis-server`.
 
+mod resizing;
+mod services;
+
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -365,7 +368,7 @@ fn wrong_options_get_helpful_messages(options: &'static str) {
     assert_eq!(fresh.status.code(), Some(0), "{}", text(&fresh.stderr));
     fails(&mut place.up(""), "is running already");
     fails(&mut place.up("--fresh"), "Stop it with `shoal down`");
-    fails(&mut place.up("--nodes 9"), "holds a cluster of 6 nodes");
+    fails(&mut place.up("--nodes 9 --replicas 2"), "holds a cluster of 6 nodes");
     fails(&mut place.command("up --durable"), "was created without --durable");
     place.run("down");
     for index in 0..6 {

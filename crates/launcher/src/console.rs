@@ -1,0 +1,194 @@
+//! The process of the web console: start, search and stop.
+//!
+//! The console works in a directory of its own, which identifies its process. Its output goes to files there, because it can
+//! outlive the launcher. The output contains the token, so only the owner can read these files.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use super::directory::DataDirectory;
+use super::options::ConsoleOptions;
+use super::plan::Plan;
+use rustix::process::{Pid, Signal, kill_process};
+
+const PID_FILE: &str = "pid";
+const OUTPUT_FILE: &str = "output";
+const LOG_FILE: &str = "log";
+/// The exit code of a console whose port is taken.
+const PORT_IS_TAKEN: i32 = 1;
+/// The time limit until the console listens.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that the console gets for each of the signals that end it.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Starts the console, unless it runs with the right options. Returns a warning, because the cluster works without it.
+pub(super) fn start(directory: &DataDirectory, plan: &Plan, options: &ConsoleOptions) -> Option<String> {
+    let has_wishes = options.port.is_some() || options.allows_changes;
+    if options.is_off || (!has_wishes && address(directory).is_some()) {
+        return None;
+    }
+    stop(directory);
+    let command = || {
+        let mut command = Command::new(std::env::current_exe()?);
+        let port = plan.sentinel_ports().next().unwrap_or(plan.port);
+        command.args(["console", &format!("127.0.0.1:{port}")]);
+        if let Some(files) = directory.certificates() {
+            command.args(["--tls", "--cacert"]).arg(files.authority);
+        }
+        Ok(command)
+    };
+    launch(&directory.console_path(), &command, options).unwrap_or_else(|error| {
+        Some(format!("the console does not start: {error}. The cluster runs without it."))
+    })
+}
+
+/// The address of the running console, with its token.
+pub(super) fn address(directory: &DataDirectory) -> Option<String> {
+    let path = directory.console_path();
+    process_in(&path).and_then(|_| printed_address(&path))
+}
+
+/// Ends the console, if it runs, and deletes its token.
+pub(super) fn stop(directory: &DataDirectory) {
+    let path = directory.console_path();
+    for signal in [Signal::TERM, Signal::KILL] {
+        let Some(process) = process_in(&path) else { break };
+        // An error means that the console has just ended by itself.
+        let _ = kill_process(process, signal);
+        let start = Instant::now();
+        while process_in(&path).is_some() && start.elapsed() < STOP_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+    let _ = fs::remove_dir_all(path);
+}
+
+/// Starts the console on the chosen port, or else on a free one. Returns a remark if the user's port was taken.
+fn launch(
+    path: &Path,
+    command: &dyn Fn() -> io::Result<Command>,
+    options: &ConsoleOptions,
+) -> io::Result<Option<String>> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    let attempt = |port: Option<u16>| {
+        let mut command = command()?;
+        command.args(port.iter().flat_map(|port| ["--port".to_owned(), port.to_string()]));
+        command.args(options.allows_changes.then_some("--allow-changes"));
+        spawn(path, command)
+    };
+    let (mut outcome, mut remark) = (attempt(options.port)?, None);
+    if outcome == Outcome::Ended(Some(PORT_IS_TAKEN)) {
+        outcome = attempt(Some(0))?;
+        remark = options.port.map(|port| format!("port {port} is taken, so the console has another one."));
+    }
+    if outcome == Outcome::Listens {
+        return Ok(remark);
+    }
+    let log = fs::read_to_string(path.join(LOG_FILE)).unwrap_or_default();
+    Err(io::Error::other(log.lines().next().unwrap_or("it has printed no address").trim_end_matches('.')))
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Outcome {
+    Listens,
+    /// The process has ended, with this exit code.
+    Ended(Option<i32>),
+}
+
+fn spawn(path: &Path, mut command: Command) -> io::Result<Outcome> {
+    let create =
+        |name| File::options().write(true).create(true).truncate(true).mode(0o600).open(path.join(name));
+    let mut pid_file = create(PID_FILE)?;
+    // Ctrl-C in the terminal must reach only the launcher.
+    command.current_dir(path).process_group(0).stdin(Stdio::null());
+    let mut child = command.stdout(create(OUTPUT_FILE)?).stderr(create(LOG_FILE)?).spawn()?;
+    let listens = writeln!(pid_file, "{}", child.id()).and_then(|()| wait_for_address(path, &mut child));
+    if let Ok(true) = listens {
+        return Ok(Outcome::Listens);
+    }
+    child.kill()?;
+    let code = child.wait()?.code();
+    listens.map(|_| Outcome::Ended(code))
+}
+
+fn wait_for_address(path: &Path, child: &mut Child) -> io::Result<bool> {
+    let start = Instant::now();
+    while child.try_wait()?.is_none() && start.elapsed() < START_TIMEOUT {
+        if printed_address(path).is_some() {
+            return Ok(true);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(false)
+}
+
+fn printed_address(path: &Path) -> Option<String> {
+    let output = fs::read_to_string(path.join(OUTPUT_FILE)).ok()?;
+    Some(output.split_once('\n')?.0.strip_prefix("Console: ")?.to_owned())
+}
+
+/// The system may have given the saved id to another process, so the working directory must match.
+fn process_in(path: &Path) -> Option<Pid> {
+    let process: i32 = fs::read_to_string(path.join(PID_FILE)).ok()?.trim().parse().ok()?;
+    let works_in = shoal_system::working_directory(process)?;
+    Pid::from_raw(process).filter(|_| path.canonicalize().is_ok_and(|path| path == works_in))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+
+    /// Runs a shell script as the console. The script gets the options as its arguments.
+    fn launch_script(
+        directory: &DataDirectory,
+        script: &str,
+        options: &ConsoleOptions,
+    ) -> io::Result<Option<String>> {
+        let command = || {
+            let mut command = Command::new("sh");
+            command.args(["-c", script, "console"]);
+            Ok(command)
+        };
+        launch(&directory.console_path(), &command, options)
+    }
+
+    #[test]
+    fn a_taken_port_is_replaced_and_the_token_is_private() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        let script = r#"[ "$2" = 0 ] || exit 1; echo "Console: $*"; exec sleep 60"#;
+        let options = ConsoleOptions { port: Some(9), allows_changes: true, is_off: false };
+        assert!(launch_script(&directory, script, &options).unwrap().unwrap().contains("port 9 is taken"));
+        assert_eq!(address(&directory).unwrap(), "--port 0 --allow-changes");
+        let mode = fs::metadata(directory.console_path().join(OUTPUT_FILE)).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+
+        let process = process_in(&directory.console_path()).unwrap();
+        stop(&directory);
+        assert_eq!(shoal_system::working_directory(process.as_raw_pid()), None);
+        assert!(address(&directory).is_none() && !directory.console_path().exists());
+    }
+
+    #[test]
+    fn another_failure_names_its_reason() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        let error = launch_script(&directory, "echo broken $* >&2; exit 2", &ConsoleOptions::default());
+        assert_eq!(error.unwrap_err().to_string(), "broken");
+        assert_eq!(address(&directory), None);
+    }
+
+    #[test]
+    fn a_process_in_another_directory_is_not_the_console() {
+        let scratch = tempfile::tempdir().unwrap();
+        fs::write(scratch.path().join(PID_FILE), std::process::id().to_string()).unwrap();
+        assert_eq!(process_in(scratch.path()), None);
+    }
+}

@@ -1,0 +1,101 @@
+//! Tests of the services that `shoal up` can add: metrics, forwarding and the console.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
+
+use super::{Place, succeed, text};
+use crate::support::{LATER, Port, SHOAL};
+
+/// The limit for the search of two free rows of ports.
+const ATTEMPTS_MAX: usize = 100;
+
+/// Returns a place whose ports for plain clients are reserved too.
+fn place_with_forwarding(options: &'static str, count: u16) -> Place {
+    let attempt = |_| {
+        let mut place = Place::with_ports(options, count);
+        let plain: Option<Vec<Port>> =
+            (0..count).map(|index| Port::try_reserve(place.port + 1000 + index)).collect();
+        place.ports.extend(plain?);
+        Some(place)
+    };
+    (0..ATTEMPTS_MAX).find_map(attempt).unwrap()
+}
+
+fn fails(place: &Place, words: &str, wanted: &str) {
+    let output = place.up(words).output().unwrap();
+    assert!(output.status.code() == Some(1) && text(&output.stderr).contains(wanted), "{output:?}");
+}
+
+fn fetch(port: u16, path: &str) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(LATER)).unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).unwrap();
+    let mut page = Vec::new();
+    stream.read_to_end(&mut page).unwrap();
+    text(&page)
+}
+
+#[test]
+fn each_node_serves_metrics() {
+    let place = Place::with_ports("--replicas 0 --detach", 8);
+    let first = place.port + 4;
+    let option = format!("--nodes 3 --metrics-port {first}");
+    let listener = TcpListener::bind(("127.0.0.1", first + 2)).unwrap();
+    fails(&place, &option, &format!("in use by other programs: {}", first + 2));
+    drop(listener);
+    fails(&place, &format!("--nodes 3 --metrics-port {}", place.port + 2), "Choose another --metrics-port");
+    let line = format!("Metrics:  http://127.0.0.1:{first}/metrics");
+    assert!(succeed(&mut place.up(&option)).contains(&line));
+    fails(&place, "--metrics-port 0", "Stop them first");
+    fails(&place, "--nodes 5", "Choose another --metrics-port");
+
+    place.succeed("down");
+    assert!(succeed(&mut place.up("--nodes 4")).contains(&line));
+    assert!(place.succeed("status").contains(&line));
+    for index in 0..4 {
+        assert!(place.cli(index, "config get metrics-port").ends_with(&(first + index).to_string()));
+        assert!(fetch(first + index, "/metrics").contains("redis_up 1"));
+    }
+    place.succeed("down");
+    assert!(!succeed(&mut place.up("--metrics-port 0")).contains("Metrics:"));
+    assert!(TcpStream::connect(("127.0.0.1", first)).is_err());
+}
+
+#[test]
+fn sentinels_serve_metrics_too() {
+    let place = Place::with_ports("--sentinel --detach", 12);
+    succeed(&mut place.up(&format!("--metrics-port {}", place.port + 6)));
+    assert!((6..12).all(|index| fetch(place.port + index, "/metrics").contains("redis_up 1")));
+}
+
+#[test]
+fn forwarding_is_passed_printed_and_remembered() {
+    let place = place_with_forwarding("--nodes 3 --replicas 0 --detach", 3);
+    let plain = place.port + 1000;
+    // The program records its arguments, and starts a node without them.
+    let program = place.directory.path().join("recorder");
+    let script =
+        format!("#!/bin/sh\necho \"$@\" > arguments\nexec '{SHOAL}' server \"$1\" --daemonize yes\n");
+    fs::write(&program, script).unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    let listener = TcpListener::bind(("127.0.0.1", plain + 1)).unwrap();
+    fails(&place, "--forwarding", &format!("in use by other programs: {}", plain + 1));
+    drop(listener);
+
+    for (words, is_on) in [("", false), ("--forwarding", true), ("", true)] {
+        let shown = succeed(place.up(words).arg("--server-binary").arg(&program));
+        assert_eq!(shown.contains(&format!("Plain:    shoal cli -p {plain} ")), is_on, "{shown}");
+        for port in place.port..place.port + 3 {
+            let passed =
+                fs::read_to_string(place.directory.path().join(format!("shoal-data/{port}/arguments")));
+            assert_eq!(
+                passed.unwrap().contains("--cluster-forwarding yes --cluster-shared-settings yes"),
+                is_on
+            );
+        }
+        place.succeed("down");
+    }
+}
