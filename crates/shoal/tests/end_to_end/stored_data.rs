@@ -191,6 +191,14 @@ fn launched_durable_groups_start_again() {
     assert!(launched.ask(0, &["info", "replication"]).contains("durability_members:3"));
 }
 
+#[test]
+fn launched_clusters_finish_their_change_of_size() {
+    let launched = Launched::start(&source("stored/format-7/shrinking"), 8);
+    assert_eq!(launched.get(0, "a"), "1");
+    assert!(launched.ask(0, &["cluster", "info"]).contains("cluster_known_nodes:3"));
+    assert!(launched.ask(0, &["config", "get", "metrics-port"]).ends_with(&launched.port(4).to_string()));
+}
+
 /// Nodes of `shoal up` in a copy of their directory, with reserved ports. Dropping the value stops them.
 struct Launched {
     directory: TempDir,
@@ -198,12 +206,13 @@ struct Launched {
 }
 
 impl Launched {
-    fn start(files: &Path, nodes: u16) -> Self {
-        let launched = Self { directory: crate::support::directory().unwrap(), ports: Port::take_row(nodes) };
+    /// The first of the `ports` belong to the nodes, and the others to their metrics.
+    fn start(files: &Path, ports: u16) -> Self {
+        let launched = Self { directory: crate::support::directory().unwrap(), ports: Port::take_row(ports) };
         let directory = launched.directory.path();
         copy(files, directory);
         launched.adapt(&directory.join("shoal.json"));
-        for index in 0..nodes {
+        for index in (0..ports).filter(|index| files.join((LAUNCHED_PORT + index).to_string()).exists()) {
             let node = directory.join(launched.port(index).to_string());
             fs::rename(directory.join((LAUNCHED_PORT + index).to_string()), &node).unwrap();
             let texts = ["redis.conf", "nodes.conf"].map(|name| node.join(name));
