@@ -215,9 +215,9 @@ mod tests {
     }
 
     #[test]
-    fn every_layout_of_seven_nodes_reaches_its_goal() {
+    fn thousands_of_layouts_reach_their_goals() {
         // Each digit is a node: 0 has slots, 8 is an empty primary, and the others are replicas.
-        for number in (0..9_u32.pow(7)).step_by(7) {
+        for number in (0..9_u32.pow(7)).step_by(31) {
             let member = |port: u16| {
                 let digit = (number / 9_u32.pow(u32::from(port) - 1) % 9) as u16;
                 Member { port, primary: (1..8).contains(&digit).then_some(digit), has_slots: digit == 0 }

@@ -144,14 +144,18 @@ fn a_change_survives_a_signal_in_each_phase(name: &str) {
         place.succeed("down");
         let mut seen = BTreeSet::new();
         for _ in 0..PHASES_MAX {
-            let mut command = place.up(&format!("--nodes {nodes} --yes"));
-            let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-            let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+            let (output, writer) = std::io::pipe().unwrap();
+            let words = format!("--nodes {nodes} --yes --no-console");
+            let child = place.up(&words).stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
+            let mut lines = BufReader::new(output).lines().map(Result::unwrap);
             let is_step = |line: &String| !line.starts_with("Starting") && !line.starts_with("Waiting");
-            let line = lines.find(|line| is_step(line) && seen.insert(line.clone())).unwrap();
+            let line =
+                lines.find(|line| is_step(line) && (!line.ends_with('…') || seen.insert(line.clone())));
             signal(child.id(), name);
             end(child);
-            if line.starts_with(if nodes == 4 { "Saving" } else { phase }) {
+            seen.extend(lines);
+            // Only lines of progress end like this. Any other line follows the end of the change.
+            if !line.unwrap().ends_with('…') {
                 break;
             }
         }
