@@ -1,12 +1,13 @@
 //! Tests of the services that `shoal up` can add: metrics, forwarding and the console.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
 
-use super::{Place, succeed, text};
-use crate::support::{LATER, Port, SHOAL};
+use super::{Place, end, read_until, succeed, text};
+use crate::support::{Connection, LATER, Port, SHOAL, signal};
 
 /// The limit for the search of two free rows of ports.
 const ATTEMPTS_MAX: usize = 100;
@@ -98,4 +99,57 @@ fn forwarding_is_passed_printed_and_remembered() {
         }
         place.succeed("down");
     }
+}
+
+#[test]
+fn a_plain_client_uses_the_keys_of_all_shards() {
+    let place = place_with_forwarding("--replicas 0 --detach", 4);
+    // These keys belong to the first, the second and the third primary.
+    let keys = ["b", "c", "a"];
+    let plain = |index: u16| Connection::open("127.0.0.1", place.port + 1000 + index).unwrap();
+    succeed(&mut place.up("--nodes 3 --forwarding"));
+    for (index, key) in (0..).zip(keys) {
+        assert_eq!(plain(0).text(&["SET", key, key]), "OK");
+        assert_eq!(plain(0).text(&["GET", key]), key);
+        assert_eq!(place.cli(index, "dbsize"), "1");
+    }
+    assert!(place.cli(0, "config get cluster-shared-settings").ends_with("yes"));
+    succeed(&mut place.up("--nodes 4"));
+    assert_eq!(keys.map(|key| plain(3).text(&["GET", key])), keys);
+}
+
+/// The address and the port of the console in the output of a launcher.
+fn console_of(shown: &str) -> (&str, u16) {
+    let address = shown.lines().find_map(|line| line.strip_prefix("Console:  ")).expect(shown);
+    let (port, token) = address.strip_prefix("http://127.0.0.1:").unwrap().split_once("/#token=").unwrap();
+    assert!(!token.is_empty());
+    (address, port.parse().unwrap())
+}
+
+#[test]
+fn the_console_runs_as_long_as_the_cluster() {
+    let place = Place::new("--nodes 3 --replicas 0");
+    let chosen = place.port + 5;
+    let listens = |port: u16| TcpStream::connect(("127.0.0.1", port)).is_ok();
+    let shown = succeed(&mut place.up(&format!("--detach --console-port {chosen}")));
+    let (address, port) = console_of(&shown);
+    assert_eq!(port, chosen);
+    assert!(fetch(port, "/").starts_with("HTTP/1.1 200"));
+    assert_eq!(console_of(&place.succeed("status")).0, address);
+    assert_eq!(console_of(&succeed(&mut place.up("--detach"))).0, address);
+    assert_eq!(place.status()["console"], address);
+    place.succeed("down");
+    assert!(!listens(port) && place.status()["console"].is_null());
+
+    let _taken = TcpListener::bind(("127.0.0.1", chosen)).unwrap();
+    let mut command = place.up(&format!("--console-port {chosen} --allow-changes"));
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let (_, port) = console_of(&read_until(&mut lines, "The data stays in"));
+    assert!(port != chosen && listens(port));
+    signal(child.id(), "INT");
+    assert_eq!(end(child), Some(0));
+    assert!(!listens(port));
+
+    assert!(!succeed(&mut place.up("--detach --no-console")).contains("Console:"));
 }
