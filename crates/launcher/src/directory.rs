@@ -29,6 +29,7 @@ const CONSOLE_DIRECTORY: &str = "shoal.console";
 const REMOVED_DIRECTORY: &str = "shoal.removed";
 /// The output of the last run of the cluster manager.
 const MANAGER_LOG: &str = "shoal.manager.log";
+pub(super) const SECRET_FILE: &str = "shoal.secret";
 /// The directives that a new node copies from an existing one, so that its keys are as safe as the others.
 const PERSISTENCE_DIRECTIVES: [&str; 3] = ["appendonly", "appendfsync", "save"];
 /// The beginning of every configuration file that this launcher writes.
@@ -167,6 +168,10 @@ impl DataDirectory {
 
     pub(super) fn console_path(&self) -> PathBuf {
         self.root.join(CONSOLE_DIRECTORY)
+    }
+
+    pub(super) fn secret_path(&self) -> PathBuf {
+        self.root.join(SECRET_FILE)
     }
 
     pub(super) fn manager_log_path(&self) -> PathBuf {
@@ -388,6 +393,7 @@ impl DataDirectory {
         }
         let _ = fs::remove_dir_all(self.root.join(TLS_DIRECTORY));
         let _ = fs::remove_dir_all(self.root.join(REMOVED_DIRECTORY));
+        let _ = fs::remove_file(self.secret_path());
         let _ = fs::remove_file(self.root.join(STATE_FILE));
         Ok(())
     }

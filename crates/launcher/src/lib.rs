@@ -29,6 +29,7 @@ mod promise;
 mod repair;
 mod report;
 mod resize;
+mod secret;
 mod steps;
 mod survey;
 

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use super::directory::DataDirectory;
+use super::directory::{DataDirectory, SECRET_FILE};
 use super::options::UpOptions;
 use super::plan::Plan;
 use super::progress::{Interrupt, Progress};
 use super::survey::info_field;
-use super::{Failure, connect, ports};
+use super::{Failure, connect, ports, secret};
 use rustix::process::{Pid, Signal, kill_process};
 use shoal_client::ClientError;
 
@@ -216,7 +216,11 @@ impl<'a> Nodes<'a> {
             command.args(["--metrics-port", &metrics_port.to_string()]);
         }
         if self.plan.services.is_forwarding {
-            command.args(["--cluster-forwarding", "yes", "--cluster-shared-settings", "yes"]);
+            let path = self.directory.secret_path();
+            secret::provide(&path).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+            command.args(["--cluster-forwarding", "yes", "--cluster-shared-settings", "yes", "--include"]);
+            // The name is relative, because `include` would read `[` in a path as a pattern.
+            command.arg(format!("../{SECRET_FILE}"));
         }
         // A node that has rewritten its file has also saved the value of an earlier start.
         command.args(["--daemonize", if self.is_detached { "yes" } else { "no" }]);

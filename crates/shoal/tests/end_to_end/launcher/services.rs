@@ -113,8 +113,9 @@ fn a_plain_client_uses_the_keys_of_all_shards() {
         assert_eq!(plain(0).text(&["GET", key]), key);
         assert_eq!(place.cli(index, "dbsize"), "1");
     }
-    assert!(place.cli(0, "config get cluster-shared-settings").ends_with("yes"));
+    assert_eq!(plain(0).text(&["ACL", "SETUSER", "alice", "on", ">secret"]), "OK");
     succeed(&mut place.up("--nodes 4"));
+    assert_eq!(plain(3).text(&["AUTH", "alice", "secret"]), "OK");
     assert_eq!(keys.map(|key| plain(3).text(&["GET", key])), keys);
 }
 
