@@ -225,8 +225,28 @@ impl Upstream {
         self.answer(core, expected, Answer::Error(error));
     }
 
+    /// Whether a client that is leaving still gets replies. Data for a client that has left would be lost, so its waiting ends at once.
+    pub fn can_get_replies(&self, client: Handle) -> bool {
+        self.owes_replies(client) && !self.is_blocked(client)
+    }
+
+    /// See `ClientService::has_deferred_request`.
+    pub fn has_deferred_request(&self, core: &ClientCore, client: Handle) -> bool {
+        let waits = self.is_blocked(client) && self.owes_replies(client);
+        !waits && core.clients.session(client).is_some_and(|session| session.is_deferred)
+    }
+
+    /// A client sends no more input. Returns true if its last reply will end the connection.
+    pub fn input_ended(&mut self, client: Handle) -> bool {
+        let still_reads = self.can_get_replies(client);
+        if still_reads {
+            self.end_with_last_reply(client);
+        }
+        still_reads
+    }
+
     /// Lets the last reply that a client waits for end its connection.
-    pub fn end_with_last_reply(&mut self, client: Handle) {
+    pub(crate) fn end_with_last_reply(&mut self, client: Handle) {
         self.clients[client.0 as usize].is_ending = true;
     }
 

@@ -1,5 +1,7 @@
 //! The rules for connections to servers, and the texts of their errors. The old proxies differ in them.
 
+use crate::replies::Errors;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkDialect {
     /// Whether requests may be sent again.
@@ -36,5 +38,27 @@ impl LinkDialect {
         failure_text: FailureText::Explained,
         away_text: None,
         no_server_text: "the proxy knows no server for this request",
+    };
+}
+
+/// The rules for the requests of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RelayDialect {
+    /// Whether the command table names the keys. The old proxies look only at the first one.
+    pub finds_all_keys: bool,
+    /// The errors of requests that are split between servers.
+    pub split_errors: Errors,
+    /// Whether a refused EXEC ends its transaction, as in Redis.
+    pub aborts_on_refused_exec: bool,
+    /// Whether a subscriber gets an array for PING, as from Redis.
+    pub has_subscriber_pong: bool,
+}
+
+impl RelayDialect {
+    pub const SHOAL: Self = Self {
+        finds_all_keys: true,
+        split_errors: Errors::Shown,
+        aborts_on_refused_exec: true,
+        has_subscriber_pong: true,
     };
 }

@@ -8,6 +8,8 @@
 //!
 //! All clients share a few connections to each server. The servers reply in order, so a connection only remembers who asked.
 //!
+//! A [`Relay`] adds split requests, transactions and subscriptions. The proxy and a node that forwards are its owners.
+//!
 //! The owner of an [`Upstream`] has the sessions of clients and connections, and lends its `ClientCore` for each call. It decides
 //! which requests may run, and finds out which servers exist. It must take the [`Event`]s before it handles its next input.
 
@@ -20,6 +22,7 @@ mod links;
 mod own_links;
 pub mod placement;
 mod pool;
+mod relay;
 mod replicas;
 pub mod replies;
 mod retries;
@@ -34,13 +37,15 @@ mod views;
 mod wait;
 
 pub use answers::{Input, Origin};
-pub use clients::{Messages, OPEN_REQUESTS, Shape};
-pub use dialect::{FailureText, LinkDialect};
+pub use clients::{OPEN_REQUESTS, Shape};
+pub use dialect::{FailureText, LinkDialect, RelayDialect};
 pub use latency::{LatencyMonitor, Steps};
-pub use links::{ASKING, Expected, LinkId, Task};
+pub use links::{Expected, LinkId, Task};
 pub use own_links::{Binding, Fault};
 pub use pool::Pool;
-pub use replicas::needs_primary;
+pub use relay::{
+    CHORES_MS, Call, DENIED, PauseCause, Relay, RelayContext, Route, Routes, option_with_other_keys,
+};
 pub use retries::HOLD_LIMIT_MS;
 pub use servers::{Role, Server, ServerReport};
 pub use upstream::{Counters, Event, Settings, Upstream};

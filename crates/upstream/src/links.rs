@@ -334,6 +334,19 @@ impl Upstream {
             || output_bytes.max(link.kept.len()) >= LINK_OUTPUT_MAX_BYTES / limit_divisor
     }
 
+    /// Whether a client must wait for a shared connection. A client without open requests has not filled it.
+    #[inline]
+    pub(crate) fn is_full_for(
+        &self,
+        core: &ClientCore,
+        client: Handle,
+        index: usize,
+        limit_divisor: usize,
+    ) -> bool {
+        self.is_full(core, index, limit_divisor)
+            && (self.owes_replies(client) || self.tunnel(client).is_some())
+    }
+
     /// The place of a connection, or `None` if it was given up.
     #[inline]
     pub fn index_of(&self, link: LinkId) -> Option<usize> {

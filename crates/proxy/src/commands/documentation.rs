@@ -1,6 +1,6 @@
 //! The table of commands in `docs/proxy.md`.
 
-use super::full::{FullRules, route_to_only_server};
+use super::full::route_to_only_server;
 use super::{Route, predixy, twemproxy};
 use shoal_protocol::CommandId as Id;
 use shoal_protocol::command::{COMMANDS, Command};
@@ -29,7 +29,7 @@ fn shown(route: Option<Route>) -> &'static str {
 
 /// The rows of the table. Commands with the same behaviour share one.
 fn table() -> String {
-    let (full, old) = (FullRules::default(), [predixy::rules(&[]), twemproxy::rules()]);
+    let old = [predixy::rules(&[]), twemproxy::rules()];
     let mut rows: Vec<([&str; 4], Vec<String>)> = Vec::new();
     let is_shown = |command: &&Command| command.subcommand_count == 0 || command.id == Id::Command;
     for command in COMMANDS.iter().filter(is_shown) {
@@ -44,7 +44,7 @@ fn table() -> String {
         let of_old = old.each_ref().map(|rules| {
             shown(rules.rules[first as usize].as_ref().filter(|_| is_old).map(|rule| rule.route))
         });
-        let usual = full.0[command.id as usize];
+        let usual = Route::of(command);
         let cells = [shown(usual), shown(route_to_only_server(command).or(usual)), of_old[0], of_old[1]];
         let name = command.name.replace('|', " ").to_uppercase();
         match rows.iter_mut().find(|(other, _)| *other == cells) {

@@ -7,48 +7,12 @@ mod predixy;
 mod twemproxy;
 
 pub use full::FullRules;
+pub use shoal_upstream::Route;
 
 use crate::config::{Access, CommandList, PoolConfig, ServersConfig};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
+use shoal_upstream::Routes;
 use shoal_upstream::replies::JoinKind;
-
-/// The way of a request through a pool.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Route {
-    /// The proxy answers it.
-    Here,
-    /// Any server.
-    Any,
-    /// The server of the key at this place.
-    Key(usize),
-    /// The server of all keys. They are found through the command table.
-    Keys,
-    /// Each key goes to its server with the words that belong to it.
-    Split(JoinKind),
-    /// All servers.
-    All(JoinKind),
-    /// One server after the other, as the cursor says.
-    Scan,
-    /// It begins or ends a transaction, which needs a connection of its own.
-    Own,
-    /// It begins or ends subscriptions.
-    Subscription,
-    /// The server that has the channels of the pool.
-    Channels,
-    /// Like `Keys`, but the command waits for data, so it needs a connection of its own.
-    Waiting,
-    /// It concerns client-side caching.
-    Tracking,
-    /// From now on, the client has a connection to the only server of the pool for itself.
-    Tunnel,
-}
-
-impl Route {
-    /// Whether the client needs a connection that no other client uses.
-    pub fn needs_own_link(self) -> bool {
-        matches!(self, Self::Own | Self::Waiting | Self::Subscription | Self::Tunnel)
-    }
-}
 
 /// The permitted numbers of words and the route of a command.
 #[derive(Clone, Copy, Debug)]
@@ -82,10 +46,11 @@ impl Rules {
             CommandList::Predixy => {
                 Self::Listed(predixy::rules(config.predixy.as_ref().map_or(&[], |own| &own.custom_commands)))
             }
-            CommandList::Full => Self::Full(match &config.servers {
-                ServersConfig::Shards(shards) if shards.is_cluster() => FullRules::for_cluster(),
-                _ => FullRules::default(),
-            }),
+            CommandList::Full => {
+                let is_cluster =
+                    matches!(&config.servers, ServersConfig::Shards(shards) if shards.is_cluster());
+                Self::Full(FullRules(Routes::new(is_cluster)))
+            }
         }
     }
 }

@@ -1,21 +1,16 @@
 //! The rules and texts that the clients and operators of a pool expect. The format of the file chooses them.
 
 use shoal_upstream::replies::Errors;
-use shoal_upstream::{FailureText, LinkDialect};
+use shoal_upstream::{FailureText, LinkDialect, RelayDialect};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dialect {
     pub commands: CommandList,
     pub login: Login,
     pub links: LinkDialect,
-    /// The errors of requests that are split between servers.
-    pub split_errors: Errors,
+    pub relay: RelayDialect,
     /// Whether the commands of a transaction reach the server unchecked.
     pub has_raw_transactions: bool,
-    /// Whether a refused EXEC ends its transaction, as in Redis.
-    pub aborts_on_refused_exec: bool,
-    /// Whether a subscriber gets an array for PING, as from Redis.
-    pub has_subscriber_pong: bool,
     pub confirms_quit: bool,
     /// Whether the statistics use the host of the pool by default, and not all addresses.
     pub confines_statistics: bool,
@@ -45,10 +40,8 @@ impl Dialect {
         commands: CommandList::Full,
         login: Login::Users,
         links: LinkDialect::SHOAL,
-        split_errors: Errors::Shown,
+        relay: RelayDialect::SHOAL,
         has_raw_transactions: false,
-        aborts_on_refused_exec: true,
-        has_subscriber_pong: true,
         confirms_quit: true,
         confines_statistics: true,
     };
@@ -66,8 +59,12 @@ impl Dialect {
             failure_text: FailureText::Reason,
             ..LinkDialect::SHOAL
         },
-        split_errors: Errors::OneText,
-        aborts_on_refused_exec: false,
+        relay: RelayDialect {
+            finds_all_keys: false,
+            split_errors: Errors::OneText,
+            aborts_on_refused_exec: false,
+            has_subscriber_pong: true,
+        },
         confirms_quit: false,
         confines_statistics: false,
         ..Self::SHOAL
@@ -83,10 +80,13 @@ impl Dialect {
             no_server_text: "no server avaliable",
             ..LinkDialect::SHOAL
         },
-        split_errors: Errors::Hidden,
+        relay: RelayDialect {
+            finds_all_keys: false,
+            split_errors: Errors::Hidden,
+            aborts_on_refused_exec: false,
+            has_subscriber_pong: false,
+        },
         has_raw_transactions: true,
-        aborts_on_refused_exec: false,
-        has_subscriber_pong: false,
         confines_statistics: false,
         ..Self::SHOAL
     };

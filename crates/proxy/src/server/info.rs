@@ -1,13 +1,12 @@
 //! INFO, which needs the counters of all threads of the pool.
 
 use super::report::PoolReport;
-use super::requests::Call;
 use super::{Action, ProxyServer, predixy};
 use shoal_protocol::{OutputBuffer, Reply};
 use shoal_server_core::info::{Lines, cpu_info, is_wanted};
 use shoal_state_machine::Now;
 use shoal_upstream::replies::Answer;
-use shoal_upstream::{Expected, Shape};
+use shoal_upstream::{Call, Expected, Shape};
 
 /// The present state of the process, for INFO.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +31,7 @@ impl ProxyServer {
     pub(super) fn ask_for_info(&mut self, call: &Call<'_>) {
         let words =
             call.request.iter().skip(1).map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-        let expected = self.expect(call, Shape::Whole);
+        let expected = self.relay().expect(call, Shape::Whole);
         self.questions.push(Question { expected, words });
         self.actions.push(Action::Gather);
     }

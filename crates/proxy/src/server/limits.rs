@@ -1,8 +1,9 @@
 //! The limits for requests, unread replies and memory. Each one hits the client that causes the load.
 
 use super::{Action, ProxyServer};
-use shoal_server_core::{ClientKind, Handle, RequestStatus};
+use shoal_server_core::{ClientCore, ClientKind, Handle};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_upstream::Upstream;
 
 /// The unread replies from which a client waits while it reads. A client that does not read may be sending a pipeline, and would
 /// wait for ever.
@@ -11,23 +12,6 @@ const READING_MAX_BYTES: u64 = 64 * 1024 * 1024;
 const SMALL_CLIENT_BYTES: usize = 64 * 1024;
 /// The time in which all threads can disconnect their largest clients. Afterwards, requests are refused.
 const RELIEF_MS: u64 = 1000;
-
-/// A client whose requests wait, and the reason.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Paused {
-    pub client: Handle,
-    cause: PauseCause,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PauseCause {
-    /// The client has too many open requests, or reads its replies too slowly.
-    Client,
-    /// The next request may not overtake the earlier ones.
-    Replies,
-    /// The connection with this index has too many open requests.
-    Link(usize),
-}
 
 /// Whether a client reads its replies.
 #[derive(Debug, Default)]
@@ -82,66 +66,44 @@ impl Memory {
         self.is_over()
             && (!self.has_fitted || self.over_since.is_some_and(|since| now.ms_since(since) >= RELIEF_MS))
     }
-}
-
-impl ProxyServer {
-    /// Lets the requests of a client wait.
-    pub(super) fn pause(&mut self, client: Handle, cause: PauseCause) -> RequestStatus {
-        if let Some(session) = self.core.clients.session_mut(client) {
-            session.is_deferred = true;
-            self.paused.push(Paused { client, cause });
-            self.has_chores |= cause == PauseCause::Client;
-        }
-        RequestStatus::Deferred
-    }
 
     /// Whether a client has as many open requests or unread replies as this part of the limits allows.
     #[inline]
-    pub(super) fn is_busy(&self, client: Handle, limit_divisor: usize) -> bool {
-        let output_bytes = self.core.clients.session(client).map_or(0, |session| session.output.len());
-        let state = &self.clients[client.0 as usize];
-        let max_bytes = self.memory.max_bytes.map_or(u64::MAX, |max| max / 8).min(READING_MAX_BYTES);
-        self.upstream.has_enough(client, limit_divisor)
-            || (output_bytes * limit_divisor) as u64 > max_bytes && state.load.is_reading()
-            || self.memory.is_over() && self.upstream.owes_replies(client)
+    pub fn is_busy(
+        &self,
+        core: &ClientCore,
+        upstream: &Upstream,
+        (client, load): (Handle, &Load),
+        limit_divisor: usize,
+    ) -> bool {
+        let output_bytes = core.clients.session(client).map_or(0, |session| session.output.len());
+        let max_bytes = self.max_bytes.map_or(u64::MAX, |max| max / 8).min(READING_MAX_BYTES);
+        upstream.has_enough(client, limit_divisor)
+            || (output_bytes * limit_divisor) as u64 > max_bytes && load.is_reading()
+            || self.is_over() && upstream.owes_replies(client)
     }
+}
 
-    /// Whether a client must wait for a shared connection. A client without open requests has not filled it.
-    #[inline]
-    pub(super) fn is_full_for(&self, client: Handle, link: usize, limit_divisor: usize) -> bool {
-        self.upstream.is_full(&self.core, link, limit_divisor)
-            && (self.upstream.owes_replies(client) || self.upstream.tunnel(client).is_some())
-    }
-
-    /// Whether the cause of a pause still exists. It must end clearly, so that the client does not stop again at once.
-    pub(super) fn must_wait(&self, paused: &Paused) -> bool {
-        let state = &self.clients[paused.client.0 as usize];
-        match paused.cause {
-            PauseCause::Client => self.is_busy(paused.client, 2),
-            PauseCause::Replies => {
-                self.upstream.owes_replies(paused.client)
-                    || state.subscriber.as_ref().is_some_and(|own| own.is_changing())
-            }
-            PauseCause::Link(index) => self.is_full_for(paused.client, index, 2),
-        }
+impl ProxyServer {
+    /// Whether the cause of a pause has ended for some client.
+    pub(super) fn can_resume(&self) -> bool {
+        self.relay.can_resume(&self.core, &self.upstream, |client| {
+            self.memory.is_busy(
+                &self.core,
+                &self.upstream,
+                (client, &self.clients[client.0 as usize].load),
+                2,
+            )
+        })
     }
 
     /// Continues with the requests of clients whose cause has ended.
     pub(super) fn resume_clients(&mut self) {
-        if self.paused.is_empty() {
-            return;
-        }
-        let mut paused = std::mem::take(&mut self.paused);
-        paused.retain(|paused| {
-            let must_wait = self.must_wait(paused);
-            let client = paused.client;
-            if !must_wait && let Some(session) = self.core.clients.session_mut(client) {
-                session.is_deferred = false;
-                self.actions.push(Action::Resume(client));
-            }
-            must_wait
-        });
-        self.paused = paused;
+        let Self { relay, core, upstream, memory, clients, actions, .. } = self;
+        let is_busy = |core: &ClientCore, client: Handle| {
+            memory.is_busy(core, upstream, (client, &clients[client.0 as usize].load), 2)
+        };
+        relay.resume(core, upstream, is_busy, |client| actions.push(Action::Resume(client)));
     }
 
     /// Finds the clients that have stopped reading.
@@ -151,22 +113,19 @@ impl ProxyServer {
                 state.load.looks = state.load.looks.saturating_add(1);
             }
         }
-        self.has_chores |= self.paused.iter().any(|paused| paused.cause == PauseCause::Client);
     }
 
     /// The memory is over its limit. Disconnects the largest client, if it has a great part of it or does not read.
     pub(super) fn free_memory(&mut self, now: Now) {
         self.memory.over_since.get_or_insert(now.monotonic);
-        self.has_chores = true;
+        self.relay.ask_for_chores();
         let great_bytes = self.memory.max_bytes.unwrap_or(u64::MAX) / 4;
         let clients = self.core.clients.iter().filter(|(_, session)| session.kind == ClientKind::Normal);
         let sizes = clients.filter_map(|(client, session)| {
             let state = self.clients.get(client.0 as usize);
-            let queued_bytes =
-                state.and_then(|state| state.transaction.as_ref()).map_or(0, |own| own.bytes());
             let bytes = session.output.len()
                 + session.input_bytes
-                + queued_bytes
+                + self.relay.queued_bytes(client)
                 + self.upstream.waiting_bytes(client);
             let is_cause = bytes as u64 >= great_bytes || state.is_some_and(|state| !state.load.is_reading());
             (is_cause && bytes >= SMALL_CLIENT_BYTES).then_some((client, bytes))
@@ -182,7 +141,7 @@ impl ProxyServer {
     pub(super) fn close_idle_clients(&mut self, now: Now) {
         for (client, state) in (0..).map(Handle).zip(&mut self.clients) {
             let waits = self.upstream.owes_replies(client)
-                || state.subscriber.is_some()
+                || self.relay.is_subscriber(client)
                 || self.upstream.tunnel(client).is_some();
             if (std::mem::replace(&mut state.load.was_active, waits) || waits)
                 && let Some(session) = self.core.clients.session_mut(client)

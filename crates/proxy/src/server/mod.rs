@@ -1,10 +1,11 @@
 //! A pool with its clients, without the sockets.
 //!
 //! ```text
-//!  clients ──▶ requests.rs: rights, own commands, transactions, splitting ──▶ Upstream ──▶ servers
-//!                                                     Discovery ── views ──────▲
+//!  clients ──▶ requests.rs: rights, own commands ──▶ Relay ──▶ Upstream ──▶ servers
+//!                                      Discovery ── views ──────▲
 //! ```
 //!
+//! The [`Relay`] splits requests, and carries transactions and subscriptions.
 //! The [`Upstream`] has the connections to servers, repeats requests, and keeps the replies in order.
 
 mod cluster_view;
@@ -17,12 +18,8 @@ mod raw;
 mod report;
 mod requests;
 mod rights;
-mod subscriber;
-mod subscriptions;
 #[cfg(test)]
 mod tests;
-mod tracking;
-mod transactions;
 
 pub use info::ProcessReport;
 pub use predixy::VERSION as PREDIXY_VERSION;
@@ -32,7 +29,7 @@ pub use shoal_upstream::{LinkId, ServerReport};
 use crate::commands::Rules;
 use crate::config::{Address, PoolConfig};
 use discovery::Discovery;
-use limits::{Load, Memory, PauseCause, Paused};
+use limits::{Load, Memory};
 use raw::RawTransaction;
 use shoal_config::{Config, FileDirectives};
 use shoal_protocol::Request;
@@ -43,12 +40,8 @@ use shoal_server_core::{
     RequestStatus, ServerIdentity, Service,
 };
 use shoal_state_machine::{Monotonic, Now};
-use shoal_upstream::{Event, Origin, Settings, Upstream};
-use subscriber::Subscriber;
-use transactions::Transaction;
+use shoal_upstream::{Event, Relay, RelayContext, Settings, Upstream};
 
-/// The time between two looks at slow readers, incomplete subscriptions and replaced primaries.
-const CHORES_MS: u64 = 100;
 /// The time between two searches for silent clients.
 const IDLE_CHECK_MS: u64 = 1000;
 
@@ -74,9 +67,7 @@ pub enum Action {
 /// The state of a client beside its open requests.
 #[derive(Debug, Default)]
 struct Client {
-    transaction: Option<Box<Transaction>>,
     raw: Option<RawTransaction>,
-    subscriber: Option<Box<Subscriber>>,
     load: Load,
     /// The place of its rights in the configuration of predixy. `None` means those of new clients.
     rights: Option<usize>,
@@ -87,21 +78,18 @@ pub struct ProxyServer {
     core: ClientCore,
     config: PoolConfig,
     rules: Rules,
+    relay: Relay,
     upstream: Upstream,
     /// `None` if the servers of the pool never change.
     discovery: Option<Discovery>,
     /// By the handles of the clients.
     clients: Vec<Client>,
-    paused: Vec<Paused>,
     /// The clients that wait for INFO.
     questions: Vec<info::Question>,
     actions: Vec<Action>,
     /// Only the counters that neither `core` nor `upstream` has.
     report: PoolReport,
     memory: Memory,
-    /// See [`CHORES_MS`].
-    has_chores: bool,
-    chores_at: Monotonic,
     idle_check_at: Monotonic,
     /// Lines for the log.
     notices: Vec<String>,
@@ -117,16 +105,14 @@ impl ProxyServer {
         let mut server = Self {
             core: ClientCore::new(core_config(&config), identity, |_| true, now)?,
             rules: Rules::new(&config),
+            relay: Relay::new(now, config.dialect.relay),
             upstream: Upstream::new(now, settings(&config, discovery.is_some()), seed),
             discovery,
             clients: Vec::new(),
-            paused: Vec::new(),
             questions: Vec::new(),
             actions: Vec::new(),
             report: PoolReport::default(),
             memory: Memory::default(),
-            has_chores: false,
-            chores_at: now.monotonic,
             idle_check_at: now.monotonic,
             notices: Vec::new(),
             config,
@@ -143,6 +129,7 @@ impl ProxyServer {
         self.use_users();
         let has_new_servers = !config.has_same_servers(&self.config);
         let old = std::mem::replace(&mut self.config, config);
+        self.relay.set_dialect(self.config.dialect.relay);
         self.keep_rights(&old);
         self.use_limits();
         if !has_new_servers {
@@ -150,14 +137,14 @@ impl ProxyServer {
         }
         self.rules = Rules::new(&self.config);
         self.discovery = Discovery::new(now.monotonic, &self.config.servers);
-        self.lose_homes();
+        self.relay().lose_homes();
         self.upstream.reconfigure(&mut self.core, now, settings(&self.config, self.discovery.is_some()));
         self.settle();
     }
 
     #[inline]
-    fn is_resp3(&self, client: Handle) -> bool {
-        self.core.clients.session(client).is_some_and(|session| session.is_resp3)
+    fn relay(&mut self) -> RelayContext<'_> {
+        RelayContext { relay: &mut self.relay, upstream: &mut self.upstream, core: &mut self.core }
     }
 
     fn use_limits(&mut self) {
@@ -170,17 +157,12 @@ impl ProxyServer {
         let clients = self.core.clients.iter().filter(|(_, session)| session.kind == ClientKind::Normal);
         let clients: Vec<Handle> = clients.map(|(client, _)| client).collect();
         for client in clients {
-            if self.can_get_replies(client) {
-                self.end_after_replies(client);
+            if self.upstream.can_get_replies(client) {
+                self.relay().end_after_replies(client);
             } else {
                 self.core.close(client, Close::AfterReply);
             }
         }
-    }
-
-    /// Whether a client that is leaving still gets replies. Data for a client that has left would be lost, so its waiting ends at once.
-    fn can_get_replies(&self, client: Handle) -> bool {
-        self.upstream.owes_replies(client) && !self.upstream.is_blocked(client)
     }
 
     pub fn has_clients(&self) -> bool {
@@ -235,7 +217,7 @@ impl ProxyServer {
     /// Handles the events of the upstream. It must follow each input.
     #[inline]
     fn settle(&mut self) {
-        while let Some(event) = self.upstream.take_event() {
+        while let Some(event) = self.relay().take_event() {
             self.handle(event);
         }
     }
@@ -244,29 +226,15 @@ impl ProxyServer {
         match event {
             Event::Connect { link, address } => self.actions.push(Action::Connect { link, address }),
             Event::Disconnect(link) => self.actions.push(Action::Disconnect(link)),
-            Event::LinkLost { client, link } => {
+            Event::LinkLost { client, .. } => {
                 // The client learns that it has lost its transaction.
                 if self.clients[client.0 as usize].raw.take().is_some() {
                     self.core.close(client, Close::AfterReply);
                 }
-                self.lose_subscriptions(client, link);
             }
             Event::ViewInDoubt => self.discovery.iter_mut().for_each(Discovery::hurry),
             Event::SourceFailed(at) => self.discovery.iter_mut().for_each(|own| own.try_next_source(at)),
             Event::Notice(text) => self.notice(&text),
-        }
-    }
-
-    fn take_discovery(&mut self, now: Now, reply: &[u8]) {
-        let Some(discovery) = &mut self.discovery else { return };
-        match discovery.take_answer(reply, self.upstream.source_address()) {
-            Some(Ok(view)) => self.has_chores |= self.upstream.apply_view(&mut self.core, now, view),
-            Some(Err(error)) => {
-                discovery.try_next_source(now.monotonic);
-                self.upstream.drop_source(&mut self.core, now);
-                error.iter().for_each(|error| self.notice(error));
-            }
-            None => {}
         }
     }
 }
@@ -312,20 +280,8 @@ impl Service for ProxyServer {
     fn work(&mut self, host: &mut Self::Host) {
         if self.wake_at().is_some() || self.upstream.pool().has_changed() || self.memory.is_over() {
             let now = host.now();
-            self.upstream.check_servers(&mut self.core, now);
-            self.settle();
-            if self.upstream.take_change(now) {
-                for client in (0..self.clients.len() as u32).map(Handle) {
-                    self.renew_subscriptions(now, client);
-                    self.upstream.track_everywhere(&mut self.core, client);
-                }
-            }
-            if self.has_chores && self.chores_at <= now.monotonic {
-                (self.has_chores, self.chores_at) = (false, now.monotonic.plus_ms(CHORES_MS));
+            if self.relay().work(now) {
                 self.look_at_readers();
-                self.has_chores |= self.upstream.end_replaced_links(&mut self.core, now);
-                self.settle();
-                self.tend_subscribers(now);
             }
             if self.memory.is_over() {
                 self.free_memory(now);
@@ -352,15 +308,14 @@ impl Service for ProxyServer {
     fn wake_at(&self) -> Option<Monotonic> {
         let idle_check = (self.config.client_timeout_seconds > 0).then_some(self.idle_check_at);
         let discovery = self.discovery.as_ref().map(Discovery::wake_at);
-        let chores = self.has_chores.then_some(self.chores_at);
-        [self.upstream.wake_at(), discovery, idle_check, chores].into_iter().flatten().min()
+        [self.relay.wake_at(&self.upstream), discovery, idle_check].into_iter().flatten().min()
     }
 
     fn has_more(&self) -> bool {
         self.core.clients.has_pending()
             || !self.actions.is_empty()
             || !self.notices.is_empty()
-            || self.paused.iter().any(|paused| !self.must_wait(paused))
+            || self.can_resume()
     }
 }
 
@@ -398,20 +353,12 @@ impl ClientService for ProxyServer {
     }
 
     fn protocol_error(&mut self, handle: Handle, error: ProtocolError) {
-        if !self.upstream.owes_replies(handle) {
-            return self.core.protocol_error(handle, error);
-        }
-        // The replies to earlier requests come first.
-        self.core.stats.protocol_errors += 1;
-        self.refuse(handle, &format!("ERR {error}").into());
-        self.end_after_replies(handle);
+        self.relay().protocol_error(handle, error);
         self.settle();
     }
 
     fn has_deferred_request(&self, handle: Handle) -> bool {
-        // Data for a client that has left would be lost.
-        let waits = self.upstream.is_blocked(handle) && self.upstream.owes_replies(handle);
-        !waits && self.core.clients.session(handle).is_some_and(|session| session.is_deferred)
+        self.upstream.has_deferred_request(&self.core, handle)
     }
 
     fn output_sent(&mut self, handle: Handle, count: usize) {
@@ -425,11 +372,7 @@ impl ClientService for ProxyServer {
     }
 
     fn input_ended(&mut self, handle: Handle) -> bool {
-        let still_reads = self.can_get_replies(handle);
-        if still_reads {
-            self.upstream.end_with_last_reply(handle);
-        }
-        still_reads
+        self.upstream.input_ended(handle)
     }
 
     fn disconnected(&mut self, now: Now, _: &mut Self::Host, handle: Handle) {
@@ -439,9 +382,8 @@ impl ClientService for ProxyServer {
             return self.settle();
         }
         self.core.forget(handle, &mut session);
-        self.upstream.forget(&mut self.core, handle);
+        self.relay().forget(handle);
         self.settle();
-        self.paused.retain(|paused| paused.client != handle);
         if let Some(client) = self.clients.get_mut(handle.0 as usize) {
             *client = Client::default();
         }
@@ -468,15 +410,21 @@ impl ClientService for ProxyServer {
     }
 
     fn link_input(&mut self, now: Now, _: &mut Self::Host, link: LinkId, _: Handle, bytes: &[u8]) {
-        let Some(mut input) = self.upstream.input(link, bytes) else { return };
-        while let Some((origin, reply)) = self.upstream.read(&mut self.core, now, &mut input) {
-            self.settle();
-            match origin {
-                Origin::Feed { client, link } => self.deliver(now, client, link, reply),
-                Origin::Tracking(client) => self.pass_invalidation(client, reply),
-                Origin::Source => self.take_discovery(now, reply),
+        let Self { relay, upstream, core, discovery, .. } = self;
+        let mut errors = Vec::new();
+        RelayContext { relay, upstream, core }.link_input(now, link, bytes, |context, reply| {
+            let Some(discovery) = discovery else { return };
+            match discovery.take_answer(reply, context.upstream.source_address()) {
+                Some(Ok(view)) => context.apply_view(now, view),
+                Some(Err(error)) => {
+                    discovery.try_next_source(now.monotonic);
+                    context.upstream.drop_source(context.core, now);
+                    errors.extend(error);
+                }
+                None => {}
             }
-        }
+        });
+        errors.iter().for_each(|error| self.notice(error));
         self.settle();
     }
 }

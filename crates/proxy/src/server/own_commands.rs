@@ -1,11 +1,11 @@
 //! Commands that the proxy carries out itself.
 
-use super::requests::Call;
-use super::{Client, PauseCause, ProxyServer, cluster_view};
+use super::{Client, ProxyServer, cluster_view};
 use crate::commands::Rules;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, errors};
-use shoal_server_core::{Close, ConnectionContext, Handle, RequestStatus, commands};
+use shoal_server_core::{ConnectionContext, Handle, RequestStatus, commands};
+use shoal_upstream::{Call, PauseCause};
 
 impl ProxyServer {
     /// Runs a command that needs no server.
@@ -14,35 +14,23 @@ impl ProxyServer {
         match call.id() {
             Some(CommandId::Quit) => {
                 if self.config.dialect.confirms_quit {
-                    self.reply(client, b"+OK\r\n");
+                    self.relay().reply(client, b"+OK\r\n");
                 }
-                return self.end_after_replies(client);
+                return self.relay().end_after_replies(client);
             }
             Some(CommandId::Info) => self.ask_for_info(&call),
             _ if matches!(self.rules, Rules::Listed(_)) => self.run_listed_command(call),
             Some(CommandId::Reset) => {
                 if self.upstream.owes_replies(client) {
-                    return self.pause(client, PauseCause::Replies);
+                    return self.relay().pause(client, PauseCause::Replies);
                 }
-                self.upstream.forget(&mut self.core, client);
+                self.relay().forget(client);
                 self.clients[client.0 as usize] = Client::default();
                 self.run_connection_command(call);
             }
             _ => self.run_connection_command(call),
         }
         RequestStatus::Done
-    }
-
-    /// Closes the connection of a client as soon as it has all replies.
-    pub(super) fn end_after_replies(&mut self, client: Handle) -> RequestStatus {
-        self.upstream.end_with_last_reply(client);
-        if !self.upstream.owes_replies(client) {
-            self.core.close(client, Close::AfterReply);
-        } else if let Some(session) = self.core.clients.session_mut(client) {
-            // No further request of this client is read.
-            session.is_blocked = true;
-        }
-        RequestStatus::Blocked
     }
 
     /// Runs a command that concerns only the connection. Its reply waits for those of earlier requests.
@@ -74,7 +62,7 @@ impl ProxyServer {
         let reply = std::mem::take(&mut session.output).to_vec();
         std::mem::swap(&mut session.output, &mut waiting);
         self.core.clients.put_back(handle, session);
-        self.reply(handle, &reply);
+        self.relay().reply(handle, &reply);
         if outcome.is_ok() && matches!(command.id, CommandId::Select | CommandId::Hello) {
             self.upstream.follow_session(&mut self.core, now, handle);
         }

@@ -2,11 +2,11 @@
 
 use super::info::ProcessReport;
 use super::report::PoolReport;
-use super::requests::Call;
 use super::{Action, ProxyServer};
 use crate::config::predixy::{LatencyMonitor, SAMPLES, bytes};
 use crate::config::{PoolConfig, PredixyConfig};
 use shoal_protocol::{CommandId, OutputBuffer, Reply};
+use shoal_upstream::Call;
 use shoal_upstream::{Role, ServerReport, Steps};
 use std::fmt::Write;
 
@@ -26,7 +26,7 @@ impl ProxyServer {
             Some(CommandId::Config) => return self.run_config(&call),
             Some(CommandId::Select) => {
                 if self.select(client, request.argument(1)).is_err() {
-                    return self.reply(client, b"-ERR invalid DB index\r\n");
+                    return self.relay().reply(client, b"-ERR invalid DB index\r\n");
                 }
                 self.upstream.wait_for_replies(client);
                 reply.ok();
@@ -35,7 +35,7 @@ impl ProxyServer {
             _ if request.len() > 1 => reply.bulk(request.argument(1)),
             _ => reply.simple("PONG"),
         }
-        self.reply(client, &output.to_vec());
+        self.relay().reply(client, &output.to_vec());
     }
 
     fn run_config(&mut self, call: &Call<'_>) {
@@ -71,7 +71,7 @@ impl ProxyServer {
             ("get" | "set" | "resetstat", _) => WRONG_ARGUMENT.to_vec(),
             _ => b"-ERR CONFIG subcommand must be one of GET, SET\r\n".to_vec(),
         };
-        self.reply(call.client, &reply);
+        self.relay().reply(call.client, &reply);
     }
 }
 

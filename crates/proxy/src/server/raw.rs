@@ -2,13 +2,11 @@
 //! commands are passed on as they are.
 
 use super::ProxyServer;
-use super::requests::Call;
 use crate::commands::Route;
-use crate::config::Access;
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
-use shoal_upstream::Task;
+use shoal_upstream::{Call, Task};
 
 const FORBIDDEN: &[u8] = b"-ERR forbid transaction in current server pool\r\n";
 
@@ -26,18 +24,18 @@ impl ProxyServer {
         let is_multi = match call.id() {
             Some(CommandId::Multi) => true,
             Some(CommandId::Watch) => false,
-            Some(CommandId::Unwatch) => return self.answer_here(client, b"+OK\r\n"),
+            Some(CommandId::Unwatch) => return self.relay().answer_here(client, b"+OK\r\n"),
             _ => {
                 let name = call.name().to_uppercase();
-                return self.answer_here(client, format!("-ERR {name} without MULTI\r\n").as_bytes());
+                return self.relay().answer_here(client, format!("-ERR {name} without MULTI\r\n").as_bytes());
             }
         };
         if !self.upstream.pool().has_one_home() {
-            return self.answer_here(client, FORBIDDEN);
+            return self.relay().answer_here(client, FORBIDDEN);
         }
         let server = match self.upstream.reach(0, false) {
             Ok(server) => server,
-            Err(error) => return self.answer_here(client, &error),
+            Err(error) => return self.relay().answer_here(client, &error),
         };
         let link = self.upstream.take_own_link(&self.core, client, server);
         self.clients[client.0 as usize].raw = Some(RawTransaction { link, is_collecting: is_multi });
@@ -54,12 +52,12 @@ impl ProxyServer {
         let ends = match Command::lookup(name.as_bytes()).map(|command| command.id) {
             Some(CommandId::Select | CommandId::Subscribe | CommandId::Psubscribe) => {
                 let text = format!("-ERR forbid command \"{name}\" in transaction\r\n");
-                self.reply(client, text.as_bytes());
-                return self.end_after_replies(client);
+                self.relay().reply(client, text.as_bytes());
+                return self.relay().end_after_replies(client);
             }
             Some(CommandId::Quit) => {
-                self.reply(client, b"+OK\r\n");
-                return self.end_after_replies(client);
+                self.relay().reply(client, b"+OK\r\n");
+                return self.relay().end_after_replies(client);
             }
             Some(CommandId::Exec | CommandId::Discard) => is_collecting,
             Some(CommandId::Unwatch) => !is_collecting,
@@ -79,7 +77,7 @@ impl ProxyServer {
     }
 
     fn pass_raw(&mut self, now: Now, client: Handle, request: Request<'_>, link: usize) {
-        let call = Call { now, client, command: None, access: Access::Write, route: Route::Own, request };
-        self.forward(call, link, Task::Bound);
+        let call = Call { now, client, command: None, is_read: false, route: Route::Own, request };
+        self.relay().forward(call, link, Task::Bound);
     }
 }

@@ -1,19 +1,15 @@
 //! The rights of clients: the users of `proxy.toml`, and the section `Authority` of `predixy.conf`.
 
 use super::ProxyServer;
-use super::requests::Call;
 use crate::commands::Route;
 use crate::config::authority::Entry;
-use crate::config::{Authority, Login, PoolConfig, PredixyConfig};
+use crate::config::{Access, Authority, Login, PoolConfig, PredixyConfig};
 use shoal_acl::DEFAULT_NAME;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, keys};
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Now;
-use shoal_upstream::Expected;
-use shoal_upstream::replies::Answer;
+use shoal_upstream::{Call, DENIED, option_with_other_keys};
 
-/// The text of predixy.
-const DENIED: &str = "ERR auth permission deny";
 /// The texts of twemproxy and predixy.
 const WRONG_PASSWORD: &[u8] = b"-ERR invalid password\r\n";
 const NO_PASSWORD: &[u8] = b"-ERR Client sent AUTH, but no password is set\r\n";
@@ -24,17 +20,17 @@ impl ProxyServer {
     }
 
     /// Whether a client can use a command with this key. `None` means that the command has no keys.
-    pub(super) fn permits(&self, call: &Call<'_>, key: Option<&[u8]>) -> bool {
+    fn permits(&self, call: &Call<'_>, access: Access, key: Option<&[u8]>) -> bool {
         let Some(authority) = self.authority() else { return true };
         let entry = self.clients[call.client.0 as usize].rights.or_else(|| authority.default_entry());
         let entry: Option<&Entry> = entry.and_then(|entry| authority.0.get(entry));
-        entry.is_some_and(|entry| entry.permits(call.access, key))
+        entry.is_some_and(|entry| entry.permits(access, key))
     }
 
-    /// Whether a client can use a command with all its keys. These are the first words of MGET and similar commands.
-    pub(super) fn permits_all_keys(&self, call: &Call<'_>) -> bool {
-        self.authority().is_none()
-            || (1..call.request.len()).all(|at| self.permits(call, Some(call.request.argument(at))))
+    /// For each word of MGET or a similar request, whether the client cannot use it as a key. Empty if the pool has no such rights.
+    pub(super) fn denied_words(&self, call: &Call<'_>, access: Access) -> Vec<bool> {
+        let count = if self.authority().is_some() { call.request.len() } else { 0 };
+        (0..count).map(|at| at > 0 && !self.permits(call, access, Some(call.request.argument(at)))).collect()
     }
 
     /// Checks the rights for a request. Those for the keys of split commands follow later.
@@ -42,7 +38,7 @@ impl ProxyServer {
     /// # Errors
     /// The reply to a client without the rights.
     #[inline]
-    pub(super) fn check_rights(&mut self, call: &Call<'_>) -> Result<(), ErrorReply> {
+    pub(super) fn check_rights(&mut self, call: &Call<'_>, access: Access) -> Result<(), ErrorReply> {
         if self.config.dialect.login == Login::Users {
             return match call.command {
                 Some(command) if !self.is_unrestricted(call.client) => {
@@ -60,9 +56,11 @@ impl ProxyServer {
             Route::Waiting => Some(call.request.argument(1)),
             _ => None,
         };
-        let mut is_permitted = self.permits(call, first_key);
+        let mut is_permitted = self.permits(call, access, first_key);
         if let Some(command) = call.command.filter(|_| first_key.is_some()) {
-            keys::for_each(command, &call.request, |key| is_permitted &= self.permits(call, Some(key)));
+            keys::for_each(command, &call.request, |key| {
+                is_permitted &= self.permits(call, access, Some(key))
+            });
         }
         if is_permitted { Ok(()) } else { Err(ErrorReply::new(DENIED)) }
     }
@@ -116,21 +114,13 @@ impl ProxyServer {
         match self.core.use_configured_users() {
             Ok(changed) => {
                 for client in changed {
-                    let state = self.clients.get(client.0 as usize);
-                    if state.is_some_and(|state| state.subscriber.is_some())
-                        || self.upstream.tunnel(client).is_some()
-                    {
+                    if self.relay.is_subscriber(client) || self.upstream.tunnel(client).is_some() {
                         self.core.close(client, Close::Now);
                     }
                 }
             }
             Err(reason) => self.notice(&reason),
         }
-    }
-
-    /// The answer to the keys of a split command that the client cannot use.
-    pub(super) fn deny_part(&mut self, expected: &Expected) {
-        self.upstream.answer(&mut self.core, expected, Answer::Error(format!("-{DENIED}\r\n").as_bytes()));
     }
 
     /// Lets clients keep the rights of their passwords under a new configuration.
@@ -157,21 +147,8 @@ impl ProxyServer {
             }
             is_right
         } else {
-            return self.reply(call.client, NO_PASSWORD);
+            return self.relay().reply(call.client, NO_PASSWORD);
         };
-        self.reply(call.client, if is_right { b"+OK\r\n" } else { WRONG_PASSWORD });
+        self.relay().reply(call.client, if is_right { b"+OK\r\n" } else { WRONG_PASSWORD });
     }
-}
-
-/// The option of SORT that reads keys which the request does not name.
-pub(super) fn option_with_other_keys(command: &Command, request: &Request<'_>) -> Option<&'static str> {
-    if !matches!(command.id, CommandId::Sort | CommandId::SortRo) {
-        return None;
-    }
-    (2..request.len()).find_map(|at| {
-        let has_pattern = request.argument(at + 1).contains(&b'*');
-        let option =
-            ["BY", "GET"].into_iter().find(|name| request.argument(at).eq_ignore_ascii_case(name.as_bytes()));
-        option.filter(|_| has_pattern)
-    })
 }

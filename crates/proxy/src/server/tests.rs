@@ -10,6 +10,7 @@ use super::*;
 use crate::config::{self, nutcracker};
 use shoal_protocol::{OwnedRequest, RequestReader};
 use shoal_server_core::LogLevel;
+use shoal_upstream::CHORES_MS;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -2,19 +2,19 @@
 //!
 //! The client gets an invalidation after the replies to its earlier requests. So it cannot keep a value that has changed since.
 
-use super::requests::{Call, encoded};
-use super::{PauseCause, ProxyServer};
+use super::requests::encoded;
+use super::{Call, PauseCause, RelayContext};
+use crate::links::Task;
+use crate::replies::{bulk, elements};
 use shoal_protocol::{CommandId, ErrorReply};
 use shoal_server_core::{Handle, RequestStatus};
-use shoal_upstream::Task;
-use shoal_upstream::replies::{bulk, elements};
 
 /// The servers do not know the ids that clients of the proxy have.
 const NO_REDIRECT: ErrorReply = ErrorReply::new(
     "ERR the proxy does not support REDIRECT. Use HELLO 3 to get the messages on this connection",
 );
 
-impl ProxyServer {
+impl RelayContext<'_> {
     /// Runs CLIENT TRACKING and similar commands.
     pub(super) fn run_tracking(&mut self, call: Call<'_>, server: usize) -> RequestStatus {
         let Call { client, request, .. } = call;
@@ -29,20 +29,20 @@ impl ProxyServer {
             }
             Some(CommandId::ClientTracking) => {
                 let link = self.upstream.begin_tracking(
-                    &mut self.core,
+                    self.core,
                     client,
                     server,
                     encoded(&request),
                     has_option(b"bcast"),
                 );
                 self.forward(call, link, Task::Usual);
-                self.upstream.track_everywhere(&mut self.core, client);
+                self.upstream.track_everywhere(self.core, client);
             }
             Some(CommandId::ClientCaching) if self.upstream.set_caching(client, encoded(&request)) => {
                 self.reply(client, b"+OK\r\n");
             }
             _ => {
-                let link = self.upstream.choose_link(&mut self.core, server, client);
+                let link = self.upstream.choose_link(self.core, server, client);
                 self.forward(call, link, Task::Usual);
             }
         }

@@ -1,10 +1,10 @@
 //! The subscriptions of one client, and the part of them that each server has.
 
-use crate::config::Address;
+use crate::layout::Address;
+use crate::replies::{Redirection, bulk, elements};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{OutputBuffer, Reply, Request};
 use shoal_state_machine::Monotonic;
-use shoal_upstream::replies::{Redirection, bulk, elements};
 use std::collections::{BTreeSet, VecDeque};
 
 /// The commands and confirmations for channels, patterns and shard channels: first those that begin a subscription.

@@ -9,15 +9,16 @@
 //! Two connections can overtake each other. So a client that changes between its own connection and the shared ones first gets all
 //! its replies.
 
-use super::requests::{Call, NO_SERVER, encoded};
-use super::{PauseCause, ProxyServer};
-use crate::commands::Route;
+use super::requests::{NO_SERVER, encoded};
+use super::{Call, PauseCause, RelayContext, Route};
+use crate::clients::{Messages, Shape};
+use crate::links::{ASKING, Task};
+use crate::own_links::{Binding, Fault};
+use crate::replies::error;
 use shoal_protocol::command::Flags;
 use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
-use shoal_upstream::replies::error;
-use shoal_upstream::{ASKING, Binding, Fault, Messages, Shape, Task};
 use std::collections::BTreeSet;
 
 /// The maximum size of the commands that the proxy queues for a transaction.
@@ -65,9 +66,9 @@ impl Transaction {
     }
 }
 
-impl ProxyServer {
+impl RelayContext<'_> {
     /// Runs a request after MULTI, or one that begins or ends a transaction.
-    pub(super) fn run_in_transaction(&mut self, call: Call<'_>) -> RequestStatus {
+    pub fn run_in_transaction(&mut self, call: Call<'_>) -> RequestStatus {
         let Call { now, client, .. } = call;
         let Binding { link, is_movable, .. } = self.upstream.binding(client);
         let is_collecting = self.transaction(client).is_collecting;
@@ -104,14 +105,14 @@ impl ProxyServer {
     }
 
     /// Answers a request that cannot run. In a transaction, EXEC then fails, too.
-    pub(super) fn refuse_request(
+    pub fn refuse_request(
         &mut self,
         now: Now,
         client: Handle,
         request: &Request<'_>,
         refusal: &ErrorReply,
     ) -> RequestStatus {
-        match &self.clients[client.0 as usize].transaction {
+        match &self.relay.clients[client.0 as usize].transaction {
             Some(transaction) if transaction.is_collecting => {
                 self.upstream.fail_transaction(client, Fault::Refused);
             }
@@ -120,7 +121,7 @@ impl ProxyServer {
             _ => {}
         }
         let is_exec = request.argument(0).eq_ignore_ascii_case(b"exec");
-        if !self.config.dialect.aborts_on_refused_exec || !is_exec {
+        if !self.relay.dialect.aborts_on_refused_exec || !is_exec {
             return self.refuse(client, refusal);
         }
         // EXEC itself is wrong. This ends the transaction, as in Redis.
@@ -130,8 +131,8 @@ impl ProxyServer {
     }
 
     /// The pool has a new configuration, in which the keys of transactions can have other homes.
-    pub(super) fn lose_homes(&mut self) {
-        for (client, state) in (0..).map(Handle).zip(&mut self.clients) {
+    pub fn lose_homes(&mut self) {
+        for (client, state) in (0..).map(Handle).zip(&mut self.relay.clients) {
             if state.transaction.as_mut().is_some_and(|transaction| transaction.home.take().is_some()) {
                 self.upstream.fail_transaction(client, Fault::Lost);
             }
@@ -140,13 +141,13 @@ impl ProxyServer {
 
     /// The transaction of a client, which begins if there is none.
     fn transaction(&mut self, client: Handle) -> &mut Transaction {
-        self.clients[client.0 as usize].transaction.get_or_insert_default()
+        self.relay.clients[client.0 as usize].transaction.get_or_insert_default()
     }
 
     /// Accepts a command whose keys have this home.
     fn admit(&mut self, call: &Call<'_>, home: Option<usize>) -> Result<Binding, ErrorReply> {
         let binding = self.upstream.binding(call.client);
-        let transaction = self.clients[call.client.0 as usize].transaction.get_or_insert_default();
+        let transaction = self.relay.clients[call.client.0 as usize].transaction.get_or_insert_default();
         if binding.fault == Some(Fault::Lost) {
             return Err(LOST);
         }
@@ -178,7 +179,7 @@ impl ProxyServer {
             }
             Some(link) => {
                 if is_asking {
-                    self.upstream.send_ignored(&mut self.core, now, link, ASKING);
+                    self.upstream.send_ignored(self.core, now, link, ASKING);
                 }
                 self.forward(call, link, Task::Watched);
             }
@@ -223,11 +224,11 @@ impl ProxyServer {
         }
         let text = |error: Vec<u8>| ErrorReply::with_words("{}", &[error[1..].trim_ascii_end()]);
         let server = self.upstream.reach(home, false).map_err(text)?;
-        let link = self.upstream.bind_transaction(&mut self.core, call.client, server, false);
+        let link = self.upstream.bind_transaction(self.core, call.client, server, false);
         let transaction = self.transaction(call.client);
         if transaction.is_collecting {
             let (requests, skipped) = transaction.take_queued();
-            self.upstream.send_own(&mut self.core, call.now, link, &requests, skipped);
+            self.upstream.send_own(self.core, call.now, link, &requests, skipped);
         }
         self.forward(call, link, Task::Bound);
         Ok(())
@@ -240,13 +241,13 @@ impl ProxyServer {
         if let Some(fault) = fault {
             self.discard(now, client);
             if fault == Fault::Unwatched {
-                let reply = self.upstream.lose_watch(&self.core, client, call.id());
+                let reply = self.upstream.lose_watch(self.core, client, call.id());
                 return self.reply(client, reply);
             }
             self.refuse(client, &errors::EXEC_ABORT);
             return;
         }
-        let mut transaction = self.clients[client.0 as usize].transaction.take().unwrap_or_default();
+        let mut transaction = self.relay.clients[client.0 as usize].transaction.take().unwrap_or_default();
         let ((mut requests, count), home) = (transaction.take_queued(), transaction.home.or(channels));
         requests.extend(encoded(&request));
         self.upstream.end_transaction(client);
@@ -256,9 +257,9 @@ impl ProxyServer {
             (Some(link), _) if is_movable => {
                 let expected = self.expect(&call, Shape::Whole).with_task(Task::Watched, count + 1);
                 if is_asking {
-                    self.upstream.send_ignored(&mut self.core, now, link, ASKING);
+                    self.upstream.send_ignored(self.core, now, link, ASKING);
                 }
-                self.upstream.send(&mut self.core, link, expected, |output| output.extend(&requests));
+                self.upstream.send(self.core, link, expected, |output| output.extend(&requests));
             }
             (Some(link), _) => self.forward(call, link, Task::Bound),
             (None, _) if count == 0 => self.reply(client, b"*0\r\n"),
@@ -266,19 +267,19 @@ impl ProxyServer {
             (None, None) => self.reply(client, &error(NO_SERVER)),
         }
         if let Some(link) = link {
-            self.upstream.free_own_link(&mut self.core, link);
+            self.upstream.free_own_link(self.core, link);
         }
     }
 
     /// Ends the transaction of a client without EXEC. Its connection is free after the last reply.
     fn discard(&mut self, now: Now, client: Handle) {
-        let Some(transaction) = self.clients[client.0 as usize].transaction.take() else { return };
+        let Some(transaction) = self.relay.clients[client.0 as usize].transaction.take() else { return };
         let is_movable = self.upstream.binding(client).is_movable;
         let Some(link) = self.upstream.end_transaction(client) else { return };
         self.upstream.wait_for_replies(client);
         let has_multi = transaction.is_collecting && !is_movable;
         let request = if has_multi { b"*1\r\n$7\r\nDISCARD\r\n" } else { b"*1\r\n$7\r\nUNWATCH\r\n" };
-        self.upstream.send_own(&mut self.core, now, link, request, 0);
-        self.upstream.free_own_link(&mut self.core, link);
+        self.upstream.send_own(self.core, now, link, request, 0);
+        self.upstream.free_own_link(self.core, link);
     }
 }

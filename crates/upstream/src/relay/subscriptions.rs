@@ -6,28 +6,27 @@
 //! shard channels of a cluster ────▶ the primary of the slot
 //! ```
 
-use super::requests::Call;
 use super::subscriber::{Heard, Subscriber, Topic};
-use super::{PauseCause, ProxyServer};
-use crate::commands::Route;
+use super::{Call, PauseCause, RelayContext, Route};
+use crate::replies::error;
+use crate::retries::HOLD_LIMIT_MS;
+use crate::wait::FAILOVER_MS;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{CommandId, errors};
 use shoal_server_core::{Close, Handle, RequestStatus, not_for_subscribers};
 use shoal_state_machine::{Monotonic, Now};
-use shoal_upstream::replies::error;
-use shoal_upstream::{FAILOVER_MS, HOLD_LIMIT_MS};
 
 /// The size of unread messages at which a subscriber is disconnected, as in Redis.
 const UNREAD_MAX_BYTES: usize = 32 * 1024 * 1024;
 /// The time between two attempts to reach a server.
 const RENEW_MS: u64 = 250;
 
-impl ProxyServer {
+impl RelayContext<'_> {
     /// Runs SUBSCRIBE, UNSUBSCRIBE and similar commands.
     pub(super) fn run_subscription(&mut self, call: Call<'_>) -> RequestStatus {
         let Call { now, client, request, .. } = call;
         let is_resp3 = self.is_resp3(client);
-        let subscriber = self.clients[client.0 as usize].subscriber.get_or_insert_default();
+        let subscriber = self.relay.clients[client.0 as usize].subscriber.get_or_insert_default();
         let topics = subscriber.begin(now.monotonic, &request, is_resp3);
         self.place_topics(now, client, &topics);
         self.finish_subscription(now, client);
@@ -42,7 +41,7 @@ impl ProxyServer {
         }
         let refusal = match call.id() {
             Some(CommandId::Quit | CommandId::Reset) => return None,
-            Some(CommandId::Ping) if !self.config.dialect.has_subscriber_pong || request.len() > 2 => {
+            Some(CommandId::Ping) if !self.relay.dialect.has_subscriber_pong || request.len() > 2 => {
                 return None;
             }
             Some(CommandId::Ping) => {
@@ -59,17 +58,17 @@ impl ProxyServer {
 
     /// Lets the next request of a client wait for the confirmations of the last one.
     #[inline]
-    pub(super) fn await_confirmation(&mut self, client: Handle) -> Option<RequestStatus> {
+    pub fn await_confirmation(&mut self, client: Handle) -> Option<RequestStatus> {
         self.subscriber(client)?.is_changing().then(|| self.pause(client, PauseCause::Replies))
     }
 
     /// Handles the output of a server on a subscriber's connection.
     pub(super) fn deliver(&mut self, now: Now, client: Handle, link: usize, frame: &[u8]) {
         let Some(session) = self.core.clients.session_mut(client) else { return };
-        let Some(subscriber) = &mut self.clients[client.0 as usize].subscriber else { return };
+        let Some(subscriber) = &mut self.relay.clients[client.0 as usize].subscriber else { return };
         match subscriber.hear(link, frame, session.is_resp3, &mut session.output) {
             Heard::Nothing if session.output.len() + subscriber.bytes() > UNREAD_MAX_BYTES => {
-                self.upstream.expel(&mut self.core, client, "is a subscriber and reads too slowly");
+                self.upstream.expel(self.core, client, "is a subscriber and reads too slowly");
             }
             Heard::Nothing => {}
             Heard::Elsewhere(redirection) => {
@@ -78,7 +77,7 @@ impl ProxyServer {
             }
             Heard::Refusal => self.cancel_subscription(now, client, frame),
             Heard::Loss => {
-                self.upstream.expel(&mut self.core, client, "has a subscription that a server refuses");
+                self.upstream.expel(self.core, client, "has a subscription that a server refuses");
             }
         }
         self.finish_subscription(now, client);
@@ -88,16 +87,17 @@ impl ProxyServer {
     pub(super) fn lose_subscriptions(&mut self, client: Handle, link: usize) {
         let Some(subscriber) = self.subscriber(client).filter(|own| own.has_link(link)) else { return };
         subscriber.renew_at.get_or_insert(Monotonic(0));
-        if subscriber.remove_link(link) && self.discovery.is_none() {
+        if subscriber.remove_link(link) && self.upstream.views.is_none() {
             self.core.close(client, Close::Now);
         }
-        self.has_chores = true;
+        self.relay.has_chores = true;
     }
 
     /// Repeats failed subscriptions, and ends the commands whose time is over.
     pub(super) fn tend_subscribers(&mut self, now: Now) {
-        let limit_ms = self.config.timeout_ms.unwrap_or(HOLD_LIMIT_MS);
-        for client in (0..self.clients.len() as u32).map(Handle) {
+        let limit_ms =
+            Some(u64::from(self.upstream.settings.limit_ms)).filter(|&ms| ms > 0).unwrap_or(HOLD_LIMIT_MS);
+        for client in (0..self.relay.clients.len() as u32).map(Handle) {
             let Some(subscriber) = self.subscriber(client) else { continue };
             let is_due = subscriber.renew_at.is_some_and(|at| at <= now.monotonic);
             if subscriber.is_late(now.monotonic, limit_ms) {
@@ -114,7 +114,7 @@ impl ProxyServer {
     /// Moves all subscriptions of a client to the present servers.
     pub(super) fn renew_subscriptions(&mut self, now: Now, client: Handle) {
         let is_cluster = self.upstream.pool().is_cluster();
-        let Some(subscriber) = &mut self.clients[client.0 as usize].subscriber else { return };
+        let Some(subscriber) = &mut self.relay.clients[client.0 as usize].subscriber else { return };
         let primaries = self.upstream.pool().primaries();
         let is_primary = |address: &_| {
             primaries.iter().any(|&server| self.upstream.pool().server(server).address == *address)
@@ -132,12 +132,12 @@ impl ProxyServer {
         subscriber.renew_at = None;
         let since = subscriber.unserved_since.take().unwrap_or(now.monotonic);
         let topics: Vec<Topic> = subscriber.topics().iter().cloned().collect();
-        former.into_iter().for_each(|link| self.upstream.end_private_link(&mut self.core, link));
+        former.into_iter().for_each(|link| self.upstream.end_private_link(self.core, link));
         if self.place_topics(now, client, &topics) {
             return;
         }
         if now.monotonic.ms_since(since) >= FAILOVER_MS {
-            self.upstream.expel(&mut self.core, client, "has a subscription without a server");
+            self.upstream.expel(self.core, client, "has a subscription without a server");
         } else if let Some(subscriber) = self.subscriber(client) {
             subscriber.unserved_since = Some(since);
         }
@@ -145,12 +145,14 @@ impl ProxyServer {
 
     #[inline]
     fn subscriber(&mut self, client: Handle) -> Option<&mut Subscriber> {
-        self.clients[client.0 as usize].subscriber.as_deref_mut()
+        self.relay.clients[client.0 as usize].subscriber.as_deref_mut()
     }
 
     /// Tells the servers which of these topics the client has. Returns false if one has no working server.
     fn place_topics(&mut self, now: Now, client: Handle, topics: &[Topic]) -> bool {
-        let Some(mut subscriber) = self.clients[client.0 as usize].subscriber.take() else { return true };
+        let Some(mut subscriber) = self.relay.clients[client.0 as usize].subscriber.take() else {
+            return true;
+        };
         subscriber.main = subscriber.main.take().or_else(|| self.upstream.channel_address());
         let main = subscriber.main.as_ref().and_then(|main| self.upstream.pool().find(main));
         let (mut is_served, mut is_complete) = (true, true);
@@ -166,15 +168,15 @@ impl ProxyServer {
             let addresses: Vec<_> =
                 servers.iter().map(|&server| &self.upstream.pool().server(server).address).collect();
             for (link, request) in subscriber.place(topic, &addresses) {
-                self.upstream.send_stream(&mut self.core, link, |output| output.extend(&request));
+                self.upstream.send_stream(self.core, link, |output| output.extend(&request));
             }
         }
         if !is_served || !is_complete {
             subscriber.renew_at.get_or_insert(now.monotonic.plus_ms(RENEW_MS));
-            self.has_chores = true;
+            self.relay.has_chores = true;
             self.upstream.doubt_view();
         }
-        self.clients[client.0 as usize].subscriber = Some(subscriber);
+        self.relay.clients[client.0 as usize].subscriber = Some(subscriber);
         is_served
     }
 
@@ -195,7 +197,7 @@ impl ProxyServer {
         }
         let is_working = !self.upstream.pool().server(server).is_away();
         if is_working {
-            subscriber.add_link(self.upstream.take_feed_link(&self.core, client, server), address);
+            subscriber.add_link(self.upstream.take_feed_link(self.core, client, server), address);
         }
         is_working
     }
@@ -208,7 +210,7 @@ impl ProxyServer {
 
     /// Confirms the client's command if the servers have done so. After its last topic, the client frees its connections.
     fn finish_subscription(&mut self, now: Now, client: Handle) {
-        let state = &mut self.clients[client.0 as usize].subscriber;
+        let state = &mut self.relay.clients[client.0 as usize].subscriber;
         let (Some(subscriber), Some(session)) = (state.as_mut(), self.core.clients.session_mut(client))
         else {
             return;
@@ -217,13 +219,13 @@ impl ProxyServer {
         if !session.output.is_empty() {
             self.core.clients.mark_pending(client);
         }
-        self.has_chores |= subscriber.is_changing() || subscriber.renew_at.is_some();
+        self.relay.has_chores |= subscriber.is_changing() || subscriber.renew_at.is_some();
         let Some(ended) = state.take_if(|own| own.topics().is_empty() && !own.is_changing()) else { return };
         for (link, _, is_clean) in ended.links() {
             if is_clean {
-                self.upstream.free_own_link(&mut self.core, link);
+                self.upstream.free_own_link(self.core, link);
             } else {
-                self.upstream.end_private_link(&mut self.core, link);
+                self.upstream.end_private_link(self.core, link);
             }
         }
     }

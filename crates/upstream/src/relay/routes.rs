@@ -1,0 +1,139 @@
+//! The way of each command. The command table of Redis decides, because it names the keys.
+
+use crate::replies::JoinKind;
+use shoal_protocol::command::{COMMANDS, Flags, KeyFlags};
+use shoal_protocol::{Command, CommandId, Request};
+
+/// The way of a request through a pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// The owner answers it.
+    Here,
+    /// Any server.
+    Any,
+    /// The server of the key at this place.
+    Key(usize),
+    /// The server of all keys. They are found through the command table.
+    Keys,
+    /// Each key goes to its server with the words that belong to it.
+    Split(JoinKind),
+    /// All servers.
+    All(JoinKind),
+    /// One server after the other, as the cursor says.
+    Scan,
+    /// It begins or ends a transaction, which needs a connection of its own.
+    Own,
+    /// It begins or ends subscriptions.
+    Subscription,
+    /// The server that has the channels of the pool.
+    Channels,
+    /// Like `Keys`, but the command waits for data, so it needs a connection of its own.
+    Waiting,
+    /// It concerns client-side caching.
+    Tracking,
+    /// From now on, the client has a connection to the only server of the pool for itself.
+    Tunnel,
+}
+
+impl Route {
+    /// The route of a command among independent servers. `None` if it concerns only one of them.
+    pub fn of(command: &Command) -> Option<Self> {
+        use CommandId as Id;
+        Some(match command.id {
+            Id::Ping | Id::Echo | Id::Auth | Id::Quit | Id::Select | Id::Hello | Id::Reset | Id::Info => {
+                Self::Here
+            }
+            Id::ClientId
+            | Id::ClientGetname
+            | Id::ClientSetname
+            | Id::ClientSetinfo
+            | Id::ClientInfo
+            | Id::ClientList
+            | Id::ClientKill
+            | Id::ClientNoEvict
+            | Id::ClientNoTouch
+            | Id::ClientHelp => Self::Here,
+            Id::ClientTracking | Id::ClientCaching | Id::ClientGetredir | Id::ClientTrackinginfo => {
+                Self::Tracking
+            }
+            Id::SlowlogGet | Id::SlowlogLen | Id::SlowlogReset | Id::SlowlogHelp => Self::Here,
+            Id::ClusterSlots | Id::ClusterShards | Id::ClusterNodes | Id::ClusterMyid | Id::ClusterInfo => {
+                Self::Here
+            }
+            Id::ClusterKeyslot | Id::Readonly | Id::Readwrite | Id::Asking => Self::Here,
+            Id::Time | Id::Lolwut | Id::ConfigGet => Self::Any,
+            Id::Del | Id::Unlink | Id::Exists | Id::Touch => Self::Split(JoinKind::Sum),
+            Id::Mget => Self::Split(JoinKind::Values),
+            Id::Mset => Self::Split(JoinKind::Status),
+            Id::Dbsize => Self::All(JoinKind::Sum),
+            Id::Keys => Self::All(JoinKind::Lists),
+            Id::Flushall | Id::Flushdb | Id::ScriptFlush | Id::FunctionFlush | Id::FunctionDelete => {
+                Self::All(JoinKind::Status)
+            }
+            Id::ScriptLoad | Id::FunctionLoad => Self::All(JoinKind::Equal),
+            Id::ScriptExists => Self::All(JoinKind::Every),
+            Id::Randomkey => Self::All(JoinKind::First),
+            Id::Scan => Self::Scan,
+            _ if command.parent == Some(Id::Command) || command.id == Id::Command => Self::Any,
+            Id::Watch | Id::Unwatch | Id::Multi | Id::Exec | Id::Discard => Self::Own,
+            Id::Subscribe
+            | Id::Psubscribe
+            | Id::Ssubscribe
+            | Id::Unsubscribe
+            | Id::Punsubscribe
+            | Id::Sunsubscribe => Self::Subscription,
+            Id::Publish | Id::Spublish => Self::Channels,
+            _ if command.parent == Some(Id::Pubsub) => Self::Channels,
+            Id::Migrate => return None,
+            Id::Xread | Id::Xreadgroup => Self::Keys,
+            _ if command.flags.contains(Flags::ADMIN) => return None,
+            _ if command.key_specs.iter().any(|spec| !spec.flags.contains(KeyFlags::NOT_KEY)) => {
+                if command.flags.contains(Flags::BLOCKING) { Self::Waiting } else { Self::Keys }
+            }
+            _ => return None,
+        })
+    }
+
+    /// Whether the client needs a connection that no other client uses.
+    pub fn needs_own_link(self) -> bool {
+        matches!(self, Self::Own | Self::Waiting | Self::Subscription | Self::Tunnel)
+    }
+}
+
+/// The results of [`Route::of`], by the ids of the commands.
+#[derive(Debug)]
+pub struct Routes(Vec<Option<Route>>);
+
+impl Routes {
+    /// In a cluster, a shard channel belongs to a slot.
+    pub fn new(is_cluster: bool) -> Self {
+        let mut routes: Vec<Option<Route>> = COMMANDS.iter().map(Route::of).collect();
+        if is_cluster {
+            routes[CommandId::Spublish as usize] = Some(Route::Key(1));
+            routes[CommandId::PubsubShardchannels as usize] = Some(Route::All(JoinKind::Lists));
+            routes[CommandId::PubsubShardnumsub as usize] = Some(Route::All(JoinKind::Counts));
+        }
+        Self(routes)
+    }
+
+    /// The route of a request for this command.
+    #[inline]
+    pub fn find(&self, command: &Command, request: &Request<'_>) -> Option<Route> {
+        let waits = matches!(command.id, CommandId::Xread | CommandId::Xreadgroup)
+            && request.iter().any(|word| word.eq_ignore_ascii_case(b"block"));
+        if waits { Some(Route::Waiting) } else { self.0[command.id as usize] }
+    }
+}
+
+/// The option of SORT that reads keys which the request does not name.
+pub fn option_with_other_keys(command: &Command, request: &Request<'_>) -> Option<&'static str> {
+    if !matches!(command.id, CommandId::Sort | CommandId::SortRo) {
+        return None;
+    }
+    (2..request.len()).find_map(|at| {
+        let has_pattern = request.argument(at + 1).contains(&b'*');
+        let option =
+            ["BY", "GET"].into_iter().find(|name| request.argument(at).eq_ignore_ascii_case(name.as_bytes()));
+        option.filter(|_| has_pattern)
+    })
+}
