@@ -335,6 +335,9 @@ impl Upstream {
                 .as_mut()
                 .filter(|_| was_ready && expected.task == Task::Waiting);
             let is_lost = is_lost || wait.is_some_and(|wait| !wait.lose(now.monotonic, server, &expected));
+            if is_lost && expected.may_write() {
+                self.lose_overtaker(core, &to, &request);
+            }
             if is_lost || !self.save_request(core, now, server, expected, request, &error) {
                 self.refuse(core, &expected, &error);
             }

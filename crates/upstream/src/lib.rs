@@ -19,6 +19,7 @@ mod dialect;
 mod latency;
 pub mod layout;
 mod links;
+mod order;
 mod own_links;
 pub mod placement;
 mod pool;

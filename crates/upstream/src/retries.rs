@@ -5,10 +5,10 @@
 //! -LOADING, -TRYAGAIN, no connection … ──▶ Client::held ──▶ the server of the key, until the time limit
 //! ```
 //!
-//! A client's requests must not overtake each other. So its next requests wait for all replies, and its held requests are sent
-//! together when no other one is on its way. A held request gets its error if a later one for the same home has succeeded.
+//! `order.rs` keeps the requests of a client from overtaking each other meanwhile.
 
 use crate::links::{Expected, Recipient, Task};
+use crate::order::{Named, keys_of};
 use crate::replicas::needs_primary;
 use crate::replies::{Answer, Redirection};
 use crate::scripts;
@@ -19,6 +19,7 @@ use shoal_protocol::request::Limits;
 use shoal_protocol::{CommandId, RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::{Monotonic, Now};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The time that a request waits for a server if the pool has no time limit.
 pub const HOLD_LIMIT_MS: u64 = 10_000;
@@ -30,7 +31,8 @@ const PAUSE_MS: std::ops::RangeInclusive<u64> = 10..=250;
 const REDIRECTIONS_MAX: u8 = 5;
 
 /// The error instead of a redirection that the proxy could not follow. A client for clusters would leave the proxy.
-const UNSETTLED: &[u8] = b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
+pub(crate) const UNSETTLED: &[u8] =
+    b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
 const PLACE_LOST: &[u8] =
     b"-UNBLOCKED the server has changed, and the proxy does not know the last id of the stream\r\n";
 
@@ -47,10 +49,17 @@ pub(crate) struct Held {
     pub request: Vec<u8>,
     /// The reply if the time is over.
     pub error: Vec<u8>,
+    pub keys: BTreeSet<Vec<u8>>,
+    /// `None` if the pool chooses the server.
+    pub named: Option<Named>,
 }
 
 impl Held {
-    fn place(&self) -> (u64, u32) {
+    pub fn new(expected: Expected, (home, is_read): (usize, bool), request: Vec<u8>, error: &[u8]) -> Self {
+        Self { expected, home, is_read, request, error: error.to_vec(), keys: BTreeSet::new(), named: None }
+    }
+
+    pub fn place(&self) -> (u64, u32) {
         self.expected.to.map_or((0, 0), |to| (to.number, to.part))
     }
 
@@ -98,8 +107,7 @@ impl Upstream {
         let redirection = redirection
             .filter(|_| !expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply)));
         let Some(redirection) = redirection else {
-            self.settle_overtaken(core, &to, home);
-            return false;
+            return self.take_overtaker(core, now, expected, (home, is_read, request));
         };
         let replica = server.filter(|&server| {
             is_read && redirection == Redirection::Later && self.pool.servers[server].is_replica()
@@ -114,16 +122,10 @@ impl Upstream {
         let needs_trial = expected.command.is_some_and(scripts::may_write)
             || (!self.links[index].trials.is_empty() && self.clients[to.client.0 as usize].awaits_trial());
         if !needs_trial || expected.task != Task::Usual {
-            return self.follow(core, now, server, expected, (redirection, reply), (home, is_read, request));
+            return self.follow(core, now, index, expected, (redirection, reply), (home, is_read, request));
         }
         let expected = Expected { task: Task::Trial, ..*expected };
-        let held = home.map(|home| Held {
-            expected,
-            home,
-            is_read,
-            request: request.to_vec(),
-            error: shown(reply).to_vec(),
-        });
+        let held = home.map(|home| Held::new(expected, (home, is_read), request.to_vec(), shown(reply)));
         if held.is_some_and(|held| self.hold(core, now, held)) {
             self.links[index].trials.push_back(to);
             self.send_question(
@@ -147,13 +149,13 @@ impl Upstream {
         let Some(place) = all.iter().position(|held| held.expected.to == Some(to)) else { return };
         all[place].expected.task = Task::Usual;
         if let Some(redirection) = Redirection::read(reply) {
-            let Held { expected, home, is_read, request, error } = all.remove(place);
+            let Held { expected, home, is_read, request, error, .. } = all.remove(place);
             self.held_bytes -= request.len();
             if self.is_temporary(&redirection, reply) {
                 self.follow(
                     core,
                     now,
-                    self.links[index].server,
+                    index,
                     &expected,
                     (redirection, reply),
                     (Some(home), is_read, &request),
@@ -163,6 +165,7 @@ impl Upstream {
             }
         } else if all[place].expected.command.is_some_and(scripts::may_write) {
             let held = all.remove(place);
+            self.end_overtaken(core, &to, held.home, &held.keys);
             self.end_held(core, vec![held]);
         }
     }
@@ -172,12 +175,13 @@ impl Upstream {
         &mut self,
         core: &mut ClientCore,
         now: Now,
-        server: Option<usize>,
+        index: usize,
         expected: &Expected,
         (redirection, reply): (Redirection, &[u8]),
         (home, is_read, request): (Option<usize>, bool, &[u8]),
     ) -> bool {
         let Some(to) = expected.to else { return true };
+        let server = self.links[index].server;
         let named = match redirection {
             Redirection::Moved { slot, address } => {
                 Some((self.pool.learn_move(slot, address, server), false))
@@ -201,21 +205,22 @@ impl Upstream {
             Task::FirstWatch => _ = self.lose_watch(core, to.client, Some(CommandId::Watch)),
             _ => {}
         }
-        if let Some((server, is_asking)) = named.filter(|_| expected.redirections < REDIRECTIONS_MAX) {
-            self.clients[to.client.0 as usize].waits_for_replies = true;
-            let expected = Expected { redirections: expected.redirections + 1, ..*expected };
+        let named = named.filter(|_| expected.redirections < REDIRECTIONS_MAX);
+        let expected = Expected { redirections: named.map_or(0, |_| expected.redirections + 1), ..*expected };
+        let client = &mut self.clients[to.client.0 as usize];
+        if let Some((server, is_asking)) = named.filter(|_| client.sent == 0 && client.held.is_empty()) {
+            client.waits_for_replies = true;
             self.send_encoded(core, now, server, expected, request, is_asking);
             return true;
         }
-        let error = shown(reply);
-        let expected = Expected { redirections: 0, ..*expected };
-        let held = home.map(|home| Held {
-            expected,
-            home,
-            is_read,
-            request: request.to_vec(),
-            error: error.to_vec(),
+        let named = named.map(|(server, is_asking)| Named {
+            address: self.pool.servers[server].address.clone(),
+            is_asking,
+            on_link: Some(index),
         });
+        let error = shown(reply);
+        let held =
+            home.map(|home| Held { named, ..Held::new(expected, (home, is_read), request.to_vec(), error) });
         if !held.is_some_and(|held| self.hold(core, now, held)) {
             self.answer(core, &expected, Answer::Reply(error));
         }
@@ -261,16 +266,8 @@ impl Upstream {
         (home, false)
     }
 
-    /// A request has succeeded. Earlier ones to the same home cannot be sent any more.
-    fn settle_overtaken(&mut self, core: &mut ClientCore, to: &Recipient, home: Option<usize>) {
-        let held = &mut self.clients[to.client.0 as usize].held;
-        let is_overtaken = |held: &mut Held| Some(held.home) == home && held.place().0 < to.number;
-        let overtaken: Vec<Held> = held.extract_if(.., is_overtaken).collect();
-        self.end_held(core, overtaken);
-    }
-
     /// The client gets the errors of these requests.
-    fn end_held(&mut self, core: &mut ClientCore, ended: Vec<Held>) {
+    pub(crate) fn end_held(&mut self, core: &mut ClientCore, ended: Vec<Held>) {
         for held in ended {
             self.held_bytes -= held.request.len();
             self.refuse(core, &held.expected, &held.error);
@@ -286,7 +283,7 @@ impl Upstream {
     }
 
     /// Keeps a request for a later attempt. Returns false if its time is over.
-    fn hold(&mut self, core: &ClientCore, now: Now, mut held: Held) -> bool {
+    pub(crate) fn hold(&mut self, core: &ClientCore, now: Now, mut held: Held) -> bool {
         let Some(to) = held.expected.to.filter(|to| self.is_connected(core, to)) else { return true };
         if let Some(wait) = &mut self.clients[to.client.0 as usize].wait {
             held.expected = wait.interrupt(now.monotonic, held.expected);
@@ -296,16 +293,28 @@ impl Upstream {
             return false;
         }
         self.held_bytes += size;
+        if held.keys.is_empty() {
+            held.keys = keys_of(core, &held.request);
+        }
         let client = &mut self.clients[to.client.0 as usize];
         client.waits_for_replies = true;
-        let waited = now.monotonic.ms_since(held.expected.since);
-        client.retry_at = now.monotonic.plus_ms((waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end()));
-        if client.held.is_empty() {
-            self.holding.push(to.client);
+        if held.named.is_none() && held.expected.task != Task::Trial {
+            let waited = now.monotonic.ms_since(held.expected.since);
+            client.retry_at = now.monotonic.plus_ms((waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end()));
+        } else if client.held.is_empty() {
+            client.retry_at = now.monotonic;
         }
-        let place = client.held.partition_point(|other| other.place() < held.place());
-        client.held.insert(place, held);
+        self.keep(to.client, held);
         true
+    }
+
+    /// Puts a request among the held ones of its client.
+    fn keep(&mut self, client: Handle, held: Held) {
+        let all = &mut self.clients[client.0 as usize].held;
+        if all.is_empty() && !self.holding.contains(&client) {
+            self.holding.push(client);
+        }
+        all.insert(all.partition_point(|other| other.place() < held.place()), held);
     }
 
     /// Lets an encoded request wait for a server of its home. It gets the error if the pool will know no better server.
@@ -318,7 +327,7 @@ impl Upstream {
         request: Vec<u8>,
         error: &[u8],
     ) {
-        if !self.send_elsewhere(core, now, Held { expected, home, is_read, request, error: error.to_vec() }) {
+        if !self.send_elsewhere(core, now, Held::new(expected, (home, is_read), request, error)) {
             self.refuse(core, &expected, error);
         }
     }
@@ -356,7 +365,7 @@ impl Upstream {
         };
         let (home, is_read) = self.read_again(core, to.client, &request);
         let Some(home) = home.or_else(|| self.pool.home_with(server?)) else { return false };
-        let held = Held { expected, home, is_read, request, error: error.to_vec() };
+        let held = Held::new(expected, (home, is_read), request, error);
         // The primary can answer for a replica.
         if self.views.is_none() || expected.task == Task::Waiting {
             self.hold(core, now, held)
@@ -367,8 +376,11 @@ impl Upstream {
 
     /// The next time at which held requests need attention.
     pub(crate) fn retry_at(&self) -> Option<Monotonic> {
-        let clients = self.holding.iter().map(|client| &self.clients[client.0 as usize]);
-        clients.flat_map(|client| client.held.iter().map(Held::ends_at).chain([client.retry_at])).min()
+        let times = self.holding.iter().flat_map(|&client| {
+            let state = &self.clients[client.0 as usize];
+            state.held.iter().map(Held::ends_at).chain(self.may_send_again(client).then_some(state.retry_at))
+        });
+        times.min()
     }
 
     /// Tries all held requests now, because the servers have changed.
@@ -383,27 +395,45 @@ impl Upstream {
         for client in std::mem::take(&mut self.holding) {
             let state = &mut self.clients[client.0 as usize];
             let late: Vec<Held> = state.held.extract_if(.., |held| held.ends_at() <= now.monotonic).collect();
-            // Requests on their way can still overtake them.
-            let is_due = state.retry_at <= now.monotonic && state.sent == 0 && !state.awaits_trial();
+            let is_due = state.retry_at <= now.monotonic && self.may_send_again(client);
+            let state = &mut self.clients[client.0 as usize];
             let due = if is_due { std::mem::take(&mut state.held) } else { Vec::new() };
             if !state.held.is_empty() {
                 self.holding.push(client);
             }
             self.end_held(core, late);
-            for held in due {
-                self.retry(core, now, held);
+            // The way of the first request of each home. `None` after a request of the home has stayed.
+            let mut ways = BTreeMap::new();
+            for mut held in due {
+                let way = self.way_of(&held);
+                let first = ways.entry(held.home).or_insert(Some(way));
+                if *first == Some(way) {
+                    self.retry(core, now, held, way);
+                } else {
+                    *first = None;
+                    held.named.iter_mut().for_each(|named| named.on_link = None);
+                    self.keep(client, held);
+                }
             }
         }
     }
 
-    fn retry(&mut self, core: &mut ClientCore, now: Now, held: Held) {
+    /// The server for the next attempt, and whether it needs ASKING. `None` if no server works.
+    fn way_of(&mut self, held: &Held) -> Option<(usize, bool)> {
+        match &held.named {
+            Some(named) => Some((self.pool.learn_named(named.address.clone(), None), named.is_asking)),
+            None => self.reach(held.home, held.is_read).ok().map(|server| (server, false)),
+        }
+    }
+
+    fn retry(&mut self, core: &mut ClientCore, now: Now, held: Held, way: Option<(usize, bool)>) {
         self.held_bytes -= held.request.len();
         let expected = held.expected;
-        let may_wait = match self.reach(held.home, held.is_read) {
-            Ok(server) => {
+        let may_wait = match way {
+            Some((server, is_asking)) => {
                 let wait = expected.to.and_then(|to| self.clients[to.client.0 as usize].wait.as_ref());
                 let Some(until) = wait.and_then(|wait| wait.avoids(server)) else {
-                    return self.send_encoded(core, now, server, expected, &held.request, false);
+                    return self.send_encoded(core, now, server, expected, &held.request, is_asking);
                 };
                 // The client gets the error if this server works and stays the primary.
                 let is_failing = self.pool.servers[server].health.is_failing();
@@ -413,10 +443,10 @@ impl Upstream {
                 self.doubt_view();
                 is_failing || now.monotonic < until
             }
-            Err(_) => true,
+            None => true,
         };
         let error = held.error.clone();
-        if !(may_wait && self.hold(core, now, held)) {
+        if !(may_wait && self.hold(core, now, Held { named: None, ..held })) {
             self.refuse(core, &expected, &error);
         }
     }

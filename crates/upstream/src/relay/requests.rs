@@ -52,7 +52,11 @@ impl RelayContext<'_> {
         }
         let transaction = self.relay.clients[client.0 as usize].transaction.as_ref();
         let changes_link = transaction.map_or(route.needs_own_link(), |own| !own.is_collecting());
-        self.upstream.must_wait(client, changes_link).then(|| self.pause(client, PauseCause::Replies))
+        // A redirected request would run after the one for all servers.
+        let is_for_all = matches!(route, Route::All(_) | Route::Scan) && self.upstream.pool().is_cluster();
+        self.upstream
+            .must_wait(client, changes_link || is_for_all)
+            .then(|| self.pause(client, PauseCause::Replies))
     }
 
     /// Whether a request is one for [`RelayContext::run_in_transaction`].

@@ -39,6 +39,10 @@ impl RelayContext<'_> {
         for (part, way) in homes.into_iter().zip(&links).enumerate() {
             self.send_or_delay(&call, expected.part(part), way, |output| request.write_to(output));
         }
+        // A part that is held would run after later requests for its keys.
+        if self.upstream.pool().is_cluster() {
+            self.upstream.wait_for_replies(client);
+        }
         RequestStatus::Done
     }
 
