@@ -118,8 +118,11 @@ impl Upstream {
             return false;
         }
         self.doubt_view();
+        // A script that only reads can be repeated, but it must not choose a server, which would get the password.
+        let is_doubtful =
+            if redirection == Redirection::Later { scripts::may_write } else { scripts::is_script };
         // Later requests take the same way, so that they stay behind the script.
-        let needs_trial = expected.command.is_some_and(scripts::may_write)
+        let needs_trial = expected.command.is_some_and(is_doubtful)
             || (!self.links[index].trials.is_empty() && self.clients[to.client.0 as usize].awaits_trial());
         if !needs_trial || expected.task != Task::Usual {
             return self.follow(core, now, index, expected, (redirection, reply), (home, is_read, request));
@@ -163,7 +166,7 @@ impl Upstream {
             } else {
                 self.answer(core, &expected, Answer::Reply(&error));
             }
-        } else if all[place].expected.command.is_some_and(scripts::may_write) {
+        } else if all[place].expected.command.is_some_and(scripts::is_script) {
             let held = all.remove(place);
             self.end_overtaken(core, &to, held.home, &held.keys);
             self.end_held(core, vec![held]);

@@ -25,11 +25,13 @@ pub(super) fn may_write(command: &Command) -> bool {
     matches!(command.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
 }
 
+pub(super) fn is_script(command: &Command) -> bool {
+    may_write(command) || matches!(command.id, CommandId::EvalRo | CommandId::EvalshaRo | CommandId::FcallRo)
+}
+
 /// Whether the text alone shows that an error comes from a script with keys in this slot.
 pub(super) fn is_own_error(command: &Command, slot: Option<usize>, reply: &[u8]) -> bool {
-    if !may_write(command)
-        && !matches!(command.id, CommandId::EvalRo | CommandId::EvalshaRo | CommandId::FcallRo)
-    {
+    if !is_script(command) {
         return false;
     }
     let text = String::from_utf8_lossy(reply);

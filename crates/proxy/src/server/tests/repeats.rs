@@ -28,6 +28,16 @@ fn a_script_with_an_error_of_its_own_runs_once() {
 }
 
 #[test]
+fn a_script_that_reads_cannot_name_a_server() {
+    let (mut fixture, client) = cluster("");
+    fixture.ask(client, "EVAL_RO s 1 k1");
+    fixture.answer(7002, MOVED);
+    assert_eq!(fixture.received(7002), ["EVAL_RO s 1 k1", TRIAL]);
+    fixture.answer(7002, ":1\r\n");
+    assert!(fixture.output(client).starts_with("-TRYAGAIN") && !fixture.links.contains_key(&7003));
+}
+
+#[test]
 fn a_refused_script_is_redirected_in_order() {
     let (mut fixture, client) = cluster("");
     fixture.ask_all(client, "EVAL s 1 k1,GET k1");
