@@ -188,12 +188,18 @@ impl User {
     pub fn describe(&self) -> Vec<u8> {
         let mut rules: Vec<Vec<u8>> = self.flags().iter().map(|flag| flag.as_bytes().to_vec()).collect();
         rules.extend(self.passwords.iter().map(|password| format!("#{}", password.digits()).into_bytes()));
-        rules.extend(self.root.rules());
+        rules.extend(self.rights());
+        rules.join(b" ".as_slice())
+    }
+
+    /// The rules for commands, keys and channels. [`User::apply`] accepts each of them.
+    pub fn rights(&self) -> Vec<Vec<u8>> {
+        let mut rules = self.root.rules();
         rules.extend(self.selectors.iter().map(|selector| {
             let rules: Vec<Vec<u8>> = selector.rules().into_iter().map(quote_in_selector).collect();
             [b"(", rules.join(b" ".as_slice()).as_slice(), b")"].concat()
         }));
-        rules.join(b" ".as_slice())
+        rules
     }
 }
 

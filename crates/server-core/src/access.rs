@@ -67,7 +67,7 @@ impl ClientCore {
     /// Whether no request of a client needs a check of its rights.
     #[inline]
     pub fn is_unrestricted(&self, session: &Session) -> bool {
-        self.users.is_unrestricted(session.user) || has_all_rights(session)
+        (self.users.is_unrestricted(session.user) || has_all_rights(session)) && session.restriction.is_none()
     }
 
     /// Checks whether the user of a client allows a request. Records a refusal.
@@ -110,10 +110,11 @@ impl ClientCore {
         let Some(user) = self.users.user(session.user) else {
             return Some(Denial { reason: DenialReason::Command, position: 0 });
         };
-        match keys::only_key(command, request) {
+        let check = |user: &User| match keys::only_key(command, request) {
             Some(key) => user.check(command, request, &[key]).err(),
             None => user.check(command, request, &keys_of(command, request)).err(),
-        }
+        };
+        check(user).or_else(|| check(&session.restriction.as_ref()?.user))
     }
 
     /// Whether a request may also read keys that its arguments do not name, as SORT does with BY and GET.
@@ -123,11 +124,10 @@ impl ClientCore {
         command: &'static Command,
         request: &Request<'_>,
     ) -> bool {
+        let allows = |user: &User| user.allows_with_every_key(command, request, &keys_of(command, request));
         self.is_unrestricted(session)
-            || self
-                .users
-                .user(session.user)
-                .is_some_and(|user| user.allows_with_every_key(command, request, &keys_of(command, request)))
+            || self.users.user(session.user).is_some_and(allows)
+                && session.restriction.as_ref().is_none_or(|restriction| allows(&restriction.user))
     }
 
     /// Whether the user of a client may read a key with some command.
@@ -137,8 +137,9 @@ impl ClientCore {
 
     /// The text for the client. It does not name the key or the channel.
     pub fn explain_denial(&self, session: &Session, command: &Command, denial: Denial) -> Vec<u8> {
+        let name = session.restriction.as_ref().map_or(self.users.name(session.user), |other| &other.name);
         match denial.reason {
-            DenialReason::Command => explain_command(self.users.name(session.user), command),
+            DenialReason::Command => explain_command(name, command),
             DenialReason::Key => b"No permissions to access a key".to_vec(),
             DenialReason::Channel => b"No permissions to access a channel".to_vec(),
         }

@@ -38,8 +38,8 @@ pub use names::Names;
 pub use requests::{check_subscriber, not_for_subscribers};
 pub use service::{ClientService, LinkFailure, RequestStatus, ShutdownRequest};
 pub use session::{
-    ClientKind, Close, Identity, QUEUED_COMMAND_OVERHEAD_BYTES, ReplyMode, Session, TrackingSummary,
-    Transaction,
+    ClientKind, Close, Identity, QUEUED_COMMAND_OVERHEAD_BYTES, ReplyMode, Restriction, Session,
+    TrackingSummary, Transaction,
 };
 pub use slow_log::SlowCommand;
 pub use stats::{CommandStats, Rate, Stats};

@@ -1,10 +1,11 @@
 //! The state of a client connection, without its socket.
 
 use crate::subscriptions::Subscriptions;
-use shoal_acl::UserId;
+use shoal_acl::{User, UserId};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{Command, OutputBuffer, OwnedRequest, Reply};
 use shoal_state_machine::{Monotonic, Now};
+use std::sync::Arc;
 
 /// The memory of a queued command in addition to its arguments.
 pub const QUEUED_COMMAND_OVERHEAD_BYTES: usize = 64;
@@ -67,6 +68,13 @@ pub struct Identity {
     pub descriptor: i32,
 }
 
+/// The user of another node for which a transaction runs. It only takes rights away, so it needs no proof.
+#[derive(Debug)]
+pub struct Restriction {
+    pub name: Vec<u8>,
+    pub user: User,
+}
+
 /// A transaction that is being collected.
 #[derive(Debug)]
 pub struct Transaction {
@@ -81,6 +89,7 @@ pub struct Transaction {
     pub any_flags: Flags,
     /// The flags that all queued commands have.
     pub common_flags: Flags,
+    pub restriction: Option<Arc<Restriction>>,
 }
 
 impl Default for Transaction {
@@ -92,6 +101,7 @@ impl Default for Transaction {
             has_write: false,
             any_flags: Flags(0),
             common_flags: Flags(u32::MAX),
+            restriction: None,
         }
     }
 }
@@ -140,6 +150,8 @@ pub struct Session {
     pub is_in_reserve: bool,
     /// The user whose rights the client has.
     pub user: UserId,
+    /// A second user that must also allow the commands of the running transaction or script.
+    pub restriction: Option<Arc<Restriction>>,
     pub output: OutputBuffer,
     /// This client is in the list of clients with pending output. The client table sets this flag.
     pub has_pending_output: bool,
@@ -214,6 +226,7 @@ impl Session {
             is_authenticated: false,
             is_in_reserve: false,
             user: UserId::DEFAULT,
+            restriction: None,
             output: OutputBuffer::new(),
             has_pending_output: false,
             transaction: None,
@@ -271,7 +284,7 @@ impl Session {
             kind, is_internal, is_in_reserve, transaction, subscriptions, reply_mode, close, is_asking, is_monitor,
             // The node checks rights, watches and tracking in its own tables.
             is_authenticated: _, user: _, watched: _, watched_bytes: _, watched_expired: _, is_watch_broken: _,
-            tracked_prefix_bytes: _, tracking: _,
+            tracked_prefix_bytes: _, tracking: _, restriction: _,
             id: _, identity: _, is_script: _, created_at: _, last_input_at: _, name: _, library_name: _,
             library_version: _, database: _, is_resp3: _, output: _, has_pending_output: _, is_in_exec: _,
             killed_at: _, no_evict: _, no_touch: _, is_readonly: _, is_blocked: _, is_deferred: _, last_command: _,

@@ -87,14 +87,14 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest) {
     let mark = session.output.mark();
     session.output.extend(&std::mem::take(&mut rest.replies));
     let outer = node.base.begin_nested();
-    session.is_in_exec = true;
+    (session.is_in_exec, session.restriction) = (true, rest.restriction.clone());
     while !node.base.pauses.is_script_running()
         && let Some((command, request)) = rest.queue.next()
     {
         let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
         dispatch(node, rest.now, *host, caller, request.as_request());
     }
-    session.is_in_exec = false;
+    (session.is_in_exec, session.restriction) = (false, None);
     node.base.end_nested(outer);
     if node.base.pauses.is_script_running() {
         rest.replies = session.output.split_off(mark);

@@ -1,16 +1,35 @@
-//! MULTI, EXEC, DISCARD, WATCH, UNWATCH.
+//! MULTI, EXEC, DISCARD, WATCH, UNWATCH, RESTRICT.
 
 use super::running::run_transaction;
 use crate::context::NodeContext;
 use crate::scripts::Rest;
+use shoal_acl::User;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
-use shoal_server_core::Transaction;
+use shoal_server_core::{Close, Restriction, Transaction};
+use std::sync::Arc;
 
 pub(super) fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     if context.session.transaction.is_some() {
         return Err(ErrorReply::new("ERR MULTI calls can not be nested"));
     }
     context.session.transaction = Some(Transaction::default());
+    context.reply().ok();
+    Ok(())
+}
+
+/// A node sends RESTRICT before a forwarded script. After an error, the commands behind it must not run with more rights.
+pub(super) fn restrict(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+    let Some(transaction) = &mut context.session.transaction else {
+        context.session.close = Close::AfterReply;
+        return Err(ErrorReply::new("ERR RESTRICT without MULTI"));
+    };
+    let (name, mut user) = (arguments.take()?.to_vec(), User::new(false));
+    let applied = arguments.rest().try_for_each(|rule| user.apply(rule, false));
+    if applied.is_err() || transaction.restriction.is_some() {
+        transaction.is_spoilt = true;
+        return Err(ErrorReply::new("ERR RESTRICT needs valid ACL rules, once in a transaction"));
+    }
+    transaction.restriction = Some(Arc::new(Restriction { name, user }));
     context.reply().ok();
     Ok(())
 }
@@ -44,6 +63,7 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         now: context.now,
         replies: context.session.output.split_off(mark),
         command: context.command,
+        restriction: transaction.restriction,
         closes_transaction: context.node.base.changes.open_transaction(),
     };
     run_transaction(context, rest);

@@ -22,8 +22,9 @@ use crate::dataset::{Digest, digest_text};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request};
 use shoal_script::Interpreter;
-use shoal_server_core::{Handle, Identity, Session};
+use shoal_server_core::{Handle, Identity, Restriction, Session};
 use shoal_state_machine::Now;
+use std::sync::Arc;
 
 /// The script or function that is run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +93,7 @@ pub(crate) struct Rest {
     pub replies: Vec<u8>,
     /// EXEC itself, for the statistics.
     pub command: &'static Command,
+    pub restriction: Option<Arc<Restriction>>,
     /// The effects end with this transaction.
     pub closes_transaction: bool,
 }
@@ -134,6 +136,7 @@ impl Scripts {
         session.is_script = true;
         session.is_authenticated = true;
         session.user = caller.user;
+        session.restriction.clone_from(&caller.restriction);
         session.database = caller.database;
         session.no_touch = caller.no_touch;
         session.is_readonly = caller.is_readonly;
