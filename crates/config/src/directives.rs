@@ -516,6 +516,10 @@ directives! {
     cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Kind::Bool, [];
     /// Whether reads work while the cluster is down.
     cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Kind::Bool, [];
+    /// Whether a node serves all keys on a port of its own, for clients that know no cluster. Only Shoal has this directive.
+    cluster_forwarding: bool = false, "cluster-forwarding", Kind::Bool, [IMMUTABLE NEWER];
+    /// The port for `cluster-forwarding`. It uses TLS if `tls-port` is set. 0 means `port` plus 1000, and `tls-port` plus 1000.
+    cluster_forwarding_port: u16 = 0, "cluster-forwarding-port", integer(0, 65535), [IMMUTABLE NEWER];
     /// Whether CLUSTER SLOT-STATS counts time and bytes (Valkey 8).
     cluster_slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", Kind::Bool, [NEWER];
     /// Whether replicas move to primaries that have none.

@@ -56,7 +56,10 @@ impl Listeners {
     pub fn bind_tcp(&mut self, addresses: &[String], port: u16, backlog: u32) -> Result<(), ListenError> {
         let (sockets, addresses) = bind(&mut self.names, addresses, port, backlog)?;
         self.tcp.extend(sockets);
-        self.addresses.extend(addresses);
+        // A second port has the same addresses.
+        if self.addresses != addresses {
+            self.addresses.extend(addresses);
+        }
         Ok(())
     }
 

@@ -52,21 +52,18 @@ impl SharedListeners {
         Some(accepted.map(|(stream, _)| Stream::Tcp(stream)))
     }
 
-    /// Replaces the TCP sockets. With port 0 there are none. The old sockets are closed first, so the caller must open them
+    /// Replaces the TCP sockets. The old sockets are closed first, so the caller must open them
     /// again after an error.
     ///
     /// # Errors
     /// Returns an error if the server cannot listen on an address.
-    pub fn replace_tcp(&self, addresses: &[String], port: u16, backlog: u32) -> Result<(), ListenError> {
+    pub fn replace_tcp(&self, addresses: &[String], ports: &[u16], backlog: u32) -> Result<(), ListenError> {
         let mut listeners = self.lock();
         for mut listener in std::mem::take(&mut listeners.tcp) {
             let _ = self.registry.deregister(&mut listener);
         }
         listeners.addresses.clear();
-        if port == 0 {
-            return Ok(());
-        }
-        listeners.bind_tcp(addresses, port, backlog)?;
+        ports.iter().try_for_each(|&port| listeners.bind_tcp(addresses, port, backlog))?;
         register_tcp(&mut listeners, &self.registry)
             .map_err(|reason| ListenError { address: addresses.join(" "), reason })
     }
@@ -75,13 +72,14 @@ impl SharedListeners {
     ///
     /// # Errors
     /// Returns an error if the server cannot listen on an address.
-    pub fn replace_tls(&self, addresses: &[String], port: u16, backlog: u32) -> Result<(), ListenError> {
+    pub fn replace_tls(&self, addresses: &[String], ports: &[u16], backlog: u32) -> Result<(), ListenError> {
         self.door.close();
-        if port == 0 {
+        if ports.is_empty() {
             return Ok(());
         }
         let mut listeners = self.lock();
-        listeners.bind_tls(addresses, port, backlog)?;
+        listeners.tls.clear();
+        ports.iter().try_for_each(|&port| listeners.bind_tls(addresses, port, backlog))?;
         self.door
             .open(std::mem::take(&mut listeners.tls))
             .map_err(|reason| ListenError { address: addresses.join(" "), reason })

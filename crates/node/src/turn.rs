@@ -1,7 +1,7 @@
 //! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
 
 use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, NO_MAJORITY, end_blocking};
-use crate::cluster::ClusterState;
+use crate::cluster::{ClusterState, Forwarding};
 use crate::commands::info;
 use crate::commands::is_implemented;
 use crate::cron::Cron;
@@ -14,6 +14,7 @@ use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
 use shoal_cluster::MachineMessage;
+use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Request, RequestReader};
 use shoal_server_core::Service;
 use shoal_server_core::{
@@ -44,6 +45,7 @@ impl Service for Node {
         if below.core.client_memory_is_limited() {
             below.base.core.evict_clients(now, below.host, None);
         }
+        self.cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.work(below));
         self.cluster.migrations.drop_keys(below);
         below.continue_snapshot();
         self.defragmentation.watch_writers(below);
@@ -74,8 +76,8 @@ impl Service for Node {
     }
 
     fn wake_at(&self) -> Option<Monotonic> {
-        let timers_at = self.timers_at();
-        Some(self.replication.quorum.wake_at().map_or(timers_at, |at| at.min(timers_at)))
+        let forwarding_at = self.cluster.forwarding.as_ref().and_then(|forwarding| forwarding.wake_at());
+        [Some(self.timers_at()), self.replication.quorum.wake_at(), forwarding_at].into_iter().flatten().min()
     }
 
     fn has_more(&self) -> bool {
@@ -89,6 +91,7 @@ impl Service for Node {
             || self.base.core.clients.has_pending()
             || self.base.has_actions()
             || self.base.has_events()
+            || self.cluster.forwarding.as_ref().is_some_and(|forwarding| forwarding.has_work(&self.base))
     }
 }
 
@@ -129,7 +132,7 @@ impl ClientService for Node {
             NodeLink::Primary(_) | NodeLink::SnapshotChannel(_) | NodeLink::Member(_) => {
                 config.tls_replication
             }
-            NodeLink::Target(_) => config.tls_cluster,
+            NodeLink::Target(_) | NodeLink::Peer(_) => config.tls_cluster,
         }
     }
 
@@ -185,6 +188,20 @@ impl ClientService for Node {
         }) || self.replication.holds_input(handle)
     }
 
+    fn protocol_error(&mut self, handle: Handle, error: ProtocolError) {
+        match &mut self.cluster.forwarding {
+            Some(forwarding) => forwarding.protocol_error(&mut self.base, handle, error),
+            None => self.base.core.protocol_error(handle, error),
+        }
+    }
+
+    fn has_deferred_request(&self, handle: Handle) -> bool {
+        self.cluster
+            .forwarding
+            .as_ref()
+            .is_some_and(|forwarding| forwarding.has_deferred_request(&self.base, handle))
+    }
+
     fn disconnected(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
         let Some(mut session) = self.base.core.clients.remove(handle) else { return };
         self.base.core.forget(handle, &mut session);
@@ -193,6 +210,9 @@ impl ClientService for Node {
         self.replication.waits.forget(handle);
         self.shutdown.forget(handle);
         self.scripts.forget_client(handle);
+        if let Some(forwarding) = &mut self.cluster.forwarding {
+            forwarding.disconnected(&mut self.base.below(now, host), handle, &session);
+        }
         self.with_parts(now, host, |parts| match session.kind {
             ClientKind::Import | ClientKind::Export => {
                 parts.cluster.migrations.link_lost(&mut parts.below, handle);
@@ -204,8 +224,11 @@ impl ClientService for Node {
         });
     }
 
-    /// The client still gets the replies that wait for a majority.
+    /// The client still gets the replies that wait for another node or for a majority.
     fn input_ended(&mut self, handle: Handle) -> bool {
+        if self.cluster.forwarding.as_mut().is_some_and(|forwarding| forwarding.input_ended(handle)) {
+            return true;
+        }
         let session = self.base.core.clients.session(handle);
         let must_wait = self.replication.quorum.holding().is_some()
             && session.is_some_and(|session| {
@@ -221,7 +244,9 @@ impl ClientService for Node {
 
     fn only_answers(&self, handle: Handle) -> bool {
         let is_simple = |session: &Session| session.only_answers() && !session.output.has_held();
-        !self.is_waiting(handle) && self.base.core.clients.session(handle).is_some_and(is_simple)
+        !self.is_waiting(handle)
+            && self.base.core.clients.session(handle).is_some_and(is_simple)
+            && !self.is_forwarded(handle)
     }
 
     fn take_pending(&mut self, handles: &mut Vec<Handle>) {
@@ -257,6 +282,7 @@ impl ClientService for Node {
             }
             NodeLink::Target(ticket) => Some(cluster.migrations.target_connected(below, ticket, identity)),
             NodeLink::Member(ticket) => replication.quorum.link_opened(below, ticket, identity),
+            NodeLink::Peer(link) => cluster.forwarding.as_mut()?.link_opened(below, link, identity),
         })
     }
 
@@ -271,17 +297,23 @@ impl ClientService for Node {
             }
             NodeLink::Target(ticket) => cluster.migrations.target_unreachable(below, ticket, &failure.reason),
             NodeLink::Member(ticket) => replication.quorum.link_failed(below, ticket),
+            NodeLink::Peer(link) => {
+                cluster.forwarding.iter_mut().for_each(|own| own.link_failed(below, link, &failure.reason))
+            }
         });
     }
 
     fn wants_link_input(&self, link: NodeLink, handle: Handle) -> bool {
-        matches!(link, NodeLink::Target(_) | NodeLink::Member(_))
+        matches!(link, NodeLink::Target(_) | NodeLink::Member(_) | NodeLink::Peer(_))
             || !self.replication.holds_input(handle) && !self.base.pauses.is_script_running()
     }
 
     fn link_input(&mut self, now: Now, host: &mut Self::Host, link: NodeLink, handle: Handle, bytes: &[u8]) {
         if let Some(session) = self.base.core.clients.session_mut(handle) {
             session.last_input_at = now.monotonic;
+        }
+        if let (NodeLink::Peer(link), Some(forwarding)) = (link, &mut self.cluster.forwarding) {
+            return forwarding.link_input(&mut self.base.below(now, host), link, bytes);
         }
         if matches!(link, NodeLink::Member(_)) {
             return self.replication.quorum.link_input(&mut self.base.below(now, host), handle, bytes);
@@ -310,13 +342,15 @@ impl Node {
             core.mode = "cluster";
         }
         let base = Base::new(core, Rng::new(seed), Hasher::new(hash_key.0, hash_key.1));
+        let mut cluster = ClusterState::default();
+        cluster.forwarding = Forwarding::new(&base.core.config, now, seed);
         Ok(Self {
             expiry: Expiry::default(),
             eviction: Eviction::default(),
             defragmentation: Defragmentation::default(),
             persistence: Persistence::new(&base, now),
             replication: Replication::new(&base, now.monotonic),
-            cluster: ClusterState::default(),
+            cluster,
             shutdown: Shutdown::default(),
             cron: Cron::default(),
             requests: Requests::default(),

@@ -101,7 +101,10 @@ impl ClientCore {
     ///
     /// # Errors
     /// The error to send before the connection is closed.
-    pub fn connect(&mut self, now: Now, identity: Identity) -> Result<Handle, ErrorReply> {
+    pub fn connect(&mut self, now: Now, mut identity: Identity) -> Result<Handle, ErrorReply> {
+        if let Ok(Some(port)) = self.config.forwarding_port(identity.is_tls) {
+            identity.is_forwarding = identity.local_address.ends_with(&format!(":{port}"));
+        }
         self.stats.connections += 1;
         let is_in_reserve = self.is_full();
         if is_in_reserve && !self.has_reserved_place(&identity) {
@@ -117,6 +120,11 @@ impl ClientCore {
         session.is_in_reserve = is_in_reserve;
         self.log_in_by_certificate(now, &mut session);
         Ok(self.clients.insert(session))
+    }
+
+    /// The mode that a client sees.
+    pub fn mode_for(&self, session: &Session) -> &'static str {
+        if session.identity.is_forwarding { "standalone" } else { self.mode }
     }
 
     /// A session with the next client id.

@@ -143,7 +143,7 @@ pub struct PeerTraffic {
 
 impl ClientCore {
     /// The section Server.
-    pub fn server_info(&self, now: Now, shutdown_remaining_ms: Option<u64>, lines: &mut Lines) {
+    pub fn server_info(&self, now: Now, mode: &str, shutdown_remaining_ms: Option<u64>, lines: &mut Lines) {
         let (config, identity) = (&self.config, &self.identity);
         let uptime_s = now.monotonic.ms_since(self.started_at.monotonic) / 1000;
         lines.field("redis_version", REDIS_VERSION);
@@ -151,7 +151,7 @@ impl ClientCore {
         lines.field("redis_git_sha1", "00000000");
         lines.field("redis_git_dirty", 0);
         lines.field("redis_build_id", "0");
-        lines.field("redis_mode", self.mode);
+        lines.field("redis_mode", mode);
         lines.field("os", &identity.system);
         lines.field("arch_bits", usize::BITS);
         lines.field("monotonic_clock", "POSIX clock_gettime");

@@ -62,6 +62,8 @@ pub struct Identity {
     /// The client uses the Unix socket.
     pub is_unix_socket: bool,
     pub is_tls: bool,
+    /// The client uses the port of `cluster-forwarding`. [`crate::ClientCore::connect`] sets this flag.
+    pub is_forwarding: bool,
     /// The names in the certificate of the client that can be names of users (`tls-auth-clients-user`).
     pub certificate_names: Vec<String>,
     /// The number of the file descriptor, for `CLIENT LIST`.

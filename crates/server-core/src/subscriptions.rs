@@ -40,6 +40,16 @@ impl Subscriptions {
         }
     }
 
+    /// Adds or removes a subscription without [`Subscribers`], so this server delivers nothing for it. Returns false if nothing
+    /// has changed.
+    pub fn set(&mut self, kind: Channel, name: &[u8], is_wanted: bool) -> bool {
+        let names = self.of_mut(kind);
+        let is_changed = if is_wanted { names.insert(name.to_vec()) } else { names.remove(name) };
+        let bytes = usize::from(is_changed) * (name.len() + SUBSCRIPTION_OVERHEAD_BYTES);
+        self.size_bytes = if is_wanted { self.size_bytes + bytes } else { self.size_bytes - bytes };
+        is_changed
+    }
+
     /// Whether the client has no subscriptions.
     pub fn is_empty(&self) -> bool {
         self.channels.is_empty() && self.patterns.is_empty() && self.shard_channels.is_empty()
@@ -92,9 +102,8 @@ impl<Client: Ord + Copy> Subscribers<Client> {
 
     /// Subscribes a client. Returns false if the client was already subscribed.
     pub fn subscribe(&mut self, kind: Channel, name: &[u8], client: Client, own: &mut Subscriptions) -> bool {
-        let is_new = own.of_mut(kind).insert(name.to_vec());
+        let is_new = own.set(kind, name, true);
         if is_new {
-            own.size_bytes += name.len() + SUBSCRIPTION_OVERHEAD_BYTES;
             self.of_mut(kind).entry(name.to_vec()).or_default().insert(client);
         }
         is_new
@@ -108,9 +117,8 @@ impl<Client: Ord + Copy> Subscribers<Client> {
         client: Client,
         own: &mut Subscriptions,
     ) -> bool {
-        let was = own.of_mut(kind).remove(name);
+        let was = own.set(kind, name, false);
         if was {
-            own.size_bytes -= name.len() + SUBSCRIPTION_OVERHEAD_BYTES;
             let names = self.of_mut(kind);
             if let Some(clients) = names.get_mut(name) {
                 clients.remove(&client);

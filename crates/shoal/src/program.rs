@@ -66,6 +66,11 @@ pub fn listen(config: &Config, security: SharedTls) -> Result<Listeners, String>
         let opened = listeners.bind_tls(addresses, config.tls_port, backlog);
         opened.map_err(|error| failed(&error, config.tls_port, "tls"))?;
     }
+    for is_tls in [false, true] {
+        let Some(port) = config.forwarding_port(is_tls)? else { continue };
+        let bind = if is_tls { Listeners::bind_tls } else { Listeners::bind_tcp };
+        bind(&mut listeners, addresses, port, backlog).map_err(|error| failed(&error, port, "forwarding"))?;
+    }
     if !config.unixsocket.is_empty() {
         listeners.bind_unix(&config.unixsocket, config.unixsocketperm).map_err(|error| {
             warn(&error, "Unix");

@@ -63,7 +63,9 @@ impl ShellHost {
         let (bound, wanted) = (&mut self.bound[usize::from(is_tls)], (config.bind.0.clone(), port));
         if bound.take().as_ref() != Some(&wanted) {
             let replace = if is_tls { SharedListeners::replace_tls } else { SharedListeners::replace_tcp };
-            replace(&self.listeners, &wanted.0, port, config.tcp_backlog).map_err(|error| {
+            let ports: Vec<u16> =
+                (port != 0).then_some(port).into_iter().chain(config.forwarding_port(is_tls)?).collect();
+            replace(&self.listeners, &wanted.0, &ports, config.tcp_backlog).map_err(|error| {
                 self.log.write(
                     LogLevel::Warning,
                     &format!("Could not create server TCP listening socket {error}"),

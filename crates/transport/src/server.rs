@@ -270,6 +270,10 @@ impl Io<Node> for NodeIo {
             Action::ConnectTarget { ticket, host, port } => {
                 connect(&mut self.sockets, NodeLink::Target(ticket), &host, port);
             }
+            Action::ConnectPeer { link, host, port } => {
+                connect(&mut self.sockets, NodeLink::Peer(link), &host, port)
+            }
+            Action::DisconnectPeer(link) => self.sockets.drop_links(|other| other == NodeLink::Peer(link)),
             Action::DelaySmallPackets(handle) => self.sockets.delay_small_packets(handle),
             Action::DisconnectPrimary => self.sockets.drop_links(is_to_primary),
             Action::ShutdownAborted => (self.shutdown_aborted)(),

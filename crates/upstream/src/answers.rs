@@ -2,7 +2,7 @@
 
 use crate::dialect::FailureText;
 use crate::links::{Expected, Link, LinkId, Purpose, State, Task};
-use crate::replies::{Answer, Redirection, error};
+use crate::replies::{Answer, Redirection, error, only_result};
 use crate::servers::Data;
 use crate::upstream::Upstream;
 use shoal_protocol::{CommandId, OutputBuffer};
@@ -199,7 +199,7 @@ impl Upstream {
             self.links[index].server.filter(|_| reply[0] == b'-' && expected.task != Task::Ignored)
         {
             let text = String::from_utf8_lossy(&reply[1..]);
-            let text = format!("refuses a request of the proxy: {}", text.trim_end());
+            let text = format!("refuses a request of {}: {}", self.settings.dialect.owner, text.trim_end());
             self.notice(server, &text);
             // Without its password or its database, the connection is useless. The old proxies continue with it.
             if self.settings.dialect.needs_setup {
@@ -246,7 +246,8 @@ impl Upstream {
             self.publish_after_exec(core, now, to.client, reply);
         }
         self.record_latency(core, index, expected, duration_us);
-        self.answer(core, expected, Answer::Reply(reply));
+        let own = (expected.task == Task::Restricted).then(|| only_result(reply));
+        self.answer(core, expected, Answer::Reply(own.as_deref().unwrap_or(reply)));
     }
 
     /// Ends requests that are over their time limit, and the connections with them. A late reply could otherwise reach another

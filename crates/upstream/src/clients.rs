@@ -55,11 +55,19 @@ pub(crate) struct Client {
     pub tunnel: Option<usize>,
     /// The number of requests and parts that are on their way to a server.
     pub sent: u32,
+    /// The [`server_bit`]s of the servers that have got requests since the client last had all replies.
+    pub used_servers: u64,
     /// The number of the latest request that can change data.
     pub last_write: u64,
     /// Requests that wait for their next attempt, in their order.
     pub held: Vec<Held>,
     pub retry_at: Monotonic,
+}
+
+/// Several servers can share a bit.
+#[inline]
+pub(crate) fn server_bit(server: usize) -> u64 {
+    1 << (server % 64)
 }
 
 impl Client {
@@ -91,7 +99,7 @@ impl Upstream {
     }
 
     #[inline]
-    fn client(&self, client: Handle) -> Option<&Client> {
+    pub(crate) fn client(&self, client: Handle) -> Option<&Client> {
         self.clients.get(client.0 as usize)
     }
 
@@ -146,10 +154,23 @@ impl Upstream {
     pub fn must_wait(&mut self, client: Handle, changes_link: bool) -> bool {
         let (state, version) = (&mut self.clients[client.0 as usize], self.pool.version());
         state.waits_for_replies |= std::mem::replace(&mut state.version, version) != version;
-        if state.waits_for_replies && state.replies.is_empty() {
-            (state.waits_for_replies, state.wait) = (false, None);
+        if state.replies.is_empty() {
+            state.used_servers = 0;
+            if state.waits_for_replies {
+                (state.waits_for_replies, state.wait) = (false, None);
+            }
         }
         (state.waits_for_replies || changes_link) && !state.replies.is_empty()
+    }
+
+    /// Whether the owner can run a request for this home itself. It would overtake no open request, and no server has to track
+    /// its keys. [`Upstream::must_wait`] must have returned false.
+    #[inline]
+    pub fn may_bypass(&mut self, client: Handle, home: usize) -> bool {
+        let state = &self.clients[client.0 as usize];
+        let is_unused = |server| state.used_servers & server_bit(server) == 0;
+        state.tracking.is_none()
+            && (state.replies.is_empty() || self.pool.server_at(home, false).is_some_and(is_unused))
     }
 
     /// Lets the next request of a client wait for all replies.
@@ -192,6 +213,11 @@ impl Upstream {
     /// Answers a request without a server.
     pub fn reply(&mut self, core: &mut ClientCore, client: Handle, reply: &[u8]) {
         self.counters.refused += u64::from(reply.starts_with(b"-"));
+        self.enqueue(core, client, reply);
+    }
+
+    /// Gives a client the reply to a request that the owner has run, after all earlier replies.
+    pub fn enqueue(&mut self, core: &mut ClientCore, client: Handle, reply: &[u8]) {
         if let Some(session) = core.clients.session_mut(client) {
             let replies = &mut self.clients[client.0 as usize].replies;
             let unread_bytes = session.output.len() + replies.bytes();

@@ -17,6 +17,8 @@ pub struct LinkDialect {
     pub away_text: Option<&'static str>,
     /// The error while a key has no server.
     pub no_server_text: &'static str,
+    /// The name of the owner in errors.
+    pub owner: &'static str,
 }
 
 /// The error for the requests of a failed connection.
@@ -38,6 +40,7 @@ impl LinkDialect {
         failure_text: FailureText::Explained,
         away_text: None,
         no_server_text: "the proxy knows no server for this request",
+        owner: "the proxy",
     };
 }
 
@@ -52,6 +55,8 @@ pub struct RelayDialect {
     pub aborts_on_refused_exec: bool,
     /// Whether a subscriber gets an array for PING, as from Redis.
     pub has_subscriber_pong: bool,
+    /// The error for a command or transaction with keys of several homes, instead of the texts of the proxy.
+    pub cross_slot_error: Option<&'static str>,
 }
 
 impl RelayDialect {
@@ -60,5 +65,6 @@ impl RelayDialect {
         split_errors: Errors::Shown,
         aborts_on_refused_exec: true,
         has_subscriber_pong: true,
+        cross_slot_error: None,
     };
 }

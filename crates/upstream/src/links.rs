@@ -1,5 +1,6 @@
 //! The connections to servers.
 
+use crate::clients::server_bit;
 use crate::replies::Batch;
 use crate::servers::{Role, ServerReport};
 use crate::upstream::{Event, Settings, Upstream};
@@ -48,6 +49,8 @@ pub enum Task {
     Watched,
     /// The request depends on earlier ones on its connection, and the client gets each reply.
     Bound,
+    /// A script in a transaction of its own, which limits its rights. The client gets only the result of the script.
+    Restricted,
     /// A request of the proxy that may fail.
     Ignored,
     ReplicaCheck,
@@ -396,6 +399,7 @@ impl Upstream {
         if let Some(to) = &expected.to {
             let client = &mut self.clients[to.client.0 as usize];
             client.sent += 1;
+            client.used_servers |= link.server.map_or(0, server_bit);
             if expected.may_write() {
                 client.last_write = client.last_write.max(to.number);
             }
@@ -513,10 +517,8 @@ impl Upstream {
         // The server must answer these in the time of the requests behind them.
         let limits = link.expected.front().map(|first| (first.since, first.limit_ms));
         let (since, limit_ms) = limits.unwrap_or((now.monotonic, 0));
-        for words in &setup {
-            let mut bytes = Vec::new();
-            encode_request(words, &mut bytes);
-            session.output.extend(&bytes);
+        for request in &setup {
+            session.output.extend(request);
             link.expected.push_front(Expected { since, ..Expected::unanswered(now, limit_ms) });
         }
         if let Some(server) = link.server {
@@ -541,12 +543,16 @@ impl Upstream {
     }
 
     /// The requests that prepare a connection.
-    fn setup_requests(&self, index: usize) -> Vec<Vec<String>> {
+    fn setup_requests(&self, index: usize) -> Vec<Vec<u8>> {
         let Link { kind, server, purpose, .. } = self.links[index];
         let Settings { password, dialect, .. } = &self.settings;
         let server = server.map(|server| &self.pool.servers[server]);
         let role = server.map_or(Role::Primary, |server| server.role);
-        let request = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect();
+        let request = |words: &[&str]| {
+            let mut bytes = Vec::new();
+            encode_request(words, &mut bytes);
+            bytes
+        };
         // The password of a pool is not for its Sentinels.
         let common = password.as_ref().filter(|_| role != Role::Sentinel);
         let password = server.and_then(|server| server.password.as_ref()).or(common);
@@ -558,7 +564,7 @@ impl Upstream {
         let reads_replica =
             purpose != Purpose::Discovery && matches!(role, Role::ListedReplica | Role::FoundReplica);
         let readonly = (reads_replica && self.pool.is_cluster()).then(|| request(&["READONLY"]));
-        [auth, hello, select, readonly].into_iter().flatten().collect()
+        self.greeting.iter().cloned().chain([auth, hello, select, readonly].into_iter().flatten()).collect()
     }
 
     pub(crate) fn disconnect(&mut self, core: &mut ClientCore, index: usize) {

@@ -34,7 +34,7 @@ const REDIRECTIONS_MAX: u8 = 5;
 pub(crate) const UNSETTLED: &[u8] =
     b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
 const PLACE_LOST: &[u8] =
-    b"-UNBLOCKED the server has changed, and the proxy does not know the last id of the stream\r\n";
+    b"-UNBLOCKED the server has changed, and the last id of the stream is not known\r\n";
 
 /// The limits for a request that has already been accepted.
 pub(crate) const ACCEPTED: Limits =

@@ -69,6 +69,8 @@ pub struct Counters {
 /// See the crate's comment. Servers and connections are named by their indexes.
 pub struct Upstream {
     pub(crate) settings: Settings,
+    /// See [`Upstream::set_greeting`].
+    pub(crate) greeting: Vec<Vec<u8>>,
     pub(crate) pool: Pool,
     /// `None` if the servers never change.
     pub(crate) views: Option<Views>,
@@ -92,6 +94,7 @@ impl Upstream {
         let mut upstream = Self {
             pool: Pool::new(&settings.servers, settings.has_views, Rng::new(seed)),
             settings,
+            greeting: Vec::new(),
             views: None,
             links: Vec::new(),
             clients: Vec::new(),
@@ -142,6 +145,11 @@ impl Upstream {
             (slow_ms.map(|ms| ms.saturating_mul(1000)), limits_unread);
     }
 
+    /// Begins each new connection with these encoded requests. All of them must succeed.
+    pub fn set_greeting(&mut self, requests: Vec<Vec<u8>>) {
+        self.greeting = requests;
+    }
+
     #[inline]
     pub fn take_event(&mut self) -> Option<Event> {
         self.events.pop_front()
@@ -189,8 +197,8 @@ impl Upstream {
         match (server, self.settings.dialect.away_text) {
             (Some(_), Some(text)) => error(text),
             (Some(server), None) => error(&format!(
-                "{}: the proxy cannot connect to this server",
-                self.pool.servers[server].report.name
+                "{}: {} cannot connect to this server",
+                self.pool.servers[server].report.name, self.settings.dialect.owner
             )),
             (None, _) => error(self.settings.dialect.no_server_text),
         }
@@ -225,6 +233,11 @@ impl Upstream {
 
     pub fn counters(&self) -> &Counters {
         &self.counters
+    }
+
+    /// Returns [`Counters::refused`], and sets it to 0.
+    pub fn take_refused(&mut self) -> u64 {
+        std::mem::take(&mut self.counters.refused)
     }
 
     /// The counters of the servers with keys, and their present numbers.

@@ -5,6 +5,10 @@ use shoal_server_core::Rate;
 /// The counters of a node in addition to [`shoal_server_core::Stats`]. `CONFIG RESETSTAT` resets them.
 #[derive(Clone, Debug, Default)]
 pub struct NodeStats {
+    /// The requests on the forwarding port that were not run at once on this node.
+    pub forwarded_requests: u64,
+    /// The requests on that port that were refused before they reached a node, or have lost their node.
+    pub forwarding_errors: u64,
     /// Bytes read from the primary.
     pub replication_input_bytes: u64,
     /// Bytes written to replicas.

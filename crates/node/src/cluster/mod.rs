@@ -3,11 +3,13 @@
 
 mod claims;
 mod events;
+mod forwarding;
 mod routing;
 mod slot_migration;
 mod slot_stats;
 mod targets;
 
+pub(crate) use forwarding::{Forwarding, Place};
 pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint};
 pub(crate) use slot_migration::{EpochBounds, JobFacts};
 pub(crate) use slot_stats::{SlotCost, SlotStats};
@@ -43,6 +45,8 @@ pub(crate) struct ClusterState {
     pub migrations: Migrations,
     pub targets: Targets,
     pub claims: Claims,
+    /// `None` without `cluster-forwarding`.
+    pub forwarding: Option<Box<Forwarding>>,
     /// The last report to the cluster state machine, and its time.
     reported: Option<(NodeStatus, Monotonic)>,
     /// The replication offset at which the cluster state machine wants the next report.

@@ -29,6 +29,7 @@ use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
 use shoal_server_core::Session;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::database::Database;
+use shoal_upstream::Route;
 use std::cell::OnceCell;
 use std::sync::Arc;
 
@@ -221,7 +222,12 @@ fn check_route(
         return if command.key_specs.is_empty() { Ok(()) } else { Err(Misroute::Down) };
     };
     let summary = keys.summary(base, session);
-    let Some(slot) = summary.slot else { return Ok(()) };
+    let Some(slot) = summary.slot else {
+        // DBSIZE and similar commands concern all shards there.
+        let is_for_all =
+            session.identity.is_forwarding && matches!(Route::of(command), Some(Route::All(_) | Route::Scan));
+        return if is_for_all { Err(Misroute::Split) } else { Ok(()) };
+    };
     let route = view.route(slot);
     let Some(owner) = route.owner else { return Err(Misroute::Unserved) };
     if summary.crosses_slots {

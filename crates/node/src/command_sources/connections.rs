@@ -49,6 +49,21 @@ impl Node {
             }
             return if is_closing { RequestStatus::Blocked } else { RequestStatus::Done };
         }
+        if session.identity.is_forwarding {
+            return self.forward(now, host, handle, session, request);
+        }
+        self.execute_on_full_path(now, host, handle, session, request)
+    }
+
+    /// Runs a request with all checks, and puts the session back.
+    pub(super) fn execute_on_full_path(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        handle: Handle,
+        mut session: Box<Session>,
+        request: Request<'_>,
+    ) -> RequestStatus {
         let mark = session.output.mark();
         let status = match session.kind {
             ClientKind::Normal => match self.replication.quorum.holding() {

@@ -3,6 +3,7 @@
 
 mod connections;
 mod files;
+mod forwarding;
 mod primary;
 mod waiting;
 

@@ -43,7 +43,8 @@ pub(super) fn readwrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outc
 }
 
 pub(super) fn hello(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    context.node.base.core.role = Some(if context.node.is_replica() { "replica" } else { "master" });
+    let is_replica = context.node.is_replica() && !context.session.identity.is_forwarding;
+    context.node.base.core.role = Some(if is_replica { "replica" } else { "master" });
     connection::hello(&mut context.connection(), arguments)
 }
 

@@ -35,12 +35,13 @@ impl Node {
         let Some(session) = core.clients.session(handle) else {
             return self.requests.set_path(core, Path::Full);
         };
-        self.requests.set_path(core, self.path_for(session));
+        let is_forwarded = session.identity.is_forwarding && self.is_forwarded(handle);
+        self.requests.set_path(core, if is_forwarded { Path::Full } else { self.path_for(session) });
         self.requests.set_access(self.base.access(session, true));
     }
 
     /// A new subsystem needs a decision here before the node compiles.
-    fn path_for(&self, session: &Session) -> Path {
+    pub(crate) fn path_for(&self, session: &Session) -> Path {
         let Self {
             base,
             persistence,
@@ -129,6 +130,9 @@ impl Node {
             )
         };
         if let Some(Err(misroute)) = self.base.is_cluster().then(check) {
+            if session.identity.is_forwarding {
+                return self.forward(now, host, handle, session, request);
+            }
             self.refuse(
                 Caller { handle, session: &mut session, source: Source::Connection },
                 Some(command),
@@ -146,7 +150,7 @@ impl Node {
 
     /// Runs a key command without the steps that only special state needs.
     #[inline(always)]
-    pub(super) fn run_on_fast_path<const IS_GUARDED: bool>(
+    pub(crate) fn run_on_fast_path<const IS_GUARDED: bool>(
         &mut self,
         now: Now,
         host: &mut dyn Host,

@@ -1,6 +1,7 @@
 //! The actions that a node requests from the shell after the current input.
 
 use shoal_server_core::{Handle, ShutdownRequest};
+use shoal_upstream::LinkId;
 
 /// A connection to another server, with the ticket of the action that asked for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub enum NodeLink {
     Target(u64),
     /// The connection on which a replica reports to its primary as a member.
     Member(u64),
+    /// A node that gets forwarded requests.
+    Peer(LinkId),
 }
 
 /// An action that the shell performs after the call to the node has returned.
@@ -32,6 +35,10 @@ pub enum Action {
     ConnectTarget { ticket: u64, host: String, port: u16 },
     /// Connect to the primary as a member, and give up earlier attempts. The link is [`NodeLink::Member`].
     ConnectMember { ticket: u64, host: String, port: u16 },
+    /// Connect to a node for forwarded requests. The link is [`NodeLink::Peer`].
+    ConnectPeer { link: LinkId, host: String, port: u16 },
+    /// Close such a connection, also if it is not open yet. The shell does not report its end.
+    DisconnectPeer(LinkId),
     /// Let the system join small packets to a replica.
     DelaySmallPackets(Handle),
     /// Close all connections to the primary, also those that are not established yet. The node has already forgotten them, so

@@ -64,7 +64,7 @@ impl ProxyServer {
         let mut lines = Lines::default();
         if is_wanted(&wanted, "server", true) {
             lines.section("Server");
-            self.core.server_info(now, None, &mut lines);
+            self.core.server_info(now, self.core.mode, None, &mut lines);
         }
         if is_wanted(&wanted, "clients", true) {
             lines.section("Clients");

@@ -77,7 +77,8 @@ impl ProxyServer {
     }
 
     fn pass_raw(&mut self, now: Now, client: Handle, request: Request<'_>, link: usize) {
-        let call = Call { now, client, command: None, is_read: false, route: Route::Own, request };
+        let call =
+            Call { now, client, command: None, is_read: false, route: Route::Own, request, restriction: &[] };
         self.relay().forward(call, link, Task::Bound);
     }
 }

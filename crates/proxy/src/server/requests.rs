@@ -39,7 +39,8 @@ impl ProxyServer {
             Ok(found) => found,
             Err(refusal) => return self.relay().refuse_request(now, client, &request, &refusal),
         };
-        let call = Call { now, client, command, is_read: access == Access::Read, route, request };
+        let call =
+            Call { now, client, command, is_read: access == Access::Read, route, request, restriction: &[] };
         if let Err(refusal) = self.check_rights(&call, access) {
             return self.relay().refuse_request(now, client, &request, &refusal);
         }

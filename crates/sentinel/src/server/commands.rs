@@ -161,7 +161,7 @@ impl SentinelServer {
         let core = &self.core;
         if is_wanted(wanted, "server", true) {
             lines.section("Server");
-            core.server_info(now, None, &mut lines);
+            core.server_info(now, core.mode, None, &mut lines);
         }
         if is_wanted(wanted, "clients", true) {
             lines.section("Clients");

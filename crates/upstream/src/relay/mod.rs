@@ -77,6 +77,15 @@ impl Relay {
         self.clients.get(client.0 as usize).is_some_and(|state| state.subscriber.is_some())
     }
 
+    /// Whether a client has no open request, transaction, subscription or client-side caching.
+    #[inline]
+    pub fn is_idle(&self, upstream: &Upstream, client: Handle) -> bool {
+        let state = self.clients.get(client.0 as usize);
+        state.is_none_or(|state| state.transaction.is_none() && state.subscriber.is_none())
+            && !upstream.owes_replies(client)
+            && upstream.client(client).is_none_or(|state| state.tracking.is_none())
+    }
+
     /// The size of the commands in the transaction of a client.
     pub fn queued_bytes(&self, client: Handle) -> usize {
         let transaction = self.clients.get(client.0 as usize).and_then(|state| state.transaction.as_ref());

@@ -27,6 +27,8 @@ pub struct Call<'a> {
     pub is_read: bool,
     pub route: Route,
     pub request: Request<'a>,
+    /// For a script or EXEC: the encoded RESTRICT that limits the rights of scripts. Empty if they need no limit.
+    pub restriction: &'a [u8],
 }
 
 impl Call<'_> {
@@ -85,6 +87,9 @@ impl RelayContext<'_> {
             Err(refusal) => return self.refuse(client, &refusal),
         };
         let Some(home) = home else { return self.answer_here(client, &error(NO_SERVER)) };
+        if !call.restriction.is_empty() {
+            return self.send_restricted(call, home);
+        }
         if route == Route::Waiting {
             self.upstream.block(call.now, client, call.id(), &request);
             self.send_to_primary(&call, home, encoded(&request), (Task::Waiting, 0));
@@ -182,6 +187,9 @@ impl RelayContext<'_> {
             is_split |= *found.get_or_insert(home) != home;
         });
         if is_split {
+            if let Some(error) = self.relay.dialect.cross_slot_error {
+                return Err(ErrorReply::new(error));
+            }
             let text = format!(
                 "ERR the keys of '{}' belong to different servers. Keys with the same {{tag}} are always together",
                 command.name

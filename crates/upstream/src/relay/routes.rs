@@ -116,6 +116,10 @@ impl Routes {
         Self(routes)
     }
 
+    pub fn set(&mut self, command: CommandId, route: Option<Route>) {
+        self.0[command as usize] = route;
+    }
+
     /// The route of a request for this command.
     #[inline]
     pub fn find(&self, command: &Command, request: &Request<'_>) -> Option<Route> {

@@ -4,6 +4,7 @@ use crate::layout::Address;
 use crate::replies::{Redirection, bulk, elements};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{OutputBuffer, Reply, Request};
+use shoal_server_core::Channel;
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -31,6 +32,10 @@ pub(super) struct Topic {
 }
 
 impl Topic {
+    pub fn parts(&self) -> (Channel, &[u8]) {
+        ([Channel::Plain, Channel::Pattern, Channel::Shard][self.kind], &self.name)
+    }
+
     pub fn shard_channel(&self) -> Option<&[u8]> {
         (self.kind == SHARD).then_some(&self.name)
     }

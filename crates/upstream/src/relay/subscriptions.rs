@@ -158,6 +158,11 @@ impl RelayContext<'_> {
         let (mut is_served, mut is_complete) = (true, true);
         for topic in topics {
             let is_wanted = subscriber.topics().contains(topic);
+            // The owner needs this for lists of clients, limits and changes of rights.
+            if let Some(session) = self.core.clients.session_mut(client) {
+                let (kind, name) = topic.parts();
+                session.subscriptions.set(kind, name, is_wanted);
+            }
             let mut servers = if is_wanted { self.servers_of(topic, main) } else { Vec::new() };
             servers.retain(|&server| {
                 let is_open = self.open_feed(client, &mut subscriber, server);

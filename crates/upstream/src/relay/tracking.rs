@@ -11,7 +11,7 @@ use shoal_server_core::{Handle, RequestStatus};
 
 /// The servers do not know the ids that clients of the proxy have.
 const NO_REDIRECT: ErrorReply = ErrorReply::new(
-    "ERR the proxy does not support REDIRECT. Use HELLO 3 to get the messages on this connection",
+    "ERR REDIRECT does not work across servers. Use HELLO 3 to get the messages on this connection",
 );
 
 impl RelayContext<'_> {

@@ -15,6 +15,7 @@ use crate::clients::{Messages, Shape};
 use crate::links::{ASKING, Task};
 use crate::own_links::{Binding, Fault};
 use crate::replies::error;
+use crate::scripts;
 use shoal_protocol::command::Flags;
 use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
@@ -25,11 +26,12 @@ use std::collections::BTreeSet;
 const QUEUED_MAX_BYTES: usize = 1024 * 1024 * 1024;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
+const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 const OK: &[u8] = b"+OK\r\n";
 const NESTED: &[u8] = b"-ERR MULTI calls can not be nested\r\n";
 const LATE_WATCH: &[u8] = b"-ERR WATCH inside MULTI is not allowed\r\n";
 const NOT_ALLOWED: ErrorReply = ErrorReply::new("ERR Command not allowed inside a transaction");
-const TOO_LARGE: ErrorReply = ErrorReply::new("ERR a transaction through the proxy can have at most 1 GiB");
+const TOO_LARGE: ErrorReply = ErrorReply::new("ERR a forwarded transaction can have at most 1 GiB");
 const UNSUITABLE: ErrorReply = ErrorReply::new(
     "ERR a transaction can only have commands with keys, and all keys must belong to one server",
 );
@@ -44,6 +46,7 @@ pub(super) struct Transaction {
     /// The commands that no server has yet, and their number.
     queued: OutputBuffer,
     queued_count: u32,
+    has_script: bool,
     /// The requests PUBLISH. Outside of a cluster, only the server of the channels has subscribers.
     messages: Messages,
     /// The keys of the first WATCH.
@@ -60,9 +63,11 @@ impl Transaction {
         self.queued.len() + self.messages.0.len()
     }
 
-    /// MULTI with the queued commands, and the number of these.
-    fn take_queued(&mut self) -> (Vec<u8>, u32) {
-        ([MULTI, &std::mem::take(&mut self.queued).to_vec()].concat(), std::mem::take(&mut self.queued_count))
+    /// MULTI with the queued commands, and the number of these. See [`Call::restriction`].
+    fn take_queued(&mut self, restriction: &[u8]) -> (Vec<u8>, u32) {
+        let restriction = if self.has_script { restriction } else { &[] };
+        let count = std::mem::take(&mut self.queued_count) + u32::from(!restriction.is_empty());
+        ([MULTI, restriction, &std::mem::take(&mut self.queued).to_vec()].concat(), count)
     }
 }
 
@@ -139,6 +144,18 @@ impl RelayContext<'_> {
         }
     }
 
+    /// Sends a script in a transaction with its restriction. A server that lacks RESTRICT then runs nothing.
+    pub(super) fn send_restricted(&mut self, call: Call<'_>, home: usize) -> RequestStatus {
+        let requests = [MULTI, call.restriction, &encoded(&call.request), EXEC].concat();
+        let exec = Call { command: Some(CommandId::Exec.row()), is_read: false, ..call };
+        self.send_to_primary(&exec, home, requests, (Task::Restricted, 3));
+        RequestStatus::Done
+    }
+
+    fn cross_slot(&self) -> ErrorReply {
+        self.relay.dialect.cross_slot_error.map_or(UNSUITABLE, ErrorReply::new)
+    }
+
     /// The transaction of a client, which begins if there is none.
     fn transaction(&mut self, client: Handle) -> &mut Transaction {
         self.relay.clients[client.0 as usize].transaction.get_or_insert_default()
@@ -152,7 +169,7 @@ impl RelayContext<'_> {
             return Err(LOST);
         }
         if home.is_some_and(|home| *transaction.home.get_or_insert(home) != home) {
-            return Err(UNSUITABLE);
+            return Err(self.cross_slot());
         }
         if let Some(command) = call.command.filter(|_| binding.is_asking) {
             keys::for_each(command, &call.request, |key| {
@@ -198,6 +215,7 @@ impl RelayContext<'_> {
             Route::Any => None,
             Route::Here if matches!(call.id(), Some(CommandId::Ping | CommandId::Echo)) => None,
             Route::All(_) | Route::Scan | Route::Channels if is_one || is_message => None,
+            Route::All(_) | Route::Scan => return Err(self.cross_slot()),
             _ => return Err(UNSUITABLE),
         };
         let home = home.map(|home| home.ok_or(UNSUITABLE)).transpose()?.or(is_one.then_some(0));
@@ -212,6 +230,7 @@ impl RelayContext<'_> {
         }
         call.request.write_to(&mut transaction.queued);
         transaction.queued_count += 1;
+        transaction.has_script |= call.command.is_some_and(scripts::is_script);
         self.reply(call.client, b"+QUEUED\r\n");
         Ok(())
     }
@@ -227,7 +246,7 @@ impl RelayContext<'_> {
         let link = self.upstream.bind_transaction(self.core, call.client, server, false);
         let transaction = self.transaction(call.client);
         if transaction.is_collecting {
-            let (requests, skipped) = transaction.take_queued();
+            let (requests, skipped) = transaction.take_queued(call.restriction);
             self.upstream.send_own(self.core, call.now, link, &requests, skipped);
         }
         self.forward(call, link, Task::Bound);
@@ -248,7 +267,8 @@ impl RelayContext<'_> {
             return;
         }
         let mut transaction = self.relay.clients[client.0 as usize].transaction.take().unwrap_or_default();
-        let ((mut requests, count), home) = (transaction.take_queued(), transaction.home.or(channels));
+        let ((mut requests, count), home) =
+            (transaction.take_queued(call.restriction), transaction.home.or(channels));
         requests.extend(encoded(&request));
         self.upstream.end_transaction(client);
         self.upstream

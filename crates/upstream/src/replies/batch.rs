@@ -3,6 +3,18 @@
 use super::Redirection;
 
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of";
+const UNKNOWN: &[u8] = b"-ERR unknown command ";
+const CANNOT_RESTRICT: &[u8] =
+    b"-NOPERM The node of these keys cannot limit a script to the rights of this user. \
+    Connect to that node, or replace it with Shoal\r\n";
+
+/// The reply to the only command of a transaction, or the reason why the command has not run.
+pub fn only_result(reply: &[u8]) -> Vec<u8> {
+    match reply.strip_prefix(ABORTED).and_then(|rest| rest.strip_prefix(b": ")) {
+        Some(cause) => [b"-", cause].concat(),
+        None => reply.strip_prefix(b"*1\r\n").unwrap_or(reply).to_vec(),
+    }
+}
 
 /// The replies before the last one.
 #[derive(Debug, Default)]
@@ -19,7 +31,11 @@ impl Batch {
         }
         self.count += 1;
         if reply.starts_with(b"-") {
-            self.first_error.get_or_insert_with(|| reply.to_vec());
+            // Versions of Redis differ in the quote before the name.
+            let name = reply.strip_prefix(UNKNOWN).and_then(|rest| rest.get(1..));
+            let lacks_restrict = name.is_some_and(|name| name.starts_with(b"RESTRICT"));
+            self.first_error
+                .get_or_insert_with(|| if lacks_restrict { CANNOT_RESTRICT } else { reply }.to_vec());
         }
         true
     }

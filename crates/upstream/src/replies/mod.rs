@@ -5,7 +5,7 @@ mod join;
 mod queue;
 mod redirection;
 
-pub use batch::Batch;
+pub use batch::{Batch, only_result};
 pub use join::{CURSORS_PER_SERVER, Errors, Join, JoinKind, bulk, elements};
 pub use queue::{Answer, ReplyQueue};
 pub use redirection::Redirection;

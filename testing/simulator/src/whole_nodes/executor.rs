@@ -215,6 +215,8 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
             }
             Action::ConnectTarget { ticket, host, .. } => self.open(NodeLink::Target(ticket), &host),
             Action::ConnectMember { ticket, host, .. } => self.open(NodeLink::Member(ticket), &host),
+            Action::ConnectPeer { link, host, .. } => self.open(NodeLink::Peer(link), &host),
+            Action::DisconnectPeer(link) => self.wiring().drop_links(|other| other == NodeLink::Peer(link)),
             Action::DisconnectPrimary => self.drop_links_to_primary(),
             Action::SendSnapshotFile(handle) => {
                 self.shell.sockets.has_more = true;

@@ -12,7 +12,8 @@ const EXPIRY_SAMPLES: usize = 32;
 
 pub(super) fn server(facts: &mut Facts<'_>, lines: &mut Lines) {
     let remaining_ms = facts.node.shutdown.remaining_ms(facts.now);
-    facts.node.base.core.server_info(facts.now, remaining_ms, lines);
+    let core = &facts.node.base.core;
+    core.server_info(facts.now, core.mode_for(facts.session), remaining_ms, lines);
 }
 
 pub(super) fn clients(facts: &mut Facts<'_>, lines: &mut Lines) {
@@ -37,7 +38,13 @@ pub(super) fn cpu(facts: &mut Facts<'_>, lines: &mut Lines) {
 }
 
 pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
-    lines.field("cluster_enabled", u8::from(facts.node.base.is_cluster()));
+    lines.field(
+        "cluster_enabled",
+        u8::from(facts.node.base.is_cluster() && !facts.session.identity.is_forwarding),
+    );
+    if let Some(forwarding) = &facts.node.cluster.forwarding {
+        forwarding.info(&facts.node.base, lines);
+    }
 }
 
 pub(super) fn keyspace(facts: &mut Facts<'_>, lines: &mut Lines) {

@@ -1,0 +1,232 @@
+//! Forwarding: on a port of its own, a node serves the keys of the whole cluster.
+//!
+//! ```text
+//!  client ─▶ own slot, and no open request could be overtaken ─▶ runs here ─────────────┐
+//!         └▶ otherwise ─▶ Relay ─▶ Upstream ─▶ the ordinary port of the slot's primary ─┴▶ queue ─▶ output ─▶ hold
+//! ```
+//!
+//! This node is one of the servers of its own upstream. So its parts of split requests, its transactions and its waiting commands
+//! move with their slots like all others. The ordinary port never forwards, so no request is forwarded twice.
+
+mod peers;
+mod requests;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use requests::Place;
+
+use crate::base::{Base, Below};
+use crate::host::Action;
+use peers::Peers;
+use shoal_config::Config;
+use shoal_protocol::OutputBuffer;
+use shoal_protocol::request::ProtocolError;
+use shoal_server_core::info::Lines;
+use shoal_server_core::{ClientCore, ClientKind, Handle, Identity, Session, UNCHECKED_OUTPUT_BYTES};
+use shoal_state_machine::{Monotonic, Now};
+use shoal_upstream::{Event, LinkId, Relay, RelayContext, RelayDialect, Routes, Upstream};
+
+/// The time between two looks at clients that wait for a reply. It is shorter than any `timeout`.
+const AWAKE_MS: u64 = 250;
+
+const DIALECT: RelayDialect = RelayDialect {
+    cross_slot_error: Some(
+        "CROSSSLOT Keys in request don't hash to the same slot. Give keys that must change together the same {tag}",
+    ),
+    ..RelayDialect::SHOAL
+};
+
+pub(crate) struct Forwarding {
+    relay: Relay,
+    upstream: Upstream,
+    routes: Routes,
+    peers: Peers,
+    /// An empty buffer for the reply of a request that runs here while earlier ones are open.
+    spare_output: OutputBuffer,
+    /// Clients may have got output whose size was not checked yet.
+    has_new_output: bool,
+    awake_at: Monotonic,
+}
+
+impl std::fmt::Debug for Forwarding {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Forwarding").finish_non_exhaustive()
+    }
+}
+
+impl Forwarding {
+    /// Returns `None` if the node does not forward.
+    pub fn new(config: &Config, now: Now, seed: u64) -> Option<Box<Self>> {
+        (config.cluster_enabled && config.cluster_forwarding).then(|| {
+            Box::new(Self {
+                relay: Relay::new(now, DIALECT),
+                upstream: Upstream::new(now, peers::settings(config), seed),
+                routes: requests::routes(),
+                peers: Peers::default(),
+                spare_output: OutputBuffer::new(),
+                has_new_output: false,
+                awake_at: now.monotonic,
+            })
+        })
+    }
+
+    /// Whether a client can use the fast path and the I/O threads.
+    #[inline]
+    pub fn is_idle(&self, client: Handle) -> bool {
+        self.relay.is_idle(&self.upstream, client)
+    }
+
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        self.relay.wake_at(&self.upstream)
+    }
+
+    pub fn has_work(&self, base: &Base) -> bool {
+        self.relay.can_resume(&base.core, &self.upstream, |client| self.upstream.has_enough(client, 2))
+    }
+
+    /// Follows the cluster, sends held requests, and resumes clients.
+    pub fn work(&mut self, below: &mut Below<'_>) {
+        let now = below.now;
+        self.follow_view(below, false);
+        self.context(&mut below.core).work(now);
+        self.upstream.send_due(&mut below.core, now);
+        self.settle(below);
+        let (upstream, mut resumed) = (&self.upstream, Vec::new());
+        self.relay.resume(
+            &mut below.core,
+            upstream,
+            |_, client| upstream.has_enough(client, 2),
+            |client| resumed.push(client),
+        );
+        resumed.into_iter().for_each(|client| below.ask(Action::Resume(client)));
+        if std::mem::take(&mut self.has_new_output) {
+            check_output_limits(below);
+        }
+        if below.core.config.timeout_seconds > 0 && self.awake_at <= now.monotonic {
+            self.awake_at = now.monotonic.plus_ms(AWAKE_MS);
+            self.keep_awake(&mut below.core, now);
+        }
+    }
+
+    pub fn link_opened(&mut self, below: &mut Below<'_>, link: LinkId, identity: Identity) -> Option<Handle> {
+        self.upstream.set_greeting(peers::greeting(&below.core.config));
+        self.upstream.open_link(&mut below.base.core, below.now, link, identity)
+    }
+
+    pub fn link_failed(&mut self, below: &mut Below<'_>, link: LinkId, reason: &str) {
+        self.upstream.link_failed(&mut below.base.core, below.now, link, reason);
+        self.settle(below);
+    }
+
+    pub fn link_input(&mut self, below: &mut Below<'_>, link: LinkId, bytes: &[u8]) {
+        self.context(&mut below.base.core).link_input(below.now, link, bytes, |_, _| {});
+        self.has_new_output = true;
+        self.settle(below);
+    }
+
+    /// Handles the end of any connection. Its session has left the table of clients.
+    pub fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) {
+        if session.kind == ClientKind::Server {
+            self.upstream.link_ended(&mut below.base.core, below.now, handle);
+        } else if session.identity.is_forwarding {
+            self.context(&mut below.core).forget(handle);
+        }
+        self.settle(below);
+    }
+
+    pub fn protocol_error(&mut self, base: &mut Base, client: Handle, error: ProtocolError) {
+        self.context(&mut base.core).protocol_error(client, error);
+    }
+
+    /// Whether a request of a client waits for forwarded ones. It runs even if the client sends no more input.
+    pub fn has_deferred_request(&self, base: &Base, client: Handle) -> bool {
+        base.core.clients.session(client).is_some_and(|session| session.identity.is_forwarding)
+            && self.upstream.has_deferred_request(&base.core, client)
+    }
+
+    /// Returns true if a client without further input still gets forwarded replies.
+    pub fn input_ended(&mut self, client: Handle) -> bool {
+        self.upstream.input_ended(client)
+    }
+
+    pub fn info(&self, base: &Base, lines: &mut Lines) {
+        let connections: u64 = self.upstream.server_reports().iter().map(|report| report.connections).sum();
+        lines.field("forwarded_requests", base.stats.forwarded_requests);
+        lines.field("forwarding_errors", base.stats.forwarding_errors);
+        lines.field("forwarding_open_requests", self.upstream.open_requests());
+        lines.field("forwarding_connections", connections);
+    }
+
+    #[inline]
+    fn context<'a>(&'a mut self, core: &'a mut ClientCore) -> RelayContext<'a> {
+        RelayContext { relay: &mut self.relay, upstream: &mut self.upstream, core }
+    }
+
+    /// Gives the upstream the owners of the slots, if they have changed.
+    #[inline]
+    fn follow_view(&mut self, below: &mut Below<'_>, is_urgent: bool) {
+        let changed = below.view().and_then(|view| self.peers.follow(view, &below.core.config, is_urgent));
+        if let Some(view) = changed {
+            self.context(&mut below.base.core).apply_view(below.now, view);
+            self.settle(below);
+        }
+    }
+
+    /// Handles the events of the upstream. It must follow each input.
+    #[inline]
+    fn settle(&mut self, below: &mut Below<'_>) {
+        while let Some(event) = self.context(&mut below.core).take_event() {
+            self.handle(below, event);
+        }
+        below.stats.forwarding_errors += self.upstream.take_refused();
+    }
+
+    fn handle(&mut self, below: &mut Below<'_>, event: Event) {
+        match event {
+            Event::Connect { link, address } => {
+                match below.view().and_then(|view| peers::find(view, &below.core.config, &address)) {
+                    Some((host, port)) => below.ask(Action::ConnectPeer { link, host, port }),
+                    None => self.upstream.link_failed(
+                        &mut below.base.core,
+                        below.now,
+                        link,
+                        "is not a known node of the cluster",
+                    ),
+                }
+            }
+            Event::Disconnect(link) => below.ask(Action::DisconnectPeer(link)),
+            Event::ViewInDoubt => self.peers.doubt(),
+            Event::Notice(text) => below.notice(&format!("Forwarding: {text}")),
+            Event::LinkLost { .. } | Event::SourceFailed(_) => {}
+        }
+    }
+
+    /// A client that waits for a reply is not idle.
+    fn keep_awake(&self, core: &mut ClientCore, now: Now) {
+        let waiting = core
+            .clients
+            .iter()
+            .map(|(client, _)| client)
+            .filter(|&client| self.upstream.owes_replies(client));
+        for client in waiting.collect::<Vec<_>>() {
+            core.clients
+                .session_mut(client)
+                .into_iter()
+                .for_each(|session| session.last_input_at = now.monotonic);
+        }
+    }
+}
+
+/// Applies `client-output-buffer-limit` to forwarded replies.
+fn check_output_limits(below: &mut Below<'_>) {
+    let mut large = Vec::new();
+    below.core.clients.for_each_pending(|client, session| {
+        if session.identity.is_forwarding && session.output.len() > UNCHECKED_OUTPUT_BYTES {
+            large.push((client, session.output.len()));
+        }
+    });
+    if !large.is_empty() {
+        large.into_iter().for_each(|(client, bytes)| below.core.record_output(client, bytes));
+        below.base.core.check_output_limits(below.now, below.host);
+    }
+}

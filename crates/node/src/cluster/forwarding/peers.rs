@@ -1,0 +1,122 @@
+//! The nodes that get forwarded requests: their addresses, and the beginning of each connection to them.
+
+use crate::cluster::endpoint;
+use shoal_cluster::view::{NodeFacts, NodeKey, SlotOwners};
+use shoal_cluster::{ClientNetwork, ClusterView};
+use shoal_config::Config;
+use shoal_protocol::value::encode_request;
+use shoal_upstream::layout::{Address, Layout, ReadPolicy, ServersConfig, ShardsConfig};
+use shoal_upstream::{HOLD_LIMIT_MS, LinkDialect, NamedShard, Settings, View};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The number of failures in a row after which a node gets only one PING in [`RETRY_MS`].
+const FAILURE_LIMIT: u32 = 3;
+const RETRY_MS: u64 = 250;
+
+/// The state of the cluster that the upstream has.
+#[derive(Default)]
+pub(super) struct Peers {
+    version: Option<u64>,
+    owners: Option<Arc<SlotOwners>>,
+    /// Those of the nodes with slots.
+    addresses: BTreeMap<NodeKey, (String, u16)>,
+    /// Redirections may have changed the slots of the upstream.
+    is_in_doubt: bool,
+}
+
+impl Peers {
+    pub fn doubt(&mut self) {
+        self.is_in_doubt = true;
+    }
+
+    /// Returns the owners of the slots if the upstream needs them. Unless `is_urgent`, a doubt waits for the next view, because a
+    /// redirection is probably newer than the present one.
+    #[inline]
+    pub fn follow(&mut self, view: &ClusterView, config: &Config, is_urgent: bool) -> Option<View> {
+        let is_new = self.version.replace(view.version) != Some(view.version);
+        (is_new || is_urgent && self.is_in_doubt).then(|| self.compare(view, config)).flatten()
+    }
+
+    fn compare(&mut self, view: &ClusterView, config: &Config) -> Option<View> {
+        let owners = view.nodes.iter().filter(|node| !node.slots.is_empty());
+        let addresses = owners.map(|node| (node.key, address_of(view, config, node))).collect();
+        let has_same_owners =
+            self.owners.replace(Arc::clone(&view.owners)).is_some_and(|old| Arc::ptr_eq(&old, &view.owners));
+        if !std::mem::take(&mut self.is_in_doubt) && has_same_owners && self.addresses == addresses {
+            return None;
+        }
+        self.addresses = addresses;
+        let rows = view.owners.runs().filter_map(|(first, last, key)| {
+            let (host, port) = self.addresses.get(&key)?.clone();
+            let primary = Address::Tcp { host, port };
+            Some((first, last, NamedShard { name: key.0.to_string(), primary, replicas: Vec::new() }))
+        });
+        Some(View::Slots(rows.collect()))
+    }
+}
+
+pub(super) fn settings(config: &Config) -> Settings {
+    let reading = ReadPolicy { primary: 1, ..ReadPolicy::default() };
+    let layout = Layout::Cluster { nodes: Vec::new() };
+    // A request waits long enough for a failover.
+    let limit_ms = config.cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS);
+    Settings {
+        dialect: LinkDialect {
+            no_server_text: "no node serves the slot of this request",
+            owner: "the forwarding node",
+            ..LinkDialect::SHOAL
+        },
+        servers: ServersConfig::Shards(ShardsConfig { layout, reading, refresh_ms: 0 }),
+        has_views: true,
+        password: None,
+        database: 0,
+        limit_ms: u32::try_from(limit_ms).unwrap_or(u32::MAX),
+        connections_per_server: 1,
+        preconnect: false,
+        failure_limit: FAILURE_LIMIT,
+        retry_ms: RETRY_MS,
+        monitors: Vec::new(),
+    }
+}
+
+/// The first requests on a connection. A forwarding port refuses READWRITE, so wrong addresses cannot cause a circle. If MULTI
+/// were refused later, a script would run without its restriction.
+pub(super) fn greeting(config: &Config) -> Vec<Vec<u8>> {
+    let mut login: Vec<&[u8]> = vec![b"AUTH", &config.primary_user, &config.primary_auth];
+    login.retain(|word| !word.is_empty());
+    let login = (!config.primary_auth.is_empty()).then_some(login);
+    let checks = ["READWRITE", "MULTI", "DISCARD"].map(|name| vec![name.as_bytes()]);
+    let encode = |words: Vec<&[u8]>| {
+        let mut bytes = Vec::new();
+        encode_request(&words, &mut bytes);
+        bytes
+    };
+    login.into_iter().chain(checks).map(encode).collect()
+}
+
+/// The address for nodes of the node that an address means. Redirections name the addresses for clients. No other server may
+/// get the password.
+pub(super) fn find(view: &ClusterView, config: &Config, address: &Address) -> Option<(String, u16)> {
+    let Address::Tcp { host, port } = address else { return None };
+    let is_shown = |node: &NodeFacts| {
+        [false, true].into_iter().any(|is_ipv6| {
+            let network = ClientNetwork { is_ipv6, is_tls: config.tls_cluster };
+            endpoint(node, view, network) == host && node.port_for(network, config.tls_cluster) == *port
+        })
+    };
+    let mut addresses = view.nodes.iter().map(|node| address_of(view, config, node));
+    let own = addresses.find(|known| (&known.0, &known.1) == (host, port));
+    own.or_else(|| view.nodes.iter().find(|node| is_shown(node)).map(|node| address_of(view, config, node)))
+}
+
+/// A node that has not met another one does not know its own host.
+fn address_of(view: &ClusterView, config: &Config, node: &NodeFacts) -> (String, u16) {
+    let host = match config.bind.0.first().map(|bound| bound.trim_start_matches('-')) {
+        _ if node.key != view.myself || !node.host.is_empty() => &node.host,
+        None | Some("*" | "0.0.0.0") => "127.0.0.1",
+        Some("::*" | "::") => "::1",
+        Some(bound) => bound,
+    };
+    (host.to_owned(), node.client_port(false))
+}

@@ -1,0 +1,223 @@
+//! The way of a request on the forwarding port: its checks, and the choice between this node and the relay.
+
+use super::Forwarding;
+use crate::base::{Base, Below};
+use crate::cluster::RequestKeys;
+use crate::cluster::routing::Router;
+use shoal_cluster::command::CLUSTER_DISABLED;
+use shoal_config::Durability;
+use shoal_protocol::command::{COMMANDS, Flags, Properties};
+use shoal_protocol::value::encode_request;
+use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Request};
+use shoal_server_core::{ClientCore, Handle, RequestStatus, Session};
+use shoal_state_machine::Now;
+use shoal_upstream::replies::JoinKind;
+use shoal_upstream::{Call, PauseCause, Route, Routes};
+
+/// The place where a request runs.
+pub(crate) enum Place {
+    /// The caller runs it between [`Forwarding::begin_here`] and [`Forwarding::end_here`].
+    Here(&'static Command),
+    /// It was sent, answered or deferred.
+    Elsewhere(RequestStatus),
+}
+
+/// The commands that concern one server run on this node. Those without a route are refused.
+pub(super) fn routes() -> Routes {
+    use CommandId as Id;
+    let mut routes = Routes::new(true);
+    for command in &COMMANDS {
+        let route = match command.id {
+            _ if is_for_clusters(command) => None,
+            // They need the writes or the replies of one node.
+            Id::Wait | Id::Waitaof | Id::ClientReply | Id::ClientUnblock | Id::Migrate | Id::Restrict => None,
+            // They would show only a part of the data.
+            Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
+            Id::FunctionRestore => Some(Route::All(JoinKind::Status)),
+            _ if Route::of(command).is_none() => Some(Route::Here),
+            _ => continue,
+        };
+        routes.set(command.id, route);
+    }
+    routes
+}
+
+impl Forwarding {
+    /// Checks a request, and sends it unless it must run here. `is_holding` tells that replies wait for a majority.
+    pub fn take_request(
+        &mut self,
+        below: &mut Below<'_>,
+        (router, is_holding): (&Router, bool),
+        client: Handle,
+        request: Request<'_>,
+    ) -> Place {
+        self.has_new_output = true;
+        let place = self.choose_place(below, (router, is_holding), client, request);
+        self.settle(below);
+        place
+    }
+
+    /// Takes the output of a client aside if the next reply must wait for earlier ones.
+    pub fn begin_here(&mut self, base: &mut Base, client: Handle) -> Option<OutputBuffer> {
+        let output = base.core.output_mut(client).filter(|_| self.upstream.owes_replies(client))?;
+        Some(std::mem::replace(output, std::mem::take(&mut self.spare_output)))
+    }
+
+    /// Puts the reply of a request into the queue, if [`Forwarding::begin_here`] has returned the earlier output.
+    pub fn end_here(
+        &mut self,
+        below: &mut Below<'_>,
+        client: Handle,
+        command: &Command,
+        earlier: Option<OutputBuffer>,
+    ) {
+        if let (Some(earlier), Some(output)) = (earlier, below.core.output_mut(client)) {
+            let mut reply = std::mem::replace(output, earlier);
+            // A deferred request has no reply yet.
+            if !reply.is_empty() {
+                let copy = (!reply.is_contiguous()).then(|| reply.to_vec());
+                self.upstream.enqueue(&mut below.core, client, copy.as_deref().unwrap_or(reply.front()));
+            }
+            reply.recycle();
+            self.spare_output = reply;
+        }
+        if command.id == CommandId::Hello {
+            self.upstream.follow_session(&mut below.base.core, below.now, client);
+        }
+        self.settle(below);
+    }
+
+    fn choose_place(
+        &mut self,
+        below: &mut Below<'_>,
+        conditions: (&Router, bool),
+        client: Handle,
+        request: Request<'_>,
+    ) -> Place {
+        let now = below.now;
+        let mut context = self.context(&mut below.core);
+        context.admit_client(client);
+        if context.upstream.has_enough(client, 1) {
+            return Place::Elsewhere(context.pause(client, PauseCause::Client));
+        }
+        if let Some(status) = context.await_confirmation(client) {
+            return Place::Elsewhere(status);
+        }
+        let (command, route, restriction) = match self.check(&mut below.core, now, client, &request) {
+            Ok(found) => found,
+            Err(error) => {
+                below.core.stats.count_error(&error.code());
+                return Place::Elsewhere(
+                    self.context(&mut below.core).refuse_request(now, client, &request, &error),
+                );
+            }
+        };
+        // After a redirection, the upstream can have two nodes of one shard.
+        self.follow_view(below, matches!(route, Route::All(_) | Route::Scan));
+        let is_read = command.flags.contains(Flags::READONLY);
+        let call =
+            Call { now, client, command: Some(command), is_read, route, request, restriction: &restriction };
+        let mut context = self.context(&mut below.core);
+        if let Some(status) = context.check_order(call) {
+            return Place::Elsewhere(status);
+        }
+        let status = if context.is_for_transaction(&call) {
+            let status = context.run_in_transaction(call);
+            if context.relay.queued_bytes(client) as u64 > context.core.config.client_query_buffer_limit_bytes
+            {
+                context.upstream.expel(context.core, client, "has a transaction that is too large");
+                return Place::Elsewhere(RequestStatus::Blocked);
+            }
+            status
+        } else if matches!(route, Route::Here | Route::Any) {
+            // Such a command can wait, close the connection or change it.
+            if context.upstream.owes_replies(client) {
+                return Place::Elsewhere(context.pause(client, PauseCause::Replies));
+            }
+            if command.id == CommandId::Reset {
+                context.forget(client);
+            }
+            return Place::Here(command);
+        } else if self.is_local(below, conditions, &call, command) {
+            return Place::Here(command);
+        } else {
+            self.context(&mut below.core).run_by_route(call)
+        };
+        below.stats.forwarded_requests += u64::from(status != RequestStatus::Deferred);
+        Place::Elsewhere(status)
+    }
+
+    /// Checks the command and the rights. Returns the command, its route and [`Call::restriction`].
+    fn check(
+        &self,
+        core: &mut ClientCore,
+        now: Now,
+        client: Handle,
+        request: &Request<'_>,
+    ) -> Result<(&'static Command, Route, Vec<u8>), ErrorReply> {
+        let command = core.names.find(request).map_err(|(_, error)| error)?;
+        let Some(mut session) = core.clients.take(client) else {
+            return Err(shoal_protocol::errors::NO_AUTH);
+        };
+        let allowed = core
+            .check_place(&mut session, command)
+            .and_then(|()| core.check_login(&session, command.flags))
+            .and_then(|()| core.check_rights(now, &session, command, request));
+        let may_run_scripts = command.has(Properties::SCRIPT) || command.id == CommandId::Exec;
+        let restriction = if may_run_scripts { restriction_of(core, &session) } else { Vec::new() };
+        session.last_command = Some(command);
+        core.clients.put_back(client, session);
+        allowed?;
+        let route = self.routes.find(command, request).ok_or_else(|| unavailable(command))?;
+        Ok((command, route, restriction))
+    }
+
+    /// Whether this node can run a request on keys at once.
+    fn is_local(
+        &mut self,
+        below: &Below<'_>,
+        (router, is_holding): (&Router, bool),
+        call: &Call<'_>,
+        command: &'static Command,
+    ) -> bool {
+        let (Some(view), Some(session)) = (below.view(), below.core.clients.session(call.client)) else {
+            return false;
+        };
+        if !matches!(call.route, Route::Keys | Route::Split(_)) || below.dataset.is_loading() {
+            return false;
+        }
+        let keys = RequestKeys::new(command, call.request);
+        let is_stable = |slot: &u16| view.owns(*slot) && !view.migrating.contains_key(slot);
+        let Some(slot) = keys.slot(below, session).filter(is_stable) else { return false };
+        // A reply in the queue would escape the hold if this node lost its lead meanwhile. A script can be suspended.
+        let can_be_queued = !is_holding
+            && below.core.config.durability == Durability::Async
+            && shoal_store::commands::handler(command.id).is_some();
+        (can_be_queued || !self.upstream.owes_replies(call.client))
+            && self.upstream.may_bypass(call.client, slot.into())
+            && router.check(below, below.now, session, &keys, command.flags).is_ok()
+    }
+}
+
+fn is_for_clusters(command: &Command) -> bool {
+    use CommandId as Id;
+    command.parent == Some(Id::Cluster) || matches!(command.id, Id::Asking | Id::Readonly | Id::Readwrite)
+}
+
+fn unavailable(command: &Command) -> ErrorReply {
+    if is_for_clusters(command) {
+        return ErrorReply::new(CLUSTER_DISABLED);
+    }
+    format!("ERR unsupported command '{}'. Send it to the ordinary port of a node", command.name).into()
+}
+
+/// The request that limits scripts on another node to the rights of a client. Empty if the client has all rights.
+fn restriction_of(core: &ClientCore, session: &Session) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    if !core.is_unrestricted(session) {
+        let rights = core.users.user(session.user).map_or(vec![b"-@all".to_vec()], |user| user.rights());
+        let start = vec![b"RESTRICT".to_vec(), core.users.name(session.user).to_vec()];
+        encode_request(&[start, rights].concat(), &mut bytes);
+    }
+    bytes
+}
