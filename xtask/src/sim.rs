@@ -26,7 +26,10 @@ pub struct Options {
     /// Simulate a group of whole nodes with keys and clients under three Sentinels
     #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
     whole_group: bool,
-    /// With --whole-nodes or --whole-group: make the nodes durable, and allow no lost write and no stale read
+    /// Simulate a cluster of whole nodes with clients on their forwarding ports
+    #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
+    forwarding: bool,
+    /// With --whole-nodes, --whole-group or --forwarding: make the nodes durable, and allow no lost write and no stale read
     #[arg(long, requires = "whole")]
     linearizable: bool,
     /// With --linearizable: let the nodes ignore one safety rule, so that seeds must fail
@@ -106,6 +109,7 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo.args(is_replication.then_some("--replication")).args(is_moving.then_some("--moving"));
     cargo.args(options.whole_nodes.then_some("--whole-nodes"));
     cargo.args(options.whole_group.then_some("--whole-group"));
+    cargo.args(options.forwarding.then_some("--forwarding"));
     cargo.args(options.linearizable.then_some("--linearizable"));
     cargo.args(options.without.as_ref().map(|rule| format!("--without={rule}")));
     cargo.args(options.containers.then_some("--containers"));

@@ -21,6 +21,8 @@ struct Arguments {
     #[arg(long)]
     whole_group: bool,
     #[arg(long)]
+    forwarding: bool,
+    #[arg(long)]
     linearizable: bool,
     #[arg(long, value_parser = rule_named)]
     without: Option<Rule>,
@@ -47,6 +49,7 @@ impl Arguments {
         let choices = [
             (self.whole_nodes, Simulation::WholeNodes),
             (self.whole_group, Simulation::WholeGroup),
+            (self.forwarding, Simulation::Forwarding),
             (self.replication, Simulation::Replication),
             (self.sentinels, Simulation::Sentinels),
             (self.proxy, Simulation::Proxy),

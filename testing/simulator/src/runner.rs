@@ -19,6 +19,8 @@ pub enum Simulation {
     WholeNodes,
     /// A group of whole nodes with keys and clients, under three whole Sentinels.
     WholeGroup,
+    /// A cluster of whole nodes that also has clients on its forwarding ports.
+    Forwarding,
     Replication,
     Sentinels,
     Proxy,
@@ -30,7 +32,7 @@ pub struct Options {
     pub nodes: Option<usize>,
     /// Whether all events must be kept as text.
     pub log: bool,
-    /// The promise that [`Simulation::WholeNodes`] and [`Simulation::WholeGroup`] must keep.
+    /// The promise that the simulations of whole nodes must keep.
     pub promise: Promise,
     /// The safety rule of `durability` that the nodes ignore.
     pub waived: Option<Rule>,
@@ -79,6 +81,7 @@ impl Simulation {
             Self::Containers => model(Scenario::containers(seed, options.nodes)),
             Self::WholeNodes => whole_nodes::run(seed, Topology::Cluster, options.promise, options.log),
             Self::WholeGroup => whole_nodes::run(seed, Topology::Sentinels, options.promise, options.log),
+            Self::Forwarding => whole_nodes::run_forwarding(seed, options.promise, options.log),
             Self::Replication => replication::run(seed),
             Self::Sentinels => sentinel::run(seed),
             Self::Proxy => proxy::run(seed),

@@ -9,6 +9,7 @@ use super::history::{History, Outcome};
 use super::journal::Journal;
 use super::keys::{Key, numbers_in};
 use super::network::{Actor, Network, node_at};
+use super::pipelines::{Load, PIPELINES, Pipeline};
 use super::plan::Settings;
 use super::watcher::GROUP;
 use shoal_node::testing::show;
@@ -26,8 +27,10 @@ const REDIRECTIONS_MAX: u32 = 5;
 /// The longest pause between two requests while the clients hurry, and otherwise.
 const HURRIED_PAUSE_US: u64 = 6000;
 const PAUSE_US: u64 = 150_000;
+/// The longest pause of a client of a forwarding port while the clients hurry.
+const PIPELINE_PAUSE_US: u64 = 50_000;
 /// The errors that tell that a command has not run. Any other error fails the run.
-const REFUSALS: [&str; 9] = [
+pub(super) const REFUSALS: [&str; 9] = [
     "MOVED",
     "ASK",
     "CLUSTERDOWN",
@@ -42,6 +45,7 @@ const REFUSALS: [&str; 9] = [
 pub(super) struct Clients {
     pub history: History,
     clients: Vec<Client>,
+    pipelines: Vec<Pipeline>,
     keys: Vec<Key>,
     nodes: usize,
     replicas: usize,
@@ -117,6 +121,7 @@ impl Clients {
         Self {
             history: History::default(),
             clients: (0..Self::COUNT).map(client).collect(),
+            pipelines: PIPELINES.filter(|_| settings.forwards()).map(Pipeline::new).collect(),
             keys: Key::all(settings.shards),
             nodes: settings.nodes(),
             replicas: settings.replicas,
@@ -137,6 +142,12 @@ impl Clients {
             client.due_us = 0;
             network.wake(Actor::Client(index), 0);
         }
+        PIPELINES.take(self.pipelines.len()).for_each(|index| network.wake(Actor::Client(index), 0));
+    }
+
+    /// Whether the clients of forwarding ports have no open requests.
+    pub fn are_pipelines_done(&self) -> bool {
+        self.pipelines.iter().all(Pipeline::is_done)
     }
 
     /// Lets the clients begin no further requests.
@@ -146,6 +157,15 @@ impl Clients {
 
     pub fn run(&mut self, index: usize, network: &mut Network, journal: &mut Journal) {
         let now_us = network.now_us();
+        if let Some(place) = index.checked_sub(PIPELINES.start) {
+            let pause_max_us = if now_us < self.hurry_until_us { PIPELINE_PAUSE_US } else { 4 * PAUSE_US };
+            let load =
+                self.focus.map(|focus| Load { keys: &self.keys, focus, nodes: self.nodes, pause_max_us });
+            if let Some(pipeline) = self.pipelines.get_mut(place) {
+                pipeline.run(load, &mut self.history, network, journal);
+            }
+            return;
+        }
         let Some(mut request) = self.clients[index].request.take() else {
             if self.clients[index].due_us <= now_us {
                 self.begin(index, network);

@@ -33,6 +33,8 @@ pub(super) struct Write {
     pub key: Key,
     pub begin_us: u64,
     pub outcome: Outcome,
+    /// The connection to a forwarding port. Its writes must keep their order, although they overlap.
+    pub connection: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -40,6 +42,8 @@ pub(super) struct History {
     /// The index of a write is the number that it appends.
     writes: Vec<Write>,
     reads: BTreeMap<Key, Vec<Operation>>,
+    /// Reads on forwarding ports: the last write of the same client, the end of the read, and its result.
+    reads_after: Vec<(u64, u64, Option<u64>)>,
     /// The episodes with a takeover of each slot, in their order.
     takeovers: BTreeMap<u16, Vec<RangeInclusive<u64>>>,
 }
@@ -47,8 +51,14 @@ pub(super) struct History {
 impl History {
     /// Returns the number that the write must append.
     pub fn begin_write(&mut self, key: Key, begin_us: u64) -> u64 {
-        self.writes.push(Write { key, begin_us, outcome: Outcome::Unknown });
+        self.writes.push(Write { key, begin_us, outcome: Outcome::Unknown, connection: None });
         self.writes.len() as u64 - 1
+    }
+
+    pub fn begin_ordered_write(&mut self, key: Key, begin_us: u64, connection: u64) -> u64 {
+        let number = self.begin_write(key, begin_us);
+        self.writes[number as usize].connection = Some(connection);
+        number
     }
 
     pub fn outcome_mut(&mut self, number: u64) -> &mut Outcome {
@@ -60,6 +70,10 @@ impl History {
         self.reads.entry(key).or_default().push(read);
     }
 
+    pub fn record_read_after(&mut self, write: u64, end_us: u64, last: Option<u64>) {
+        self.reads_after.push((write, end_us, last));
+    }
+
     pub fn record_takeover(&mut self, slot: u16, episode_us: RangeInclusive<u64>) {
         self.takeovers.entry(slot).or_default().push(episode_us);
     }
@@ -69,7 +83,11 @@ impl History {
         let takeovers = self.takeovers.get(&key.slot).filter(|_| promise == Promise::Asynchronous);
         let takeovers = takeovers.map_or(&[][..], Vec::as_slice);
         let present = self.check_numbers(key, numbers)?;
+        self.check_reads_after(numbers, takeovers)?;
         let mut operations = self.reads.get(&key).cloned().unwrap_or_default();
+        let is_read = |number| {
+            self.reads.get(&key).into_iter().flatten().any(|read| read.action == Action::Read(Some(number)))
+        };
         let mut lost = Vec::new();
         for (number, write) in (0..).zip(&self.writes).filter(|(_, write)| write.key == key) {
             let end = match write.outcome {
@@ -86,7 +104,10 @@ impl History {
                     None
                 }
             };
-            operations.push(Operation { begin: write.begin_us, end, action: Action::Write(number) });
+            // Too many writes of pipelines overlap for the search.
+            if write.connection.is_none() || is_read(number) {
+                operations.push(Operation { begin: write.begin_us, end, action: Action::Write(number) });
+            }
         }
         let (mut from_us, mut before) = (0, Before::Empty);
         for takeover in takeovers.iter().chain([&(u64::MAX..=u64::MAX)]) {
@@ -97,10 +118,26 @@ impl History {
         Ok(lost)
     }
 
+    /// Checks that the reads of pipelines have seen the earlier writes of their clients, outside of takeovers.
+    fn check_reads_after(&self, numbers: &[u64], takeovers: &[RangeInclusive<u64>]) -> Result<(), String> {
+        let places: BTreeMap<u64, usize> = numbers.iter().copied().zip(0..).collect();
+        for &(write, end_us, last) in &self.reads_after {
+            let Some(place) = places.get(&write) else { continue };
+            let begin_us = self.writes[write as usize].begin_us;
+            let is_excused = takeovers.iter().any(|span| *span.start() <= end_us && begin_us <= *span.end());
+            if !is_excused && last.is_none_or(|last| places.get(&last).is_some_and(|seen| seen < place)) {
+                return Err(format!(
+                    "the read that ends at {end_us} has overtaken the write {write} of its client"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the numbers come from writes to this key, once each and in a possible order.
     fn check_numbers(&self, key: Key, numbers: &[u64]) -> Result<BTreeSet<u64>, String> {
         let mut present = BTreeSet::new();
-        let mut last_begin_us = 0;
+        let (mut last_begin_us, mut last_numbers) = (0, BTreeMap::new());
         for &number in numbers {
             let write = self.writes.get(number as usize);
             let Some(write) = write.filter(|write| write.key == key && write.outcome != Outcome::Refused)
@@ -112,6 +149,11 @@ impl History {
             }
             if matches!(write.outcome, Outcome::Confirmed { end_us, .. } if end_us < last_begin_us) {
                 return Err(format!("the write {number} has taken effect after a later one"));
+            }
+            if let (Some(connection), Outcome::Confirmed { .. }) = (write.connection, write.outcome)
+                && let Some(later) = last_numbers.insert(connection, number).filter(|&last| last > number)
+            {
+                return Err(format!("the write {later} has overtaken the write {number} of its connection"));
             }
             last_begin_us = last_begin_us.max(write.begin_us);
         }
@@ -158,6 +200,20 @@ mod tests {
         ] {
             assert!(lost(numbers, Promise::Asynchronous).unwrap_err().contains(text), "{numbers:?}");
         }
+    }
+
+    #[test]
+    fn the_writes_of_a_connection_keep_their_order() {
+        let (mut history, key) = (History::default(), Key::all(1)[0]);
+        for connection in [7, 7, 8] {
+            let number = history.begin_ordered_write(key, 0, connection);
+            *history.outcome_mut(number) = Outcome::Confirmed { node: 0, end_us: 5, is_replicated: false };
+        }
+        assert!(history.check(key, &[2, 0, 1], Promise::Linearizable).is_ok());
+        assert!(history.check(key, &[1, 2, 0], Promise::Linearizable).unwrap_err().contains("overtaken"));
+        history.record_read_after(1, 6, Some(2));
+        assert!(history.check(key, &[0, 1, 2], Promise::Linearizable).is_ok());
+        assert!(history.check(key, &[2, 0, 1], Promise::Linearizable).unwrap_err().contains("the read"));
     }
 
     #[test]

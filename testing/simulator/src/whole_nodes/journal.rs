@@ -10,6 +10,9 @@ const NUMBERS: &[&str] = &[
     // WAIT has confirmed them for all replicas.
     "replicated writes",
     "lost writes",
+    // Clients of forwarding ports have got these confirmations and errors.
+    "forwarded writes",
+    "forwarding errors",
     "MOVED",
     "ASK",
     "NOREPLICAS",
@@ -23,6 +26,7 @@ const NUMBERS: &[&str] = &[
     "atomic migrations",
     "failed migrations",
     "migrations by key",
+    "returned slots",
     // The operator had to send them back to their shard.
     "stray nodes",
     "stray slots",

@@ -27,6 +27,8 @@
 //! 2. A confirmed write is lost only in such an episode, and only if WAIT has not confirmed it for all replicas.
 //! 3. No write takes effect twice, after a refusal, or before a write that was confirmed before it began.
 //! 4. At the end, replicas equal their primaries, and each key is in exactly one shard.
+//! 5. The confirmed writes of one connection to a forwarding port take effect in their order. At the end, each such port serves
+//!    all keys.
 //!
 //! With [`Promise::Linearizable`], the nodes are durable, and the first two rules have no exceptions. A settled shard must then
 //! have all members in step, and confirm a write. The folder `plan/` names the combinations of faults that no seed chooses,
@@ -43,6 +45,7 @@ mod journal;
 mod keys;
 mod network;
 mod operator;
+mod pipelines;
 mod plan;
 #[cfg(test)]
 mod rule_tests;
@@ -58,6 +61,11 @@ pub use history::Promise;
 use plan::Plan;
 pub(crate) use plan::Topology;
 use world::World;
+
+/// Runs one seed of a cluster whose nodes forward.
+pub(crate) fn run_forwarding(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report, Failure> {
+    World::new(seed, Plan::forwarding(seed, promise), keeps_log).run()
+}
 
 /// Runs one seed on the calling thread.
 pub(crate) fn run(

@@ -51,8 +51,27 @@ impl World {
         self.plan.episodes.clone().iter().try_for_each(|episode| self.run_episode(episode))?;
         self.cluster.clients.rest();
         self.cluster.run_for(TIMEOUT_US)?;
+        self.cluster.run_until(u64::MAX, |cluster| cluster.clients.are_pipelines_done().then_some(()));
         let counts = self.check_keys()?;
-        self.check_copies(&counts)
+        self.check_copies(&counts)?;
+        if self.plan.settings.forwards() { self.check_forwarding_ports(counts.iter().sum()) } else { Ok(()) }
+    }
+
+    /// Checks that each node counts and finds the keys of all shards.
+    fn check_forwarding_ports(&mut self, count: usize) -> Result<(), String> {
+        let shards = self.layout.shards.len();
+        let mut operator = Operator::of_forwarding_ports(shards);
+        let keys: String = Key::all(shards).iter().map(|key| format!(" {key}")).collect();
+        for &node in self.layout.shards.iter().flatten() {
+            for line in ["DBSIZE".to_owned(), format!("EXISTS{keys}")] {
+                let reply = operator
+                    .insist(&mut self.cluster, |operator, cluster| operator.order(cluster, node, &line))?;
+                if reply.as_integer() != Some(count as i64) {
+                    return Err(format!("n{node} {line}: {reply:?} instead of {count}"));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Writes half of the keys.
@@ -110,6 +129,7 @@ impl World {
                 Step::MoveKeys { to } if to != layout.owners[&slot] => {
                     operator.move_keys(cluster, layout, slot, to)?;
                 }
+                Step::MoveBack { from } => operator.move_slot_back(cluster, layout, slot, from),
                 Step::Join => operator.add_node(cluster, layout, episode.shard),
                 Step::Leave(who) => operator.remove_node(cluster, layout, layout.node(who)),
                 Step::Fault { .. } | Step::MoveSlot { .. } | Step::MoveKeys { .. } => {}

@@ -7,6 +7,7 @@ use super::caller::Caller;
 use super::cluster::Cluster;
 use super::keys::Key;
 use super::network::{Actor, node_at};
+use super::pipelines::PIPELINES;
 use super::plan::{Durability, Topology, Who};
 use super::watcher::GROUP;
 use crate::addresses::address;
@@ -78,6 +79,11 @@ impl Operator {
         }
     }
 
+    /// An operator whose connections lead to the forwarding ports.
+    pub fn of_forwarding_ports(shards: usize) -> Self {
+        Self { caller: Caller::new(Actor::Client(PIPELINES.end)), ..Self::new(shards) }
+    }
+
     /// Sends a command, and waits for its reply. An error reply is an error.
     pub fn ask(&mut self, cluster: &mut Cluster, node: usize, line: &str) -> Result<Value, String> {
         self.caller.open(&mut cluster.network, node);
@@ -124,6 +130,13 @@ impl Operator {
     pub fn move_slot(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, to: usize) {
         let line = migration(slot, layout.ids[&layout.primary(to)]);
         let _ = self.order(cluster, layout.primary(layout.owners[&slot]), &line);
+    }
+
+    /// Begins to return a slot to its owner in `layout`. The first migration may not have ended.
+    pub fn move_slot_back(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, from: usize) {
+        let line = migration(slot, layout.ids[&layout.primary(layout.owners[&slot])]);
+        let has_begun = self.order(cluster, layout.primary(from), &line).is_ok();
+        cluster.journal.count("returned slots", has_begun.into());
     }
 
     /// Moves a slot key by key, as `--cluster reshard` of Redis does.

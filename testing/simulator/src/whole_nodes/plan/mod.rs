@@ -1,9 +1,11 @@
 //! The settings and the episodes of a run. A seed or a test chooses them.
 
+mod forwarding;
 mod varied;
 
 use super::clients::{Clients, TIMEOUT_US};
 use super::history::Promise;
+use super::pipelines::USER;
 use super::sabotage::Sabotage;
 use shoal_state_machine::Rng;
 use std::ops::Range;
@@ -96,6 +98,10 @@ pub(super) enum Step {
     MoveSlot {
         to: usize,
     },
+    /// Moves the slot of an earlier [`Step::MoveSlot`] back. It may fail.
+    MoveBack {
+        from: usize,
+    },
     /// Moves a slot with CLUSTER SETSLOT and MIGRATE. The operator repeats commands until they succeed.
     MoveKeys {
         to: usize,
@@ -178,6 +184,10 @@ impl Settings {
         first..first + if self.topology == Topology::Sentinels { SENTINELS } else { 0 }
     }
 
+    pub fn forwards(&self) -> bool {
+        self.directives.contains(&("cluster-forwarding", "yes"))
+    }
+
     pub fn has_varied_clients(&self) -> bool {
         self.topology == Topology::Sentinels || self.durability != Durability::Async
     }
@@ -200,8 +210,9 @@ impl Settings {
             }
             Durability::Disk => "durability disk\ndurability-timeout 2000\nreplica-protect-data yes\n",
         };
+        let user = if self.forwards() { format!("user {} {}\n", USER.0, USER.1) } else { String::new() };
         format!(
-            "{mode}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{durability}"
+            "{mode}{user}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{durability}"
         )
     }
 }
