@@ -4,6 +4,7 @@ mod basics;
 mod bus;
 mod create;
 mod failover;
+mod forwarding;
 mod newer_servers;
 mod resharding;
 mod restarts;

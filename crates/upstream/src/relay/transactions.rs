@@ -15,9 +15,10 @@ use crate::clients::{Messages, Shape};
 use crate::links::{ASKING, Task};
 use crate::own_links::{Binding, Fault};
 use crate::replies::error;
+use crate::retries::ACCEPTED;
 use crate::scripts;
 use shoal_protocol::command::Flags;
-use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, errors, keys};
+use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, RequestReader, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
 use std::collections::BTreeSet;
@@ -35,6 +36,8 @@ const TOO_LARGE: ErrorReply = ErrorReply::new("ERR a forwarded transaction can h
 const UNSUITABLE: ErrorReply = ErrorReply::new(
     "ERR a transaction can only have commands with keys, and all keys must belong to one server",
 );
+const RIGHTS_LOST: ErrorReply =
+    ErrorReply::new("EXECABORT Transaction discarded because of: NOPERM the rules of the user have changed");
 const LOST: ErrorReply =
     ErrorReply::new("ERR the server of this transaction has changed or has closed the connection");
 
@@ -266,6 +269,11 @@ impl RelayContext<'_> {
             self.refuse(client, &errors::EXEC_ABORT);
             return;
         }
+        if self.has_lost_rights(client) {
+            self.discard(now, client);
+            self.refuse(client, &RIGHTS_LOST);
+            return;
+        }
         let mut transaction = self.relay.clients[client.0 as usize].transaction.take().unwrap_or_default();
         let ((mut requests, count), home) =
             (transaction.take_queued(call.restriction), transaction.home.or(channels));
@@ -289,6 +297,22 @@ impl RelayContext<'_> {
         if let Some(link) = link {
             self.upstream.free_own_link(self.core, link);
         }
+    }
+
+    /// Whether the rules of a client's user have changed, and no longer allow one of its queued commands.
+    fn has_lost_rights(&self, client: Handle) -> bool {
+        let session = self.core.clients.session(client).filter(|session| !self.core.is_unrestricted(session));
+        let transaction = self.relay.clients[client.0 as usize].transaction.as_ref();
+        let Some((session, transaction)) = session.zip(transaction) else { return false };
+        let mut reader = RequestReader::new();
+        reader.feed(&transaction.queued.to_vec());
+        while let Ok(Some(request)) = reader.next(&ACCEPTED) {
+            let command = self.core.names.find(&request);
+            if command.is_ok_and(|command| self.core.find_denial(session, command, &request).is_some()) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Ends the transaction of a client without EXEC. Its connection is free after the last reply.

@@ -33,6 +33,7 @@ pub(super) fn routes() -> Routes {
             Id::Wait | Id::Waitaof | Id::ClientReply | Id::ClientUnblock | Id::Migrate | Id::Restrict => None,
             // They would show only a part of the data.
             Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
+            Id::Pfdebug => Some(Route::Keys),
             Id::FunctionRestore => Some(Route::All(JoinKind::Status)),
             _ if Route::of(command).is_none() => Some(Route::Here),
             _ => continue,

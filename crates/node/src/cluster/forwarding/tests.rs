@@ -1,1 +1,212 @@
+//! A forwarding node whose peers are played by the tests.
 
+use crate::host::{Action, NodeLink};
+use crate::testing::{Fixture, cluster_view};
+use shoal_cluster::MachineMessage;
+use shoal_cluster::view::{NodeKey, SlotOwners};
+use shoal_protocol::OwnedRequest;
+use shoal_protocol::slot::SLOT_COUNT;
+use shoal_server_core::{ClientService, Handle, Identity};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The ordinary ports of this node, which has the key `k2`, and of the node that has `k1`.
+const OWN: u16 = 7000;
+const OTHER: u16 = 7001;
+
+/// All clients of the fixture use the forwarding port.
+struct Peers {
+    fixture: Fixture,
+    /// The latest connections by the ports of their nodes.
+    links: BTreeMap<u16, (NodeLink, Handle)>,
+    greeting: String,
+    version: u64,
+}
+
+impl Peers {
+    fn new(directives: &[(&str, &str)]) -> Self {
+        let own = [("cluster-enabled", "yes"), ("cluster-forwarding", "yes"), ("port", "5379")];
+        let fixture = Fixture::with_configuration(&[&own, directives].concat());
+        let mut peers = Self { fixture, links: BTreeMap::new(), greeting: String::new(), version: 0 };
+        peers.give_upper_slots_to(1);
+        peers
+    }
+
+    fn give_upper_slots_to(&mut self, node: u32) {
+        let mut owners = SlotOwners::none();
+        (0..SLOT_COUNT).for_each(|slot| owners.set(slot, Some(NodeKey(if slot < 8192 { 0 } else { node }))));
+        let mut view = cluster_view(2, owners);
+        self.version += 1;
+        (view.version, view.published_at) = (self.version, self.fixture.host.clock.monotonic);
+        let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+        self.fixture.node.cluster_message(self.fixture.host.clock, &mut self.fixture.host, message);
+    }
+
+    /// Sends a line, and opens the connections that it needs. Returns the replies so far.
+    fn ask(&mut self, line: &str) -> String {
+        let replies = self.fixture.run(line);
+        self.open_links();
+        replies
+    }
+
+    fn open_links(&mut self) {
+        for action in std::mem::take(&mut self.fixture.actions) {
+            let Action::ConnectPeer { link, port, .. } = action else { continue };
+            let (Fixture { node, host, .. }, link) = (&mut self.fixture, NodeLink::Peer(link));
+            let handle = node.link_opened(host.clock, host, link, Identity::default()).unwrap();
+            self.links.insert(port, (link, handle));
+            let count =
+                node.core_mut().output_mut(handle).unwrap().to_vec().split(|&byte| byte == b'*').count();
+            self.greeting = self.sent(port);
+            let Fixture { node, host, .. } = &mut self.fixture;
+            node.link_input(host.clock, host, link, handle, &b"+OK\r\n".repeat(count - 1));
+        }
+    }
+
+    /// The words that a node has got since the last call.
+    fn sent(&mut self, port: u16) -> String {
+        let Some(&(_, handle)) = self.links.get(&port) else { return String::new() };
+        let bytes = std::mem::take(self.fixture.node.core_mut().output_mut(handle).unwrap()).to_vec();
+        let lines = str::from_utf8(&bytes).unwrap().lines().filter(|line| !line.starts_with(['*', '$']));
+        lines.collect::<Vec<_>>().join(" ")
+    }
+
+    /// Returns the new replies for the client.
+    fn answer(&mut self, port: u16, bytes: &str) -> String {
+        let ((link, handle), Fixture { node, host, .. }) = (self.links[&port], &mut self.fixture);
+        node.link_input(host.clock, host, link, handle, bytes.as_bytes());
+        self.fixture.settle();
+        self.open_links();
+        self.fixture.received(self.fixture.first()).join(" ; ")
+    }
+}
+
+#[test]
+fn own_keys_take_the_fast_path_and_wait_in_the_queue() {
+    let mut peers = Peers::new(&[]);
+    let batch = ["SET k2 a", "GET k1", "INCR k2", "GET k2"].map(|line| OwnedRequest::new(line.split(' ')));
+    assert!(peers.fixture.send_batch(&batch, true));
+    peers.open_links();
+    assert_eq!([OWN, OTHER].map(|port| peers.sent(port)), ["", "GET k1"]);
+    assert_eq!(peers.fixture.received(peers.fixture.first()), ["+OK"]);
+    assert!(!peers.fixture.node.only_answers(peers.fixture.first()));
+    assert_eq!(peers.answer(OTHER, ":1\r\n"), ":1 ; -ERR value is not an integer or out of range ; \"a\"");
+    assert!(peers.fixture.send_batch(&[], true) && peers.fixture.node.only_answers(peers.fixture.first()));
+    assert!(peers.fixture.text("INFO cluster").contains("forwarded_requests:1\r\nforwarding_errors:0\r\n"));
+}
+
+#[test]
+fn a_write_waits_for_the_forwarded_one_when_the_slot_arrives() {
+    let mut peers = Peers::new(&[]);
+    peers.ask("SET k1 first");
+    peers.give_upper_slots_to(0);
+    assert_eq!(peers.ask("SET k1 second"), "");
+    assert_eq!(peers.fixture.node.keyspace().len(), 0);
+    assert_eq!(peers.answer(OTHER, "-MOVED 12706 127.0.0.1:7000\r\n"), "");
+    assert_eq!(peers.sent(OWN), "SET k1 first");
+    assert_eq!(peers.answer(OWN, "+OK\r\n"), "+OK ; +OK");
+    assert_eq!(peers.ask("GET k1"), "\"second\"");
+}
+
+#[test]
+fn a_write_stays_behind_the_own_part_of_a_split_request() {
+    let mut peers = Peers::new(&[]);
+    peers.ask("MSET k1 a k2 b");
+    peers.ask("SET k2 c");
+    assert_eq!([OWN, OTHER].map(|port| peers.sent(port)), ["MSET k2 b SET k2 c", "MSET k1 a"]);
+}
+
+#[test]
+fn a_durable_node_puts_no_own_reply_into_the_queue() {
+    let mut peers = Peers::new(&[("durability", "replicated")]);
+    peers.ask("GET k1");
+    peers.ask("SET k2 a");
+    assert_eq!(peers.sent(OWN), "SET k2 a");
+}
+
+#[test]
+fn commands_for_all_keys_leave_the_fast_path() {
+    let mut peers = Peers::new(&[]);
+    assert_eq!(peers.ask("DBSIZE"), "");
+    peers.answer(OWN, ":2\r\n");
+    assert_eq!(peers.answer(OTHER, ":3\r\n"), ":5");
+}
+
+#[test]
+fn only_nodes_of_the_cluster_get_the_password() {
+    let mut peers = Peers::new(&[("primaryuser", "node"), ("primaryauth", "secret")]);
+    peers.ask("GET k1");
+    assert_eq!(peers.greeting, "AUTH node secret READWRITE MULTI DISCARD");
+    peers.answer(OTHER, "-ASK 12706 127.0.0.1:7002\r\n");
+    assert_eq!(Vec::from_iter(peers.links.keys()), [&OTHER]);
+}
+
+#[test]
+fn scripts_carry_the_rights_of_their_user() {
+    let mut peers = Peers::new(&[("user", "app on nopass ~k* +eval +get")]);
+    peers.ask("AUTH app any");
+    assert!(peers.ask("SET k1 a").starts_with("-NOPERM User app has no permissions to run the 'set'"));
+    peers.ask("EVAL script 1 k1");
+    assert_eq!(
+        peers.sent(OTHER),
+        "MULTI RESTRICT app ~k* resetchannels -@all +eval +get EVAL script 1 k1 EXEC"
+    );
+    assert_eq!(peers.answer(OTHER, "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n:7\r\n"), ":7");
+    peers.ask("EVAL script 1 k1");
+    let of_redis = "+OK\r\n-ERR unknown command 'RESTRICT', with args beginning with: 'app'\r\n+QUEUED\r\n\
+                    -EXECABORT Transaction discarded because of previous errors.\r\n";
+    assert!(
+        peers.answer(OTHER, of_redis).starts_with("-NOPERM The node of these keys cannot limit a script")
+    );
+}
+
+#[test]
+fn exec_checks_the_rights_again() {
+    let mut peers = Peers::new(&[("user", "app on nopass ~* +@all")]);
+    peers.fixture.check_all(&[("AUTH app any", "+OK"), ("MULTI", "+OK"), ("DEL k1", "+QUEUED")]);
+    let operator = peers.fixture.connect();
+    peers.fixture.check_as(operator, "ACL SETUSER app -del", "+OK");
+    assert!(peers.ask("EXEC").starts_with("-EXECABORT") && peers.links.is_empty());
+}
+
+#[test]
+fn a_client_that_waits_for_a_reply_is_not_idle() {
+    let mut peers = Peers::new(&[("timeout", "1")]);
+    let silent = peers.fixture.connect();
+    peers.ask("BLPOP k1 0");
+    (0..20).for_each(|_| peers.fixture.advance_ms(100));
+    assert!(peers.fixture.is_connected(peers.fixture.first()) && !peers.fixture.is_connected(silent));
+}
+
+#[test]
+fn forwarded_replies_count_for_the_output_limit() {
+    let mut peers = Peers::new(&[("client-output-buffer-limit", "normal 20000 0 0")]);
+    peers.ask("GET k1");
+    peers.answer(OTHER, &format!("$30000\r\n{}\r\n", "x".repeat(30_000)));
+    assert!(!peers.fixture.is_connected(peers.fixture.first()));
+}
+
+#[test]
+fn a_restriction_only_takes_rights_away() {
+    let mut fixture = Fixture::with_configuration(&[("user", "app on nopass ~a* +@all")]);
+    let mut run = |rules: &str, call: &str| {
+        fixture.check_all(&[("MULTI", "+OK"), (&format!("RESTRICT other {rules}"), "+OK")]);
+        fixture.check(&format!("EVAL \"return redis.pcall({call})\" 0"), "+QUEUED");
+        let reply = fixture.run("EXEC");
+        fixture.check_all(&[("AUTH app any", "+OK"), ("SET a 1", "+OK")]);
+        reply
+    };
+    assert!(run("~* +eval", "'set','a','1'").contains("User other has no permissions to run the 'set'"));
+    assert!(run("~* +@all", "'set','b','1'").contains("No permissions to access a key"));
+    assert!(run("~ab +@all", "'set','a','1'").contains("No permissions to access a key"));
+    assert_eq!(run("+eval \"(~a +set)\"", "'set','a','1'"), "[+OK]");
+    fixture.check("AUTH default any", "+OK");
+    fixture.check_all(&[("RPUSH list 1", ":1"), ("MULTI", "+OK"), ("RESTRICT other ~list +@all", "+OK")]);
+    fixture.run("SORT list GET secret*");
+    assert!(fixture.run("EXEC").contains("denied"));
+    fixture.check_all(&[("MULTI", "+OK"), ("SET a 2", "+QUEUED")]);
+    fixture.check_start("RESTRICT other nonsense", "-ERR RESTRICT needs valid");
+    fixture.check_start("EXEC", "-EXECABORT");
+    fixture.check("RESTRICT other ~*", "-ERR RESTRICT without MULTI");
+    assert!(!fixture.is_connected(fixture.first()));
+}
