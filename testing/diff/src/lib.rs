@@ -11,6 +11,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
 mod compare;
+mod forwarding;
 mod generate;
 mod pair;
 mod peer;
@@ -23,7 +24,7 @@ mod waiter;
 pub use generate::Choice;
 use generate::Generator;
 use pair::{Pair, Problem};
-pub use proxied::compare_proxy;
+pub use proxied::{compare_forwarding, compare_proxy};
 use shoal_harness::{Outcome, workspace};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -76,6 +77,7 @@ pub fn run(options: Options) -> Outcome<()> {
     };
     let summary = match proxied_servers {
         Some(servers) => compare_proxy(seed, operations, &binary, &choice, servers)?,
+        None if choice.is_forwarded => compare_forwarding(seed, operations, &binary, &choice)?,
         None => differential(seed, operations, &binary, &choice, keep_going)?,
     };
     println!("{summary}");

@@ -46,10 +46,33 @@ struct Connection {
 impl Peer {
     /// Starts a server. `command` is the program with its first arguments. The port and the directory are added.
     pub fn start(name: &'static str, command: &[&str]) -> Outcome<Self> {
+        Self::start_with(name, command, |ports| trial::server_options(ports[0].number()))
+    }
+
+    /// Starts a node of a cluster. The connections lead to its forwarding port.
+    pub fn forwarding(command: &[&str]) -> Outcome<Self> {
+        Self::start_with("shoal", command, |ports| {
+            let own = format!(
+                "--cluster-enabled yes --cluster-forwarding yes --cluster-forwarding-port {}",
+                ports[0].number()
+            );
+            own.split(' ').map(str::to_owned).chain(trial::server_options(ports[1].number())).collect()
+        })
+    }
+
+    /// The ordinary port of [`Peer::forwarding`].
+    pub fn node_port(&self) -> u16 {
+        self.ports[1].number()
+    }
+
+    fn start_with(
+        name: &'static str,
+        command: &[&str],
+        port_options: impl Fn(&[Port]) -> Vec<String>,
+    ) -> Outcome<Self> {
         let (ports, directory) = place()?;
-        let port = ports[0].number();
         let mut command: Vec<String> = command.iter().map(|&word| word.to_owned()).collect();
-        command.extend(trial::server_options(port));
+        command.extend(port_options(&ports));
         let options =
             "--bind 127.0.0.1 --daemonize no --enable-debug-command yes --rdbcompression no --maxmemory 1gb";
         command.extend(options.split(' ').map(str::to_owned));
@@ -224,7 +247,7 @@ impl Connection {
     }
 }
 
-/// Ports for clients and for the statistics of a proxy, and a new directory.
+/// Two ports and a new directory. The second port is for the statistics of a proxy, or the ordinary port of a node.
 fn place() -> Outcome<(Vec<Port>, TempDir)> {
     Ok((Port::reserve_row(2)?, tempfile::tempdir().map_err(|error| error.to_string())?))
 }

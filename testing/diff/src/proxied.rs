@@ -1,23 +1,25 @@
-//! Compares the replies of the proxy with those of a direct connection.
+//! Compares the replies of the proxy, or of a forwarding node, with those of a direct connection.
 //!
 //! ```text
 //!   Generator ──▶ proxy ──▶ one or more servers
 //!            └──▶ one server, unless the proxy has refused the command
 //! ```
 
-use super::compare::{Verdict, compare, is_named};
+use super::compare::{UNEQUAL_DATA, Verdict, compare, is_named};
+use super::forwarding::{self, Nodes};
 use super::generate::{Choice, Generator, Operation, WAITER};
 use super::pair::{follow, let_shortest_expiry_pass};
-use super::peer::{Answer, CLIENTS, Peer};
+use super::peer::{Answer, CLIENTS, CONTROL, Peer};
 use super::shown::{short, shown};
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Instant;
 
 /// The beginnings of errors with which the proxy refuses a command.
-const REFUSALS: [&str; 4] = [
+const REFUSALS: [&str; 5] = [
+    "CROSSSLOT",
     "ERR unsupported command",
     "ERR the keys of",
     "ERR a transaction can only have commands",
@@ -37,74 +39,122 @@ pub fn compare_proxy(
     choice: &Choice,
     servers: u8,
 ) -> Outcome<String> {
-    let began = Instant::now();
     let binary = binary.to_string_lossy();
-    let mut direct = start(&binary)?;
-    let servers = (0..servers).map(|_| start(&binary)).collect::<Outcome<Vec<Peer>>>()?;
-    let mut proxy = Peer::proxy(&binary, &servers)?;
-    let mut choice = choice.clone();
-    choice.without.extend(LEFT_OUT.map(str::to_owned));
-    let mut generator = Generator::new(seed, choice);
-    let mut queued: [Option<Vec<Vec<Vec<u8>>>>; CLIENTS] = Default::default();
-    let mut history: Vec<String> = Vec::new();
-    let (mut refused, mut accepted) = (0, BTreeMap::<&str, u64>::new());
-    for index in 1..=operations {
-        let operation = generator.next();
-        let Operation { client, words } = &operation;
-        if *client == WAITER || LEFT_OUT.iter().any(|name| is_named(words, name)) {
-            continue;
+    let servers = (0..servers).map(|_| start(&[&binary, "server"])).collect::<Outcome<Vec<Peer>>>()?;
+    let sides = Sides::new(Peer::proxy(&binary, &servers)?, start(&[&binary, "server"])?, None);
+    sides.compare(seed, operations, choice.clone())
+}
+
+/// Does the same with one node of a cluster whose slots move, and with Redis.
+pub fn compare_forwarding(seed: u64, operations: usize, binary: &Path, choice: &Choice) -> Outcome<String> {
+    let (nodes, first) = Nodes::start(&binary.to_string_lossy(), choice, seed)?;
+    let direct = start(&[&Kind::Redis72.peer_program()?.to_string_lossy()])?;
+    Sides::new(first, direct, Some(nodes)).compare(seed, operations, choice.clone())
+}
+
+struct Sides {
+    proxy: Peer,
+    direct: Peer,
+    nodes: Option<Nodes>,
+    queued: [Option<Vec<Vec<Vec<u8>>>>; CLIENTS],
+    history: Vec<String>,
+    refused: u64,
+    accepted: BTreeMap<&'static str, u64>,
+}
+
+impl Sides {
+    fn new(proxy: Peer, direct: Peer, nodes: Option<Nodes>) -> Self {
+        let (queued, history, accepted) = Default::default();
+        Self { proxy, direct, nodes, queued, history, refused: 0, accepted }
+    }
+
+    fn compare(mut self, seed: u64, operations: usize, mut choice: Choice) -> Outcome<String> {
+        let began = Instant::now();
+        choice.without.extend(LEFT_OUT.map(str::to_owned));
+        let mut generator = Generator::new(seed, choice);
+        for index in 1..=operations {
+            let operation = generator.next();
+            let Operation { client, words } = &operation;
+            let differs = self.nodes.is_some() && forwarding::must_differ(words);
+            if *client == WAITER || differs || LEFT_OUT.iter().any(|name| is_named(words, name)) {
+                continue;
+            }
+            let theirs =
+                self.run(&operation).map_err(|text| format!("seed {seed}, command {index}:\n{text}"))?;
+            if let Some(Answer::Value(Value::Bulk(payload))) = &theirs
+                && is_named(words, "dump")
+            {
+                generator.remember_payload(payload);
+            }
         }
-        history.push(shown(&operation));
-        let ours = proxy.call(*client, words);
+        let rate = operations as f64 / began.elapsed().as_secs_f64();
+        let accepted: Vec<String> =
+            self.accepted.iter().map(|(rule, count)| format!("{rule} {count}")).collect();
+        let way = self.nodes.as_mut().map_or(Ok("the proxy".to_owned()), Nodes::summary)?;
+        Ok(format!(
+            "{operations} commands of seed {seed} through {way}, {rate:.0} per second, {} of them refused; accepted \
+             differences: {}",
+            self.refused,
+            accepted.join(", ")
+        ))
+    }
+
+    /// Runs a command on both sides. Returns the reply of the server, unless the proxy has refused the command.
+    fn run(&mut self, operation: &Operation) -> Outcome<Option<Answer>> {
+        let Operation { client, words } = operation;
+        let may_lose_watch = self.nodes.as_mut().map_or(Ok(false), |nodes| nodes.prepare(operation))?;
+        let ours = self.proxy.call(*client, words);
         if is_refusal(&ours) {
-            refused += 1;
-            if let Some(line) = history.last_mut() {
-                line.push_str(" ──▶ refused");
-            }
-            if queued[*client].is_some() {
+            self.refused += 1;
+            self.history.push(format!("{} ──▶ refused", shown(operation)));
+            if self.queued[*client].is_some() {
                 // The transaction must fail on the other side, too.
-                direct.call(*client, &[b"GET".to_vec()]);
+                self.direct.call(*client, &[b"GET".to_vec()]);
             }
-            continue;
+            return Ok(None);
         }
-        let theirs = direct.call(*client, words);
-        if let Some(line) = history.last_mut() {
-            line.push_str(&format!(" ──▶ {}", short(&theirs)));
+        if may_lose_watch && matches!(&ours, Answer::Value(value) if value.is_null()) {
+            *self.accepted.entry("moved watch").or_default() += 1;
+            self.queued[*client] = None;
+            self.direct.call(*client, &[b"DISCARD".to_vec()]);
+            return Ok(None);
         }
-        let ended = follow(&mut queued[*client], words, &theirs);
+        let theirs = self.direct.call(*client, words);
+        self.history.push(format!("{} ──▶ {}", shown(operation), short(&theirs)));
+        let ended = follow(&mut self.queued[*client], words, &theirs);
         match compare(words, &ended, &ours, &theirs) {
             Verdict::Equal => {}
-            Verdict::Accepted(rule) => *accepted.entry(rule).or_default() += 1,
+            Verdict::Accepted(rule) => {
+                *self.accepted.entry(rule).or_default() += 1;
+                if UNEQUAL_DATA.contains(&rule) {
+                    ended.iter().chain([words]).flatten().for_each(|word| self.delete(word));
+                }
+            }
             // Servers also count expired keys that no command has found yet.
             Verdict::Different
-                if is_named(words, "dbsize") && keys(&mut proxy, *client) == keys(&mut direct, *client) =>
+                if is_named(words, "dbsize")
+                    && keys(&mut self.proxy, *client) == keys(&mut self.direct, *client) =>
             {
-                *accepted.entry("expired").or_default() += 1;
+                *self.accepted.entry("expired").or_default() += 1;
             }
             Verdict::Different => {
-                let recent = related(&history, words);
+                let (recent, log) = (related(&self.history, words), self.proxy.log());
                 return Err(format!(
-                    "seed {seed}, command {index}:\n{recent}\n  proxy:  {}\n  server: {}\n{}",
+                    "{recent}\n  proxy:  {}\n  server: {}\n{log}",
                     short(&ours),
-                    short(&theirs),
-                    proxy.log()
+                    short(&theirs)
                 ));
             }
         }
-        if let Answer::Value(Value::Bulk(payload)) = &theirs
-            && is_named(words, "dump")
-        {
-            generator.remember_payload(payload);
-        }
         let_shortest_expiry_pass(words);
+        Ok(Some(theirs))
     }
-    let rate = operations as f64 / began.elapsed().as_secs_f64();
-    let accepted: Vec<String> = accepted.iter().map(|(rule, count)| format!("{rule} {count}")).collect();
-    Ok(format!(
-        "{operations} commands of seed {seed} through the proxy, {rate:.0} per second, {refused} of them refused; accepted \
-         differences: {}",
-        accepted.join(", ")
-    ))
+
+    fn delete(&mut self, key: &[u8]) {
+        for peer in [&mut self.proxy, &mut self.direct] {
+            peer.call(CONTROL, &[b"DEL".to_vec(), key.to_vec()]);
+        }
+    }
 }
 
 /// The names of all keys in the selected database.
@@ -131,8 +181,8 @@ fn related(history: &[String], words: &[Vec<u8>]) -> String {
 }
 
 /// Starts a server that deletes expired keys only when a command finds them.
-fn start(binary: &str) -> Outcome<Peer> {
-    let mut server = Peer::start("shoal", &[binary, "server"])?;
+fn start(command: &[&str]) -> Outcome<Peer> {
+    let mut server = Peer::start("server", command)?;
     server.call(0, &["DEBUG", "SET-ACTIVE-EXPIRE", "0"].map(|word| word.as_bytes().to_vec()));
     Ok(server)
 }

@@ -51,6 +51,8 @@ pub const STEPS: &[Step] = &[
             "diff --ops 20000 --group script",
             "diff --ops 20000 --proxy 1",
             "diff --ops 20000 --proxy 3",
+            "diff --ops 20000 --forwarding",
+            "diff --ops 10000 --forwarding --cluster",
         ]),
     ),
     step(

@@ -62,6 +62,9 @@ pub struct Choice {
     /// Run the servers in cluster mode. Then all keys share a hash tag, and there is one database.
     #[arg(long = "cluster")]
     pub is_cluster: bool,
+    /// Compare a forwarding node of a cluster whose slots move with one Redis 7.2
+    #[arg(long = "forwarding", conflicts_with_all = ["has_users", "proxied_servers"])]
+    pub is_forwarded: bool,
     /// Also change users and their rules, log in, and compare what is refused
     #[arg(long = "users", conflicts_with_all = ["is_cluster", "proxied_servers"])]
     pub has_users: bool,
@@ -78,7 +81,7 @@ impl Choice {
 
     /// Whether all connections use the first database. With users, the test corrects data on a connection of its own.
     fn has_one_database(&self) -> bool {
-        self.is_cluster || self.has_users
+        self.is_cluster || self.has_users || self.is_forwarded
     }
 }
 
