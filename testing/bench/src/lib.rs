@@ -16,6 +16,7 @@ mod durability;
 mod elements;
 mod everysec;
 mod failover;
+mod forwarding;
 mod fragments;
 mod headline;
 pub mod hostile;
@@ -163,7 +164,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 29] = [
+const PARTS: [(&str, Measure, Peers); 30] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -183,6 +184,7 @@ const PARTS: [(&str, Measure, Peers); 29] = [
     ("failover", Measure::One(failover::measure), REDIS),
     ("durability", Measure::One(durability::measure), Peers::Servers(&[Kind::Redis8])),
     ("proxy", Measure::One(proxy::measure), Peers::Twemproxy),
+    ("forwarding", Measure::One(forwarding::measure), NONE),
     ("threads", Measure::One(threads::measure), NEWEST),
     ("settings", Measure::One(settings::measure), NEWEST),
     ("commands", Measure::One(sweep::measure), NEWEST),

@@ -61,7 +61,7 @@ fn price_of_cluster_mode(binary: &str, size: Size) -> Outcome<Vec<Row>> {
 }
 
 /// The ratios of two figures that are measured in turns.
-fn ratios(
+pub fn ratios(
     rounds: usize,
     one: impl Fn() -> Outcome<f64>,
     other: impl Fn() -> Outcome<f64>,
