@@ -3,12 +3,14 @@
 
 mod claims;
 mod events;
+mod forwarding;
 mod routing;
 mod shared;
 mod slot_migration;
 mod slot_stats;
 mod targets;
 
+pub(crate) use forwarding::{Forwarding, Place};
 pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint};
 pub use shared::apply_saved_directives;
 pub(crate) use shared::{Knowledge, SharedSettings, UNINFORMED};
@@ -48,6 +50,8 @@ pub(crate) struct ClusterState {
     pub claims: Claims,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
+    /// `None` without `cluster-forwarding`.
+    pub forwarding: Option<Box<Forwarding>>,
     /// The last report to the cluster state machine, and its time.
     reported: Option<(NodeStatus, Monotonic)>,
     /// The replication offset at which the cluster state machine wants the next report.

@@ -9,29 +9,35 @@
 //! Two connections can overtake each other. So a client that changes between its own connection and the shared ones first gets all
 //! its replies.
 
-use super::requests::{Call, NO_SERVER, encoded};
-use super::{PauseCause, ProxyServer};
-use crate::commands::Route;
+use super::requests::{NO_SERVER, encoded};
+use super::{Call, PauseCause, RelayContext, Route};
+use crate::clients::{Messages, Shape};
+use crate::links::{ASKING, Task};
+use crate::own_links::{Binding, Fault};
+use crate::replies::error;
+use crate::retries::ACCEPTED;
+use crate::scripts;
 use shoal_protocol::command::Flags;
-use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, errors, keys};
+use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, RequestReader, errors, keys};
 use shoal_server_core::{Handle, RequestStatus};
 use shoal_state_machine::Now;
-use shoal_upstream::replies::error;
-use shoal_upstream::{ASKING, Binding, Fault, Messages, Shape, Task};
 use std::collections::BTreeSet;
 
 /// The maximum size of the commands that the proxy queues for a transaction.
 const QUEUED_MAX_BYTES: usize = 1024 * 1024 * 1024;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
+const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 const OK: &[u8] = b"+OK\r\n";
 const NESTED: &[u8] = b"-ERR MULTI calls can not be nested\r\n";
 const LATE_WATCH: &[u8] = b"-ERR WATCH inside MULTI is not allowed\r\n";
 const NOT_ALLOWED: ErrorReply = ErrorReply::new("ERR Command not allowed inside a transaction");
-const TOO_LARGE: ErrorReply = ErrorReply::new("ERR a transaction through the proxy can have at most 1 GiB");
+const TOO_LARGE: ErrorReply = ErrorReply::new("ERR a forwarded transaction can have at most 1 GiB");
 const UNSUITABLE: ErrorReply = ErrorReply::new(
     "ERR a transaction can only have commands with keys, and all keys must belong to one server",
 );
+const RIGHTS_LOST: ErrorReply =
+    ErrorReply::new("EXECABORT Transaction discarded because of: NOPERM the rules of the user have changed");
 const LOST: ErrorReply =
     ErrorReply::new("ERR the server of this transaction has changed or has closed the connection");
 
@@ -43,6 +49,7 @@ pub(super) struct Transaction {
     /// The commands that no server has yet, and their number.
     queued: OutputBuffer,
     queued_count: u32,
+    has_script: bool,
     /// The requests PUBLISH. Outside of a cluster, only the server of the channels has subscribers.
     messages: Messages,
     /// The keys of the first WATCH.
@@ -59,15 +66,17 @@ impl Transaction {
         self.queued.len() + self.messages.0.len()
     }
 
-    /// MULTI with the queued commands, and the number of these.
-    fn take_queued(&mut self) -> (Vec<u8>, u32) {
-        ([MULTI, &std::mem::take(&mut self.queued).to_vec()].concat(), std::mem::take(&mut self.queued_count))
+    /// MULTI with the queued commands, and the number of these. See [`Call::restriction`].
+    fn take_queued(&mut self, restriction: &[u8]) -> (Vec<u8>, u32) {
+        let restriction = if self.has_script { restriction } else { &[] };
+        let count = std::mem::take(&mut self.queued_count) + u32::from(!restriction.is_empty());
+        ([MULTI, restriction, &std::mem::take(&mut self.queued).to_vec()].concat(), count)
     }
 }
 
-impl ProxyServer {
+impl RelayContext<'_> {
     /// Runs a request after MULTI, or one that begins or ends a transaction.
-    pub(super) fn run_in_transaction(&mut self, call: Call<'_>) -> RequestStatus {
+    pub fn run_in_transaction(&mut self, call: Call<'_>) -> RequestStatus {
         let Call { now, client, .. } = call;
         let Binding { link, is_movable, .. } = self.upstream.binding(client);
         let is_collecting = self.transaction(client).is_collecting;
@@ -104,14 +113,14 @@ impl ProxyServer {
     }
 
     /// Answers a request that cannot run. In a transaction, EXEC then fails, too.
-    pub(super) fn refuse_request(
+    pub fn refuse_request(
         &mut self,
         now: Now,
         client: Handle,
         request: &Request<'_>,
         refusal: &ErrorReply,
     ) -> RequestStatus {
-        match &self.clients[client.0 as usize].transaction {
+        match &self.relay.clients[client.0 as usize].transaction {
             Some(transaction) if transaction.is_collecting => {
                 self.upstream.fail_transaction(client, Fault::Refused);
             }
@@ -120,7 +129,7 @@ impl ProxyServer {
             _ => {}
         }
         let is_exec = request.argument(0).eq_ignore_ascii_case(b"exec");
-        if !self.config.dialect.aborts_on_refused_exec || !is_exec {
+        if !self.relay.dialect.aborts_on_refused_exec || !is_exec {
             return self.refuse(client, refusal);
         }
         // EXEC itself is wrong. This ends the transaction, as in Redis.
@@ -130,28 +139,40 @@ impl ProxyServer {
     }
 
     /// The pool has a new configuration, in which the keys of transactions can have other homes.
-    pub(super) fn lose_homes(&mut self) {
-        for (client, state) in (0..).map(Handle).zip(&mut self.clients) {
+    pub fn lose_homes(&mut self) {
+        for (client, state) in (0..).map(Handle).zip(&mut self.relay.clients) {
             if state.transaction.as_mut().is_some_and(|transaction| transaction.home.take().is_some()) {
                 self.upstream.fail_transaction(client, Fault::Lost);
             }
         }
     }
 
+    /// Sends a script in a transaction with its restriction. A server that lacks RESTRICT then runs nothing.
+    pub(super) fn send_restricted(&mut self, call: Call<'_>, home: usize) -> RequestStatus {
+        let requests = [MULTI, call.restriction, &encoded(&call.request), EXEC].concat();
+        let exec = Call { command: Some(CommandId::Exec.row()), is_read: false, ..call };
+        self.send_to_primary(&exec, home, requests, (Task::Restricted, 3));
+        RequestStatus::Done
+    }
+
+    fn cross_slot(&self) -> ErrorReply {
+        self.relay.dialect.cross_slot_error.map_or(UNSUITABLE, ErrorReply::new)
+    }
+
     /// The transaction of a client, which begins if there is none.
     fn transaction(&mut self, client: Handle) -> &mut Transaction {
-        self.clients[client.0 as usize].transaction.get_or_insert_default()
+        self.relay.clients[client.0 as usize].transaction.get_or_insert_default()
     }
 
     /// Accepts a command whose keys have this home.
     fn admit(&mut self, call: &Call<'_>, home: Option<usize>) -> Result<Binding, ErrorReply> {
         let binding = self.upstream.binding(call.client);
-        let transaction = self.clients[call.client.0 as usize].transaction.get_or_insert_default();
+        let transaction = self.relay.clients[call.client.0 as usize].transaction.get_or_insert_default();
         if binding.fault == Some(Fault::Lost) {
             return Err(LOST);
         }
         if home.is_some_and(|home| *transaction.home.get_or_insert(home) != home) {
-            return Err(UNSUITABLE);
+            return Err(self.cross_slot());
         }
         if let Some(command) = call.command.filter(|_| binding.is_asking) {
             keys::for_each(command, &call.request, |key| {
@@ -178,7 +199,7 @@ impl ProxyServer {
             }
             Some(link) => {
                 if is_asking {
-                    self.upstream.send_ignored(&mut self.core, now, link, ASKING);
+                    self.upstream.send_ignored(self.core, now, link, ASKING);
                 }
                 self.forward(call, link, Task::Watched);
             }
@@ -197,6 +218,7 @@ impl ProxyServer {
             Route::Any => None,
             Route::Here if matches!(call.id(), Some(CommandId::Ping | CommandId::Echo)) => None,
             Route::All(_) | Route::Scan | Route::Channels if is_one || is_message => None,
+            Route::All(_) | Route::Scan => return Err(self.cross_slot()),
             _ => return Err(UNSUITABLE),
         };
         let home = home.map(|home| home.ok_or(UNSUITABLE)).transpose()?.or(is_one.then_some(0));
@@ -211,6 +233,7 @@ impl ProxyServer {
         }
         call.request.write_to(&mut transaction.queued);
         transaction.queued_count += 1;
+        transaction.has_script |= call.command.is_some_and(scripts::is_script);
         self.reply(call.client, b"+QUEUED\r\n");
         Ok(())
     }
@@ -223,11 +246,11 @@ impl ProxyServer {
         }
         let text = |error: Vec<u8>| ErrorReply::with_words("{}", &[error[1..].trim_ascii_end()]);
         let server = self.upstream.reach(home, false).map_err(text)?;
-        let link = self.upstream.bind_transaction(&mut self.core, call.client, server, false);
+        let link = self.upstream.bind_transaction(self.core, call.client, server, false);
         let transaction = self.transaction(call.client);
         if transaction.is_collecting {
-            let (requests, skipped) = transaction.take_queued();
-            self.upstream.send_own(&mut self.core, call.now, link, &requests, skipped);
+            let (requests, skipped) = transaction.take_queued(call.restriction);
+            self.upstream.send_own(self.core, call.now, link, &requests, skipped);
         }
         self.forward(call, link, Task::Bound);
         Ok(())
@@ -240,14 +263,20 @@ impl ProxyServer {
         if let Some(fault) = fault {
             self.discard(now, client);
             if fault == Fault::Unwatched {
-                let reply = self.upstream.lose_watch(&self.core, client, call.id());
+                let reply = self.upstream.lose_watch(self.core, client, call.id());
                 return self.reply(client, reply);
             }
             self.refuse(client, &errors::EXEC_ABORT);
             return;
         }
-        let mut transaction = self.clients[client.0 as usize].transaction.take().unwrap_or_default();
-        let ((mut requests, count), home) = (transaction.take_queued(), transaction.home.or(channels));
+        if self.has_lost_rights(client) {
+            self.discard(now, client);
+            self.refuse(client, &RIGHTS_LOST);
+            return;
+        }
+        let mut transaction = self.relay.clients[client.0 as usize].transaction.take().unwrap_or_default();
+        let ((mut requests, count), home) =
+            (transaction.take_queued(call.restriction), transaction.home.or(channels));
         requests.extend(encoded(&request));
         self.upstream.end_transaction(client);
         self.upstream
@@ -256,9 +285,9 @@ impl ProxyServer {
             (Some(link), _) if is_movable => {
                 let expected = self.expect(&call, Shape::Whole).with_task(Task::Watched, count + 1);
                 if is_asking {
-                    self.upstream.send_ignored(&mut self.core, now, link, ASKING);
+                    self.upstream.send_ignored(self.core, now, link, ASKING);
                 }
-                self.upstream.send(&mut self.core, link, expected, |output| output.extend(&requests));
+                self.upstream.send(self.core, link, expected, |output| output.extend(&requests));
             }
             (Some(link), _) => self.forward(call, link, Task::Bound),
             (None, _) if count == 0 => self.reply(client, b"*0\r\n"),
@@ -266,19 +295,35 @@ impl ProxyServer {
             (None, None) => self.reply(client, &error(NO_SERVER)),
         }
         if let Some(link) = link {
-            self.upstream.free_own_link(&mut self.core, link);
+            self.upstream.free_own_link(self.core, link);
         }
+    }
+
+    /// Whether the rules of a client's user have changed, and no longer allow one of its queued commands.
+    fn has_lost_rights(&self, client: Handle) -> bool {
+        let session = self.core.clients.session(client).filter(|session| !self.core.is_unrestricted(session));
+        let transaction = self.relay.clients[client.0 as usize].transaction.as_ref();
+        let Some((session, transaction)) = session.zip(transaction) else { return false };
+        let mut reader = RequestReader::new();
+        reader.feed(&transaction.queued.to_vec());
+        while let Ok(Some(request)) = reader.next(&ACCEPTED) {
+            let command = self.core.names.find(&request);
+            if command.is_ok_and(|command| self.core.find_denial(session, command, &request).is_some()) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Ends the transaction of a client without EXEC. Its connection is free after the last reply.
     fn discard(&mut self, now: Now, client: Handle) {
-        let Some(transaction) = self.clients[client.0 as usize].transaction.take() else { return };
+        let Some(transaction) = self.relay.clients[client.0 as usize].transaction.take() else { return };
         let is_movable = self.upstream.binding(client).is_movable;
         let Some(link) = self.upstream.end_transaction(client) else { return };
         self.upstream.wait_for_replies(client);
         let has_multi = transaction.is_collecting && !is_movable;
         let request = if has_multi { b"*1\r\n$7\r\nDISCARD\r\n" } else { b"*1\r\n$7\r\nUNWATCH\r\n" };
-        self.upstream.send_own(&mut self.core, now, link, request, 0);
-        self.upstream.free_own_link(&mut self.core, link);
+        self.upstream.send_own(self.core, now, link, request, 0);
+        self.upstream.free_own_link(self.core, link);
     }
 }

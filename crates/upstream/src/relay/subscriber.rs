@@ -1,10 +1,11 @@
 //! The subscriptions of one client, and the part of them that each server has.
 
-use crate::config::Address;
+use crate::layout::Address;
+use crate::replies::{Redirection, bulk, elements};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{OutputBuffer, Reply, Request};
+use shoal_server_core::Channel;
 use shoal_state_machine::Monotonic;
-use shoal_upstream::replies::{Redirection, bulk, elements};
 use std::collections::{BTreeSet, VecDeque};
 
 /// The commands and confirmations for channels, patterns and shard channels: first those that begin a subscription.
@@ -31,6 +32,10 @@ pub(super) struct Topic {
 }
 
 impl Topic {
+    pub fn parts(&self) -> (Channel, &[u8]) {
+        ([Channel::Plain, Channel::Pattern, Channel::Shard][self.kind], &self.name)
+    }
+
     pub fn shard_channel(&self) -> Option<&[u8]> {
         (self.kind == SHARD).then_some(&self.name)
     }
