@@ -1,6 +1,7 @@
 //! The requests on the forwarding port that the short paths have not served.
 
-use crate::cluster::Place;
+use crate::cluster::{Knowledge, Place, UNINFORMED};
+use crate::commands::needs_shared_settings;
 use crate::host::Host;
 use crate::node::Node;
 use crate::requests::Path;
@@ -22,14 +23,33 @@ impl Node {
         now: Now,
         host: &mut dyn Host,
         handle: Handle,
-        session: Box<Session>,
+        mut session: Box<Session>,
         request: Request<'_>,
     ) -> RequestStatus {
+        let knowledge = self.cluster.knowledge();
+        // This node checks the rights, so it needs the current users even while it loads.
+        let lacks_settings = knowledge != Knowledge::Informed
+            && self
+                .base
+                .core
+                .names
+                .find(&request)
+                .is_ok_and(|command| needs_shared_settings(&session, command));
+        let must_wait = lacks_settings && knowledge != Knowledge::Overdue;
+        if must_wait {
+            self.base.pauses.defer(handle, &mut session);
+        }
         self.base.core.clients.put_back(handle, session);
         self.requests.interrupt();
+        if must_wait {
+            return RequestStatus::Deferred;
+        }
         let Some(forwarding) = &mut self.cluster.forwarding else { return RequestStatus::Done };
         let is_durable = self.replication.quorum.holding().is_some();
         let below = &mut self.base.below(now, host);
+        if lacks_settings {
+            return forwarding.refuse(below, handle, &request, &UNINFORMED);
+        }
         let place = forwarding.take_request(below, (&self.cluster.router, is_durable), handle, request);
         let command = match place {
             Place::Here(command) => command,

@@ -30,7 +30,7 @@ pub(crate) use info::info;
 pub(crate) use migrate::waits_for_name;
 pub(crate) use replay::replay_piece;
 pub(crate) use running::continue_script;
-pub(crate) use shared::{apply_directives, changes_shared, run_and_share};
+pub(crate) use shared::{apply_directives, changes_shared, needs_shared_settings, run_and_share};
 
 use crate::context::NodeHandler;
 use shoal_protocol::CommandId;

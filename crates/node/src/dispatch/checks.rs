@@ -3,7 +3,7 @@
 use super::{Admission, Refusal};
 use crate::base::{Base, Hold, PauseKind, Pressure, is_paused, may_write, needed_access};
 use crate::cluster::{Knowledge, Misroute, RequestKeys, UNINFORMED};
-use crate::commands::{changes_shared, waits_for_name};
+use crate::commands::{needs_shared_settings, waits_for_name};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
@@ -58,7 +58,11 @@ impl Node {
         if !limit_clients(base, now, host, (handle, session), true) {
             return Ok(Admission::Closed);
         }
-        if self.cluster.knowledge() != Knowledge::Informed && needs_shared_settings(base, session, command) {
+        // A load has its own error.
+        if self.cluster.knowledge() != Knowledge::Informed
+            && needs_shared_settings(session, command)
+            && !base.dataset.is_loading()
+        {
             let is_overdue = self.cluster.knowledge() == Knowledge::Overdue;
             return if is_overdue { Err(UNINFORMED.into()) } else { Ok(Admission::Defer) };
         }
@@ -168,14 +172,6 @@ impl Node {
         }
         Ok(())
     }
-}
-
-/// Whether a command must not run with outdated users, libraries or directives. A load has its own error.
-#[cold]
-fn needs_shared_settings(base: &Base, session: &Session, command: &Command) -> bool {
-    session.kind == ClientKind::Normal
-        && !base.dataset.is_loading()
-        && (changes_shared(command.id) || needed_access(session, command, command.flags).is_some())
 }
 
 fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission {

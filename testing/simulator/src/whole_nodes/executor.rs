@@ -14,6 +14,7 @@ use shoal_node::{
 use shoal_sentinel::SentinelHost;
 use shoal_server_core::{Committed, Io, ServerIdentity, run_turn};
 use shoal_state_machine::{Now, Rng};
+use std::collections::BTreeMap;
 
 /// The number of bytes that are loaded or written in one step. Files are small, so the steps are small too.
 const PIECE_BYTES: usize = 1024;
@@ -78,10 +79,14 @@ struct Turn<'a, H> {
 }
 
 impl Executor {
-    pub fn new(configuration: &[u8], now: Now, rng: &mut Rng) -> Result<Self, String> {
+    pub fn new(files: &BTreeMap<String, Vec<u8>>, now: Now, rng: &mut Rng) -> Result<Self, String> {
         let mut config = Config::default();
-        config.load(configuration, Mode::Server, &mut NoFiles).map_err(|error| error.to_string())?;
+        config
+            .load(&files[CONFIGURATION_FILE], Mode::Server, &mut NoFiles)
+            .map_err(|error| error.to_string())?;
         config.file.path = Some(CONFIGURATION_FILE.to_owned());
+        config.file.shared_text = files.get(&config.shared_settings_file()).cloned();
+        shoal_node::apply_saved_directives(&mut config)?;
         let run_id = rng.hex_id().map(char::from).iter().collect();
         let identity = ServerIdentity { run_id, ..ServerIdentity::default() };
         let settings = NodeSettings { config, identity, seed: rng.next_u64(), hash_key: (rng.next_u64(), 1) };

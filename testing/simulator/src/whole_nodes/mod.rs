@@ -29,6 +29,7 @@
 //! 4. At the end, replicas equal their primaries, and each key is in exactly one shard.
 //! 5. The confirmed writes of one connection to a forwarding port take effect in their order. At the end, each such port serves
 //!    all keys.
+//! 6. With shared settings, all nodes have the same users after each episode, and no deleted user returns.
 //!
 //! With [`Promise::Linearizable`], the nodes are durable, and the first two rules have no exceptions. A settled shard must then
 //! have all members in step, and confirm a write. The folder `plan/` names the combinations of faults that no seed chooses,
@@ -53,6 +54,7 @@ mod sabotage;
 mod sockets;
 #[cfg(test)]
 mod tests;
+mod users;
 mod watcher;
 mod world;
 

@@ -82,7 +82,7 @@ fn keys_survive_failovers_restarts_and_moving_slots() {
 fn forwarded_writes_keep_their_order_and_run_once() {
     for promise in [Promise::Asynchronous, Promise::Linearizable] {
         let total = Simulation::Forwarding.passes(0..5, Options { promise, ..Options::default() });
-        let names = ["promotions", "restarts", "returned slots", "forwarding errors"];
+        let names = ["promotions", "restarts", "returned slots", "forwarding errors", "changes of users"];
         assert!(names.iter().all(|name| total[name] > 0), "the faults are too mild: {total}");
         assert!(total["forwarded writes"] > 2 * total["forwarding errors"], "too many errors: {total}");
     }

@@ -7,6 +7,7 @@ use super::journal::Journal;
 use super::keys::{Key, numbers_in};
 use super::operator::{Layout, Operator, Strays};
 use super::plan::{Episode, Plan, Step};
+use super::users::Users;
 use crate::report::{Failure, Report};
 use shoal_state_machine::Rng;
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ pub(super) struct World {
     plan: Plan,
     cluster: Cluster,
     operator: Operator,
+    users: Users,
     /// The layout and the time of the last settled cluster.
     layout: Layout,
     settled_us: u64,
@@ -33,7 +35,16 @@ impl World {
         let settings = plan.settings.clone();
         let (clients, operator) = (Clients::new(&settings), Operator::new(settings.shards));
         let cluster = Cluster::new(settings, clients, Journal::new(keeps_log), Rng::new(seed));
-        Self { seed, plan, cluster, operator, layout: Layout::default(), settled_us: 0, lost: Vec::new() }
+        Self {
+            seed,
+            plan,
+            cluster,
+            operator,
+            users: Users::default(),
+            layout: Layout::default(),
+            settled_us: 0,
+            lost: Vec::new(),
+        }
     }
 
     pub fn run(&mut self) -> Result<Report, Failure> {
@@ -91,7 +102,7 @@ impl World {
     }
 
     fn run_episode(&mut self, episode: &Episode) -> Result<(), String> {
-        let Self { cluster, operator, layout, .. } = self;
+        let Self { cluster, operator, layout, users, .. } = self;
         cluster.record(|| format!("episode {episode:?} in {:?}, {:?}", layout.shards, layout.owners));
         let begin_us = cluster.network.now_us();
         let slots: Vec<u16> = layout
@@ -130,6 +141,7 @@ impl World {
                     operator.move_keys(cluster, layout, slot, to)?;
                 }
                 Step::MoveBack { from } => operator.move_slot_back(cluster, layout, slot, from),
+                Step::ChangeUser => users.change(operator, cluster, layout, episode),
                 Step::Join => operator.add_node(cluster, layout, episode.shard),
                 Step::Leave(who) => operator.remove_node(cluster, layout, layout.node(who)),
                 Step::Fault { .. } | Step::MoveSlot { .. } | Step::MoveKeys { .. } => {}
@@ -147,6 +159,9 @@ impl World {
             Some(_) => Strays::Empty,
         };
         let (layout, settled_us) = self.operator.settle(&mut self.cluster, strays)?;
+        if self.plan.settings.shares_settings() {
+            self.users.check(&mut self.operator, &mut self.cluster, &layout)?;
+        }
         let journal = &mut self.cluster.journal;
         journal.count("episodes", 1);
         if let Some((slot, to)) = migration {

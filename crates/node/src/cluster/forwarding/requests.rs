@@ -28,6 +28,7 @@ pub(super) fn routes() -> Routes {
     let mut routes = Routes::new(true);
     for command in &COMMANDS {
         let route = match command.id {
+            Id::ClusterConfig => Some(Route::Here),
             _ if is_for_clusters(command) => None,
             // They need the writes or the replies of one node.
             Id::Wait | Id::Waitaof | Id::ClientReply | Id::ClientUnblock | Id::Migrate | Id::Restrict => None,
@@ -56,6 +57,23 @@ impl Forwarding {
         let place = self.choose_place(below, (router, is_holding), client, request);
         self.settle(below);
         place
+    }
+
+    /// Answers a request with an error, after the replies to earlier ones.
+    pub fn refuse(
+        &mut self,
+        below: &mut Below<'_>,
+        client: Handle,
+        request: &Request<'_>,
+        error: &ErrorReply,
+    ) -> RequestStatus {
+        let now = below.now;
+        below.core.stats.count_error(&error.code());
+        let mut context = self.context(&mut below.core);
+        context.admit_client(client);
+        let status = context.refuse_request(now, client, request, error);
+        self.settle(below);
+        status
     }
 
     /// Takes the output of a client aside if the next reply must wait for earlier ones.
@@ -106,12 +124,7 @@ impl Forwarding {
         }
         let (command, route, restriction) = match self.check(&mut below.core, now, client, &request) {
             Ok(found) => found,
-            Err(error) => {
-                below.core.stats.count_error(&error.code());
-                return Place::Elsewhere(
-                    self.context(&mut below.core).refuse_request(now, client, &request, &error),
-                );
-            }
+            Err(error) => return Place::Elsewhere(self.refuse(below, client, &request, &error)),
         };
         // After a redirection, the upstream can have two nodes of one shard.
         self.follow_view(below, matches!(route, Route::All(_) | Route::Scan));

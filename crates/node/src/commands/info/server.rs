@@ -1,6 +1,7 @@
 //! The sections Server, Clients, CPU, Cluster and Keyspace.
 
 use super::Facts;
+use crate::cluster::Knowledge;
 use crate::host::CertificateInfo;
 use shoal_cluster::view::NodeFacts;
 use shoal_server_core::info::{Lines, WaitingClients, cpu_info};
@@ -46,10 +47,7 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
         forwarding.info(&facts.node.base, lines);
     }
     if let Some(shared) = &facts.node.cluster.shared {
-        lines.field(
-            "shared_settings_informed",
-            u8::from(shared.knowledge() == crate::cluster::Knowledge::Informed),
-        );
+        lines.field("shared_settings_informed", u8::from(shared.knowledge() == Knowledge::Informed));
         lines.field("shared_settings_bytes", shared.table().size_bytes());
         lines.field("shared_settings_digest", shared.digest());
     }

@@ -114,7 +114,9 @@ fn a_plain_client_uses_the_keys_of_all_shards() {
         assert_eq!(place.cli(index, "dbsize"), "1");
     }
     assert_eq!(plain(0).text(&["ACL", "SETUSER", "alice", "on", ">secret"]), "OK");
+    assert_eq!(plain(1).text(&["CLUSTER", "CONFIG", "SET", "timeout", "600"]), "OK");
     succeed(&mut place.up("--nodes 4"));
+    assert!(place.cli(3, "config get timeout").ends_with("600"));
     assert_eq!(plain(3).text(&["AUTH", "alice", "secret"]), "OK");
     assert_eq!(keys.map(|key| plain(3).text(&["GET", key])), keys);
 }

@@ -289,7 +289,7 @@ impl Cluster {
         let (program, bus) = if let Some(state) = &member.files.sentinel {
             (Program::Sentinel(Box::new(Watcher::new(State::clone(state), now, rng)?)), None)
         } else {
-            let executor = Executor::new(&member.files.host.files[CONFIGURATION_FILE], now, rng)?;
+            let executor = Executor::new(&member.files.host.files, now, rng)?;
             let saved = member.files.read_nodes_conf()?;
             let bus = (self.settings.topology == Topology::Cluster).then(|| {
                 let config = Arc::new(executor.cluster_config());

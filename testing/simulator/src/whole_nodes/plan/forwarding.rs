@@ -1,4 +1,4 @@
-//! The plans for clusters whose nodes forward. They add clients and one episode to the other plans of a cluster.
+//! The plans for clusters whose nodes forward. They add clients, changes of shared users and one episode to the other plans of a cluster.
 
 use super::{Episode, Fault, Plan, Step, Topology, Who};
 use crate::whole_nodes::history::Promise;
@@ -6,12 +6,21 @@ use shoal_state_machine::Rng;
 
 /// Two migrations fit into this time, and it is shorter than the node timeout.
 const SILENCE_US: u64 = 600_000;
+const USER_CHANGES: u64 = 4;
 
 impl Plan {
     pub fn forwarding(seed: u64, promise: Promise) -> Self {
         let rng = &mut Rng::new(seed ^ 0x666f_7277);
         let mut plan = Self::random(seed, Topology::Cluster, promise);
         plan.settings.directives.push(("cluster-forwarding", "yes"));
+        plan.settings
+            .directives
+            .extend([("cluster-shared-settings", "yes"), ("cluster-secret", "a-secret-of-20-bytes")]);
+        // The changes follow the other steps, because the operator can wait a second for each. Long faults still last then.
+        for episode in &mut plan.episodes {
+            let last_us = episode.steps.iter().map(|(at_us, _)| *at_us).max().unwrap_or(0);
+            episode.steps.extend((1..=USER_CHANGES).map(|step| (last_us + step * 10_000, Step::ChangeUser)));
+        }
         // No node has joined or left yet, so all ranks exist.
         plan.episodes.insert(0, plan.away_and_back(rng));
         plan

@@ -106,6 +106,8 @@ pub(super) enum Step {
     MoveKeys {
         to: usize,
     },
+    /// Changes or deletes a shared user on any node. It may fail.
+    ChangeUser,
     /// A spare node joins the shard of the episode.
     Join,
     /// A node ends permanently. In a cluster, the operator makes the others forget it.
@@ -188,6 +190,10 @@ impl Settings {
         self.directives.contains(&("cluster-forwarding", "yes"))
     }
 
+    pub fn shares_settings(&self) -> bool {
+        self.directives.contains(&("cluster-shared-settings", "yes"))
+    }
+
     pub fn has_varied_clients(&self) -> bool {
         self.topology == Topology::Sentinels || self.durability != Durability::Async
     }
@@ -211,8 +217,9 @@ impl Settings {
             Durability::Disk => "durability disk\ndurability-timeout 2000\nreplica-protect-data yes\n",
         };
         let user = if self.forwards() { format!("user {} {}\n", USER.0, USER.1) } else { String::new() };
+        let shared = if self.shares_settings() { super::users::configuration() } else { String::new() };
         format!(
-            "{mode}{user}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{durability}"
+            "{mode}{user}{shared}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{durability}"
         )
     }
 }
