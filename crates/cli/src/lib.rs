@@ -9,10 +9,12 @@
 //! | `sentinel` | the primary of a group, from its Sentinels |
 //! | `modes` | what the client does instead of running commands, one file per mode |
 //! | `cluster` | the manager: check -> plan -> execute, of which the plan is pure |
+//! | `access` | connections and the manager for other programs, such as the console |
 //! | `benchmark` | the load generator |
 //!
 //! The options and the output are those of `redis-cli` and `redis-benchmark` 7.0, which scripts parse.
 
+mod access;
 mod benchmark;
 mod cluster;
 mod connection;
@@ -30,7 +32,13 @@ mod text;
 mod tls;
 mod uri;
 
+pub use access::Access;
+pub use cluster::change::{Change, Plan};
+pub use cluster::control::Control;
+pub use cluster::shown_bytes;
 pub use durability::Durability;
+pub use modes::statistics::{info_field, info_number};
+pub use text::command_of;
 
 use crate::console::out;
 use crate::exit::OrFail;
@@ -75,10 +83,7 @@ fn version() -> String {
 
 fn run(arguments: &[Vec<u8>]) -> Step<i32> {
     let (mut options, command) = options::parse(arguments)?;
-    if options.ask_password {
-        options.server.password =
-            Some(repl::ask_password("Please input password: ")?).filter(|text| !text.is_empty());
-    }
+    ask_for_password(&mut options)?;
     if options.cluster.command.is_some() {
         return cluster::run(&options);
     }
@@ -92,6 +97,15 @@ fn run(arguments: &[Vec<u8>]) -> Step<i32> {
         return repl::run(Session::new(options));
     }
     run_command(options, command)
+}
+
+/// Carries out `--askpass`.
+fn ask_for_password(options: &mut Options) -> Step {
+    if options.ask_password {
+        options.server.password =
+            Some(repl::ask_password("Please input password: ")?).filter(|text| !text.is_empty());
+    }
+    Ok(())
 }
 
 fn run_command(options: Options, mut words: Vec<Vec<u8>>) -> Step<i32> {

@@ -66,7 +66,7 @@ pub(crate) fn read_standard_input() -> Step<Vec<u8>> {
 }
 
 /// The command or subcommand that these words call.
-pub(crate) fn command_of(words: &[Vec<u8>]) -> Option<&'static Command> {
+pub fn command_of(words: &[Vec<u8>]) -> Option<&'static Command> {
     let command = Command::lookup(words.first()?)?;
     Some(words.get(1).and_then(|name| command.subcommand(name)).unwrap_or(command))
 }

@@ -21,6 +21,8 @@ pub struct Client {
     /// The requests that have not been sent yet.
     pending: Vec<u8>,
     chunk: Vec<u8>,
+    /// The maximum number of bytes that are read for one value.
+    reply_bytes_max: usize,
 }
 
 impl Client {
@@ -30,7 +32,8 @@ impl Client {
     /// No address accepts the connection within its time limit.
     pub fn connect(address: &Address, timeouts: Timeouts) -> io::Result<Self> {
         let stream = stream::connect(address, timeouts)?;
-        Ok(Self { stream, decoder: Decoder::new(), pending: Vec::new(), chunk: vec![0; READ_LENGTH] })
+        let chunk = vec![0; READ_LENGTH];
+        Ok(Self { stream, decoder: Decoder::new(), pending: Vec::new(), chunk, reply_bytes_max: usize::MAX })
     }
 
     /// Sends one request and waits for its reply. An error reply is a value like any other.
@@ -133,13 +136,21 @@ impl Client {
         if !self.pending.is_empty() {
             self.flush()?;
         }
+        let mut received_bytes = 0;
         loop {
             if let Some(value) = self.decoder.next_value().map_err(ClientError::Protocol)? {
                 return Ok(value);
             }
+            if received_bytes > self.reply_bytes_max {
+                let text = format!("the reply has more than {} bytes", self.reply_bytes_max);
+                return Err(io::Error::other(text).into());
+            }
             match self.stream.read(&mut self.chunk) {
                 Ok(0) => return Err(ClientError::Closed),
-                Ok(count) => self.decoder.feed(&self.chunk[..count]),
+                Ok(count) => {
+                    received_bytes += count;
+                    self.decoder.feed(&self.chunk[..count]);
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error.into()),
             }
@@ -167,6 +178,11 @@ impl Client {
     /// The limit is zero.
     pub fn set_reply_timeout(&self, limit: Option<Duration>) -> io::Result<()> {
         stream::set_read_timeout(&self.stream, limit)
+    }
+
+    /// Limits the memory for a reply. A longer reply is an error, after which the connection cannot be used.
+    pub fn set_reply_bytes_max(&mut self, limit: usize) {
+        self.reply_bytes_max = limit;
     }
 
     /// Returns a second handle of the same socket, for another thread.

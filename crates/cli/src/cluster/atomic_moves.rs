@@ -18,8 +18,6 @@ use crate::console::out;
 use crate::exit::Step;
 use crate::options::Options;
 use shoal_protocol::value::Value;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The interval at which nodes are asked for their progress.
@@ -81,10 +79,11 @@ pub(super) fn carry_out(
     done: Done<'_>,
 ) -> Step {
     cluster.prepare_moves(batches)?;
-    let interrupted = Arc::new(AtomicBool::new(false));
-    let registered = signal_hook::flag::register(signal_hook::consts::SIGINT, Arc::clone(&interrupted));
-    let outcome = run(cluster, batches, moving, options, done, &interrupted);
-    if let Ok(id) = registered {
+    let register =
+        || signal_hook::flag::register(signal_hook::consts::SIGINT, options.cluster.control.flag());
+    let registered = (!options.cluster.is_embedded).then(register);
+    let outcome = run(cluster, batches, moving, options, done);
+    if let Some(Ok(id)) = registered {
         signal_hook::low_level::unregister(id);
     }
     outcome
@@ -96,26 +95,25 @@ fn run(
     moving: MoveOptions,
     options: &Options,
     done: Done<'_>,
-    interrupted: &AtomicBool,
 ) -> Step {
     let able: Vec<bool> = (0..cluster.members.len()).map(|index| can_move_at_once(cluster, index)).collect();
     let mut stages: Vec<Stage> = batches.iter().map(|_| Stage::Waiting).collect();
     let all = batches.iter().map(|batch| batch.slots.len()).sum();
     let progress = Progress::of_slots("Moving", all, options);
     while stages.iter().any(|stage| !matches!(stage, Stage::Done)) {
-        if interrupted.load(Ordering::Relaxed) {
+        if options.cluster.control.is_cancelled() {
             cancel(cluster, batches, &stages);
             abort!("*** Interrupted: the running migrations were cancelled.\n");
         }
-        for (batch, stage) in batches.iter().zip(&mut stages) {
-            if !matches!(stage, Stage::Waiting) {
+        for (index, batch) in batches.iter().enumerate() {
+            if !matches!(stages[index], Stage::Waiting) {
                 continue;
             }
             let started =
                 if able[batch.source] && able[batch.target] { start(cluster, batch)? } else { Started::No };
             match started {
                 Started::Yes(name) => {
-                    *stage = Stage::Running {
+                    stages[index] = Stage::Running {
                         name,
                         sign_of_life: Default::default(),
                         since: Instant::now(),
@@ -124,9 +122,10 @@ fn run(
                 }
                 Started::Later => {}
                 Started::No => {
-                    one_by_one(cluster, batch, moving, options, &progress)?;
+                    one_by_one(cluster, batch, moving, options, &progress)
+                        .inspect_err(|_| cancel(cluster, batches, &stages))?;
                     progress.aside(|| done(cluster, batch, false));
-                    *stage = Stage::Done;
+                    stages[index] = Stage::Done;
                 }
             }
         }
@@ -259,6 +258,9 @@ fn one_by_one(
     progress: &Progress,
 ) -> Step {
     for &slot in &batch.slots {
+        if options.cluster.control.is_cancelled() {
+            abort!("*** Interrupted: slot {slot} and the remaining slots have not moved.\n");
+        }
         let mut move_one = || cluster.move_slot(slot, batch.source, batch.target, moving, options);
         // The line of a slot gets a dot for each key, so the bar must not interrupt it.
         if moving.verbose { progress.aside(move_one) } else { move_one() }?;

@@ -45,7 +45,11 @@ impl Measure {
 /// # Errors
 /// The node does not answer, or does not measure the load. The error has been printed.
 pub(super) fn measure(cluster: &mut Cluster, at: usize, slots: &[u16], measure: Measure) -> Step<Vec<u64>> {
-    let member = &mut cluster.members[at];
+    measure_at(&mut cluster.members[at], slots, measure)
+}
+
+/// Does the same as [`measure`] for a node alone.
+pub(super) fn measure_at(member: &mut Member, slots: &[u16], measure: Measure) -> Step<Vec<u64>> {
     if measure == Measure::Keys {
         return count_keys(member, slots);
     }

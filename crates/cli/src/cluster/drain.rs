@@ -37,15 +37,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         return Ok(1);
     }
     atomic_moves::move_all(&mut cluster, &transfers, !is_json, options)?;
-    let is_deleted = options.cluster.delete && {
-        // After the loss of its last slot, the node and its replicas may follow another primary. So the cluster is loaded
-        // again.
-        let id = &cluster.node(source).id;
-        let asked = cluster.node(transfers.first().map_or(other_than(source), |transfer| transfer.target));
-        let mut cluster = Cluster::load(&asked.host, asked.port, options)?;
-        let removed = cluster.members.iter().position(|member| member.node.id == *id);
-        removed.map_or(Ok(0), |removed| membership::remove(&mut cluster, removed, is_json))? == 0
-    };
+    let is_deleted = options.cluster.delete && delete(&cluster, source, &transfers, options)? == 0;
     if is_json {
         out!(
             "{}\n",
@@ -56,6 +48,21 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         log!(Success, "[OK] Node {address} has no slots any more.\n");
     }
     Ok(i32::from(options.cluster.delete && !is_deleted))
+}
+
+/// Takes a drained node out of the cluster. Returns the exit code.
+pub(super) fn delete(
+    cluster: &Cluster,
+    source: usize,
+    transfers: &[Transfer],
+    options: &Options,
+) -> Step<i32> {
+    // After the loss of its last slot, the node and its replicas may follow another primary. So the cluster is loaded again.
+    let id = &cluster.node(source).id;
+    let asked = cluster.node(transfers.first().map_or(other_than(source), |transfer| transfer.target));
+    let mut cluster = Cluster::load(&asked.host, asked.port, options)?;
+    let removed = cluster.members.iter().position(|member| member.node.id == *id);
+    removed.map_or(Ok(0), |removed| membership::remove(&mut cluster, removed, super::wants_json(options)))
 }
 
 /// Finds the primary with this address or id, and plans the transfer of its slots to the other primaries.

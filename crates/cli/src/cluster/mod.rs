@@ -6,12 +6,15 @@
 mod atomic_moves;
 mod backup;
 mod call;
+pub(crate) mod change;
 mod check;
 mod client;
+pub(crate) mod control;
 mod costs;
 mod create;
 mod drain;
 mod equipment;
+mod failover;
 mod fingerprint;
 mod fix;
 mod fix_ambiguous;
@@ -38,6 +41,8 @@ mod serving;
 mod timeouts;
 pub(crate) mod trib;
 mod value_types;
+
+pub use plan::step::shown_bytes;
 
 use crate::console::{self, err, out};
 use crate::exit::{Step, fail};

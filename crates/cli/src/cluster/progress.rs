@@ -1,6 +1,7 @@
 //! Shows the progress of long operations. If standard error is a terminal, it shows a bar with the rate and the remaining
 //! time. Otherwise no bar is shown, and the lines on standard output report each step.
 
+use super::control::Control;
 use crate::console;
 use crate::options::Options;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -14,7 +15,10 @@ const BYTES: &str = "{prefix} [{bar:30}] {bytes}/{total_bytes}, {bytes_per_sec},
 const BYTES_WITHOUT_END: &str = "{prefix} {spinner} {bytes}, {bytes_per_sec}{msg}";
 
 /// A progress bar. Dropping it removes the bar from the terminal.
-pub(super) struct Progress(ProgressBar);
+pub(super) struct Progress {
+    bar: ProgressBar,
+    control: Control,
+}
 
 impl Progress {
     pub(super) fn of_slots(what: &str, count: usize, options: &Options) -> Self {
@@ -32,7 +36,7 @@ impl Progress {
     }
 
     fn new(what: &str, count: u64, template: &'static str, options: &Options) -> Self {
-        let target = if super::wants_json(options) {
+        let target = if super::wants_json(options) || options.cluster.is_embedded {
             ProgressDrawTarget::hidden()
         } else {
             ProgressDrawTarget::stderr()
@@ -46,25 +50,27 @@ impl Progress {
         if !bar.is_hidden() {
             bar.enable_steady_tick(REDRAW_INTERVAL);
         }
-        Self(bar)
+        Self { bar, control: options.cluster.control.clone() }
     }
 
     /// Sets the completed amount. `remark` is the text at the end of the line.
     pub(super) fn reach(&self, done: u64, remark: impl FnOnce() -> String) {
-        self.0.set_position(done);
-        if !self.0.is_hidden() {
-            self.0.set_message(remark());
+        self.bar.set_position(done);
+        self.control.report(done);
+        if !self.bar.is_hidden() {
+            self.bar.set_message(remark());
         }
     }
 
     /// Adds to the completed amount.
     pub(super) fn advance(&self, count: u64) {
-        self.0.inc(count);
+        self.bar.inc(count);
+        self.control.report(self.bar.position());
     }
 
     /// Runs `print` while the bar is hidden.
     pub(super) fn aside<T>(&self, print: impl FnOnce() -> T) -> T {
-        self.0.suspend(|| {
+        self.bar.suspend(|| {
             let outcome = print();
             console::flush();
             outcome
@@ -74,7 +80,7 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        self.0.finish_and_clear();
+        self.bar.finish_and_clear();
     }
 }
 

@@ -32,9 +32,12 @@ pub(super) fn as_json(command: &str, body: impl FnOnce() -> Step<i32>) -> Step<i
 }
 
 fn enveloped(command: &str, code: i32, printed: &str, notes: Map<String, Json>) -> Json {
-    let lines = printed.lines().map(without_colours);
-    let messages: Vec<String> = lines.filter(|line| !line.trim().is_empty()).collect();
-    json!({"command": command, "ok": code == 0, "exit_code": code, "messages": messages, "result": notes})
+    json!({"command": command, "ok": code == 0, "exit_code": code, "messages": messages(printed), "result": notes})
+}
+
+/// The lines of captured output, without colours and empty lines.
+pub(super) fn messages(printed: &str) -> Vec<String> {
+    printed.lines().map(without_colours).filter(|line| !line.trim().is_empty()).collect()
 }
 
 fn without_colours(line: &str) -> String {

@@ -7,6 +7,7 @@
 //! | `--cluster-wait-timeout` | agreement between nodes, for example while they join |
 //! | `--cluster-timeout` | one MIGRATE, and a migration with CLUSTER MIGRATESLOTS that makes no progress |
 
+use super::control::Control;
 use super::log::log;
 use crate::exit::Exit;
 use crate::exit::Step;
@@ -38,22 +39,25 @@ pub(super) fn reply_limit(command: Option<&[u8]>, options: &Options) -> Duration
 pub(super) struct Deadline {
     began: Instant,
     limit: Duration,
+    /// A cancellation ends the wait early.
+    control: Control,
 }
 
 impl Deadline {
     /// Creates a deadline for the reply of a node. The time starts now.
     pub(super) fn of_answer(limit: Duration) -> Self {
-        Self { began: Instant::now(), limit }
+        Self { began: Instant::now(), limit, control: Control::default() }
     }
 
     /// Creates a deadline for an agreement between nodes. The time starts now.
     pub(super) fn of_wait(options: &Options) -> Self {
-        Self::of_answer(milliseconds(options.cluster.wait_timeout_ms))
+        let limit = milliseconds(options.cluster.wait_timeout_ms);
+        Self { control: options.cluster.control.clone(), ..Self::of_answer(limit) }
     }
 
-    /// Whether the time limit has passed.
+    /// Whether the time limit has passed, or the command is cancelled.
     pub(super) fn has_passed(&self) -> bool {
-        self.began.elapsed() >= self.limit
+        self.began.elapsed() >= self.limit || self.control.is_cancelled()
     }
 
     /// Sleeps until the next check. Returns false if the time limit has passed.
@@ -77,8 +81,11 @@ impl Deadline {
 
     /// Prints what is missing after the time limit, with advice.
     pub(super) fn complain(&self, missing: &str, advice: &str) -> Exit {
-        let limit = shown(self.limit);
-        log!(Error, "[ERR] After {limit} (--cluster-wait-timeout) {missing}\n      {advice}\n");
+        let when = match self.control.is_cancelled() {
+            true => "At the interruption,".to_owned(),
+            false => format!("After {} (--cluster-wait-timeout)", shown(self.limit)),
+        };
+        log!(Error, "[ERR] {when} {missing}\n      {advice}\n");
         Exit(1)
     }
 }

@@ -37,11 +37,12 @@ pub(super) fn run(session: &mut Session) -> Step {
 }
 
 /// An integer field of INFO. 0 if the field is missing.
-pub(crate) fn info_number(info: &str, name: &str) -> i64 {
+pub fn info_number(info: &str, name: &str) -> i64 {
     info_field(info, name).map_or(0, |text| leading_integer(text.as_bytes()))
 }
 
-pub(crate) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+/// Returns the value of a line `name:value` of INFO.
+pub fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 

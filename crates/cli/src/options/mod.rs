@@ -4,6 +4,7 @@
 
 pub(crate) mod table;
 
+use crate::cluster::control::Control;
 use crate::connection::{ConnectionOptions, Setting};
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
@@ -158,6 +159,10 @@ pub(crate) struct ClusterOptions {
     pub as_replica: bool,
     /// For `add-node`, the id of the new replica's primary.
     pub primary_id: Option<String>,
+    /// The progress and the cancellation of the command.
+    pub control: Control,
+    /// Whether another program runs the manager. That program owns the terminal and the signals.
+    pub is_embedded: bool,
 }
 
 impl ClusterOptions {

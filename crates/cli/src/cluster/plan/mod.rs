@@ -8,7 +8,7 @@ pub(super) mod slots;
 pub(super) mod step;
 
 use self::slots::Transfer;
-use self::step::{Cost, LARGE_BYTES, PlannedStep, Risk, shown_bytes};
+use self::step::{Cost, LARGE_BYTES, MOVE_SLOTS, PlannedStep, Risk, shown_bytes};
 use super::names::ADVICE;
 use crate::cluster::check;
 use crate::cluster::client::{Cluster, Member};
@@ -30,8 +30,14 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let kind = lossy(kind).into_owned();
     if kind == "create" {
         show(&kind, &crate::cluster::create::planned(rest, options)?, options);
-        return Ok(0);
+    } else {
+        show(&kind, &make(&kind, rest, options)?.1, options);
     }
+    Ok(0)
+}
+
+/// Plans a command with these arguments for an existing cluster. Also returns the cluster that the plan is for.
+pub(super) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Cluster, Vec<PlannedStep>)> {
     let word = |index: usize| match rest.get(index) {
         Some(word) => Ok(word),
         None => fail!("[ERR] Wrong number of arguments for plan {kind}"),
@@ -39,10 +45,10 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let argument = |index: usize| word(index).map(|word| lossy(word));
     let mut cluster = super::load(std::slice::from_ref(word(usize::from(kind == "add-node"))?), options)?;
     let findings = check::check_quietly(&mut cluster, false)?;
-    if !matches!(kind.as_str(), "fix" | "del-node" | "replicate") && !findings.is_clean() {
+    if !matches!(kind, "fix" | "del-node" | "replicate") && !findings.is_clean() {
         fail!("*** Please fix your cluster problems first: `plan fix` shows what there is to do.");
     }
-    let steps = match kind.as_str() {
+    let steps = match kind {
         "reshard" => {
             let transfers = reshard::transfers_of_options(&cluster, options)?;
             moves(&mut cluster, &transfers)?
@@ -81,22 +87,28 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         "fix" => fix::repairs(&mut cluster, &findings.uncovered)?,
         _ => fail!("[ERR] Unknown plan '{kind}'."),
     };
-    show(&kind, &steps, options);
-    Ok(0)
+    Ok((cluster, steps))
+}
+
+/// The cost and the highest risk of all steps.
+fn totals(steps: &[PlannedStep]) -> (Cost, Risk) {
+    let mut cost = Cost::default();
+    steps.iter().for_each(|step| cost.add(step.cost));
+    (cost, steps.iter().map(|step| step.risk).max().unwrap_or(Risk::Low))
+}
+
+pub(super) fn to_json(kind: &str, steps: &[PlannedStep]) -> Json {
+    let (cost, risk) = totals(steps);
+    let steps: Vec<Json> = steps.iter().map(PlannedStep::to_json).collect();
+    json!({"command": "plan", "ok": true, "plan": kind, "steps": steps, "cost": cost.to_json(), "risk": risk.name()})
 }
 
 fn show(kind: &str, steps: &[PlannedStep], options: &Options) {
-    let mut cost = Cost::default();
-    steps.iter().for_each(|step| cost.add(step.cost));
-    let risk = steps.iter().map(|step| step.risk).max().unwrap_or(Risk::Low);
     if super::wants_json(options) {
-        let steps: Vec<Json> = steps.iter().map(PlannedStep::to_json).collect();
-        out!(
-            "{}\n",
-            json!({"command": "plan", "ok": true, "plan": kind, "steps": steps, "cost": cost.to_json(), "risk": risk.name()})
-        );
+        out!("{}\n", to_json(kind, steps));
         return;
     }
+    let (cost, risk) = totals(steps);
     log!(Information, ">>> Plan of {kind}: {} steps. Nothing is changed.\n", steps.len());
     for (index, step) in steps.iter().enumerate() {
         let mut line = format!("{:>3}. {}", index + 1, step.text);
@@ -127,7 +139,7 @@ fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>
             (Risk::Low, "clients are redirected while slots move; it can be stopped between slots")
         };
         let text = format!("move slots from {} to {}", from.address(), to.address());
-        steps.push(PlannedStep::new("move-slots", text, risk, why).from(from).to(to).with(slots, cost));
+        steps.push(PlannedStep::new(MOVE_SLOTS, text, risk, why).from(from).to(to).with(slots, cost));
     }
     Ok(steps)
 }

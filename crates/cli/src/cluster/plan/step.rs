@@ -7,6 +7,8 @@ use serde_json::{Value as Json, json};
 /// More bytes than this in one step take long.
 pub(in crate::cluster) const LARGE_BYTES: u64 = 1 << 30;
 
+/// The name of a step that moves slots between primaries.
+pub(in crate::cluster) const MOVE_SLOTS: &str = "move-slots";
 /// The names of the steps of `plan restore` and `plan import`.
 pub(in crate::cluster) const RESTORE_KEYS: &str = "restore-keys";
 pub(in crate::cluster) const IMPORT_KEYS: &str = "import-keys";
@@ -132,7 +134,8 @@ pub(in crate::cluster) fn arrival(
     PlannedStep { cost, present: Some(present), ..PlannedStep::new(action, text, risk, why).to(to) }
 }
 
-pub(in crate::cluster) fn shown_bytes(bytes: u64) -> String {
+/// Formats a size for people, such as `1.5 KiB`.
+pub fn shown_bytes(bytes: u64) -> String {
     const UNITS: &[&str] = &["bytes", "KiB", "MiB", "GiB", "TiB"];
     let mut amount = bytes as f64;
     let mut unit = 0;
