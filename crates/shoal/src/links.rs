@@ -28,6 +28,7 @@ enum Program {
     Up,
     Down,
     Status,
+    Console,
     InstallLinks,
 }
 
@@ -77,7 +78,8 @@ const NAMES: &[Name] = &[
     name(Program::Predixy, Some("predixy"), None, "the proxy as predixy"),
     name(Program::Up, None, Some("up"), "starts a cluster on this machine"),
     name(Program::Down, None, Some("down"), "stops it"),
-    name(Program::Status, None, Some("status"), "shows it"),
+    name(Program::Status, None, Some("status"), "shows it, or the cluster, group or server at an address"),
+    name(Program::Console, None, Some("console"), "serves a web page that shows a cluster, group or server"),
     name(
         Program::InstallLinks,
         None,
@@ -148,7 +150,9 @@ fn start(program: Program, invoked: &str, arguments: Vec<OsString>) -> i32 {
         Program::Sentinel => sentinel_main(invoked, arguments),
         Program::Up => shoal_launcher::up_main(arguments),
         Program::Down => shoal_launcher::down_main(arguments),
+        Program::Status if has_address(&arguments) => shoal_console::status_main(arguments),
         Program::Status => shoal_launcher::status_main(arguments),
+        Program::Console => shoal_console::console_main(arguments),
         Program::CreateCluster => shoal_launcher::create_cluster_main(arguments),
         Program::InstallLinks => install_links(&arguments),
         Program::Cli => shoal_cli::cli_main(arguments),
@@ -159,6 +163,14 @@ fn start(program: Program, invoked: &str, arguments: Vec<OsString>) -> i32 {
         Program::Nutcracker | Program::Proxy => proxy_main(invoked, arguments),
         Program::Predixy => predixy_main(invoked, arguments),
     }
+}
+
+/// Whether the arguments of `shoal status` have an address. Without one, only the value of `--dir` is not an option.
+fn has_address(arguments: &[OsString]) -> bool {
+    let previous = std::iter::once(None).chain(arguments.iter().map(Some));
+    arguments.iter().zip(previous).any(|(word, previous)| {
+        !word.as_encoded_bytes().starts_with(b"-") && previous.is_none_or(|option| option != "--dir")
+    })
 }
 
 /// Returns the program for the name of a link. As in Redis, the name may have a suffix, as in `redis-server-7`.
@@ -279,6 +291,13 @@ mod tests {
         for (invoked, expected) in cases {
             assert_eq!(by_link(OsStr::new(invoked)), *expected, "{invoked}");
         }
+    }
+
+    #[test]
+    fn status_finds_its_address() {
+        let has = |line: &str| has_address(&line.split_whitespace().map(OsString::from).collect::<Vec<_>>());
+        assert!(has("h:1") && has("--json h:1") && has("--tls h:1 --json"));
+        assert!(!has("") && !has("--json") && !has("--dir a:1 --json") && !has("--dir=a:1"));
     }
 
     #[test]

@@ -28,6 +28,8 @@ const TOOLS: &[Tool] = &[
     Tool { probe: &["npm", "--version"], package: "npm" },
     Tool { probe: &["javac", "-version"], package: "default-jdk-headless" },
     Tool { probe: &["mvn", "--version"], package: "maven" },
+    Tool { probe: &["chromium", "--version"], package: "chromium" },
+    Tool { probe: &["chromedriver", "--version"], package: "chromium-driver" },
     Tool { probe: &["envsubst", "--version"], package: "gettext-base" },
     Tool { probe: &["ip", "-V"], package: "iproute2" },
     Tool { probe: &["netstat", "--version"], package: "net-tools" },

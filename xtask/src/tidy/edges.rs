@@ -98,6 +98,7 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     shell("cli", &["protocol", "client", "formats", "tls"]),
+    shell("console", &["protocol", "client", "cli"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
     shell("launcher", &["state-machine", "protocol", "formats", "cluster", "system", "tls", "client", "cli"]),
     shell("model", &["state-machine", "protocol", "formats", "replication"]),
@@ -144,6 +145,7 @@ const LAYERS: &[Layer] = &[
             "transport",
             "client",
             "cli",
+            "console",
             "launcher",
         ],
     ),
@@ -178,6 +180,7 @@ const LAYERS: &[Layer] = &[
             "node",
             "transport",
             "cli",
+            "console",
             "launcher",
             "shoal",
             "harness",

@@ -9,6 +9,7 @@ mod support;
 
 mod clients;
 mod cluster;
+mod console;
 mod durability;
 mod input;
 mod interop;

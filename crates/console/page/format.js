@@ -1,0 +1,31 @@
+// Numbers and times for people. A missing figure is a dash.
+
+const orDash = (format) => (value) => (value == null ? '–' : format(value));
+const rounded = (value) => String(Number(value.toFixed(value < 100 ? 1 : 0)));
+
+/** `steps` has the name of each unit and its size in the unit before it. */
+const scaled = (steps) => orDash((value) => {
+  let unit = 0;
+  while (unit + 1 < steps.length && value >= steps[unit + 1][1]) value /= steps[++unit][1];
+  return rounded(value) + steps[unit][0];
+});
+
+const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
+const CLOCK = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
+const DAY = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
+
+export const count = orDash(WHOLE.format);
+export const compact = scaled([[''], ['k', 1000], ['M', 1000], ['G', 1000]]);
+export const percent = scaled([[' %']]);
+export const bytes = scaled([[' B'], [' KiB', 1024], [' MiB', 1024], [' GiB', 1024], [' TiB', 1024]]);
+export const micros = scaled([[' µs'], [' ms', 1000], [' s', 1000]]);
+export const seconds = scaled([[' s'], [' min', 60], [' h', 60], [' days', 24]]);
+export const plural = (number, word) => `${count(number)} ${word}${number === 1 ? '' : 's'}`;
+export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1) + (/[.!?]$/.test(text) ? '' : '.');
+
+/** A time of day, with its date unless that is today. */
+export function time(atMs) {
+  const date = new Date(Math.min(atMs, 8e15));
+  const isToday = date.toDateString() === new Date().toDateString();
+  return isToday ? CLOCK.format(date) : `${DAY.format(date)}, ${CLOCK.format(date)}`;
+}

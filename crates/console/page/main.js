@@ -1,0 +1,98 @@
+// The frame of the page: navigation, theme, and the overview that all views receive.
+// A view has `render(overview)`. It may have `enter(overview)`, which runs when the user opens it, and `leave()`.
+
+import * as actions from './actions.js';
+import { call, takeToken } from './api.js';
+import * as clients from './clients.js';
+import { h, mount, redraw } from './dom.js';
+import * as hot from './hot.js';
+import * as keys from './keys.js';
+import * as large from './large.js';
+import * as overviewView from './overview.js';
+import { button, empty, select } from './parts.js';
+import * as slow from './slow.js';
+
+const POLL_MS = 500;
+/** The number of samples that the charts keep. */
+const SAMPLES_MAX = 300;
+const VIEWS = [
+  ['overview', 'Overview', overviewView],
+  ['keys', 'Keys', keys],
+  ['slow', 'Slow commands', slow],
+  ['hot', 'Hot keys', hot],
+  ['large', 'Large keys', large],
+  ['clients', 'Clients', clients],
+  ['actions', 'Actions', actions],
+];
+const STATES = { ok: 'All is well', warning: 'Needs attention', critical: 'Requests fail' };
+
+let overview = null;
+/** The error of the last request for the overview. */
+let failure = null;
+/** The view that has been entered. */
+let current = null;
+let theme = localStorage.getItem('theme') ?? 'system';
+
+async function poll() {
+  if (!document.hidden || !overview) {
+    try {
+      const known = overview?.history ?? [];
+      overview = await call('overview', { since_ms: known.at(-1)?.at_ms });
+      overview.history = [...known, ...overview.history].slice(-SAMPLES_MAX);
+      failure = null;
+    } catch (error) {
+      failure = error;
+    }
+    redraw();
+  }
+  setTimeout(poll, POLL_MS);
+}
+
+function chooseTheme(name) {
+  theme = name;
+  localStorage.setItem('theme', name);
+  document.documentElement.dataset.theme = name;
+}
+
+function content(view) {
+  if (failure?.status === 401) {
+    return h('div.card.gate', h('h1', 'This page needs its token'),
+      h('p', 'Open the whole address that ', h('code', 'shoal console'), ' or ', h('code', 'shoal up'), ' has printed.'),
+      h('p.muted', 'The address ends with #token=… The token changes with each start of the console.'));
+  }
+  if (!overview) return empty('Loading…');
+  if (current !== view && overview.nodes.length > 0) {
+    current?.leave?.();
+    current = view;
+    view.enter?.(overview);
+  }
+  return overview.nodes.length > 0 ? view.render(overview) : overviewView.health(overview);
+}
+
+function page() {
+  const [name, title, view] = VIEWS.find(([other]) => `#${other}` === location.hash) ?? VIEWS[0];
+  const state = !failure && overview?.state;
+  document.title = `${state && state !== 'ok' ? '(!) ' : ''}${title} · Shoal console`;
+  const link = ([other, text]) => h('a', { href: `#${other}`, 'aria-current': other === name && 'page' }, text);
+  const themes = [['system', 'System theme'], ['light', 'Light'], ['dark', 'Dark']];
+  const isLost = failure && failure.status !== 401;
+  return [
+    button('Skip to the content', () => document.querySelector('main').focus(), { class: 'skip' }),
+    h('header.top',
+      h('span.brand', h('img', { src: '/icon.svg', alt: '', width: 26, height: 26 }), 'Shoal'),
+      h('nav', { 'aria-label': 'Views' }, VIEWS.map(link)),
+      h('div.tools',
+        h('span', { role: 'status' }, state && h('a.badge', { class: state, href: '#overview' }, STATES[state])),
+        select('Theme', themes, theme, chooseTheme))),
+    isLost && h('div.notice.critical.lost', { role: 'alert' }, `${failure.message} The page shows old data, and tries again.`),
+    h('main', { key: name, tabindex: -1, class: isLost && 'stale' },
+      name !== 'actions' && overview && actions.runningJob(overview),
+      content(view)),
+  ];
+}
+
+addEventListener('hashchange', () => { takeToken(); redraw(); });
+takeToken();
+chooseTheme(theme);
+mount(document.getElementById('page'), page);
+poll();

@@ -1,0 +1,57 @@
+// The view "Overview": health, charts, shards, slots and events.
+
+import { charts } from './chart.js';
+import { h } from './dom.js';
+import { count, plural, sentence, time } from './format.js';
+import { button, card, empty, scroller } from './parts.js';
+import { shardsCard, shardsOf } from './shards.js';
+import * as slots from './slots.js';
+
+/** The number of findings that are shown at first. */
+const FINDINGS_SHOWN = 4;
+const FORMS = { cluster: 'Cluster', sentinel: 'Sentinel group', server: 'Server' };
+const SIGNS = { ok: '✓', warning: '!', critical: '✕' };
+
+let showsAllFindings = false;
+
+export const { enter, leave } = slots;
+
+export function render(overview) {
+  const shards = shardsOf(overview);
+  return [
+    health(overview),
+    charts(overview),
+    h('div.columns',
+      shardsCard(overview, shards),
+      h('div.stack', overview.form === 'cluster' && slots.slotsCard(shards), events(overview))),
+  ];
+}
+
+/** Says whether all is well, and if not, what to do. */
+export function health({ state, findings, nodes, totals, form, address }) {
+  const problems = findings.filter(({ level }) => level !== 'note').length;
+  const headline = nodes.length === 0 ? `Waiting for ${address}` : state === 'ok' ? 'All is well' : plural(problems, 'problem');
+  const programs = [...new Set(nodes.map((node) => node.software).filter(Boolean))];
+  const figure = (name, value) => h('div', h('dt', name), h('dd', value));
+  const finding = ({ level, text, advice }) => h('li', { class: level }, h('strong', text), ' ', h('span.muted', advice));
+  const hidden = showsAllFindings ? 0 : findings.length - FINDINGS_SHOWN;
+  return h('section.card.health', { class: state, 'aria-label': 'Health' },
+    h('div.summary',
+      h('span.sign', { 'aria-hidden': 'true' }, SIGNS[state]),
+      h('div.headline', h('h1', headline), form && h('p.muted', [`${FORMS[form]} at ${address}`, ...programs].join(' · '))),
+      form && h('dl.figures',
+        figure('Nodes up', `${nodes.filter((node) => node.state === 'up').length} of ${nodes.length}`),
+        figure('Keys', count(totals.keys)),
+        figure('Connections', count(totals.clients)))),
+    findings.length > 0 && h('ul.findings.dotted',
+      findings.slice(0, showsAllFindings ? undefined : FINDINGS_SHOWN).map(finding),
+      hidden > 0 && h('li', button(`Show ${hidden} more`, () => { showsAllFindings = true; }, { class: 'link' }))));
+}
+
+function events(overview) {
+  const event = ({ at_ms: atMs, level, text, cause }) => h('li', { class: level },
+    h('time.muted', time(atMs)), h('strong', text), h('div.muted', sentence(cause)));
+  return card('Events', null, overview.events.length === 0
+    ? empty('Nothing has happened since the console started.')
+    : scroller('List of events', h('ol.events.dotted', overview.events.map(event))));
+}

@@ -1,0 +1,80 @@
+// The shards with their nodes.
+
+import { h } from './dom.js';
+import { bytes, count, seconds } from './format.js';
+import { badge, card, empty, input, meter, scroller } from './parts.js';
+
+/** With more nodes, the table has a filter. */
+const UNFILTERED_NODES_MAX = 12;
+const LEVELS = { up: 'ok', failed: 'critical', down: 'critical', unknown: 'note' };
+/** The hues of the first shards. Further ones are spread over the colour circle. */
+const HUES = [215, 290, 75, 155, 350, 255, 40, 120];
+
+/** The number of the colour of each shard with slots. A promoted replica gets the colour that its primary has freed. */
+const colours = new Map();
+let filter = '';
+
+/** Returns the shards. Each has its `nodes`, of which the `primary` is the first, its `slotCount` and its `colour`. */
+export function shardsOf(overview) {
+  const groups = Map.groupBy(overview.nodes.filter((node) => node.role !== 'sentinel'), (node) => node.shard);
+  const shards = [...groups.values()].map((nodes) => {
+    const slotCount = nodes[0].slots.reduce((sum, [first, last]) => sum + last - first + 1, 0);
+    return { nodes, primary: nodes[0], slotCount };
+  });
+  const owners = shards.filter((shard) => shard.slotCount > 0);
+  for (const id of colours.keys()) {
+    if (!owners.some((shard) => shard.primary.id === id)) colours.delete(id);
+  }
+  for (const shard of owners) {
+    const { id } = shard.primary;
+    if (!colours.has(id)) {
+      const used = new Set(colours.values());
+      colours.set(id, [...owners.keys()].find((number) => !used.has(number)));
+    }
+    shard.colour = `oklch(68% 0.125 ${HUES[colours.get(id)] ?? colours.get(id) * 137.5})`;
+  }
+  return shards;
+}
+
+export const swatch = (colour) => h('span.swatch', { style: colour && `background: ${colour}` });
+
+export function shardsCard(overview, shards) {
+  const isCluster = overview.form === 'cluster';
+  const matches = (node) => [node.address, node.id, node.state, node.group ?? ''].some((text) => text.includes(filter));
+  const sentinels = { nodes: overview.nodes.filter((node) => node.role === 'sentinel') };
+  const shown = [...shards, sentinels].filter((shard) => shard.nodes.some(matches));
+  const numbers = [isCluster && 'Slots', 'Keys', 'Memory', 'Requests/s', 'Lag'].filter(Boolean);
+  const header = (kind) => (title) => h('th', { scope: 'col', class: kind }, title);
+  const table = h('table.shards',
+    h('thead', h('tr', ['Node', 'Role', 'State'].map(header()), numbers.map(header('number')), header()('Durability'))),
+    shown.map((shard) => h('tbody', shard.nodes.map((node) => row(node, shard, isCluster)))));
+  const hasFilter = overview.nodes.length > UNFILTERED_NODES_MAX || filter !== '';
+  return card(isCluster ? 'Shards' : 'Nodes',
+    hasFilter && input('Address, id or state', filter, (text) => { filter = text; }, { type: 'search' }),
+    shown.length > 0 ? scroller('Table of nodes', table) : empty('No node matches.'));
+}
+
+function row(node, shard, isCluster) {
+  const isHead = node === shard.primary;
+  const about = [isCluster && node.id, node.software, node.uptime_s != null && `up for ${seconds(node.uptime_s)}`];
+  const limit = node.memory_max_bytes;
+  const ranges = node.slots.map(([first, last]) => (first === last ? first : `${first}–${last}`));
+  return h('tr', { 'data-address': node.address },
+    h('th', { scope: 'row', class: node.role === 'replica' && 'follower', title: about.filter(Boolean).join('\n') },
+      isHead && isCluster && swatch(shard.colour), node.address),
+    h('td', node.role, node.group && h('span.muted', ` of ${node.group}`)),
+    h('td', { title: node.problem }, badge(LEVELS[node.state] ?? 'warning', node.state)),
+    isCluster && h('td.number', { title: ranges.join(', ') }, isHead && count(shard.slotCount)),
+    h('td.number', count(node.keys)),
+    h('td.number', { title: limit > 0 && `of ${bytes(limit)}` },
+      limit > 0 ? meter(bytes(node.memory_bytes), node.memory_bytes / limit) : bytes(node.memory_bytes)),
+    h('td.number', count(node.role === 'sentinel' ? null : node.requests_per_s)),
+    h('td.number', node.role === 'replica' && bytes(node.lag_bytes)),
+    h('td', durability(node)));
+}
+
+function durability({ durability: level, durability_holds: holds, append_only: hasFile, role }) {
+  if (level === 'async') return h('span.muted', hasFile ? 'async, AOF' : 'async');
+  if (level && role === 'primary') return badge(holds ? 'ok' : 'warning', holds ? level : `not ${level}`);
+  return h('span.muted', level);
+}

@@ -1,0 +1,51 @@
+//! The requests of the page. Each is a POST to `/api/NAME` with a JSON object, and gets a JSON object.
+
+use crate::actions::Actions;
+use crate::http::Refusal;
+use crate::nodes::Peer;
+use crate::survey::{Watch, now_ms};
+use crate::{diagnosis, keys};
+use hyper::StatusCode;
+use serde_json::{Value as Json, json};
+use shoal_cli::Access;
+use std::sync::Arc;
+
+pub(crate) struct Api {
+    pub access: Arc<Access>,
+    pub watch: Arc<Watch>,
+    pub actions: Arc<Actions>,
+}
+
+impl Api {
+    /// Answers a request that needs no node. Returns `None` for all others.
+    pub fn answer_at_once(&self, name: &str, parameters: &Json) -> Option<Result<Json, Refusal>> {
+        Some(match name {
+            "overview" => {
+                let mut overview = self.watch.survey().overview(parameters["since_ms"].as_u64().unwrap_or(0));
+                overview["now_ms"] = json!(now_ms());
+                overview["actions"] = self.actions.to_json();
+                Ok(overview)
+            }
+            "run" => self.actions.run(parameters),
+            "cancel" => self.actions.cancel(),
+            _ => return None,
+        })
+    }
+
+    /// Answers a request that waits for nodes.
+    pub fn ask_nodes(&self, name: &str, parameters: &Json) -> Result<Json, Refusal> {
+        let (access, servers) = (&*self.access, self.watch.survey().picture().peers());
+        let primaries: Vec<Peer> = servers.iter().filter(|peer| peer.is_primary).cloned().collect();
+        Ok(match name {
+            "slots" => diagnosis::slots(access, &primaries, parameters["by"].as_str().unwrap_or("keys")),
+            "slow" => diagnosis::slow_commands(access, &servers),
+            "clients" => diagnosis::clients(access, &servers),
+            "hot" => diagnosis::hot_keys(access, &servers),
+            "large" => diagnosis::large_keys(access, &primaries, parameters),
+            "keys" => keys::list(access, &primaries, parameters),
+            "value" => keys::value(access, &primaries, parameters)?,
+            "plan" => self.actions.plan(parameters)?,
+            _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "There is no such request.")),
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! The key browser. It reads keys and values in pages, and never sends a command whose time grows with the whole dataset.
+
+mod scan;
+mod value;
+
+pub(crate) use scan::{Cursors, Scan, describe};
+pub(crate) use value::value;
+
+use crate::nodes::{Peer, cause, missing};
+use crate::text::pattern_bytes;
+use serde_json::{Value as Json, json};
+use shoal_cli::Access;
+use shoal_client::ClientError;
+use shoal_protocol::slot::key_slot;
+use std::time::{Duration, Instant};
+
+/// A page ends when it has this number of keys. The last SCAN can add more.
+const PAGE_KEYS: usize = 100;
+/// A page also ends after this time, so that the user can stop a search that finds little.
+const PAGE_TIME: Duration = Duration::from_millis(300);
+/// The COUNT of a SCAN that follows one without results.
+const SPARSE_COUNT: usize = 1000;
+
+/// Returns the next keys of `database` that match `pattern` and `type`, one primary after another. The result has the `cursors`
+/// for the next request.
+pub(crate) fn list(access: &Access, primaries: &[Peer], parameters: &Json) -> Json {
+    let pattern =
+        pattern_bytes(parameters["pattern"].as_str().filter(|text| !text.is_empty()).unwrap_or("*"));
+    let scan = Scan { pattern: &pattern, kind: parameters["type"].as_str().filter(|text| !text.is_empty()) };
+    let is_name = !pattern.iter().any(|byte| b"*?[\\".contains(byte));
+    let (mut cursors, end) = (Cursors::read(parameters, primaries), Instant::now() + PAGE_TIME);
+    let (mut keys, mut failures) = (Vec::new(), cursors.lost(primaries));
+    for peer in primaries {
+        let Some(mut cursor) = cursors.of(peer) else { continue };
+        let has_room = |keys: &[Json]| keys.len() < PAGE_KEYS && Instant::now() < end;
+        if !has_room(&keys) {
+            break;
+        }
+        cursors.set(peer, None);
+        if is_name && !may_hold(peer, &pattern) {
+            continue;
+        }
+        let read = |mut client| -> Result<(), ClientError> {
+            if is_name {
+                let found = describe(&mut client, peer, &[&pattern])?;
+                keys.extend(found.into_iter().filter(|key| scan.kind.is_none_or(|kind| key["type"] == kind)));
+                return Ok(());
+            }
+            let mut count = PAGE_KEYS;
+            loop {
+                let (next, names) = scan.step(&mut client, &cursor, count)?;
+                keys.extend(describe(&mut client, peer, &names)?);
+                count = if names.is_empty() { SPARSE_COUNT } else { PAGE_KEYS };
+                match next {
+                    Some(next) if has_room(&keys) => cursor = next,
+                    next => {
+                        cursors.set(peer, next);
+                        return Ok(());
+                    }
+                }
+            }
+        };
+        if let Err(problem) =
+            peer.open(access, database(parameters)).and_then(|client| { read }(client).map_err(cause))
+        {
+            failures.push(missing(&peer.address, &problem));
+        }
+    }
+    json!({"keys": keys, "cursors": cursors.to_json(), "missing": failures})
+}
+
+pub(crate) fn database(parameters: &Json) -> u64 {
+    parameters["database"].as_u64().unwrap_or(0)
+}
+
+/// Whether a primary owns the slot of a key. Outside a cluster, each primary may have it.
+fn may_hold(peer: &Peer, key: &[u8]) -> bool {
+    let slot = key_slot(key);
+    peer.slots.is_empty() || peer.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot))
+}

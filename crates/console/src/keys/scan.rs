@@ -1,0 +1,109 @@
+//! Walks over the keys of primaries with SCAN. The page keeps the cursors, so the console has no state for a walk.
+
+use crate::nodes::{Peer, missing};
+use crate::text::{self, bytes_of, elements};
+use serde_json::{Value as Json, json};
+use shoal_client::{Client, ClientError};
+use shoal_protocol::value::Value;
+use std::collections::BTreeMap;
+
+/// The cursor at the beginning and after the end.
+const START: &str = "0";
+/// The number of keys whose commands are sent before their replies are read.
+const PIPELINE_KEYS: usize = 256;
+
+/// The cursor of each primary that has further keys, by its address.
+pub(crate) struct Cursors(BTreeMap<String, String>);
+
+impl Cursors {
+    /// Reads `cursors` of a request. Without them, all primaries are at their beginning.
+    pub fn read(parameters: &Json, primaries: &[Peer]) -> Self {
+        let given =
+            |(address, cursor): (&String, &Json)| Some((address.clone(), cursor.as_str()?.to_owned()));
+        Self(match parameters["cursors"].as_object() {
+            Some(cursors) => cursors.iter().filter_map(given).collect(),
+            None => primaries.iter().map(|peer| (peer.address.clone(), START.to_owned())).collect(),
+        })
+    }
+
+    /// Removes the cursors of nodes that are no longer primaries, and describes these nodes as missing.
+    pub fn lost(&mut self, primaries: &[Peer]) -> Vec<Json> {
+        let lost = self.0.extract_if(.., |address, _| primaries.iter().all(|peer| peer.address != *address));
+        lost.map(|(address, _)| missing(&address, "It is no longer a primary, so start again")).collect()
+    }
+
+    pub fn of(&self, peer: &Peer) -> Option<String> {
+        self.0.get(&peer.address).cloned()
+    }
+
+    /// `None` ends the walk of this primary.
+    pub fn set(&mut self, peer: &Peer, cursor: Option<String>) {
+        self.0.remove(&peer.address);
+        self.0.extend(cursor.map(|cursor| (peer.address.clone(), cursor)));
+    }
+
+    /// Null after the end.
+    pub fn to_json(&self) -> Json {
+        json!(Some(&self.0).filter(|cursors| !cursors.is_empty()))
+    }
+}
+
+/// The keys that a walk looks for.
+pub(crate) struct Scan<'a> {
+    pub pattern: &'a [u8],
+    /// The name of a type.
+    pub kind: Option<&'a str>,
+}
+
+impl Scan<'_> {
+    /// Sends one SCAN. Returns the next cursor unless the walk has ended, and the keys.
+    pub fn step(
+        &self,
+        client: &mut Client,
+        cursor: &str,
+        count: usize,
+    ) -> Result<(Option<String>, Vec<Vec<u8>>), ClientError> {
+        let count = count.to_string();
+        let mut words =
+            vec![b"SCAN".as_slice(), cursor.as_bytes(), b"MATCH", self.pattern, b"COUNT", count.as_bytes()];
+        words.extend(self.kind.into_iter().flat_map(|kind| [b"TYPE".as_slice(), kind.as_bytes()]));
+        let reply = client.run(&words)?;
+        let (next, names) = read_step(&reply)?;
+        Ok((next, names.iter().map(|name| bytes_of(name).to_vec()).collect()))
+    }
+}
+
+/// Splits a reply to SCAN, HSCAN or SSCAN into the next cursor and the elements.
+pub(super) fn read_step(reply: &Value) -> Result<(Option<String>, &[Value]), ClientError> {
+    let [cursor, found] = elements(reply) else { return Err(ClientError::UnexpectedReply) };
+    Ok((cursor.as_text().filter(|cursor| cursor != START).map(String::from), elements(found)))
+}
+
+/// Describes keys with their type, time to live and memory. Leaves out keys that do not exist.
+pub(crate) fn describe(
+    client: &mut Client,
+    peer: &Peer,
+    names: &[impl AsRef<[u8]>],
+) -> Result<Vec<Json>, ClientError> {
+    let mut keys = Vec::new();
+    for batch in names.chunks(PIPELINE_KEYS) {
+        for name in batch.iter().map(AsRef::as_ref) {
+            client.queue(&[b"TYPE", name]);
+            client.queue(&[b"PTTL", name]);
+            client.queue(&[b"MEMORY", b"USAGE".as_slice(), name]);
+        }
+        for name in batch {
+            let (kind, ttl, memory) = (client.receive()?, client.receive()?, client.receive()?);
+            // The user may have no right to a key, or its slot may have moved.
+            let kind = if kind.is_error() { "unknown".to_owned() } else { text::shown(bytes_of(&kind)) };
+            if kind != "none" {
+                let mut key = text::key(name.as_ref());
+                (key["type"], key["node"]) = (json!(kind), json!(peer.address));
+                (key["ttl_ms"], key["bytes"]) =
+                    (json!(ttl.as_integer().filter(|ttl| *ttl >= 0)), json!(memory.as_integer()));
+                keys.push(key);
+            }
+        }
+    }
+    Ok(keys)
+}

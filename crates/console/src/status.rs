@@ -1,0 +1,98 @@
+//! The command `shoal status ADDRESS`. It prints one picture of the survey.
+
+use crate::options::StatusOptions;
+use crate::survey::{Finding, Form, Level, Picture, Row, Watch};
+use crate::text::escape;
+use shoal_cli::shown_bytes;
+use shoal_client::{io_error_text, wait_for};
+use std::io::{Write, stdout};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time between the two readings that give the rate of requests.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// After this time, nodes that have neither answered nor failed are shown as unknown.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of characters of an id in the table. The cluster manager accepts them as the name of a node.
+const SHORT_ID_LENGTH: usize = 8;
+const HEADER: [&str; 9] = ["ADDRESS", "ROLE", "STATE", "SLOTS", "KEYS", "MEMORY", "REQUESTS/S", "LAG", "ID"];
+/// The columns that only a cluster has.
+const CLUSTER_COLUMNS: [usize; 2] = [3, 8];
+/// The columns with numbers, which are aligned to the right.
+const NUMBER_COLUMNS: std::ops::Range<usize> = 3..8;
+
+/// Returns 0 if all is well, and otherwise 1.
+pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
+    let watch = Watch::start(Arc::new(options.target.access), options.target.address, INTERVAL);
+    let watch = watch.map_err(|error| io_error_text(&error))?;
+    let _ = wait_for("all nodes", SURVEY_TIMEOUT, || watch.survey().is_complete());
+    let survey = watch.survey();
+    let picture = survey.picture();
+    let findings = picture.findings();
+    let text = match (options.json, findings.first()) {
+        (true, _) => format!("{:#}\n", picture.to_json()),
+        (false, Some(Finding { text, advice, .. })) if picture.rows.is_empty() => {
+            return Err(printable(&format!("{text} {advice}")));
+        }
+        (false, _) => format!("{}\n{}", table(&picture), verdict(&findings)),
+    };
+    let _ = stdout().write_all(text.as_bytes());
+    Ok(i32::from(Level::of(&findings) != Level::Well))
+}
+
+/// Keeps the texts of servers from controlling the terminal.
+fn printable(text: &str) -> String {
+    escape(text.as_bytes(), false)
+}
+
+fn table(picture: &Picture<'_>) -> String {
+    let rows: Vec<_> =
+        std::iter::once(HEADER.map(String::from)).chain(picture.rows.iter().map(cells)).collect();
+    let widths: [usize; 9] =
+        std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
+    let line = |row: &[String; 9]| {
+        let shown = (0..row.len())
+            .filter(|column| picture.form == Form::Cluster || !CLUSTER_COLUMNS.contains(column));
+        let cell = |column: usize| {
+            let padding = " ".repeat(widths[column] - row[column].chars().count());
+            if NUMBER_COLUMNS.contains(&column) {
+                padding + &row[column]
+            } else {
+                row[column].clone() + &padding
+            }
+        };
+        shown.map(cell).collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
+    };
+    rows.iter().map(line).collect()
+}
+
+fn cells(row: &Row<'_>) -> [String; 9] {
+    let member = row.member;
+    let facts = row.facts.filter(|facts| facts.form != Form::Sentinel);
+    let indent = if row.shard == member.id { "" } else { "  " };
+    [
+        Some(format!("{indent}{}", member.address)),
+        Some(
+            member
+                .group
+                .as_ref()
+                .map_or_else(|| member.role.name().to_owned(), |(name, _)| format!("primary of {name}")),
+        ),
+        Some(row.state().to_owned()),
+        row.has_slots().then(|| member.slot_count().to_string()),
+        facts.map(|facts| facts.keys().to_string()),
+        facts.map(|facts| shown_bytes(facts.memory_bytes)),
+        facts.and(row.rates).map(|rates| format!("{:.0}", rates.requests)),
+        row.lag_bytes.map(shown_bytes),
+        Some(member.id.chars().take(SHORT_ID_LENGTH).collect()),
+    ]
+    .map(|cell| printable(cell.as_deref().unwrap_or("-")))
+}
+
+fn verdict(findings: &[Finding]) -> String {
+    let headline = if Level::of(findings) == Level::Well { "All is well.\n" } else { "Not all is well.\n" };
+    let describe = |Finding { level, text, advice }: &Finding| {
+        format!("{}: {}\n  {}\n", level.name(), printable(text), printable(advice))
+    };
+    headline.to_owned() + &findings.iter().map(describe).collect::<String>()
+}

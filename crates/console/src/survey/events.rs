@@ -1,0 +1,176 @@
+//! The recent events with their causes.
+//!
+//! Shoal cluster nodes report events in CLUSTER EVENTS. For all other servers, the events are the differences between two
+//! topologies. The console adds what it sees itself, such as a node that stops answering.
+
+use super::health::Level;
+use super::topology::{Form, Member, Role, Standing, Topology};
+use crate::text::{count, field_text};
+use serde_json::{Value as Json, json};
+use shoal_protocol::value::Value;
+use std::collections::VecDeque;
+
+/// The maximum number of events. The oldest events are deleted first.
+const EVENTS_MAX: usize = 200;
+/// Equal reports of different nodes within this time describe one event.
+pub(super) const SAME_EVENT_MS: u64 = 5000;
+
+/// An entry of CLUSTER EVENTS.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Logged {
+    /// Counts from 1 after each start of the node.
+    pub number: u64,
+    /// The time on the clock of the node.
+    pub at_ms: u64,
+    pub kind: String,
+    pub node: String,
+    pub what: String,
+    pub why: String,
+}
+
+#[derive(Debug)]
+struct Event {
+    at_ms: u64,
+    level: Level,
+    text: String,
+    cause: String,
+    /// The addresses of the nodes that have reported it.
+    reporters: Vec<String>,
+}
+
+/// The events, sorted by time.
+#[derive(Debug, Default)]
+pub(crate) struct Events(VecDeque<Event>);
+
+impl Logged {
+    pub fn read(entry: &Value) -> Self {
+        let text = |name| field_text(entry, name);
+        let (number, at_ms) = (count(entry.field("id")), count(entry.field("time")));
+        Self { number, at_ms, kind: text("event"), node: text("node"), what: text("what"), why: text("why") }
+    }
+
+    /// Returns `None` for changes of epochs, which only accompany other events.
+    fn describe(&self) -> Option<(Level, String)> {
+        let Self { node, what, .. } = self;
+        Some(match self.kind.as_str() {
+            "epoch" => return None,
+            "joined" => (Level::Note, format!("{what} joined")),
+            "left" => (Level::Note, format!("{what} left")),
+            "suspected" => (Level::Warning, format!("{node} is suspected")),
+            "failed" => (Level::Critical, format!("{node} has failed")),
+            "recovered" => (Level::Well, format!("{node} is reachable again")),
+            "role" => (Level::Note, format!("{node} became a {what}")),
+            "address" => (Level::Note, format!("A node moved to {what}")),
+            "slots" if what.contains("no owner") => (Level::Critical, what.clone()),
+            "slots" => (Level::Note, format!("{node} took {what}")),
+            "state" if what == "ok" => (Level::Well, "The cluster is up".to_owned()),
+            "state" => (Level::Critical, "The cluster is down".to_owned()),
+            _ => (Level::Note, format!("{node}: {what}")),
+        })
+    }
+}
+
+impl Events {
+    pub fn add(&mut self, at_ms: u64, level: Level, text: String, cause: &str) {
+        self.insert(Event { at_ms, level, text, cause: cause.to_owned(), reporters: Vec::new() });
+    }
+
+    /// Adds an event that a node has reported, unless another node has reported the same. `at_ms` is on the console's clock.
+    pub fn add_logged(&mut self, at_ms: u64, logged: &Logged, reporter: &str, topology: &Topology) {
+        let Some((level, text)) = logged.describe() else { return };
+        let named =
+            |text: &str| text.split(' ').map(|word| topology.address_of(word)).collect::<Vec<_>>().join(" ");
+        let text = named(&text);
+        let is_same = |event: &&mut Event| {
+            event.text == text
+                && event.at_ms.abs_diff(at_ms) <= SAME_EVENT_MS
+                && event.reporters.iter().all(|other| other != reporter)
+        };
+        match self.0.iter_mut().find(is_same) {
+            Some(event) => event.reporters.push(reporter.to_owned()),
+            None => self.insert(Event {
+                at_ms,
+                level,
+                text,
+                cause: named(&logged.why),
+                reporters: vec![reporter.into()],
+            }),
+        }
+    }
+
+    /// Adds the differences between two topologies.
+    pub fn compare(&mut self, now_ms: u64, old: &Topology, new: &Topology) {
+        for member in &new.members {
+            let Some(earlier) = old.find(&member.id) else {
+                self.add(
+                    now_ms,
+                    Level::Note,
+                    format!("{} joined", member.address),
+                    "the other nodes know it now",
+                );
+                continue;
+            };
+            let changes =
+                [standing_change(earlier, member, new.form), role_change(earlier, member, old, new)];
+            for (level, text, cause) in changes.into_iter().flatten() {
+                self.add(now_ms, level, format!("{} {text}", member.address), &cause);
+            }
+        }
+        for member in old.members.iter().filter(|member| new.find(&member.id).is_none()) {
+            self.add(
+                now_ms,
+                Level::Note,
+                format!("{} left", member.address),
+                "the other nodes no longer know it",
+            );
+        }
+    }
+
+    /// The newest event comes first.
+    pub fn to_json(&self) -> Json {
+        let describe = |Event { at_ms, level, text, cause, .. }: &Event| json!({"at_ms": at_ms, "level": level.name(), "text": text, "cause": cause});
+        self.0.iter().rev().map(describe).collect()
+    }
+
+    fn insert(&mut self, event: Event) {
+        self.0.insert(self.0.partition_point(|other| other.at_ms <= event.at_ms), event);
+        if self.0.len() > EVENTS_MAX {
+            self.0.pop_front();
+        }
+    }
+}
+
+/// The level of an event, its text after the address, and its cause.
+type Difference = Option<(Level, String, String)>;
+
+fn standing_change(earlier: &Member, member: &Member, form: Form) -> Difference {
+    let (level, text, cause) = match (member.standing, form) {
+        _ if member.standing == earlier.standing => return None,
+        (Standing::Trusted, _) => (Level::Well, "is reachable again", "it answered the other nodes"),
+        (Standing::Suspected, Form::Sentinel) => {
+            (Level::Warning, "is suspected", "it did not answer a Sentinel in time")
+        }
+        (Standing::Suspected, _) => {
+            (Level::Warning, "is suspected", "it did not answer for the node timeout")
+        }
+        (Standing::Failed, Form::Sentinel) => {
+            (Level::Critical, "has failed", "a quorum of Sentinels cannot reach it")
+        }
+        (Standing::Failed, _) => (Level::Critical, "has failed", "a majority of primaries cannot reach it"),
+    };
+    Some((level, text.to_owned(), cause.to_owned()))
+}
+
+fn role_change(earlier: &Member, member: &Member, old: &Topology, new: &Topology) -> Difference {
+    let (text, cause) = match (&earlier.primary, &member.primary) {
+        (Some(primary), None) if member.role == Role::Primary => {
+            ("became a primary".to_owned(), format!("it took the place of {}", old.address_of(primary)))
+        }
+        (before, Some(primary)) if *before != member.primary => (
+            format!("became a replica of {}", new.address_of(primary)),
+            "a failover or an operator gave it this primary".to_owned(),
+        ),
+        _ => return None,
+    };
+    Some((Level::Note, text, cause))
+}

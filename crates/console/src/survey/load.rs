@@ -1,0 +1,131 @@
+//! The load of a node: its counters, and the rates between two readings.
+
+use crate::text::{bytes_of, count, elements, property};
+use serde_json::{Value as Json, json};
+use shoal_cli::info_number;
+use shoal_protocol::Command;
+use shoal_protocol::command::{Categories, Flags};
+use shoal_protocol::value::Value;
+
+/// The commands of consoles, Sentinels and replicas. They are not requests of applications.
+const OVERHEAD: [&str; 14] = [
+    "auth", "client", "cluster", "command", "config", "hello", "info", "latency", "memory", "monitor",
+    "ping", "psync", "replconf", "slowlog",
+];
+/// Bucket `n` of the latencies counts the commands that took about 2^n microseconds, and more than half of that.
+const BUCKETS: usize = 32;
+
+/// Sums since the start of a node, or their growth per second.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Load {
+    pub requests: f64,
+    /// The time in which the requests ran.
+    busy_us: f64,
+    hits: f64,
+    misses: f64,
+    latencies: [f64; BUCKETS],
+}
+
+impl Load {
+    /// Reads INFO, INFO commandstats and LATENCY HISTOGRAM. A replica counts only reads, so that each write counts once.
+    pub fn read(info: &str, commands: &str, histograms: &[Value], is_replica: bool) -> Self {
+        let number = |name| info_number(info, name) as f64;
+        let mut load =
+            Self { hits: number("keyspace_hits"), misses: number("keyspace_misses"), ..Self::default() };
+        let lines = commands.lines().filter_map(|line| line.strip_prefix("cmdstat_")?.split_once(':'));
+        for (_, list) in lines.filter(|(name, _)| is_request(name.as_bytes(), is_replica)) {
+            let number =
+                |name| property(list, ',', name).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+            load.requests += number("calls") as f64;
+            load.busy_us += number("usec") as f64;
+        }
+        for pair in histograms.chunks_exact(2).filter(|pair| is_request(bytes_of(&pair[0]), is_replica)) {
+            // Each step has a time, and the number of all calls up to that time.
+            let mut below = 0;
+            for step in pair[1].field("histogram_usec").map(elements).unwrap_or_default().chunks_exact(2) {
+                let (bucket, calls) = (count(step.first()).max(1).ilog2() as usize, count(step.get(1)));
+                load.latencies[bucket.min(BUCKETS - 1)] += calls.saturating_sub(below) as f64;
+                below = calls;
+            }
+        }
+        load
+    }
+
+    /// The growth per second since an earlier reading. A counter that was reset has none.
+    pub fn rate_since(&self, earlier: &Self, elapsed_ms: u64) -> Self {
+        self.combine(earlier, |now, then| (now - then).max(0.0) * 1000.0 / elapsed_ms.max(1) as f64)
+    }
+
+    pub fn plus(&self, other: &Self) -> Self {
+        self.combine(other, |one, other| one + other)
+    }
+
+    /// Describes a rate. A figure without requests is null.
+    pub fn to_json(&self) -> Json {
+        let ratio = |part: f64, all: f64| (all > 0.0).then(|| (part / all * 100.0).round() / 100.0);
+        json!({
+            "requests_per_s": self.requests.round(),
+            "latency_mean_us": ratio(self.busy_us, self.requests),
+            "latency_p99_us": self.percentile_us(0.99),
+            "hit_percent": ratio(self.hits * 100.0, self.hits + self.misses),
+        })
+    }
+
+    fn percentile_us(&self, share: f64) -> Option<u64> {
+        let (wanted, mut seen) = (self.latencies.iter().sum::<f64>() * share, 0.0);
+        let bucket = self.latencies.iter().position(|calls| {
+            seen += calls;
+            seen > wanted
+        });
+        bucket.map(|bucket| 1 << bucket)
+    }
+
+    fn combine(&self, other: &Self, combine: impl Fn(f64, f64) -> f64) -> Self {
+        Self {
+            requests: combine(self.requests, other.requests),
+            busy_us: combine(self.busy_us, other.busy_us),
+            hits: combine(self.hits, other.hits),
+            misses: combine(self.misses, other.misses),
+            latencies: std::array::from_fn(|index| combine(self.latencies[index], other.latencies[index])),
+        }
+    }
+}
+
+/// Whether an application sends the command with this name, such as `get` or `client|list`, to this node.
+pub(crate) fn is_request(name: &[u8], is_replica: bool) -> bool {
+    let name = name.split(|byte| *byte == b'|').next().unwrap_or_default();
+    let is_read = |command: &Command| {
+        command.flags.contains(Flags::READONLY) || command.categories.contains(Categories::SCRIPTING)
+    };
+    let is_overhead = OVERHEAD.iter().any(|other| other.as_bytes().eq_ignore_ascii_case(name));
+    !is_overhead && (!is_replica || Command::lookup(name).is_some_and(is_read))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn histogram(name: &str, steps: &[i64]) -> [Value; 2] {
+        let steps = Value::Array(steps.iter().copied().map(Value::Integer).collect());
+        [Value::Bulk(name.into()), Value::Array(vec![Value::Bulk("histogram_usec".into()), steps])]
+    }
+
+    #[test]
+    fn rates_count_the_requests_of_applications() {
+        let info = "keyspace_hits:30\r\nkeyspace_misses:10\r\n";
+        let commands = "cmdstat_get:calls=100,usec=300\r\ncmdstat_set:calls=100,usec=700\r\n\
+                        cmdstat_cluster|nodes:calls=9,usec=9000\r\n";
+        let histograms =
+            [histogram("get", &[2, 100]), histogram("set", &[4, 97, 66, 100]), histogram("info", &[528, 50])]
+                .concat();
+        let rate = |is_replica| {
+            Load::read(info, commands, &histograms, is_replica).rate_since(&Load::default(), 2000)
+        };
+        let expected = json!({"requests_per_s": 100.0, "latency_mean_us": 5.0, "latency_p99_us": 64, "hit_percent": 75.0});
+        assert_eq!(rate(false).to_json(), expected);
+        assert_eq!((rate(true).requests, rate(true).percentile_us(0.99)), (50.0, Some(2)));
+        let after_reset = Load::default().rate_since(&rate(false), 0);
+        assert_eq!(after_reset, Load::default());
+        assert!(after_reset.to_json()["latency_p99_us"].is_null());
+    }
+}

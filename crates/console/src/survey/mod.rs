@@ -1,0 +1,271 @@
+//! Follows a cluster, the groups of a Sentinel, or a server with its replicas.
+//!
+//! ```text
+//!   watch: one thread per node ──▶ probe ──▶ Reading ──▶ Survey ──▶ Picture ──▶ health
+//! ```
+//! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the answering node with
+//! the greatest [rank](facts::Facts::rank). So it needs the first address only until that node has answered once.
+
+mod events;
+mod facts;
+mod health;
+mod load;
+mod picture;
+mod probe;
+#[cfg(test)]
+mod tests;
+mod topology;
+mod watch;
+
+pub(crate) use health::{Finding, Level};
+pub(crate) use load::is_request;
+pub(crate) use picture::{Picture, Row};
+pub(crate) use topology::Form;
+pub(crate) use watch::{Watch, now_ms};
+
+use events::{Events, Logged, SAME_EVENT_MS};
+use facts::{Facts, Link};
+use load::Load;
+use probe::Reading;
+use serde_json::{Value as Json, json};
+use std::collections::{BTreeMap, VecDeque};
+use topology::{Member, Role, Topology};
+
+/// The maximum number of members. Each has a thread and a connection.
+const MEMBERS_MAX: usize = 1024;
+/// The number of samples in the charts.
+const SAMPLES_MAX: usize = 300;
+/// The number of nodes, with the lead, that report their view each time. Another one can take over at once.
+const WITNESSES: usize = 3;
+/// A node whose last reading is older does not become the lead.
+const FRESH_MS: u64 = 1500;
+/// A server forgets a replica when it disconnects. The survey shows such a replica as down for this time.
+const ABSENT_MS: u64 = 3_600_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// The address that the user gave.
+    seed: String,
+    topology: Topology,
+    /// The addresses of the lead and of the other witnesses, in this order.
+    witnesses: Vec<String>,
+    /// The state of each address that has a thread.
+    nodes: BTreeMap<String, Observed>,
+    events: Events,
+    /// When a node first reported its events.
+    logs_since_ms: Option<u64>,
+    history: VecDeque<Json>,
+}
+
+/// The knowledge about one address.
+#[derive(Debug, Default)]
+struct Observed {
+    /// The last reading and its time. It stays while the node does not answer.
+    last: Option<(Reading, u64)>,
+    /// The load between the last two readings.
+    rates: Option<Load>,
+    /// Why the node does not answer, and since when.
+    problem: Option<(String, u64)>,
+    /// The number of the last event that the node has reported.
+    event_number: u64,
+    has_events: bool,
+}
+
+impl Observed {
+    /// The facts of a node that answers.
+    fn facts(&self) -> Option<&Facts> {
+        self.last.as_ref().filter(|_| self.problem.is_none()).map(|(reading, _)| &reading.facts)
+    }
+}
+
+impl Survey {
+    fn new(seed: String) -> Self {
+        Self { seed, ..Self::default() }
+    }
+
+    /// Returns the addresses that need a thread. They count as watched until [`Self::release`].
+    fn claim_addresses(&mut self) -> Vec<String> {
+        let new: Vec<String> =
+            self.wanted().filter(|address| !self.nodes.contains_key(*address)).cloned().collect();
+        new.into_iter()
+            .filter(|address| self.nodes.insert(address.clone(), Observed::default()).is_none())
+            .collect()
+    }
+
+    /// Forgets an address that no member has. Returns whether its thread must end.
+    fn release(&mut self, address: &str) -> bool {
+        let is_wanted = self.wanted().any(|wanted| wanted == address);
+        !is_wanted && self.nodes.remove(address).is_some()
+    }
+
+    fn wanted(&self) -> impl Iterator<Item = &String> {
+        let members = self.topology.members.iter().map(|member| &member.address);
+        members.chain(self.topology.members.is_empty().then_some(&self.seed))
+    }
+
+    fn is_witness(&self, address: &str) -> bool {
+        self.witnesses.is_empty() || self.witnesses.iter().any(|witness| witness == address)
+    }
+
+    /// The address of the node whose view counts.
+    pub fn lead(&self) -> Option<&str> {
+        self.witnesses.first().map(String::as_str)
+    }
+
+    /// Whether each node has failed, or has answered often enough for rates.
+    pub fn is_complete(&self) -> bool {
+        let is_done = |node: &Observed| node.problem.is_some() || node.rates.is_some();
+        self.wanted().all(|address| self.nodes.get(address).is_some_and(is_done))
+    }
+
+    /// Records the answers of a node, or why there are none.
+    fn record(&mut self, address: &str, outcome: Result<Reading, String>, now_ms: u64) {
+        let logged = match outcome {
+            Ok(reading) => self.record_reading(address, reading, now_ms),
+            Err(cause) => {
+                self.record_failure(address, cause, now_ms);
+                Vec::new()
+            }
+        };
+        self.choose_witnesses(now_ms);
+        self.adopt_view(now_ms);
+        for (at_ms, event) in logged {
+            self.events.add_logged(at_ms, &event, address, &self.topology);
+        }
+    }
+
+    fn record_failure(&mut self, address: &str, cause: String, now_ms: u64) {
+        let Some(node) = self.nodes.get_mut(address) else { return };
+        if node.problem.is_none() && !self.topology.members.is_empty() {
+            self.events.add(now_ms, Level::Warning, format!("{address} does not answer"), &cause);
+        }
+        let since_ms = node.problem.as_ref().map_or(now_ms, |(_, since_ms)| *since_ms);
+        (node.problem, node.rates) = (Some((cause, since_ms)), None);
+    }
+
+    /// Returns the new events of the node, with their times on the console's clock.
+    fn record_reading(&mut self, address: &str, mut reading: Reading, now_ms: u64) -> Vec<(u64, Logged)> {
+        let Some(node) = self.nodes.get_mut(address) else { return Vec::new() };
+        let problem = node.problem.take();
+        if let Some((earlier, at_ms)) = &node.last {
+            if earlier.facts.run_id != reading.facts.run_id {
+                self.events.add(
+                    now_ms,
+                    Level::Note,
+                    format!("{address} has restarted"),
+                    "a new process answers",
+                );
+                node.event_number = 0;
+            } else if let Some((_, since_ms)) = problem {
+                let cause = format!("it was silent for {} s", now_ms.saturating_sub(since_ms).div_ceil(1000));
+                self.events.add(now_ms, Level::Well, format!("{address} answers again"), &cause);
+            }
+            // A new role changes which commands count, so the counters cannot be compared.
+            let is_comparable = earlier.facts.link.is_some() == reading.facts.link.is_some();
+            let elapsed_ms = now_ms.saturating_sub(*at_ms);
+            node.rates = is_comparable.then(|| reading.counters.rate_since(&earlier.counters, elapsed_ms));
+        }
+        let mut new = Vec::new();
+        if let Some(events) = reading.events.take() {
+            // Only the first report gives the past. Each node has its own story of how the cluster formed.
+            let oldest_ms =
+                self.logs_since_ms.map_or(0, |since_ms| since_ms.max(now_ms.saturating_sub(SAME_EVENT_MS)));
+            for event in events {
+                let at_ms = now_ms.saturating_sub(reading.facts.clock_ms.saturating_sub(event.at_ms));
+                if event.number > node.event_number {
+                    node.event_number = event.number;
+                    new.extend((at_ms >= oldest_ms).then_some((at_ms, event)));
+                }
+            }
+            self.logs_since_ms.get_or_insert(now_ms);
+            node.has_events = true;
+        }
+        node.last = Some((reading, now_ms));
+        new
+    }
+
+    fn choose_witnesses(&mut self, now_ms: u64) {
+        let mut ranked = Vec::new();
+        for (address, node) in &self.nodes {
+            let is_fresh =
+                node.last.as_ref().is_some_and(|(_, at_ms)| now_ms.saturating_sub(*at_ms) <= FRESH_MS);
+            // The servers of a group do not know their Sentinels.
+            let knows_all =
+                |facts: &&Facts| self.topology.form != Form::Sentinel || facts.form == Form::Sentinel;
+            if let Some(facts) = node.facts().filter(knows_all).filter(|_| is_fresh) {
+                // Equal nodes keep their places, so that the view does not change back and forth.
+                let place = self.witnesses.iter().position(|witness| witness == address).unwrap_or(WITNESSES);
+                ranked.push((std::cmp::Reverse((facts.form, facts.rank)), place, address));
+            }
+        }
+        ranked.sort_unstable();
+        self.witnesses = ranked.into_iter().take(WITNESSES).map(|(.., address)| address.clone()).collect();
+    }
+
+    fn adopt_view(&mut self, now_ms: u64) {
+        let Some(lead) = self.witnesses.first().and_then(|address| self.nodes.get_mut(address)) else {
+            return;
+        };
+        let Some((reading, _)) = &mut lead.last else { return };
+        let Some(mut view) = reading.view.take() else { return };
+        let is_replica = reading.facts.link.is_some();
+        if view.form == Form::Server && self.topology.form == Form::Server {
+            // A replica knows less than its primary did.
+            if is_replica && view.members.iter().all(|member| self.topology.find(&member.id).is_some()) {
+                return;
+            }
+            self.keep_absent_servers(&mut view, now_ms);
+        }
+        view.members.truncate(MEMBERS_MAX);
+        let has_logs =
+            self.witnesses.iter().any(|witness| self.nodes.get(witness).is_some_and(|node| node.has_events));
+        if !has_logs && !self.topology.members.is_empty() {
+            self.events.compare(now_ms, &self.topology, &view);
+        }
+        self.topology = view;
+    }
+
+    /// Keeps the servers that the primary no longer lists, unless they have chosen another role.
+    fn keep_absent_servers(&self, view: &mut Topology, now_ms: u64) {
+        let Some(primary) = view.members.first().map(|primary| primary.id.clone()) else { return };
+        let follows = |link: &Link| !link.is_up || link.primary == primary;
+        for member in &self.topology.members {
+            let Some(node) = self.nodes.get(&member.address) else { continue };
+            let is_kept = match &node.problem {
+                Some((_, since_ms)) => now_ms.saturating_sub(*since_ms) < ABSENT_MS,
+                None => node.facts().and_then(|facts| facts.link.as_ref()).is_some_and(follows),
+            };
+            if is_kept {
+                view.add(Member::at(&member.address, Role::Replica, Some(&primary)));
+            }
+        }
+    }
+
+    /// Adds the present totals to the charts.
+    fn sample(&mut self, now_ms: u64) {
+        let mut sample = self.picture().totals();
+        sample["at_ms"] = json!(now_ms);
+        if self.history.len() == SAMPLES_MAX {
+            self.history.pop_front();
+        }
+        self.history.push_back(sample);
+    }
+
+    /// Records an event that the console has caused.
+    pub fn note(&mut self, now_ms: u64, level: Level, text: String, cause: &str) {
+        self.events.add(now_ms, level, text, cause);
+    }
+
+    /// The present state, the samples after `since_ms`, and the events.
+    pub fn overview(&self, since_ms: u64) -> Json {
+        let mut overview = self.picture().to_json();
+        overview["history"] =
+            self.history.iter().filter(|sample| sample["at_ms"].as_u64() > Some(since_ms)).cloned().collect();
+        overview["events"] = self.events.to_json();
+        overview
+    }
+
+    pub fn picture(&self) -> Picture<'_> {
+        Picture::new(self)
+    }
+}

@@ -1,0 +1,179 @@
+//! The state of all members at one moment. The page and `shoal status` both show it.
+
+use super::facts::Facts;
+use super::health::{self, Finding, Level};
+use super::load::Load;
+use super::topology::{Form, Member, Role, Standing};
+use super::{Observed, Survey};
+use crate::nodes::Peer;
+use serde_json::{Value as Json, json};
+
+pub(crate) struct Picture<'a> {
+    /// The address that the user gave.
+    pub seed: &'a str,
+    /// Why that address does not answer, while no member is known.
+    pub seed_problem: Option<&'a str>,
+    pub form: Form,
+    /// Each primary with its replicas, in the order of the slots. The Sentinels come last.
+    pub rows: Vec<Row<'a>>,
+}
+
+/// A member, and what it says about itself.
+pub(crate) struct Row<'a> {
+    pub member: &'a Member,
+    /// The id of the primary of its shard. For a primary or a Sentinel, this is its own id.
+    pub shard: &'a str,
+    /// `None` if the member has a problem, or has not been asked yet.
+    pub facts: Option<&'a Facts>,
+    pub rates: Option<&'a Load>,
+    /// Why it does not answer.
+    pub problem: Option<&'a str>,
+    /// The part of the replication stream that a linked replica lacks.
+    pub lag_bytes: Option<u64>,
+}
+
+impl<'a> Picture<'a> {
+    pub(super) fn new(survey: &'a Survey) -> Self {
+        let topology = &survey.topology;
+        let row = |member: &'a Member| {
+            let primary = member.primary.as_deref().and_then(|id| topology.find(id));
+            let head = primary.filter(|primary| primary.role == Role::Primary).unwrap_or(member);
+            let mut row = Row::new(member, &head.id, survey.nodes.get(&member.address));
+            let of_primary = primary.and_then(|primary| survey.nodes.get(&primary.address)?.facts());
+            row.lag_bytes = of_primary.and_then(|primary| row.lag_behind(primary));
+            // Shorter addresses come first, so that port 9999 precedes port 10000.
+            let place = |member: &'a Member| (member.role, member.address.len(), &member.address, &member.id);
+            ((head.slots.first().map_or(u16::MAX, |range| range.0), place(head), place(member)), row)
+        };
+        let mut rows: Vec<_> = topology.members.iter().map(row).collect();
+        rows.sort_by_key(|(place, _)| *place);
+        Self {
+            seed: &survey.seed,
+            seed_problem: survey.nodes.get(&survey.seed).and_then(problem_of),
+            form: topology.form,
+            rows: rows.into_iter().map(|(_, row)| row).collect(),
+        }
+    }
+
+    /// The problems and remarks, the worst first.
+    pub fn findings(&self) -> Vec<Finding> {
+        health::findings(self)
+    }
+
+    /// The servers that hold data.
+    pub fn peers(&self) -> Vec<Peer> {
+        let peer = |row: &Row<'_>| Peer {
+            address: row.member.address.clone(),
+            is_primary: row.member.role == Role::Primary && (self.form != Form::Cluster || row.has_slots()),
+            slots: row.member.slots.clone(),
+            problem: row.problem.map(str::to_owned),
+        };
+        self.servers().map(peer).collect()
+    }
+
+    pub fn servers(&self) -> impl Iterator<Item = &Row<'a>> {
+        self.rows.iter().filter(|row| row.member.role != Role::Sentinel)
+    }
+
+    pub fn replicas_of(&self, primary: &Row<'_>) -> impl Iterator<Item = &Row<'a>> {
+        self.rows.iter().filter(move |row| row.member.primary.as_ref() == Some(&primary.member.id))
+    }
+
+    /// The sums over all servers that answer. Keys count at their primaries.
+    pub fn totals(&self) -> Json {
+        let sum = |figure: fn(&Facts) -> u64| {
+            self.servers().filter_map(|row| row.facts).map(figure).fold(0, u64::saturating_add)
+        };
+        let load =
+            self.servers().filter_map(|row| row.rates).fold(Load::default(), |sum, rates| sum.plus(rates));
+        let mut totals = load.to_json();
+        totals["keys"] = json!(sum(|facts| if facts.link.is_none() { facts.keys() } else { 0 }));
+        totals["memory_bytes"] = json!(sum(|facts| facts.memory_bytes));
+        totals["clients"] = json!(sum(|facts| facts.clients));
+        totals
+    }
+
+    pub fn to_json(&self) -> Json {
+        let findings = self.findings();
+        json!({
+            "address": self.seed,
+            "form": (!self.rows.is_empty()).then(|| self.form.name()),
+            "state": Level::of(&findings).name(),
+            "findings": findings.iter().map(Finding::to_json).collect::<Json>(),
+            "totals": self.totals(),
+            "nodes": self.rows.iter().map(Row::to_json).collect::<Json>(),
+        })
+    }
+}
+
+impl<'a> Row<'a> {
+    fn new(member: &'a Member, shard: &'a str, observed: Option<&'a Observed>) -> Self {
+        let facts = observed.and_then(Observed::facts);
+        let mut row = Self { member, shard, facts: None, rates: None, problem: None, lag_bytes: None };
+        if facts.and_then(|facts| facts.id.as_ref()).is_some_and(|id| *id != member.id) {
+            row.problem = Some("A node with another id answers at its address");
+        } else if let Some(observed) = observed {
+            (row.facts, row.rates, row.problem) = (facts, observed.rates.as_ref(), problem_of(observed));
+        }
+        row
+    }
+
+    pub fn has_slots(&self) -> bool {
+        !self.member.slots.is_empty()
+    }
+
+    /// One word about the node.
+    pub fn state(&self) -> &'static str {
+        let link = self.facts.and_then(|facts| facts.link.as_ref());
+        match (self.member.standing, self.facts) {
+            (Standing::Failed, _) => "failed",
+            _ if self.problem.is_some() => "down",
+            (Standing::Suspected, _) => "suspected",
+            (_, None) => "unknown",
+            _ if link.is_some_and(|link| link.is_copying) => "copying",
+            (_, Some(facts)) if facts.is_loading => "loading",
+            _ if link.is_some_and(|link| !link.is_up) => "unlinked",
+            _ => "up",
+        }
+    }
+
+    /// A replica confirms its offset only once a second. Its own reading is often newer, so the greater offset counts.
+    fn lag_behind(&self, primary: &Facts) -> Option<u64> {
+        let own = self.facts.filter(|facts| facts.link.as_ref().is_some_and(|link| link.is_up))?;
+        let follower = primary.followers.iter().find(|follower| follower.address == self.member.address);
+        Some(primary.offset.saturating_sub(own.offset.max(follower.map_or(0, |follower| follower.offset))))
+    }
+
+    fn to_json(&self) -> Json {
+        let Self { member, facts, .. } = self;
+        let mut node = self.rates.map_or_else(|| json!({}), Load::to_json);
+        let mut add = |fields: Json| {
+            for (name, value) in fields.as_object().into_iter().flatten() {
+                node[name] = value.clone();
+            }
+        };
+        add(json!({
+            "id": member.id, "address": member.address, "role": member.role.name(), "shard": self.shard,
+            "slots": member.slots, "group": member.group.as_ref().map(|(name, _)| name),
+            "state": self.state(), "problem": self.problem, "lag_bytes": self.lag_bytes,
+        }));
+        if let Some(facts) = facts {
+            add(json!({"software": facts.software, "uptime_s": facts.uptime_s, "clients": facts.clients}));
+        }
+        if let Some(facts) = facts.filter(|_| member.role != Role::Sentinel) {
+            let durability = facts.durability.as_ref();
+            add(json!({
+                "keys": facts.keys(), "databases": facts.databases,
+                "memory_bytes": facts.memory_bytes, "memory_max_bytes": facts.memory_max_bytes,
+                "append_only": facts.has_append_only_file,
+                "durability": durability.map_or("async", |durability| &durability.level),
+                "durability_holds": durability.map(|durability| durability.holds),
+            }));
+        }
+        node
+    }
+}
+
+fn problem_of(observed: &Observed) -> Option<&str> {
+    observed.problem.as_ref().map(|(cause, _)| cause.as_str())
+}

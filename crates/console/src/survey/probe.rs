@@ -1,0 +1,124 @@
+//! Takes readings of one node, over one connection.
+
+use super::events::Logged;
+use super::facts::Facts;
+use super::load::Load;
+use super::topology::{Form, Member, Role, Topology};
+use crate::text::{bytes_of, count, elements};
+use shoal_client::{Client, ClientError};
+use shoal_protocol::cluster_nodes::parse_nodes;
+
+/// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings. That reply grows
+/// with the cluster, so asking all nodes each time would cost the square of their number.
+const VIEW_PERIOD: u32 = 10;
+/// The number of events that a reading asks for.
+const EVENTS_ASKED: &str = "64";
+/// The maximum number of groups of a Sentinel that are shown.
+const GROUPS_MAX: usize = 256;
+
+/// The answers of a node at one time.
+#[derive(Debug, Default)]
+pub(crate) struct Reading {
+    pub facts: Facts,
+    pub counters: Load,
+    pub view: Option<Topology>,
+    /// The newest events of a Shoal cluster node, the oldest first. `None` if the node has none or was not asked.
+    pub events: Option<Vec<Logged>>,
+}
+
+pub(crate) struct Probe {
+    client: Client,
+    address: String,
+    /// Whether LATENCY HISTOGRAM has not been refused. Each refusal would show in the error statistics of the node.
+    has_histograms: bool,
+    /// The lines of CLUSTER INFO that change with the topology, at the last CLUSTER NODES.
+    summary: String,
+    /// The number of readings since the last CLUSTER NODES.
+    view_age: u32,
+    /// The id and the number of open slots, from the last CLUSTER NODES.
+    myself: Option<(String, usize)>,
+}
+
+impl Probe {
+    pub fn new(client: Client, address: &str) -> Self {
+        let address = address.to_owned();
+        Self { client, address, has_histograms: true, summary: String::new(), view_age: 0, myself: None }
+    }
+
+    /// Asks the node. A witness also reports its view of the cluster and its events.
+    ///
+    /// # Errors
+    /// The connection cannot be used again.
+    pub fn read(&mut self, is_witness: bool) -> Result<Reading, ClientError> {
+        let info = self.client.text(&["INFO"])?;
+        let form = Form::of(&info);
+        let cluster =
+            if form == Form::Cluster { self.optional_text(&["CLUSTER", "INFO"])? } else { String::new() };
+        let mut reading = Reading { facts: Facts::read(&info, &cluster), ..Reading::default() };
+        match form {
+            Form::Sentinel => return self.read_groups(reading),
+            Form::Server => reading.view = Some(Topology::of_server(&self.address, &reading.facts)),
+            Form::Cluster if reading.facts.is_loading => {}
+            Form::Cluster => self.read_cluster(&mut reading, &cluster, is_witness)?,
+        }
+        let commands = self.optional_text(&["INFO", "commandstats"])?;
+        let histograms =
+            self.has_histograms.then(|| self.client.call(&["LATENCY", "HISTOGRAM"])).transpose()?;
+        self.has_histograms &= histograms.as_ref().is_some_and(|reply| !reply.is_error());
+        let histograms = histograms.as_ref().map(elements).unwrap_or_default();
+        reading.counters = Load::read(&info, &commands, histograms, reading.facts.link.is_some());
+        Ok(reading)
+    }
+
+    fn read_cluster(
+        &mut self,
+        reading: &mut Reading,
+        info: &str,
+        is_witness: bool,
+    ) -> Result<(), ClientError> {
+        let summary: String = info.lines().filter(|line| !line.contains("_stats_")).collect();
+        let has_open_slots = self.myself.as_ref().is_none_or(|(_, open)| *open > 0);
+        self.view_age += 1;
+        if is_witness || has_open_slots || summary != self.summary || self.view_age >= VIEW_PERIOD {
+            let nodes =
+                parse_nodes(&self.client.text(&["CLUSTER", "NODES"])?).ok_or(ClientError::UnexpectedReply)?;
+            let myself =
+                nodes.iter().find(|node| node.has_flag("myself")).ok_or(ClientError::UnexpectedReply)?;
+            self.myself = Some((myself.id.clone(), myself.migrating.len() + myself.importing.len()));
+            (self.summary, self.view_age) = (summary, 0);
+            reading.view = Some(Topology::of_cluster(&self.address, &nodes));
+        }
+        if let Some((id, open_slots)) = self.myself.clone() {
+            (reading.facts.id, reading.facts.open_slots) = (Some(id), open_slots);
+        }
+        if is_witness && reading.facts.is_shoal {
+            let reply = self.client.call(&["CLUSTER", "EVENTS", "COUNT", EVENTS_ASKED])?;
+            reading.events =
+                reply.as_elements().map(|events| events.iter().rev().map(Logged::read).collect());
+        }
+        Ok(())
+    }
+
+    fn read_groups(&mut self, mut reading: Reading) -> Result<Reading, ClientError> {
+        let myself = Member::at(&self.address, Role::Sentinel, None);
+        let mut view = Topology { form: Form::Sentinel, members: vec![myself] };
+        let mut epochs = 0_u64;
+        for group in elements(&self.client.run(&["SENTINEL", "MASTERS"])?).iter().take(GROUPS_MAX) {
+            let name = group.field("name").map(bytes_of).unwrap_or_default();
+            let replicas = self.client.call(&[b"SENTINEL".as_slice(), b"REPLICAS", name])?;
+            let sentinels = self.client.call(&[b"SENTINEL".as_slice(), b"SENTINELS", name])?;
+            view.add_group(group, elements(&replicas), elements(&sentinels));
+            epochs = epochs.saturating_add(count(group.field("config-epoch")));
+        }
+        reading.facts.rank = (view.members.len() > 1, false, epochs);
+        Ok(Reading { view: Some(view), ..reading })
+    }
+
+    /// Returns an empty text if the node refuses the command.
+    fn optional_text(&mut self, words: &[&str]) -> Result<String, ClientError> {
+        match self.client.text(words) {
+            Err(ClientError::Refused(_)) => Ok(String::new()),
+            outcome => outcome,
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Tests of the survey with prepared readings.
+
+use super::*;
+use shoal_protocol::cluster_nodes::parse_nodes;
+
+const NODES: &str = "\
+a h:1@11 master - 0 0 1 connected 0-8191
+b h:2@12 master - 0 0 2 connected 8192-16383
+c h:3@13 slave a 0 0 1 connected
+d h:4@14 slave b 0 0 2 connected
+";
+const WELL: &str = "cluster_state:ok\ncluster_slots_assigned:16384\ncluster_current_epoch:2\n";
+const REPLICA: &str = "role:slave\nmaster_host:h\nmaster_port:1\nmaster_link_status:up\n";
+
+fn of_cluster(info: &str, cluster: &str, nodes: &str) -> Reading {
+    let facts = Facts::read(&format!("redis_mode:cluster\n{info}"), cluster);
+    Reading {
+        facts,
+        view: Some(Topology::of_cluster("", &parse_nodes(nodes).unwrap())),
+        ..Reading::default()
+    }
+}
+
+fn of_server(address: &str, info: &str) -> Reading {
+    let facts = Facts::read(info, "");
+    Reading { view: Some(Topology::of_server(address, &facts)), facts, ..Reading::default() }
+}
+
+fn give(survey: &mut Survey, address: &str, outcome: Result<Reading, &str>, now_ms: u64) {
+    survey.claim_addresses();
+    survey.record(address, outcome.map_err(str::to_owned), now_ms);
+}
+
+fn cluster() -> Survey {
+    let mut survey = Survey::new("h:1".to_owned());
+    for (address, info) in [("h:1", ""), ("h:2", ""), ("h:3", REPLICA), ("h:4", REPLICA)] {
+        give(&mut survey, address, Ok(of_cluster(info, WELL, NODES)), 0);
+    }
+    survey
+}
+
+/// One field of each element of a list in the overview.
+fn column(survey: &Survey, list: &str, field: &str) -> Vec<String> {
+    let text = |entry: &Json| entry[field].as_str().map_or_else(|| entry[field].to_string(), str::to_owned);
+    survey.overview(0)[list].as_array().unwrap().iter().map(text).collect()
+}
+
+#[test]
+fn a_dead_primary_is_critical_until_it_is_replaced() {
+    let mut survey = cluster();
+    assert_eq!(survey.overview(0)["state"], "ok");
+    assert_eq!(column(&survey, "nodes", "address"), ["h:1", "h:3", "h:2", "h:4"]);
+    give(&mut survey, "h:1", Err("Connection refused"), 10);
+    assert_eq!(column(&survey, "findings", "text"), ["The primary h:1 does not answer. Connection refused."]);
+    assert!(column(&survey, "findings", "advice")[0].ends_with("fail over to h:3."));
+    assert_eq!(survey.overview(0)["state"], "critical");
+    let after = NODES
+        .replace("master - 0 0 1 connected 0-8191", "master,fail - 0 0 1 disconnected")
+        .replace("slave a 0 0 1 connected", "master - 0 0 3 connected 0-8191");
+    give(&mut survey, "h:3", Ok(of_cluster("", &WELL.replace(":2", ":3"), &after)), 20);
+    assert_eq!(survey.overview(0)["state"], "warning");
+    assert_eq!(
+        column(&survey, "events", "text"),
+        ["h:3 became a primary", "h:1 has failed", "h:1 does not answer"]
+    );
+    assert_eq!(column(&survey, "events", "cause")[0], "it took the place of h:1");
+}
+
+#[test]
+fn the_survey_stays_with_the_cluster_when_its_first_node_is_removed() {
+    let mut survey = cluster();
+    let alone = "cluster_state:fail\ncluster_slots_assigned:0\ncluster_current_epoch:9\n";
+    give(&mut survey, "h:1", Ok(of_cluster("", alone, "a h:1@11 myself,master - 0 0 1 connected")), 10);
+    assert!(!survey.release("h:1"));
+    give(&mut survey, "h:2", Ok(of_cluster("", WELL, "b h:2@12 master - 0 0 2 connected 0-16383")), 20);
+    assert_eq!(column(&survey, "nodes", "address"), ["h:2"]);
+    assert!(survey.release("h:1") && !survey.release("h:2"));
+}
+
+#[test]
+fn an_event_that_several_nodes_report_appears_once() {
+    let mut survey = cluster();
+    let failed = |number, at_ms| Logged {
+        number,
+        at_ms,
+        kind: "failed".into(),
+        node: "d".into(),
+        ..Logged::default()
+    };
+    let report = |clock_s: u64, events| {
+        let reading = of_cluster(&format!("server_time_usec:{clock_s}000000"), WELL, NODES);
+        Ok(Reading { events: Some(events), ..reading })
+    };
+    give(&mut survey, "h:2", report(0, vec![]), 0);
+    give(&mut survey, "h:1", report(10, vec![failed(1, 9500)]), 1000);
+    give(&mut survey, "h:2", report(500, vec![failed(7, 499_600)]), 1000);
+    assert_eq!(column(&survey, "events", "text"), ["h:4 has failed"]);
+    give(&mut survey, "h:1", report(11, vec![failed(1, 9500), failed(2, 10_900)]), 2000);
+    assert_eq!(column(&survey, "events", "at_ms"), ["1900", "500"]);
+}
+
+#[test]
+fn a_replica_leads_to_its_primary_and_stays_when_it_dies() {
+    let mut survey = Survey::new("h:3".to_owned());
+    give(&mut survey, "h:3", Err("Connection refused"), 0);
+    assert_eq!(column(&survey, "findings", "text"), ["h:3 does not answer. Connection refused."]);
+    give(&mut survey, "h:3", Ok(of_server("h:3", &format!("{REPLICA}slave_repl_offset:70"))), 0);
+    let primary = "master_repl_offset:100\nslave0:ip=h,port=3,state=online,offset=60,lag=0";
+    give(&mut survey, "h:1", Ok(of_server("h:1", primary)), 0);
+    assert_eq!(column(&survey, "nodes", "lag_bytes"), ["null", "30"]);
+    give(&mut survey, "h:1", Ok(of_server("h:1", "")), 1000);
+    give(&mut survey, "h:3", Err("Connection refused"), 1000);
+    give(&mut survey, "h:1", Ok(of_server("h:1", "")), ABSENT_MS + 999);
+    assert_eq!(column(&survey, "nodes", "state"), ["up", "down"]);
+    give(&mut survey, "h:1", Ok(of_server("h:1", "")), ABSENT_MS + 1000);
+    assert_eq!(column(&survey, "nodes", "state"), ["up"]);
+}
+
+#[test]
+fn faults_of_a_server_are_found() {
+    let full = "maxmemory:100\nmaxmemory_policy:noeviction\nused_memory";
+    for (info, state, text) in [
+        (format!("{full}:89"), "ok", ""),
+        (format!("{full}:90"), "warning", "90 % of maxmemory"),
+        (format!("{full}:{}", i64::MAX), "critical", "of maxmemory"),
+        ("maxmemory:100\nmaxmemory_policy:allkeys-lru\nused_memory:100".into(), "ok", ""),
+        ("maxclients:10\nconnected_clients:9".into(), "warning", "90 % of maxclients"),
+        ("rdb_last_bgsave_status:err".into(), "critical", "cannot save a snapshot"),
+        ("loading:1".into(), "warning", "is loading"),
+        ("durability:disk\ndurability_state:no_majority".into(), "critical", "durability disk does not hold"),
+    ] {
+        let mut survey = Survey::new("h:1".to_owned());
+        give(&mut survey, "h:1", Ok(of_server("h:1", &info)), 0);
+        assert_eq!(survey.overview(0)["state"], state, "{info}");
+        assert!(column(&survey, "findings", "text").concat().contains(text), "{info}");
+    }
+}
+
+#[test]
+fn charts_and_events_are_bounded() {
+    let mut survey = cluster();
+    for at_ms in 1..=1000 {
+        survey.sample(at_ms);
+        survey.note(at_ms, Level::Note, String::new(), "");
+    }
+    assert_eq!(column(&survey, "history", "at_ms").len(), SAMPLES_MAX);
+    assert_eq!(survey.overview(998)["history"].as_array().unwrap().len(), 2);
+    assert_eq!(column(&survey, "events", "at_ms").last().unwrap(), "801");
+}

@@ -1,0 +1,172 @@
+//! The members of a cluster, of Sentinel groups or of a replicated server, in the view of one node.
+
+use super::facts::Facts;
+use crate::text::{count, field_text};
+use shoal_cli::info_field;
+use shoal_protocol::cluster_nodes::{Node, ranges};
+use shoal_protocol::value::Value;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Form {
+    /// One server, perhaps with replicas.
+    #[default]
+    Server,
+    Cluster,
+    Sentinel,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    #[default]
+    Primary,
+    Replica,
+    Sentinel,
+}
+
+/// The opinion of the other nodes about a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Standing {
+    #[default]
+    Trusted,
+    /// The node that was asked cannot reach it.
+    Suspected,
+    /// Enough nodes agree that it is down.
+    Failed,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Member {
+    /// The id of a cluster node, and the address of any other.
+    pub id: String,
+    pub address: String,
+    pub role: Role,
+    /// The id of its primary.
+    pub primary: Option<String>,
+    /// The ranges of its slots, as first and last.
+    pub slots: Vec<(u16, u16)>,
+    pub standing: Standing,
+    /// The name and the quorum of the group of a primary that Sentinels watch.
+    pub group: Option<(String, u64)>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Topology {
+    pub form: Form,
+    pub members: Vec<Member>,
+}
+
+impl Form {
+    pub fn of(info: &str) -> Self {
+        match info_field(info, "redis_mode").or_else(|| info_field(info, "server_mode")) {
+            Some("sentinel") => Self::Sentinel,
+            Some("cluster") => Self::Cluster,
+            _ => Self::Server,
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Server => "server",
+            Self::Cluster => "cluster",
+            Self::Sentinel => "sentinel",
+        }
+    }
+}
+
+impl Role {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Primary => "primary",
+            Self::Replica => "replica",
+            Self::Sentinel => "sentinel",
+        }
+    }
+}
+
+impl Member {
+    /// Creates a member outside a cluster.
+    pub fn at(address: &str, role: Role, primary: Option<&str>) -> Self {
+        let (id, primary) = (address.to_owned(), primary.map(str::to_owned));
+        Self { address: id.clone(), id, role, primary, ..Self::default() }
+    }
+
+    pub fn slot_count(&self) -> usize {
+        self.slots.iter().map(|&(first, last)| usize::from(last - first) + 1).sum()
+    }
+}
+
+impl Topology {
+    /// Converts the reply to CLUSTER NODES from the node at `asked`.
+    pub fn of_cluster(asked: &str, nodes: &[Node]) -> Self {
+        let member = |node: &Node| Member {
+            id: node.id.clone(),
+            // A node that has met no other does not know its address.
+            address: if node.has_flag("myself") && node.host.is_empty() {
+                asked.to_owned()
+            } else {
+                node.address()
+            },
+            role: if node.is_replica() { Role::Replica } else { Role::Primary },
+            primary: node.primary_id.clone(),
+            slots: ranges(&node.slots),
+            standing: standing(node.has_flag("fail?"), node.has_flag("fail")),
+            group: None,
+        };
+        let members = nodes.iter().filter(|node| !node.has_flag("handshake")).map(member).collect();
+        Self { form: Form::Cluster, members }
+    }
+
+    /// The server at `asked` with its primary, or with its replicas.
+    pub fn of_server(asked: &str, facts: &Facts) -> Self {
+        let (primary, replicas) = match &facts.link {
+            Some(link) => (link.primary.as_str(), vec![asked]),
+            None => (asked, facts.followers.iter().map(|follower| follower.address.as_str()).collect()),
+        };
+        let mut topology =
+            Self { form: Form::Server, members: vec![Member::at(primary, Role::Primary, None)] };
+        replicas.iter().for_each(|replica| topology.add(Member::at(replica, Role::Replica, Some(primary))));
+        topology
+    }
+
+    /// Adds a group, from the replies to SENTINEL MASTERS, REPLICAS and SENTINELS.
+    pub fn add_group(&mut self, group: &Value, replicas: &[Value], sentinels: &[Value]) {
+        let member = |entry: &Value, role, primary| {
+            let address = format!("{}:{}", field_text(entry, "ip"), field_text(entry, "port"));
+            let flags = field_text(entry, "flags");
+            let standing = standing(flags.contains("s_down"), flags.contains("o_down"));
+            Member { standing, ..Member::at(&address, role, primary) }
+        };
+        let primary = member(group, Role::Primary, None);
+        let id = primary.id.clone();
+        self.add(Member {
+            group: Some((field_text(group, "name"), count(group.field("quorum")))),
+            ..primary
+        });
+        replicas.iter().for_each(|entry| self.add(member(entry, Role::Replica, Some(&id))));
+        sentinels.iter().for_each(|entry| self.add(member(entry, Role::Sentinel, None)));
+    }
+
+    /// Adds a member unless it is known.
+    pub fn add(&mut self, member: Member) {
+        if self.find(&member.id).is_none() {
+            self.members.push(member);
+        }
+    }
+
+    pub fn find(&self, id: &str) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    /// The address of a member, or else its id.
+    pub fn address_of<'a>(&'a self, id: &'a str) -> &'a str {
+        self.find(id).map_or(id, |member| &member.address)
+    }
+}
+
+fn standing(is_suspected: bool, has_failed: bool) -> Standing {
+    match (is_suspected, has_failed) {
+        (_, true) => Standing::Failed,
+        (true, false) => Standing::Suspected,
+        (false, false) => Standing::Trusted,
+    }
+}

@@ -1,0 +1,122 @@
+//! Converts between the bytes of servers and the text of the page.
+
+use serde_json::{Value as Json, json};
+use shoal_protocol::value::Value;
+use std::fmt::Write;
+
+/// The maximum number of bytes of a name or an element that the page gets.
+const SHOWN_BYTES_MAX: usize = 1024;
+/// The page can open keys whose names have at most this length.
+const KEY_BYTES_MAX: usize = 8192;
+
+/// Writes bytes as text. Invalid UTF-8, invisible characters and those that reorder text become `\xNN`. A backslash is doubled,
+/// so different bytes give different texts. Line ends and tabs stay if `keeps_lines` is set.
+pub(crate) fn escape(bytes: &[u8], keeps_lines: bool) -> String {
+    let mut text = String::new();
+    let add_bytes = |text: &mut String, bytes: &[u8]| {
+        for byte in bytes {
+            let _ = write!(text, "\\x{byte:02x}");
+        }
+    };
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            let is_hidden = character.is_control()
+                || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}');
+            match character {
+                '\\' => text.push_str("\\\\"),
+                '\n' | '\t' if keeps_lines => text.push(character),
+                _ if is_hidden => add_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes()),
+                _ => text.push(character),
+            }
+        }
+        add_bytes(&mut text, chunk.invalid());
+    }
+    text
+}
+
+/// Writes a name or an element in one line of limited length.
+pub(crate) fn shown(bytes: &[u8]) -> String {
+    match bytes.split_at_checked(SHOWN_BYTES_MAX) {
+        Some((start, [_, ..])) => format!("{}… ({} bytes)", escape(start, false), bytes.len()),
+        _ => escape(bytes, false),
+    }
+}
+
+/// Turns each `\xNN` of a pattern into its byte. Other backslashes stay, because they belong to the pattern.
+pub(crate) fn pattern_bytes(pattern: &str) -> Vec<u8> {
+    let (mut bytes, mut rest) = (Vec::new(), pattern.as_bytes());
+    while !rest.is_empty() {
+        let escaped = rest.strip_prefix(b"\\x").and_then(|digits| from_hex(digits.get(..2)?));
+        let length = if escaped.is_some() {
+            4
+        } else if rest.starts_with(b"\\\\") {
+            2
+        } else {
+            1
+        };
+        bytes.extend(escaped.as_deref().unwrap_or(&rest[..length]));
+        rest = &rest[length..];
+    }
+    bytes
+}
+
+/// Describes a key by its `name` for people, and its `id` for requests. The id of a very long name is null.
+pub(crate) fn key(name: &[u8]) -> Json {
+    json!({"name": shown(name), "id": (name.len() <= KEY_BYTES_MAX).then(|| hex(name))})
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub(crate) fn from_hex(digits: &[u8]) -> Option<Vec<u8>> {
+    let digit = |digit: Option<&u8>| char::from(*digit?).to_digit(16);
+    digits.chunks(2).map(|pair| u8::try_from(digit(pair.first())? * 16 + digit(pair.get(1))?).ok()).collect()
+}
+
+/// The elements of an array. Other replies have none.
+pub(crate) fn elements(reply: &Value) -> &[Value] {
+    reply.as_elements().unwrap_or_default()
+}
+
+/// The bytes of a string. Other replies have none.
+pub(crate) fn bytes_of(reply: &Value) -> &[u8] {
+    reply.as_bytes().unwrap_or_default()
+}
+
+/// The text of a field of a map. Empty if the field is missing.
+pub(crate) fn field_text(reply: &Value, name: &str) -> String {
+    reply.field(name).map(|value| shown(bytes_of(value))).unwrap_or_default()
+}
+
+/// The value of a number that is not negative. Other replies give 0.
+pub(crate) fn count(reply: Option<&Value>) -> u64 {
+    reply.and_then(Value::as_integer).and_then(|number| number.try_into().ok()).unwrap_or(0)
+}
+
+/// Finds a value in a list such as `a=1,b=2`.
+pub(crate) fn property<'a>(list: &'a str, separator: char, name: &str) -> Option<&'a str> {
+    list.split(separator).find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_bytes_become_visible_text() {
+        assert_eq!(shown(b"<b>\xc3\xa4\xff\0\n\\xff"), r"<b>ä\xff\x00\x0a\\xff");
+        assert_eq!(shown("a\u{202e}b".as_bytes()), r"a\xe2\x80\xaeb");
+        assert_eq!(escape(b"a\n\tb\r", true), "a\n\tb\\x0d");
+        assert_eq!(shown(&[b'a'; SHOWN_BYTES_MAX]).len(), SHOWN_BYTES_MAX);
+        assert!(shown(&[b'a'; SHOWN_BYTES_MAX + 1]).ends_with("a… (1025 bytes)"));
+    }
+
+    #[test]
+    fn patterns_and_ids_give_the_bytes_back() {
+        assert_eq!(pattern_bytes(r"a\xff\\xff\*\xz\x"), b"a\xff\\\\xff\\*\\xz\\x");
+        assert_eq!(from_hex(hex(b"\0\xffa").as_bytes()).unwrap(), b"\0\xffa");
+        assert_eq!((from_hex(b"f"), from_hex(b"+f"), from_hex("ä".as_bytes())), (None, None, None));
+        assert!(key(&[0; KEY_BYTES_MAX])["id"].is_string() && key(&[0; KEY_BYTES_MAX + 1])["id"].is_null());
+    }
+}

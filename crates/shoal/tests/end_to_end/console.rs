@@ -1,0 +1,10 @@
+//! `shoal console` and `shoal status ADDRESS`.
+
+mod actions;
+mod browser;
+mod data;
+mod page;
+mod program;
+mod server;
+mod status;
+mod survey;

@@ -1,0 +1,78 @@
+//! `shoal status ADDRESS`.
+
+use super::program::{column, node};
+use crate::support::{Certificates, Cluster, Kind, LATER, SHOAL, Setup, wait_for};
+use serde_json::Value as Json;
+use std::process::Command;
+
+/// Returns the exit code, and both outputs with single spaces.
+fn status(words: &[&str]) -> (i32, String) {
+    let output = Command::new(SHOAL).arg("status").args(words).arg("--no-auth-warning").output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (
+        output.status.code().unwrap(),
+        text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "),
+    )
+}
+
+#[test]
+fn a_cluster_is_shown_with_its_figures() {
+    let mut cluster = Cluster::of_six("");
+    let (primary, replica) = (cluster.nodes[2].address(), cluster.nodes[5].address());
+    assert_eq!(cluster.nodes[2].call(&["SET", "a", "1"]), "OK");
+    let (_, text) =
+        wait_for("all is well", LATER, || Some(status(&[&replica])).filter(|(code, _)| *code == 0));
+    assert!(text.starts_with("ADDRESS ROLE STATE SLOTS KEYS MEMORY REQUESTS/S LAG ID\n"), "{text}");
+    assert!(
+        text.contains(&format!("{primary} primary up 5462 1 ")) && text.ends_with("All is well.\n"),
+        "{text}"
+    );
+    cluster.nodes[3].kill();
+    let (code, text) = status(&["--json", &primary]);
+    let json: Json = serde_json::from_str(&text).unwrap();
+    assert_eq!(
+        (code, json["state"].as_str(), json["totals"]["keys"].as_u64()),
+        (1, Some("warning"), Some(1)),
+        "{text}"
+    );
+    assert_eq!(column(&json["nodes"], "role"), ["primary", "replica"].repeat(3));
+    assert!(
+        ["keys", "memory_bytes", "requests_per_s", "lag_bytes"]
+            .iter()
+            .all(|name| node(&json, &replica)[name].is_number())
+    );
+    assert_eq!(node(&json, &cluster.nodes[3].address())["problem"], "Connection refused");
+}
+
+cases!(a_server_with_a_password_is_shown {
+    shoal(Kind::Shoal, "Shoal "),
+    #[ignore = "needs Redis"]
+    redis(Kind::Redis8, "Redis 8."),
+    #[ignore = "needs Valkey"]
+    valkey(Kind::Valkey, "Valkey 9."),
+});
+
+fn a_server_with_a_password_is_shown(kind: Kind, software: &str) {
+    let server = Setup::new(kind).password("secret").start();
+    server.call(&["ACL", "SETUSER", "reader", "on", ">other", "+info"]);
+    let address = server.address();
+    for (options, code, part) in [
+        (&[][..], 1, "Give the password with -a"),
+        (&["-a", "wrong"], 1, "Check the user and the password"),
+        (&["-a", "secret"], 0, "primary up 0 "),
+        (&["--user", "reader", "--pass", "other", "--json"], 0, software),
+    ] {
+        let (found, text) = status(&[options, &[&address]].concat());
+        assert!(found == code && text.contains(part), "{options:?}: {text}");
+    }
+}
+
+#[test]
+fn a_server_is_reached_by_tls() {
+    let certificates = Certificates::new("console");
+    let server = Setup::shoal().tls(&certificates).start();
+    let (address, options) = (format!("127.0.0.1:{}", server.tls_port()), certificates.options());
+    let words: Vec<&str> = options.iter().map(String::as_str).chain([address.as_str()]).collect();
+    assert_eq!(status(&words).0, 0);
+    assert!(status(&[&address]).1.contains("--tls"));
+}
