@@ -20,7 +20,10 @@ const CHARTS = [
 /** The time of the chosen sample, or null for the newest one. */
 let chosenMs = null;
 
-export function charts({ history }) {
+/** The fields of a sample that the charts show. */
+export const FIELDS = CHARTS.flatMap(({ series }) => series.map(([field]) => field));
+
+export function charts(history) {
   const end = history.at(-1)?.at_ms ?? 0;
   const samples = history.filter((sample) => end - sample.at_ms <= SPAN_MAX_MS);
   const span = Math.max(end - (samples[0]?.at_ms ?? end), SPAN_MIN_MS);
@@ -47,7 +50,7 @@ function runs(samples, field) {
 }
 
 function chart({ title, format, axis = format, base, top: fixedTop, series }, samples, start, span) {
-  const top = fixedTop ?? roundUp(1.05 * Math.max(0, ...series.flatMap(([field]) => samples.map((sample) => sample[field]))), base);
+  const top = fixedTop ?? roundUp(1.05 * Math.max(0, ...series.flatMap(([field]) => samples.map((sample) => sample[field] ?? 0))), base);
   const x = (sample) => ((sample.at_ms - start) / span * 100).toFixed(2);
   const paths = series.map(([field], index) => runs(samples, field).map((run) => {
     const points = run.map((sample) => `${x(sample)},${(100 - sample[field] / top * 100).toFixed(1)}`).join(' ');

@@ -33,10 +33,12 @@ export function mount(element, describe) {
 export function redraw() {
   if (isScheduled) return;
   isScheduled = true;
-  requestAnimationFrame(() => {
-    isScheduled = false;
-    patchChildren(root, describePage());
-  });
+  requestAnimationFrame(draw);
+}
+
+function draw() {
+  isScheduled = false;
+  patchChildren(root, describePage());
 }
 
 function patchChildren(parent, children) {
@@ -74,7 +76,9 @@ function create(tag) {
 
 function set(element, name, value) {
   if (name.startsWith('on')) {
-    element[name] = value && ((event) => { value(event); redraw(); });
+    // A form can be submitted before the next frame, and its handler must then have the new values.
+    const update = name === 'oninput' || name === 'onchange' ? draw : redraw;
+    element[name] = value && ((event) => { value(event); update(); });
   } else if (PROPERTIES.has(name)) {
     if (element[name] !== value || element.tagName === 'OPTION') element[name] = value ?? '';
   } else if (name === 'style') {

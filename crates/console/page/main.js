@@ -8,6 +8,7 @@ import { h, mount, redraw } from './dom.js';
 import * as hot from './hot.js';
 import * as keys from './keys.js';
 import * as large from './large.js';
+import { figuresOf } from './node.js';
 import * as overviewView from './overview.js';
 import { button, empty, select } from './parts.js';
 import * as slow from './slow.js';
@@ -38,6 +39,7 @@ async function poll() {
     try {
       const known = overview?.history ?? [];
       overview = await call('overview', { since_ms: known.at(-1)?.at_ms });
+      if (overview.history.length > 0) overview.history.at(-1).nodes = figuresOf(overview.nodes);
       overview.history = [...known, ...overview.history].slice(-SAMPLES_MAX);
       failure = null;
     } catch (error) {

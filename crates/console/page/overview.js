@@ -3,7 +3,8 @@
 import { charts } from './chart.js';
 import { h } from './dom.js';
 import { count, plural, sentence, time } from './format.js';
-import { button, card, empty, scroller } from './parts.js';
+import { nodeCard } from './node.js';
+import { button, card, empty, figure, scroller } from './parts.js';
 import { shardsCard, shardsOf } from './shards.js';
 import * as slots from './slots.js';
 
@@ -20,10 +21,10 @@ export function render(overview) {
   const shards = shardsOf(overview);
   return [
     health(overview),
-    charts(overview),
-    h('div.columns',
-      shardsCard(overview, shards),
-      h('div.stack', overview.form === 'cluster' && slots.slotsCard(shards), events(overview))),
+    charts(overview.history),
+    h('div.columns', shardsCard(overview, shards), overview.form === 'cluster' && slots.slotsCard(shards)),
+    nodeCard(overview),
+    events(overview),
   ];
 }
 
@@ -32,7 +33,6 @@ export function health({ state, findings, nodes, totals, form, address }) {
   const problems = findings.filter(({ level }) => level !== 'note').length;
   const headline = nodes.length === 0 ? `Waiting for ${address}` : state === 'ok' ? 'All is well' : plural(problems, 'problem');
   const programs = [...new Set(nodes.map((node) => node.software).filter(Boolean))];
-  const figure = (name, value) => h('div', h('dt', name), h('dd', value));
   const finding = ({ level, text, advice }) => h('li', { class: level }, h('strong', text), ' ', h('span.muted', advice));
   const hidden = showsAllFindings ? 0 : findings.length - FINDINGS_SHOWN;
   return h('section.card.health', { class: state, 'aria-label': 'Health' },
@@ -50,7 +50,7 @@ export function health({ state, findings, nodes, totals, form, address }) {
 
 function events(overview) {
   const event = ({ at_ms: atMs, level, text, cause }) => h('li', { class: level },
-    h('time.muted', time(atMs)), h('strong', text), h('div.muted', sentence(cause)));
+    h('time.muted', time(atMs)), h('strong', text), h('span.muted', sentence(cause)));
   return card('Events', null, overview.events.length === 0
     ? empty('Nothing has happened since the console started.')
     : scroller('List of events', h('ol.events.dotted', overview.events.map(event))));

@@ -48,6 +48,7 @@ export function databaseSelect(overview, chosen, choose) {
 }
 
 export const empty = (text) => h('p.empty', text);
+export const figure = (name, value) => h('div', h('dt', name), h('dd', value));
 export const badge = (level, text) => h('span.badge', { class: level }, text);
 export const typeBadge = (type) => h('span.type', { 'data-type': type }, type);
 
@@ -60,7 +61,7 @@ export function meter(text, share) {
 export function failures(task, missing = []) {
   const named = missing.slice(0, MISSING_MAX).map(({ address, problem }) => h('div', `Without ${address}. ${sentence(problem)}`));
   const more = missing.length > MISSING_MAX && h('div', `Without ${plural(missing.length - MISSING_MAX, 'further node')}.`);
-  return h('div',
+  return h('div.failures',
     task.error && h('div.notice.critical', { role: 'alert' }, task.error),
     missing.length > 0 && h('div.notice.warning', named, more));
 }

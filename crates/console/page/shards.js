@@ -1,7 +1,8 @@
 // The shards with their nodes.
 
 import { h } from './dom.js';
-import { bytes, count, seconds } from './format.js';
+import { bytes, count } from './format.js';
+import { isChosen, nodeLink } from './node.js';
 import { badge, card, empty, input, meter, scroller } from './parts.js';
 
 /** With more nodes, the table has a filter. */
@@ -56,18 +57,15 @@ export function shardsCard(overview, shards) {
 
 function row(node, shard, isCluster) {
   const isHead = node === shard.primary;
-  const about = [isCluster && node.id, node.software, node.uptime_s != null && `up for ${seconds(node.uptime_s)}`];
   const limit = node.memory_max_bytes;
-  const ranges = node.slots.map(([first, last]) => (first === last ? first : `${first}–${last}`));
-  return h('tr', { 'data-address': node.address },
-    h('th', { scope: 'row', class: node.role === 'replica' && 'follower', title: about.filter(Boolean).join('\n') },
-      isHead && isCluster && swatch(shard.colour), node.address),
+  return h('tr', { class: isChosen(node) && 'chosen' },
+    h('th', { scope: 'row', class: node.role === 'replica' && 'follower' },
+      isHead && isCluster && swatch(shard.colour), nodeLink(node)),
     h('td', node.role, node.group && h('span.muted', ` of ${node.group}`)),
-    h('td', { title: node.problem }, badge(LEVELS[node.state] ?? 'warning', node.state)),
-    isCluster && h('td.number', { title: ranges.join(', ') }, isHead && count(shard.slotCount)),
+    h('td', badge(LEVELS[node.state] ?? 'warning', node.state)),
+    isCluster && h('td.number', isHead && count(shard.slotCount)),
     h('td.number', count(node.keys)),
-    h('td.number', { title: limit > 0 && `of ${bytes(limit)}` },
-      limit > 0 ? meter(bytes(node.memory_bytes), node.memory_bytes / limit) : bytes(node.memory_bytes)),
+    h('td.number', limit > 0 ? meter(bytes(node.memory_bytes), node.memory_bytes / limit) : bytes(node.memory_bytes)),
     h('td.number', count(node.role === 'sentinel' ? null : node.requests_per_s)),
     h('td.number', node.role === 'replica' && bytes(node.lag_bytes)),
     h('td', durability(node)));

@@ -68,7 +68,7 @@ function byOwner(shards, owners) {
   const owning = shards.filter((shard) => shard.slotCount > 0);
   const entry = (shard) => h('li', swatch(shard.colour), shard.primary.address);
   return [
-    map(`${plural(owning.length, 'primary node')} own the slots`, (first) => {
+    map(`The slots of ${plural(owning.length, 'shard')}`, (first) => {
       const present = [...new Set(owners.slice(first, first + CELL_SLOTS))];
       const text = present.map((shard) => shard?.primary.address ?? 'no owner').join(', ');
       return present.every(isServed) ? { text, style: `background: ${present[0].colour}` } : { text, class: 'unserved' };

@@ -3,7 +3,7 @@
 import { Task } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, seconds } from './format.js';
-import { button, empty, failures, scroller, segments, typeBadge } from './parts.js';
+import { button, empty, failures, figure, scroller, segments, typeBadge } from './parts.js';
 
 const task = new Task();
 /** The open key: its `id`, `name`, `node` and `database`, and the `starts` of the pages up to the shown one. */
@@ -34,10 +34,9 @@ export function render() {
 }
 
 function facts({ type, length, bytes: size, ttl_ms: ttlMs, node, slot }) {
-  const fact = (name, text) => h('div', h('dt', name), h('dd', text));
   return h('dl.figures.small.padded',
-    fact('Type', typeBadge(type)), fact('Length', count(length)), fact('Memory', bytes(size)),
-    fact('Expires', ttlMs == null ? 'never' : `in ${seconds(ttlMs / 1000)}`), fact('Node', node), slot != null && fact('Slot', slot));
+    figure('Type', typeBadge(type)), figure('Length', count(length)), figure('Memory', bytes(size)),
+    figure('Expires', ttlMs == null ? 'never' : `in ${seconds(ttlMs / 1000)}`), figure('Node', node), slot != null && figure('Slot', slot));
 }
 
 function content({ page, type }) {

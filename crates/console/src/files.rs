@@ -16,6 +16,7 @@ const FILES: &[(&str, &str)] = files![
     "overview.js",
     "chart.js",
     "shards.js",
+    "node.js",
     "slots.js",
     "keys.js",
     "value.js",

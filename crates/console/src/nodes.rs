@@ -63,7 +63,7 @@ pub(crate) fn connect(access: &Access, address: &str) -> Result<Client, ClientEr
 /// Explains a failed request.
 pub(crate) fn cause(error: ClientError) -> String {
     match error.is_timeout() {
-        true => format!("No answer within {} s", TIMEOUT.as_secs()),
+        true => format!("Timeout after {} s", TIMEOUT.as_secs()),
         false => error.to_string().trim_end_matches('.').to_owned(),
     }
 }

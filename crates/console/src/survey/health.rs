@@ -65,12 +65,11 @@ impl Finding {
 /// Returns all findings, the worst first.
 pub(super) fn findings(picture: &Picture<'_>) -> Vec<Finding> {
     if picture.rows.is_empty() {
-        let cause = picture.seed_problem.unwrap_or("It has not described its cluster yet");
-        return vec![Finding::new(
-            Level::Critical,
-            format!("{} does not answer. {cause}.", picture.seed),
-            remedy(cause),
-        )];
+        let (text, advice) = match picture.seed_problem {
+            Some(cause) => (format!("does not answer. {cause}"), remedy(cause)),
+            None => ("has not named its nodes yet".to_owned(), "Wait. It may be loading its data."),
+        };
+        return vec![Finding::new(Level::Critical, format!("{} {text}.", picture.seed), advice)];
     }
     let mut findings = Vec::new();
     for row in &picture.rows {
@@ -98,7 +97,7 @@ fn remedy(cause: &str) -> &'static str {
         ("NOPERM", "Give the user the right to run this command."),
         ("BUSY", "Wait for the script, or end it with SCRIPT KILL."),
         (
-            "No answer",
+            "Timeout",
             "Check whether its process is stopped or runs a slow command, and whether the network is up.",
         ),
         ("refused", "Start the server. If it has crashed, its log names the reason."),

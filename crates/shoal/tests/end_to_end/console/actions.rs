@@ -1,8 +1,9 @@
 //! The changes that the console makes through the manager.
 
 use super::program::{Console, column, contains, node};
+use crate::support::cluster::NODE_LINES;
 use crate::support::connection::words;
-use crate::support::{Cluster, Kind, LATER, signal, wait_for};
+use crate::support::{Cluster, Kind, LATER, Server, signal, wait_for};
 use serde_json::{Value as Json, json};
 
 for_each_kind!(a_cancelled_drain_leaves_no_open_slot,);
@@ -17,6 +18,10 @@ pub fn filled(kind: Kind, lines: &str) -> Cluster {
         &(0..1000).map(|number| words(&["SET", &format!("key:{number}"), &value])).collect::<Vec<_>>(),
     );
     cluster
+}
+
+pub fn empty_node() -> Server {
+    Cluster::setup(Kind::Shoal).conf(NODE_LINES).start()
 }
 
 fn start(console: &Console, action: &Json) -> Json {
@@ -47,7 +52,7 @@ fn carry_out(console: &Console, action: &Json) -> Json {
 #[test]
 fn a_cluster_grows_and_loses_the_node_that_the_console_began_with() {
     let cluster = filled(Kind::Shoal, "");
-    let (first, new) = (cluster.nodes[0].address(), Cluster::setup(Kind::Shoal).start());
+    let (first, new) = (cluster.nodes[0].address(), empty_node());
     let console = Console::ready(&first, &["--allow-changes"], 3);
     carry_out(&console, &json!({"action": "add", "address": new.address()}));
     let plan = carry_out(&console, &json!({"action": "rebalance", "by": "slots"}));
@@ -70,7 +75,7 @@ fn a_cluster_grows_and_loses_the_node_that_the_console_began_with() {
 #[test]
 fn a_replica_is_added_and_promoted_and_the_old_primary_removed() {
     let cluster = filled(Kind::Shoal, "");
-    let (old, new) = (cluster.nodes[1].address(), Cluster::setup(Kind::Shoal).start());
+    let (old, new) = (cluster.nodes[1].address(), empty_node());
     let console = Console::ready(&old, &["--allow-changes"], 3);
     carry_out(&console, &json!({"action": "add", "address": new.address(), "primary": cluster.id(1)}));
     new.wait_until_it_follows(&cluster.nodes[1]);

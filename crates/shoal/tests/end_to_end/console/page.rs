@@ -1,8 +1,9 @@
 //! The page in a browser. The tests use only the keyboard.
 
-use super::actions::filled;
+use super::actions::{empty_node, filled};
 use super::browser::{Browser, ENTER};
 use super::program::Console;
+use crate::support::cluster::share;
 use crate::support::{Cluster, Kind, LATER, Server, wait_for};
 use serde_json::json;
 use std::time::Instant;
@@ -35,7 +36,7 @@ fn a_killed_primary_appears_with_its_cause() {
 #[ignore = "needs Chromium"]
 fn a_rebalance_runs_from_plan_to_end() {
     let cluster = filled(Kind::Shoal, "cluster-slot-migration-max-rate 20000");
-    let new = Cluster::setup(Kind::Shoal).start();
+    let new = empty_node();
     let (console, browser) =
         (Console::ready(&cluster.nodes[0].address(), &["--allow-changes"], 3), Browser::start());
     browser.open(&console.url);
@@ -54,6 +55,8 @@ fn a_rebalance_runs_from_plan_to_end() {
     assert_ne!(new.call(&["DBSIZE"]), "0");
     browser.type_into("//*[@aria-label='Slots']//button[.='Keys']", ENTER);
     browser.wait_for(".busiest li", &["Slot", "key"]);
+    browser.press(&new.address());
+    browser.wait_for(".node", &[&new.call(&["CLUSTER", "MYID"]), "Requests per second"]);
     assert_eq!(browser.errors(), json!([]));
 }
 
@@ -119,7 +122,7 @@ fn the_overview_shows_a_hundred_nodes() {
     let cluster =
         Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("cluster-node-timeout 120000"); NODES]);
     for (index, node) in cluster.nodes.iter().enumerate() {
-        let (first, last) = crate::support::cluster::share(index, NODES);
+        let (first, last) = share(index, NODES);
         node.call(&["CLUSTER", "ADDSLOTSRANGE", &first, &last]);
         node.call(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
     }

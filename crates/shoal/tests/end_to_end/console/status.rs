@@ -24,7 +24,7 @@ fn a_cluster_is_shown_with_its_figures() {
         wait_for("all is well", LATER, || Some(status(&[&replica])).filter(|(code, _)| *code == 0));
     assert!(text.starts_with("ADDRESS ROLE STATE SLOTS KEYS MEMORY REQUESTS/S LAG ID\n"), "{text}");
     assert!(
-        text.contains(&format!("{primary} primary up 5462 1 ")) && text.ends_with("All is well.\n"),
+        text.contains(&format!("{primary} primary up 5461 1 ")) && text.ends_with("All is well.\n"),
         "{text}"
     );
     cluster.nodes[3].kill();

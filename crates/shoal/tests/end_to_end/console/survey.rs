@@ -40,7 +40,7 @@ fn a_stopped_node_is_shown_and_left_out() {
     let stopped = cluster.nodes[0].address();
     let console = Console::ready(&stopped, &[], 3);
     cluster.nodes[0].signal("STOP");
-    console.wait_for_event(&format!("{stopped} does not answer"), "No answer within 2 s");
+    console.wait_for_event(&format!("{stopped} does not answer"), "Timeout after 2 s");
     // The slot of this key belongs to the last node.
     assert_eq!(cluster.nodes[2].call(&["SET", "a", "1"]), "OK");
     console.wait_until("the other nodes are still asked", |overview| overview["totals"]["keys"] == 1);
