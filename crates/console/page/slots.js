@@ -10,7 +10,7 @@ const SLOTS = 16384;
 const CELL_SLOTS = 32;
 const REFRESH_MS = 3000;
 /** The number of owners and of single slots that are named below the map. */
-const LEGEND_MAX = 8;
+const LEGEND_MAX = 48;
 const BUSIEST_MAX = 3;
 
 const task = new Task();

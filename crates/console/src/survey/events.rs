@@ -110,8 +110,10 @@ impl Events {
                 );
                 continue;
             };
-            let changes =
-                [standing_change(earlier, member, new.form), role_change(earlier, member, old, new)];
+            let changes = [
+                standing_change(earlier, member, new.form),
+                role_change(earlier, member, old, new).or_else(|| slots_change(earlier, member)),
+            ];
             for (level, text, cause) in changes.into_iter().flatten() {
                 self.add(now_ms, level, format!("{} {text}", member.address), &cause);
             }
@@ -159,6 +161,16 @@ fn standing_change(earlier: &Member, member: &Member, form: Form) -> Difference 
         (Standing::Failed, _) => (Level::Critical, "has failed", "a majority of primaries cannot reach it"),
     };
     Some((level, text.to_owned(), cause.to_owned()))
+}
+
+/// Only the first and the last slot are events, because slots that move one by one would fill the list.
+fn slots_change(earlier: &Member, member: &Member) -> Difference {
+    let (text, cause) = match (earlier.slots.is_empty(), member.slots.is_empty()) {
+        (true, false) => ("got its first slots", "a manager gave them to it"),
+        (false, true) => ("has no slots any more", "a failover or a manager gave them to other nodes"),
+        _ => return None,
+    };
+    Some((Level::Note, text.to_owned(), cause.to_owned()))
 }
 
 fn role_change(earlier: &Member, member: &Member, old: &Topology, new: &Topology) -> Difference {

@@ -235,14 +235,25 @@ impl Survey {
                 Some((_, since_ms)) => now_ms.saturating_sub(*since_ms) < ABSENT_MS,
                 None => node.facts().and_then(|facts| facts.link.as_ref()).is_some_and(follows),
             };
-            if is_kept {
+            if is_kept && !view.members.iter().any(|other| self.is_alias(&member.address, &other.address)) {
                 view.add(Member::at(&member.address, Role::Replica, Some(&primary)));
             }
         }
     }
 
-    /// Adds the present totals to the charts.
+    /// Whether two addresses may lead to one process, as `localhost:6379` and `127.0.0.1:6379` do.
+    fn is_alias(&self, known: &str, other: &str) -> bool {
+        let run_id =
+            |address| self.nodes.get(address)?.last.as_ref().map(|(reading, _)| &reading.facts.run_id);
+        known.rsplit(':').next() == other.rsplit(':').next()
+            && run_id(other).is_none_or(|id| Some(id) == run_id(known))
+    }
+
+    /// Adds the present totals to the charts. They begin when all nodes have been asked.
     fn sample(&mut self, now_ms: u64) {
+        if self.history.is_empty() && (self.topology.members.is_empty() || !self.is_complete()) {
+            return;
+        }
         let mut sample = self.picture().totals();
         sample["at_ms"] = json!(now_ms);
         if self.history.len() == SAMPLES_MAX {

@@ -61,7 +61,7 @@ fn a_dead_primary_is_critical_until_it_is_replaced() {
     assert_eq!(survey.overview(0)["state"], "warning");
     assert_eq!(
         column(&survey, "events", "text"),
-        ["h:3 became a primary", "h:1 has failed", "h:1 does not answer"]
+        ["h:3 became a primary", "h:1 has no slots any more", "h:1 has failed", "h:1 does not answer"]
     );
     assert_eq!(column(&survey, "events", "cause")[0], "it took the place of h:1");
 }
@@ -74,6 +74,8 @@ fn the_survey_stays_with_the_cluster_when_its_first_node_is_removed() {
     assert!(!survey.release("h:1"));
     give(&mut survey, "h:2", Ok(of_cluster("", WELL, "b h:2@12 master - 0 0 2 connected 0-16383")), 20);
     assert_eq!(column(&survey, "nodes", "address"), ["h:2"]);
+    give(&mut survey, "h:2", Ok(of_cluster("", WELL, "b h:2@12 master - 0 0 2 connected")), 30);
+    assert_eq!(column(&survey, "events", "text")[..2], ["h:2 has no slots any more", "h:4 left"]);
     assert!(survey.release("h:1") && !survey.release("h:2"));
 }
 
@@ -117,6 +119,14 @@ fn a_replica_leads_to_its_primary_and_stays_when_it_dies() {
 }
 
 #[test]
+fn a_server_with_two_names_appears_once() {
+    let mut survey = Survey::new("localhost:3".to_owned());
+    give(&mut survey, "localhost:3", Ok(of_server("localhost:3", REPLICA)), 0);
+    give(&mut survey, "h:1", Ok(of_server("h:1", "slave0:ip=h,port=3,state=online,offset=0,lag=0")), 0);
+    assert_eq!(column(&survey, "nodes", "address"), ["h:1", "h:3"]);
+}
+
+#[test]
 fn faults_of_a_server_are_found() {
     let full = "maxmemory:100\nmaxmemory_policy:noeviction\nused_memory";
     for (info, state, text) in [
@@ -138,7 +148,12 @@ fn faults_of_a_server_are_found() {
 
 #[test]
 fn charts_and_events_are_bounded() {
-    let mut survey = cluster();
+    let mut survey = Survey::new("h:1".to_owned());
+    for at_ms in [0, 1] {
+        survey.sample(at_ms);
+        assert!(survey.history.is_empty());
+        give(&mut survey, "h:1", Ok(of_server("h:1", "")), at_ms);
+    }
     for at_ms in 1..=1000 {
         survey.sample(at_ms);
         survey.note(at_ms, Level::Note, String::new(), "");

@@ -2,6 +2,7 @@
 
 mod actions;
 mod browser;
+mod crowd;
 mod data;
 mod page;
 mod program;

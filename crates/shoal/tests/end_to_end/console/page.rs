@@ -2,8 +2,8 @@
 
 use super::actions::{empty_node, filled};
 use super::browser::{Browser, ENTER};
+use super::crowd::Crowd;
 use super::program::Console;
-use crate::support::cluster::share;
 use crate::support::{Cluster, Kind, LATER, Server, wait_for};
 use serde_json::json;
 use std::time::Instant;
@@ -119,20 +119,12 @@ fn the_page_shows_nothing_without_the_token() {
 #[ignore = "needs Chromium"]
 fn the_overview_shows_a_hundred_nodes() {
     const NODES: usize = 100;
-    let cluster =
-        Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("cluster-node-timeout 120000"); NODES]);
-    for (index, node) in cluster.nodes.iter().enumerate() {
-        let (first, last) = share(index, NODES);
-        node.call(&["CLUSTER", "ADDSLOTSRANGE", &first, &last]);
-        node.call(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
-    }
-    for node in &cluster.nodes[1..] {
-        cluster.nodes[0].call(&["CLUSTER", "MEET", node.host(), &node.port().to_string()]);
-    }
-    let (console, browser) = (Console::ready(&cluster.nodes[0].address(), &[], NODES), Browser::start());
+    let crowd = Crowd::start(NODES);
+    let (console, browser) = (Console::ready(&crowd.address(), &[], NODES), Browser::start());
     let opened = Instant::now();
     browser.open(&console.url);
     wait_for("all rows", LATER, || browser.texts(".shards tbody tr").len() == NODES);
     eprintln!("The overview of {NODES} nodes loaded in {:?}.", opened.elapsed());
+    browser.wait_for(".health", &["All is well", "100 of 100"]);
     assert_eq!(browser.errors(), json!([]));
 }
