@@ -98,7 +98,7 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     shell("cli", &["protocol", "client", "formats", "tls"]),
-    shell("console", &["protocol", "client", "cli"]),
+    shell("console", &["protocol", "formats", "tls", "client", "cli"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
     shell("launcher", &["state-machine", "protocol", "formats", "cluster", "system", "tls", "client", "cli"]),
     shell("model", &["state-machine", "protocol", "formats", "replication"]),
