@@ -45,7 +45,7 @@ impl Api {
             "keys" => keys::list(access, &primaries, parameters),
             "value" => keys::value(access, &primaries, parameters)?,
             "plan" => self.actions.plan(parameters)?,
-            _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "There is no such request.")),
+            _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "This request is unknown.")),
         })
     }
 }

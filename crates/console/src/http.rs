@@ -126,7 +126,7 @@ async fn route(site: Arc<Site>, request: Request<Incoming>) -> Result<Response, 
         let file = files::find(request.uri().path())
             .filter(|_| matches!(*request.method(), Method::GET | Method::HEAD));
         let (media_type, text) =
-            file.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "There is no such file."))?;
+            file.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "This file does not exist."))?;
         return Ok(with_body(media_type, text.into()));
     };
     if !site.guard.has_token(request.headers()) {

@@ -121,6 +121,8 @@ fn the_overview_shows_a_hundred_nodes() {
     const NODES: usize = 100;
     let crowd = Crowd::start(NODES);
     let (console, browser) = (Console::ready(&crowd.address(), &[], NODES), Browser::start());
+    // The first page also waits for the start of the browser.
+    browser.open("data:text/plain,start");
     let opened = Instant::now();
     browser.open(&console.url);
     wait_for("all rows", LATER, || browser.texts(".shards tbody tr").len() == NODES);
