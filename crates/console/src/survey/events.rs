@@ -75,6 +75,13 @@ impl Events {
         self.insert(Event { at_ms, level, text, cause: cause.to_owned(), reporters: Vec::new() });
     }
 
+    /// Replaces the cause of the event with this time and text.
+    pub fn revise(&mut self, at_ms: u64, text: &str, cause: &str) {
+        if let Some(event) = self.0.iter_mut().find(|event| event.at_ms == at_ms && event.text == text) {
+            cause.clone_into(&mut event.cause);
+        }
+    }
+
     /// Adds an event that a node has reported, unless another node has reported the same. `at_ms` is on the console's clock.
     pub fn add_logged(&mut self, at_ms: u64, logged: &Logged, reporter: &str, topology: &Topology) {
         let Some((level, text)) = logged.describe() else { return };

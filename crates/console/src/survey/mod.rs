@@ -136,10 +136,14 @@ impl Survey {
 
     fn record_failure(&mut self, address: &str, cause: String, now_ms: u64) {
         let Some(node) = self.nodes.get_mut(address) else { return };
-        if node.problem.is_none() && !self.topology.members.is_empty() {
-            self.events.add(now_ms, Level::Warning, format!("{address} does not answer"), &cause);
-        }
         let since_ms = node.problem.as_ref().map_or(now_ms, |(_, since_ms)| *since_ms);
+        let text = format!("{address} does not answer");
+        if node.problem.is_none() && !self.topology.members.is_empty() {
+            self.events.add(now_ms, Level::Warning, text, &cause);
+        } else if now_ms.saturating_sub(since_ms) <= SAME_EVENT_MS {
+            // A dying process resets connections before its port refuses them, and the refusal says more.
+            self.events.revise(since_ms, &text, &cause);
+        }
         (node.problem, node.rates) = (Some((cause, since_ms)), None);
     }
 

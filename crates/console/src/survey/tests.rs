@@ -50,7 +50,9 @@ fn a_dead_primary_is_critical_until_it_is_replaced() {
     let mut survey = cluster();
     assert_eq!(survey.overview(0)["state"], "ok");
     assert_eq!(column(&survey, "nodes", "address"), ["h:1", "h:3", "h:2", "h:4"]);
+    give(&mut survey, "h:1", Err("Connection reset by peer"), 5);
     give(&mut survey, "h:1", Err("Connection refused"), 10);
+    assert_eq!(column(&survey, "events", "cause"), ["Connection refused"]);
     assert_eq!(column(&survey, "findings", "text"), ["The primary h:1 does not answer. Connection refused."]);
     assert!(column(&survey, "findings", "advice")[0].ends_with("fail over to h:3."));
     assert_eq!(survey.overview(0)["state"], "critical");
