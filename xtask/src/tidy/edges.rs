@@ -100,6 +100,7 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     shell("cli", &["protocol", "client", "formats", "tls"]),
+    shell("console", &["protocol", "formats", "tls", "client", "cli"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
     shell("launcher", &["state-machine", "protocol", "formats", "cluster", "system", "tls", "client", "cli"]),
     shell("model", &["state-machine", "protocol", "formats", "replication"]),
@@ -146,6 +147,7 @@ const LAYERS: &[Layer] = &[
             "transport",
             "client",
             "cli",
+            "console",
             "launcher",
         ],
     ),
@@ -180,6 +182,7 @@ const LAYERS: &[Layer] = &[
             "node",
             "transport",
             "cli",
+            "console",
             "launcher",
             "shoal",
             "harness",

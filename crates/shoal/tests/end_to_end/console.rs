@@ -1,0 +1,11 @@
+//! `shoal console` and `shoal status ADDRESS`.
+
+mod actions;
+mod browser;
+mod crowd;
+mod data;
+mod page;
+mod program;
+mod server;
+mod status;
+mod survey;
