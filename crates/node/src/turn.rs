@@ -298,7 +298,7 @@ impl ClientService for Node {
             NodeLink::Target(ticket) => cluster.migrations.target_unreachable(below, ticket, &failure.reason),
             NodeLink::Member(ticket) => replication.quorum.link_failed(below, ticket),
             NodeLink::Peer(link) => {
-                cluster.forwarding.iter_mut().for_each(|own| own.link_failed(below, link, &failure.reason))
+                cluster.forwarding.iter_mut().for_each(|own| own.link_failed(below, link, &failure.reason));
             }
         });
     }

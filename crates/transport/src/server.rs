@@ -271,7 +271,7 @@ impl Io<Node> for NodeIo {
                 connect(&mut self.sockets, NodeLink::Target(ticket), &host, port);
             }
             Action::ConnectPeer { link, host, port } => {
-                connect(&mut self.sockets, NodeLink::Peer(link), &host, port)
+                connect(&mut self.sockets, NodeLink::Peer(link), &host, port);
             }
             Action::DisconnectPeer(link) => self.sockets.drop_links(|other| other == NodeLink::Peer(link)),
             Action::DelaySmallPackets(handle) => self.sockets.delay_small_packets(handle),

@@ -59,7 +59,7 @@ impl ProxyServer {
         let mut is_permitted = self.permits(call, access, first_key);
         if let Some(command) = call.command.filter(|_| first_key.is_some()) {
             keys::for_each(command, &call.request, |key| {
-                is_permitted &= self.permits(call, access, Some(key))
+                is_permitted &= self.permits(call, access, Some(key));
             });
         }
         if is_permitted { Ok(()) } else { Err(ErrorReply::new(DENIED)) }

@@ -164,7 +164,7 @@ impl Pipeline {
         journal.count("forwarding errors", u64::from(error.is_some()));
         match (asked, numbers_in(result)) {
             (Some((Asked::Write(_, number), _)), _) if is_refused => {
-                *history.outcome_mut(number) = Outcome::Refused
+                *history.outcome_mut(number) = Outcome::Refused;
             }
             (Some(_), _) if is_lost || is_refused => {}
             (Some((Asked::Write(key, number), _)), _) if result.as_integer().is_some() => {
