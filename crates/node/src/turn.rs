@@ -173,7 +173,9 @@ impl ClientService for Node {
 
     #[inline]
     fn prefetch(&mut self, handle: Handle, reader: &mut RequestReader) {
-        prefetch_next_keys(&mut self.base, handle, reader);
+        if !self.is_forwarded(handle) {
+            prefetch_next_keys(&mut self.base, handle, reader);
+        }
     }
 
     fn prefetch_group<'a>(&mut self, clients: impl Iterator<Item = (Handle, &'a RequestReader)>) {

@@ -77,7 +77,7 @@ impl Nodes {
     }
 
     /// Must precede each command. Returns true for EXEC if the watched keys may have moved.
-    pub fn prepare(&mut self, Operation { client, words }: &Operation) -> Outcome<bool> {
+    pub fn prepare(&mut self, Operation { client, words }: &Operation, is_in_multi: bool) -> Outcome<bool> {
         self.commands += 1;
         if self.commands.is_multiple_of(MOVE_EVERY) {
             self.end_move()?;
@@ -89,7 +89,10 @@ impl Nodes {
         if is_named(words, "watch") {
             self.watches[*client].get_or_insert(self.moving.is_some());
         }
-        Ok(is_named(words, "exec") && words.len() == 1 && self.watches[*client].take() == Some(true))
+        Ok(is_in_multi
+            && is_named(words, "exec")
+            && words.len() == 1
+            && self.watches[*client].take() == Some(true))
     }
 
     /// Describes the way of the commands.

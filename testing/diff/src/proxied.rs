@@ -102,7 +102,9 @@ impl Sides {
     /// Runs a command on both sides. Returns the reply of the server, unless the proxy has refused the command.
     fn run(&mut self, operation: &Operation) -> Outcome<Option<Answer>> {
         let Operation { client, words } = operation;
-        let may_lose_watch = self.nodes.as_mut().map_or(Ok(false), |nodes| nodes.prepare(operation))?;
+        let is_in_multi = self.queued[*client].is_some();
+        let may_lose_watch =
+            self.nodes.as_mut().map_or(Ok(false), |nodes| nodes.prepare(operation, is_in_multi))?;
         let ours = self.proxy.call(*client, words);
         if is_refusal(&ours) {
             self.refused += 1;

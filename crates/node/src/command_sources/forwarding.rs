@@ -28,9 +28,11 @@ impl Node {
         self.base.core.clients.put_back(handle, session);
         self.requests.interrupt();
         let Some(forwarding) = &mut self.cluster.forwarding else { return RequestStatus::Done };
-        let is_durable = self.replication.quorum.holding().is_some();
+        let is_holding = self.replication.quorum.holding().is_some();
+        let known = self.requests.fast_path_command(&self.base.core.names, &request);
         let below = &mut self.base.below(now, host);
-        let place = forwarding.take_request(below, (&self.cluster.router, is_durable), handle, request);
+        let place =
+            forwarding.take_request(below, (&self.cluster.router, is_holding), handle, (known, request));
         let command = match place {
             Place::Here(command) => command,
             Place::Elsewhere(status) => {

@@ -87,6 +87,12 @@ impl RelayContext<'_> {
             Err(refusal) => return self.refuse(client, &refusal),
         };
         let Some(home) = home else { return self.answer_here(client, &error(NO_SERVER)) };
+        self.run_at(call, home)
+    }
+
+    /// Does the same for a request whose keys are known to have this home.
+    pub fn run_at(&mut self, call: Call<'_>, home: usize) -> RequestStatus {
+        let Call { client, route, request, .. } = call;
         if !call.restriction.is_empty() {
             return self.send_restricted(call, home);
         }

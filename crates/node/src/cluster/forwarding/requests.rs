@@ -3,7 +3,7 @@
 use super::Forwarding;
 use crate::base::{Base, Below};
 use crate::cluster::RequestKeys;
-use crate::cluster::routing::Router;
+use crate::cluster::routing::{Router, has_one_key};
 use shoal_cluster::command::CLUSTER_DISABLED;
 use shoal_config::Durability;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
@@ -44,16 +44,17 @@ pub(super) fn routes() -> Routes {
 }
 
 impl Forwarding {
-    /// Checks a request, and sends it unless it must run here. `is_holding` tells that replies wait for a majority.
+    /// Checks a request, and sends it unless it must run here. `is_holding` tells that replies wait for a majority. `known` is the
+    /// command, if the caller has found it and checked its arity.
     pub fn take_request(
         &mut self,
         below: &mut Below<'_>,
         (router, is_holding): (&Router, bool),
         client: Handle,
-        request: Request<'_>,
+        (known, request): (Option<&'static Command>, Request<'_>),
     ) -> Place {
         self.has_new_output = true;
-        let place = self.choose_place(below, (router, is_holding), client, request);
+        let place = self.choose_place(below, (router, is_holding), client, (known, request));
         self.settle(below);
         place
     }
@@ -93,7 +94,7 @@ impl Forwarding {
         below: &mut Below<'_>,
         conditions: (&Router, bool),
         client: Handle,
-        request: Request<'_>,
+        (known, request): (Option<&'static Command>, Request<'_>),
     ) -> Place {
         let now = below.now;
         let mut context = self.context(&mut below.core);
@@ -104,7 +105,8 @@ impl Forwarding {
         if let Some(status) = context.await_confirmation(client) {
             return Place::Elsewhere(status);
         }
-        let (command, route, restriction) = match self.check(&mut below.core, now, client, &request) {
+        let (command, route, restriction) = match self.check(&mut below.core, now, client, (known, &request))
+        {
             Ok(found) => found,
             Err(error) => {
                 below.core.stats.count_error(&error.code());
@@ -139,10 +141,18 @@ impl Forwarding {
                 context.forget(client);
             }
             return Place::Here(command);
-        } else if self.is_local(below, conditions, &call, command) {
-            return Place::Here(command);
         } else {
-            self.context(&mut below.core).run_by_route(call)
+            let keys = RequestKeys::new(command, request);
+            let has_keys = matches!(route, Route::Keys | Route::Split(_));
+            let session = below.core.clients.session(client).filter(|_| has_keys);
+            let slot = session.and_then(|session| keys.slot(below, session));
+            if slot.is_some_and(|slot| self.is_local(below, conditions, client, &keys, slot)) {
+                return Place::Here(command);
+            }
+            match slot.filter(|_| has_one_key(command, &request)) {
+                Some(slot) => self.context(&mut below.core).run_at(call, slot.into()),
+                None => self.context(&mut below.core).run_by_route(call),
+            }
         };
         below.stats.forwarded_requests += u64::from(status != RequestStatus::Deferred);
         Place::Elsewhere(status)
@@ -154,9 +164,9 @@ impl Forwarding {
         core: &mut ClientCore,
         now: Now,
         client: Handle,
-        request: &Request<'_>,
+        (known, request): (Option<&'static Command>, &Request<'_>),
     ) -> Result<(&'static Command, Route, Vec<u8>), ErrorReply> {
-        let command = core.names.find(request).map_err(|(_, error)| error)?;
+        let command = known.map_or_else(|| core.names.find(request).map_err(|(_, error)| error), Ok)?;
         let Some(mut session) = core.clients.take(client) else {
             return Err(shoal_protocol::errors::NO_AUTH);
         };
@@ -178,25 +188,21 @@ impl Forwarding {
         &mut self,
         below: &Below<'_>,
         (router, is_holding): (&Router, bool),
-        call: &Call<'_>,
-        command: &'static Command,
+        client: Handle,
+        keys: &RequestKeys<'_>,
+        slot: u16,
     ) -> bool {
-        let (Some(view), Some(session)) = (below.view(), below.core.clients.session(call.client)) else {
-            return false;
-        };
-        if !matches!(call.route, Route::Keys | Route::Split(_)) || below.dataset.is_loading() {
-            return false;
-        }
-        let keys = RequestKeys::new(command, call.request);
-        let is_stable = |slot: &u16| view.owns(*slot) && !view.migrating.contains_key(slot);
-        let Some(slot) = keys.slot(below, session).filter(is_stable) else { return false };
+        let is_stable =
+            below.view().is_some_and(|view| view.owns(slot) && !view.migrating.contains_key(&slot));
+        let session = below.core.clients.session(client).filter(|_| is_stable && !below.dataset.is_loading());
+        let Some(session) = session else { return false };
         // A reply in the queue would escape the hold if this node lost its lead meanwhile. A script can be suspended.
         let can_be_queued = !is_holding
             && below.core.config.durability == Durability::Async
-            && shoal_store::commands::handler(command.id).is_some();
-        (can_be_queued || !self.upstream.owes_replies(call.client))
-            && self.upstream.may_bypass(call.client, slot.into())
-            && router.check(below, below.now, session, &keys, command.flags).is_ok()
+            && shoal_store::commands::handler(keys.command.id).is_some();
+        (can_be_queued || !self.upstream.owes_replies(client))
+            && self.upstream.may_bypass(client, slot.into())
+            && router.check(below, below.now, session, keys, keys.command.flags).is_ok()
     }
 }
 
