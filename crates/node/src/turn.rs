@@ -174,7 +174,9 @@ impl ClientService for Node {
 
     #[inline]
     fn prefetch(&mut self, handle: Handle, reader: &mut RequestReader) {
-        prefetch_next_keys(&mut self.base, handle, reader);
+        if !self.is_forwarded(handle) {
+            prefetch_next_keys(&mut self.base, handle, reader);
+        }
     }
 
     fn prefetch_group<'a>(&mut self, clients: impl Iterator<Item = (Handle, &'a RequestReader)>) {
@@ -299,7 +301,7 @@ impl ClientService for Node {
             NodeLink::Target(ticket) => cluster.migrations.target_unreachable(below, ticket, &failure.reason),
             NodeLink::Member(ticket) => replication.quorum.link_failed(below, ticket),
             NodeLink::Peer(link) => {
-                cluster.forwarding.iter_mut().for_each(|own| own.link_failed(below, link, &failure.reason))
+                cluster.forwarding.iter_mut().for_each(|own| own.link_failed(below, link, &failure.reason));
             }
         });
     }
