@@ -27,6 +27,7 @@ const NUMBERS: &[&str] = &[
     "failed migrations",
     "migrations by key",
     "returned slots",
+    "changes of users",
     // The operator had to send them back to their shard.
     "stray nodes",
     "stray slots",
