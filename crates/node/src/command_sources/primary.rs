@@ -18,6 +18,7 @@ impl Node {
     pub(crate) fn apply_stream(&mut self, now: Now, host: &mut dyn Host) {
         let lent = self.with_upstream(now, host, Upstream::lend_reader);
         let Some((handle, mut reader)) = lent.flatten() else { return };
+        self.requests.interrupt();
         let max_bulk_bytes = i64::try_from(self.config().proto_max_bulk_len_bytes).unwrap_or(i64::MAX);
         let limits = Limits { max_bulk_bytes, max_buffer_bytes: usize::MAX, authenticated: true };
         // The number of bytes that were left after the last complete request or transaction.

@@ -416,3 +416,14 @@ fn the_result_of_a_replaced_snapshot_connection_is_ignored() {
             .is_some()
     );
 }
+
+#[test]
+fn the_wait_for_the_primary_is_not_a_part_of_a_command() {
+    let mut net = Net::new(2, &[("repl-diskless-sync-delay", "0")], 1);
+    net.follow(1, 0);
+    for _ in 0..2 {
+        net.check(0, "SET k v", "+OK");
+        net.pass_s(1);
+    }
+    net.check(1, "SLOWLOG LEN", ":0");
+}
