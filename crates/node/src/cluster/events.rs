@@ -88,7 +88,7 @@ fn differences(old: &ClusterView, new: &ClusterView) -> Vec<Difference> {
         let (what, why) = if new.is_ok {
             (
                 "ok",
-                "all slots that have to be are served, and a majority of primaries is reachable".to_owned(),
+                "all required slots are served, and a majority of primaries is reachable".to_owned(),
             )
         } else {
             ("fail", why_down(new))
@@ -108,7 +108,7 @@ fn compare_nodes(
     let gained = |flag| node.flags.has(flag) && !earlier.flags.has(flag);
     if gained(NodeFlags::FAILED) {
         let why =
-            format!("a majority of primaries suspected it; {} reports are known here", node.failure_reports);
+            format!("a majority of primaries suspected it (reports known here: {})", node.failure_reports);
         found.push(("failed", node.id, "declared as failed".to_owned(), why));
     } else if gained(NodeFlags::SUSPECTED) {
         let why = "it did not answer for the node timeout, or its system refused connections";
