@@ -86,10 +86,7 @@ fn differences(old: &ClusterView, new: &ClusterView) -> Vec<Difference> {
     compare_slots(old, new, &mut found);
     if let (true, Some(me)) = (old.is_ok != new.is_ok, new.my_facts()) {
         let (what, why) = if new.is_ok {
-            (
-                "ok",
-                "all required slots are served, and a majority of primaries is reachable".to_owned(),
-            )
+            ("ok", "all required slots are served, and a majority of primaries is reachable".to_owned())
         } else {
             ("fail", why_down(new))
         };
