@@ -143,7 +143,7 @@ impl Upstream {
     /// After WATCH, a client must see the present values. A replica that loses its primary would neither wake a waiting client nor
     /// invalidate a cache.
     #[inline]
-    pub fn may_read_replica(&self, client: Handle) -> bool {
+    pub(crate) fn may_read_replica(&self, client: Handle) -> bool {
         let state = &self.clients[client.0 as usize];
         state.binding.is_none() && state.wait.is_none() && state.tracking.is_none()
     }

@@ -292,7 +292,7 @@ impl Upstream {
 
     /// One of the connections to a server. A client always uses the same one, so that its requests stay in order.
     #[inline]
-    pub fn choose_link(&mut self, core: &mut ClientCore, server: usize, client: Handle) -> usize {
+    pub(crate) fn choose_link(&mut self, core: &mut ClientCore, server: usize, client: Handle) -> usize {
         if self.clients[client.0 as usize].tracking.is_some()
             && let Some(link) = self.private_link(core, server, client)
         {
@@ -419,7 +419,7 @@ impl Upstream {
     }
 
     /// Sends an encoded request of a client on a connection that suits it. It can have an earlier time limit than others there.
-    pub fn send_encoded(
+    pub(crate) fn send_encoded(
         &mut self,
         core: &mut ClientCore,
         now: Now,
@@ -461,13 +461,20 @@ impl Upstream {
     }
 
     /// Sends requests of the proxy that must succeed. `skipped` is their number without the last one.
-    pub fn send_own(&mut self, core: &mut ClientCore, now: Now, index: usize, requests: &[u8], skipped: u32) {
+    pub(crate) fn send_own(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        index: usize,
+        requests: &[u8],
+        skipped: u32,
+    ) {
         let expected = Expected { skipped, ..Expected::unanswered(now, self.settings.limit_ms) };
         self.send(core, index, expected, |output| output.extend(requests));
     }
 
     /// Sends a request of the proxy whose reply does not matter.
-    pub fn send_ignored(&mut self, core: &mut ClientCore, now: Now, index: usize, request: &[u8]) {
+    pub(crate) fn send_ignored(&mut self, core: &mut ClientCore, now: Now, index: usize, request: &[u8]) {
         self.send_question(core, now, index, Task::Ignored, request, false);
     }
 
@@ -489,7 +496,7 @@ impl Upstream {
     }
 
     /// Sends a request on the connection of a subscriber or a tunnel, which takes all replies.
-    pub fn send_stream(
+    pub(crate) fn send_stream(
         &mut self,
         core: &mut ClientCore,
         index: usize,

@@ -65,7 +65,7 @@ impl Upstream {
     }
 
     /// A connection to a server on which this subscriber gets its messages. See [`crate::Origin::Feed`].
-    pub fn take_feed_link(&mut self, core: &ClientCore, client: Handle, server: usize) -> usize {
+    pub(crate) fn take_feed_link(&mut self, core: &ClientCore, client: Handle, server: usize) -> usize {
         let index = self.take_own_link(core, client, server);
         self.links[index].purpose = Purpose::Feed;
         index
@@ -101,7 +101,7 @@ impl Upstream {
     }
 
     /// Closes a connection whose client has new ones.
-    pub fn end_private_link(&mut self, core: &mut ClientCore, index: usize) {
+    pub(crate) fn end_private_link(&mut self, core: &mut ClientCore, index: usize) {
         let owner = self.links[index].owner.take();
         if let Some(binding) = owner.and_then(|owner| self.clients[owner.0 as usize].binding.as_mut()) {
             binding.lose_link(index);
@@ -157,7 +157,7 @@ impl Upstream {
     }
 
     /// A copy of the state of a client's transaction, which begins if there is none.
-    pub fn binding(&mut self, client: Handle) -> Binding {
+    pub(crate) fn binding(&mut self, client: Handle) -> Binding {
         *self.binding_mut(client)
     }
 
@@ -166,13 +166,13 @@ impl Upstream {
         self.clients[client.0 as usize].binding.get_or_insert(new)
     }
 
-    pub fn fail_transaction(&mut self, client: Handle, fault: Fault) {
+    pub(crate) fn fail_transaction(&mut self, client: Handle, fault: Fault) {
         let binding = self.binding_mut(client);
         binding.fault = binding.fault.max(Some(fault));
     }
 
     /// Gives the transaction of a client a connection to this server, instead of its present one.
-    pub fn bind_transaction(
+    pub(crate) fn bind_transaction(
         &mut self,
         core: &mut ClientCore,
         client: Handle,
@@ -192,12 +192,12 @@ impl Upstream {
     }
 
     /// Ends the transaction of a client. Returns its connection, which the caller must free after the last request.
-    pub fn end_transaction(&mut self, client: Handle) -> Option<usize> {
+    pub(crate) fn end_transaction(&mut self, client: Handle) -> Option<usize> {
         self.clients[client.0 as usize].binding.take()?.link
     }
 
     /// The reply to WATCH or EXEC if the server of the watched keys cannot run it. The client then repeats its transaction.
-    pub fn lose_watch(
+    pub(crate) fn lose_watch(
         &mut self,
         core: &ClientCore,
         client: Handle,
@@ -211,7 +211,7 @@ impl Upstream {
     }
 
     /// Announces EXEC. The next request waits for its reply. If it succeeds, the server of the channels gets these messages.
-    pub fn await_exec(&mut self, client: Handle, messages: Messages) {
+    pub(crate) fn await_exec(&mut self, client: Handle, messages: Messages) {
         let state = &mut self.clients[client.0 as usize];
         (state.messages, state.waits_for_replies) = (messages, true);
     }
@@ -240,7 +240,7 @@ impl Upstream {
     }
 
     /// Begins client-side caching with new connections. Returns the first one, on which the caller must send `setup` itself.
-    pub fn begin_tracking(
+    pub(crate) fn begin_tracking(
         &mut self,
         core: &mut ClientCore,
         client: Handle,
@@ -257,17 +257,17 @@ impl Upstream {
     }
 
     /// Keeps CLIENT CACHING for the server of the next command. Returns false for a client without tracking.
-    pub fn set_caching(&mut self, client: Handle, request: Vec<u8>) -> bool {
+    pub(crate) fn set_caching(&mut self, client: Handle, request: Vec<u8>) -> bool {
         self.clients[client.0 as usize].tracking.as_mut().map(|tracking| tracking.caching = request).is_some()
     }
 
     /// Whether a client tracks keys with BCAST.
-    pub fn has_broadcast(&self, client: Handle) -> bool {
+    pub(crate) fn has_broadcast(&self, client: Handle) -> bool {
         self.clients[client.0 as usize].tracking.as_ref().is_some_and(|tracking| tracking.is_broadcast)
     }
 
     /// With BCAST, all servers must report changes, also those of keys that the client has not read.
-    pub fn track_everywhere(&mut self, core: &mut ClientCore, client: Handle) {
+    pub(crate) fn track_everywhere(&mut self, core: &mut ClientCore, client: Handle) {
         if !self.has_broadcast(client) {
             return;
         }

@@ -129,7 +129,7 @@ impl Upstream {
     }
 
     /// A replica runs EVAL_RO. The primary needs the script too, because it gets the client's EVALSHA_RO.
-    pub fn share_script(
+    pub(crate) fn share_script(
         &mut self,
         core: &mut ClientCore,
         now: Now,

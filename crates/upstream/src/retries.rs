@@ -321,7 +321,7 @@ impl Upstream {
     }
 
     /// Lets an encoded request wait for a server of its home. It gets the error if the pool will know no better server.
-    pub fn delay(
+    pub(crate) fn delay(
         &mut self,
         core: &mut ClientCore,
         now: Now,

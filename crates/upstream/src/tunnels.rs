@@ -12,7 +12,13 @@ const CLIENT_OUTPUT_MAX_BYTES: usize = 1024 * 1024;
 
 impl Upstream {
     /// Gives the client a connection to this server until one of them ends it.
-    pub fn open_tunnel(&mut self, core: &mut ClientCore, now: Now, client: Handle, server: usize) -> usize {
+    pub(crate) fn open_tunnel(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        client: Handle,
+        server: usize,
+    ) -> usize {
         let link = self.take_own_link(core, client, server);
         self.clients[client.0 as usize].tunnel = Some(link);
         let name = core.clients.session(client).map(|session| session.name.clone()).unwrap_or_default();

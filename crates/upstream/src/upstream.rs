@@ -162,12 +162,12 @@ impl Upstream {
 
     /// The home of a key, or `None` if no server can have it.
     #[inline]
-    pub fn home_of(&mut self, key: &[u8]) -> Option<usize> {
+    pub(crate) fn home_of(&mut self, key: &[u8]) -> Option<usize> {
         self.pool.home_of(key)
     }
 
     /// The home for a request without keys.
-    pub fn any_home(&mut self) -> Option<usize> {
+    pub(crate) fn any_home(&mut self) -> Option<usize> {
         self.pool.any_home()
     }
 
@@ -177,7 +177,7 @@ impl Upstream {
     }
 
     /// The address of the server that has the channels of the pool.
-    pub fn channel_address(&mut self) -> Option<Address> {
+    pub(crate) fn channel_address(&mut self) -> Option<Address> {
         self.primary_of(b"").map(|server| self.pool.servers[server].address.clone())
     }
 
@@ -204,20 +204,20 @@ impl Upstream {
         }
     }
 
-    /// The next time for [`Upstream::check_servers`] and [`Upstream::send_due`].
+    /// The next time for [`crate::RelayContext::work`] and [`Upstream::send_due`].
     pub fn wake_at(&self) -> Option<Monotonic> {
         let others = [self.pool.servers.wake_at(), self.retry_at(), self.replica_check_at];
         self.links.iter().filter_map(Link::deadline).chain(others.into_iter().flatten()).min()
     }
 
     /// Ends the requests that are over their time limit, and tries failed servers again.
-    pub fn check_servers(&mut self, core: &mut ClientCore, now: Now) {
+    pub(crate) fn check_servers(&mut self, core: &mut ClientCore, now: Now) {
         self.check_deadlines(core, now);
         self.try_failed_servers(core, now);
     }
 
     /// Returns true once after keys may have got other servers. The owner then adapts its subscriptions.
-    pub fn take_change(&mut self, now: Now) -> bool {
+    pub(crate) fn take_change(&mut self, now: Now) -> bool {
         let has_changed = self.pool.take_change();
         if has_changed && self.pool.servers().any(|server| server.is_unchecked_replica()) {
             self.replica_check_at = Some(now.monotonic);

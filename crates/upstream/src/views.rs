@@ -70,14 +70,14 @@ impl Upstream {
     }
 
     /// Learns from a redirection that the owner has read on this connection.
-    pub fn learn_redirection(&mut self, link: usize, redirection: Redirection) {
+    pub(crate) fn learn_redirection(&mut self, link: usize, redirection: Redirection) {
         if let (Redirection::Moved { slot, address }, true) = (redirection, self.pool.is_cluster()) {
             self.pool.learn_move(slot, address, self.links[link].server);
         }
         self.doubt_view();
     }
 
-    pub fn doubt_view(&mut self) {
+    pub(crate) fn doubt_view(&mut self) {
         if self.views.is_some() && self.events.back() != Some(&Event::ViewInDoubt) {
             self.events.push_back(Event::ViewInDoubt);
         }
@@ -149,7 +149,7 @@ impl Upstream {
     }
 
     /// Ends the marked connections on which a client still waits. Returns true if a later call has more work.
-    pub fn end_replaced_links(&mut self, core: &mut ClientCore, now: Now) -> bool {
+    pub(crate) fn end_replaced_links(&mut self, core: &mut ClientCore, now: Now) -> bool {
         for index in 0..self.links.len() {
             let link = &mut self.links[index];
             let Some(at) = link.replaced_at.take_if(|at| now.monotonic.ms_since(*at) >= LAST_REPLIES_MS)

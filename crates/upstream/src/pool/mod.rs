@@ -115,7 +115,7 @@ impl Pool {
         matches!(&self.kind, Kind::Shards(shards) if shards.is_cluster())
     }
 
-    /// Whether keys may have other servers than at the last call of [`crate::Upstream::take_change`].
+    /// Whether keys may have other servers than at the last call of [`crate::RelayContext::work`].
     #[inline]
     pub fn has_changed(&self) -> bool {
         self.followed_version != Some(self.version())
