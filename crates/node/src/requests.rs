@@ -54,6 +54,12 @@ impl Requests {
         (self.path, self.recorded_from_us) = (path, core.recorded_from_us());
     }
 
+    /// The rest of the batch takes the full path.
+    #[inline]
+    pub fn leave_short_paths(&mut self) {
+        self.path = Path::Full;
+    }
+
     pub fn set_access(&mut self, access: Access) {
         self.access = access;
     }

@@ -11,7 +11,7 @@ mod slot_stats;
 mod targets;
 
 pub(crate) use forwarding::{Forwarding, Place};
-pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint};
+pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint, has_one_key};
 pub use shared::apply_saved_directives;
 pub(crate) use shared::{Knowledge, SharedSettings, UNINFORMED};
 pub(crate) use slot_migration::{EpochBounds, JobFacts};

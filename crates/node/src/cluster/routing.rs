@@ -322,7 +322,7 @@ fn for_each_key<'a>(command: &Command, request: &Request<'a>, mut visit: impl Fn
 
 /// Whether the only key of a request is its first argument.
 #[inline]
-pub(super) fn has_one_key(command: &Command, request: &Request<'_>) -> bool {
+pub(crate) fn has_one_key(command: &Command, request: &Request<'_>) -> bool {
     (command.first_key, command.last_key) == (1, 1)
         && !command.flags.contains(Flags::MOVABLEKEYS)
         && request.len() > 1

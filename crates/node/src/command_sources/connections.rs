@@ -50,7 +50,7 @@ impl Node {
             return if is_closing { RequestStatus::Blocked } else { RequestStatus::Done };
         }
         if session.identity.is_forwarding {
-            return self.forward(now, host, handle, session, request);
+            return self.forward(now, host, (handle, session), request, None);
         }
         self.execute_on_full_path(now, host, handle, session, request)
     }

@@ -1,11 +1,13 @@
 //! The requests on the forwarding port that the short paths have not served.
 
-use crate::cluster::{Knowledge, Place, UNINFORMED};
+use crate::base::Base;
+use crate::cluster::{Knowledge, Place, UNINFORMED, has_one_key};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
 use crate::node::Node;
 use crate::requests::Path;
-use shoal_protocol::Request;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, Request};
 use shoal_server_core::{Handle, RequestStatus, Session};
 use shoal_state_machine::Now;
 
@@ -16,37 +18,60 @@ impl Node {
         self.cluster.forwarding.as_ref().is_some_and(|forwarding| !forwarding.is_idle(handle))
     }
 
-    /// Sends a request to the nodes of its keys, or runs it here. Puts the session back.
+    /// Sends a request to the nodes of its keys, or runs it here. Puts the session back. `slot` is that of its keys, if it is known.
     #[inline(never)]
     pub(crate) fn forward(
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        handle: Handle,
-        mut session: Box<Session>,
+        (handle, mut session): (Handle, Box<Session>),
         request: Request<'_>,
+        slot: Option<u16>,
     ) -> RequestStatus {
-        let knowledge = self.cluster.knowledge();
-        // This node checks the rights, so it needs the current users even while it loads.
-        let lacks_settings = knowledge != Knowledge::Informed
-            && self
-                .base
-                .core
-                .names
-                .find(&request)
-                .is_ok_and(|command| needs_shared_settings(&session, command));
-        let must_wait = lacks_settings && knowledge != Knowledge::Overdue;
-        if must_wait {
-            self.base.pauses.defer(handle, &mut session);
-        }
-        self.base.core.clients.put_back(handle, session);
         self.requests.interrupt();
-        if must_wait {
-            return RequestStatus::Deferred;
+        let core = &mut self.base.core;
+        let known = self.requests.fast_path_command(&core.names, &request);
+        let needs_no_checks = self.cluster.knowledge() == Knowledge::Informed
+            && !session.is_in_reserve
+            && core.is_admitted(&session)
+            && core.is_unrestricted(&session);
+        let plain = known.filter(|command| needs_no_checks && has_one_key(command, &request));
+        session.last_command = plain.or(session.last_command);
+        core.clients.put_back(handle, session);
+        if let (Some(command), Some(forwarding)) = (plain, &mut self.cluster.forwarding)
+            && let slot = slot.unwrap_or_else(|| key_slot(request.argument(1)))
+            && let Some(status) =
+                forwarding.send_plain(&mut self.base.below(now, host), handle, (command, request), slot)
+        {
+            self.requests.leave_short_paths();
+            return status;
+        }
+        self.forward_with_checks(now, host, handle, (known, request))
+    }
+
+    #[inline(never)]
+    fn forward_with_checks(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        handle: Handle,
+        (known, request): (Option<&'static Command>, Request<'_>),
+    ) -> RequestStatus {
+        let (knowledge, Base { core, pauses, .. }) = (self.cluster.knowledge(), &mut self.base);
+        let mut lacks_settings = false;
+        // This node checks the rights, so it needs the current users even while it loads.
+        if knowledge != Knowledge::Informed
+            && let (Ok(command), Some(session)) =
+                (core.names.find(&request), core.clients.session_mut(handle))
+        {
+            lacks_settings = needs_shared_settings(session, command);
+            if lacks_settings && knowledge != Knowledge::Overdue {
+                pauses.defer(handle, session);
+                return RequestStatus::Deferred;
+            }
         }
         let Some(forwarding) = &mut self.cluster.forwarding else { return RequestStatus::Done };
         let is_holding = self.replication.quorum.holding().is_some();
-        let known = self.requests.fast_path_command(&self.base.core.names, &request);
         let below = &mut self.base.below(now, host);
         if lacks_settings {
             return forwarding.refuse(below, handle, &request, &UNINFORMED);
@@ -57,7 +82,7 @@ impl Node {
             Place::Here(command) => command,
             Place::Elsewhere(status) => {
                 if self.is_forwarded(handle) {
-                    self.requests.set_path(&self.base.core, Path::Full);
+                    self.requests.leave_short_paths();
                 }
                 return status;
             }

@@ -14,7 +14,7 @@
 use super::Refusal;
 use super::checks::{limit_clients, prepare_tracking, waits_for_snapshot};
 use crate::base::{Pressure, may_write};
-use crate::cluster::RequestKeys;
+use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
@@ -131,7 +131,8 @@ impl Node {
         };
         if let Some(Err(misroute)) = self.base.is_cluster().then(check) {
             if session.identity.is_forwarding {
-                return self.forward(now, host, handle, session, request);
+                let slot = if let Misroute::Elsewhere { slot, .. } = misroute { Some(slot) } else { None };
+                return self.forward(now, host, (handle, session), request, slot);
             }
             self.refuse(
                 Caller { handle, session: &mut session, source: Source::Connection },
@@ -142,7 +143,7 @@ impl Node {
             self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request);
         }
         if self.base.core.end_request(now, host, handle, session, false) {
-            self.requests.set_path(&self.base.core, Path::Full);
+            self.requests.leave_short_paths();
             return RequestStatus::Blocked;
         }
         RequestStatus::Done

@@ -61,6 +61,15 @@ impl RelayContext<'_> {
             .then(|| self.pause(client, PauseCause::Replies))
     }
 
+    /// Whether a request on keys can go to [`RelayContext::run_at`] without any other check of the relay.
+    #[inline]
+    pub fn is_clear_for(&mut self, client: Handle) -> bool {
+        let state = self.relay.clients.get(client.0 as usize);
+        state.is_some_and(|state| state.transaction.is_none() && state.subscriber.is_none())
+            && !self.upstream.has_enough(client, 1)
+            && !self.upstream.must_wait(client, false)
+    }
+
     /// Whether a request is one for [`RelayContext::run_in_transaction`].
     #[inline]
     pub fn is_for_transaction(&self, call: &Call<'_>) -> bool {

@@ -30,6 +30,11 @@ impl Peers {
         self.is_in_doubt = true;
     }
 
+    #[inline]
+    pub fn has_followed(&self, view: &ClusterView) -> bool {
+        self.version == Some(view.version)
+    }
+
     /// Returns the owners of the slots if the upstream needs them. Unless `is_urgent`, a doubt waits for the next view, because a
     /// redirection is probably newer than the present one.
     #[inline]

@@ -60,6 +60,29 @@ impl Forwarding {
         place
     }
 
+    /// Sends the most frequent kind of request with few checks: a client with all rights uses one key in a foreign `slot`.
+    /// Returns `None` if the request needs [`Forwarding::take_request`].
+    #[inline]
+    pub fn send_plain(
+        &mut self,
+        below: &mut Below<'_>,
+        client: Handle,
+        (command, request): (&'static Command, Request<'_>),
+        slot: u16,
+    ) -> Option<RequestStatus> {
+        below.view().filter(|view| !view.owns(slot) && self.peers.has_followed(view))?;
+        let route = self.routes.find(command, &request).filter(|route| *route == Route::Keys)?;
+        let (now, is_read) = (below.now, command.flags.contains(Flags::READONLY));
+        let mut context = self.context(&mut below.base.core);
+        context.is_clear_for(client).then_some(())?;
+        let call = Call { now, client, command: Some(command), is_read, route, request, restriction: &[] };
+        let status = context.run_at(call, slot.into());
+        below.stats.forwarded_requests += u64::from(status != RequestStatus::Deferred);
+        self.has_new_output = true;
+        self.settle(below);
+        Some(status)
+    }
+
     /// Answers a request with an error, after the replies to earlier ones.
     pub fn refuse(
         &mut self,
