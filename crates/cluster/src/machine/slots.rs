@@ -173,7 +173,9 @@ fn learn_slots(state: &mut State, sender: NodeKey, header: &Header, known_epoch:
     let (epoch, slots, mut effects) = (header.config_epoch, &header.slots, Vec::new());
     if is_primary {
         state.slots_mut().end_outdated_claims(sender, slots);
-        if !is_known {
+        // A slot that its owner had given up stays in the table, so equal slots can still be news.
+        let unclaimed = state.slots().unclaimed();
+        if !is_known || !unclaimed.is_empty() && !unclaimed.is_disjoint(slots) {
             effects.extend(learn_claims(state, Claim { claimant: sender, epoch, slots, known_epoch }));
         }
         state.nodes_mut().share_slots(sender, slots);

@@ -223,6 +223,16 @@ fn a_former_owner_claims_a_granted_slot_above_the_epoch_it_was_claimed_with() {
     }
 }
 
+/// The claim of a failed target arrives after the source has taken its grant back.
+#[test]
+fn a_slot_that_is_claimed_again_is_safe_from_older_claims() {
+    let mut bench = Bench::new(0);
+    bench.pong(claim(2, 3, without(2, SLOT)));
+    bench.pong(claim(2, 9, slots_of(2)));
+    bench.pong(claim(1, 8, with(1, SLOT)));
+    assert_eq!(bench.owner(SLOT), Some(2));
+}
+
 /// A replica that was disconnected does not get slots that its primary has given away. This holds even if the primary has a
 /// greater epoch than the new owner now. The replica is informed about the new owner.
 #[test]
