@@ -37,6 +37,7 @@ use import::ImportJob;
 use key_deletion::{Drops, invalidate_slots};
 use shoal_cluster::slot_migration::{ExportInput, ImportInput, JobName, Outcome};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeId, SlotRanges, SlotSet};
+use shoal_config::Durability;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_server_core::{ClientKind, Close, Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
@@ -381,11 +382,18 @@ impl Migrations {
     }
 
     /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped, because they were
-    /// emptied before their first key arrived.
+    /// emptied before their first key arrived. So are those of a successor with `durability`, which can still copy this node's stream.
     pub(super) fn drop_slots(&mut self, base: &mut Base, slots: &SlotRanges) {
+        let view = base.view().filter(|_| base.core.config.durability != Durability::Async);
+        let shard = view.and_then(|view| Some(view.my_facts()?.shard_id));
+        let is_successors = |slot| {
+            view.and_then(|view| view.route(slot).owner).is_some_and(|owner| Some(owner.shard_id) == shard)
+        };
         let slots = slots
             .iter()
-            .filter(|&slot| !self.is_importing(slot) && !self.spared.slots().contains(slot))
+            .filter(|&slot| {
+                !self.is_importing(slot) && !self.spared.slots().contains(slot) && !is_successors(slot)
+            })
             .collect();
         invalidate_slots(base, &slots);
         self.drops.add(&slots);

@@ -281,6 +281,24 @@ fn keys_of_all_types_move_with_what_changes_meanwhile() {
     }
 }
 
+/// A replaced primary that still has a granted slot does not follow at once. Its deletions would reach the candidate.
+#[test]
+fn a_durable_primary_keeps_the_keys_that_its_successor_has_taken() {
+    for (is_same_shard, count) in [(true, 1), (false, 0)] {
+        let mut source = Pair::new().source;
+        source.run("SET {a}key value");
+        source.node.base.core.config.durability = shoal_config::Durability::Replicated;
+        let mut replaced = view(SOURCE, TARGET);
+        if is_same_shard {
+            replaced.nodes[1].shard_id = replaced.nodes[0].shard_id;
+        }
+        source.node.base.set_view(Arc::new(replaced));
+        source.node.cluster.migrations.drop_slots(&mut source.node.base, &[SLOT].into_iter().collect());
+        Pair::drop_keys(&mut source);
+        assert_eq!(source.node.keyspace().len(), count);
+    }
+}
+
 /// The keys of a lost slot still exist when the slot returns, or when it is imported manually.
 #[test]
 fn old_keys_are_deleted_before_a_slot_is_used_again() {
