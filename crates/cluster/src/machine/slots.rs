@@ -185,7 +185,12 @@ fn learn_slots(state: &mut State, sender: NodeKey, header: &Header, known_epoch:
             node.withholds_slots = !is_known && !node.slots().minus(slots).is_empty();
         }
         // The sender may have replaced a node that had just claimed slots.
-        let replaced = primary_of_shard(state, sender).filter(|key| state.nodes().config_epoch(*key) < epoch);
+        let replaced = state
+            .config()
+            .is_durable
+            .then(|| primary_of_shard(state, sender))
+            .flatten()
+            .filter(|key| state.nodes().config_epoch(*key) < epoch);
         effects.extend(replaced.map(|about| Effect::Update { receiver: sender, about, granted: Vec::new() }));
     }
     if !is_known {
@@ -218,7 +223,10 @@ fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
     let taken = learned.taken_from_shard;
     let is_emptied = taken > 0 && state.nodes().slots(state.nodes().my_shard()).is_empty();
     // The members of a shard stay together, even if another shard has taken its last slots.
-    if let Some(successor) = primary_of_shard(state, state.nodes().my_shard()).filter(|_| is_emptied) {
+    let may_follow =
+        |key: &NodeKey| state.config().is_durable || state.node(*key).is_some_and(|node| node.is_shoal);
+    let successor = is_emptied.then(|| primary_of_shard(state, state.nodes().my_shard())).flatten();
+    if let Some(successor) = successor.filter(may_follow) {
         return decide_to_follow(state, SHARD_IS_EMPTY, successor);
     }
     if is_emptied && (state.config().allow_replica_migration || claim.slots.len() == taken) {
@@ -234,9 +242,9 @@ fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
     None
 }
 
-/// With `durability`, returns another node of the same shard that owns slots.
+/// Returns another node of the same shard that owns slots.
 fn primary_of_shard(state: &State, key: NodeKey) -> Option<NodeKey> {
-    let shard = state.node(key).filter(|_| state.config().is_durable)?.shard_id;
+    let shard = state.node(key)?.shard_id;
     state
         .nodes()
         .voters()
