@@ -137,12 +137,17 @@ impl ClientCore {
 
     /// The text for the client. It does not name the key or the channel.
     pub fn explain_denial(&self, session: &Session, command: &Command, denial: Denial) -> Vec<u8> {
-        let name = session.restriction.as_ref().map_or(self.users.name(session.user), |other| &other.name);
+        let name = self.name_in_denials(session);
         match denial.reason {
             DenialReason::Command => explain_command(name, command),
             DenialReason::Key => b"No permissions to access a key".to_vec(),
             DenialReason::Channel => b"No permissions to access a channel".to_vec(),
         }
+    }
+
+    /// A forwarded script has the name of its client's user.
+    fn name_in_denials<'a>(&'a self, session: &'a Session) -> &'a [u8] {
+        session.restriction.as_ref().map_or(self.users.name(session.user), |other| &other.name)
     }
 
     /// Counts a refused request, and adds it to the log. `client` is the result of [`ClientCore::line_for_log`].
@@ -165,7 +170,7 @@ impl ClientCore {
             DenialReason::Command => command.name.as_bytes(),
             DenialReason::Key | DenialReason::Channel => request.argument(denial.position),
         };
-        let user = self.users.name(session.user).to_vec();
+        let user = self.name_in_denials(session).to_vec();
         let refusal = Refusal { reason, context, object: object.to_vec(), user };
         self.add_to_acl_log(now, refusal, client);
     }
