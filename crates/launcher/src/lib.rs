@@ -84,7 +84,12 @@ fn connect(port: u16) -> Result<Client, ClientError> {
 }
 
 fn connect_to(address: &Address) -> Result<Client, ClientError> {
-    Ok(Client::connect(address, Timeouts::all(NODE_TIMEOUT))?)
+    let mut client = Client::connect(address, Timeouts::all(NODE_TIMEOUT))?;
+    if let Some(password) = std::env::var_os("REDISCLI_AUTH") {
+        // A new node refuses the password until it has the shared settings.
+        client.call(&[b"AUTH", password.as_encoded_bytes()])?;
+    }
+    Ok(client)
 }
 
 fn say(text: &str) {

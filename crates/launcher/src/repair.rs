@@ -64,6 +64,15 @@ pub(super) fn repair(
     let mut done = Vec::new();
     // During a change of size, empty nodes are new, and the change gives them their roles.
     let is_changing = plan.wanted_nodes.is_some();
+    let is_locked = |port| {
+        connect(port)
+            .and_then(|mut client| client.run(&["PING"]))
+            .is_err_and(|error| error.to_string().contains("NOAUTH"))
+    };
+    // The new nodes would otherwise form a cluster of their own.
+    if is_changing && plan.ports().any(is_locked) {
+        return Err("the nodes need a password. Give it in REDISCLI_AUTH".into());
+    }
     announce_bus_ports(&views(plan));
     // This comes before strangers meet. A new node on the port of a lost one refuses its replicas only as long as it is a stranger.
     replace_lost(plan, &mut done, interrupt)?;

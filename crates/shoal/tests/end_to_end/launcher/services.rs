@@ -119,6 +119,14 @@ fn a_plain_client_uses_the_keys_of_all_shards() {
     assert!(place.cli(3, "config get timeout").ends_with("600"));
     assert_eq!(plain(3).text(&["AUTH", "alice", "secret"]), "OK");
     assert_eq!(keys.map(|key| plain(3).text(&["GET", key])), keys);
+
+    assert_eq!(plain(0).text(&["CLUSTER", "CONFIG", "SET", "requirepass", "x", "primaryauth", "x"]), "OK");
+    fails(&place, "--nodes 3 --yes", "REDISCLI_AUTH");
+    succeed(place.up("--nodes 3 --yes").env("REDISCLI_AUTH", "x"));
+    succeed(place.up("--nodes 4").env("REDISCLI_AUTH", "x"));
+    let mut client = plain(3);
+    assert_eq!(client.text(&["AUTH", "x"]), "OK");
+    assert_eq!(keys.map(|key| client.text(&["GET", key])), keys);
 }
 
 /// The address and the port of the console in the output of a launcher.
