@@ -42,6 +42,8 @@ pub(crate) struct Facts {
     pub disk_fault: Option<&'static str>,
     /// Whether the node says `cluster_state:fail`.
     pub is_cluster_down: bool,
+    /// The digest of the shared settings, if the node has any.
+    pub settings_digest: Option<String>,
     /// The id of a cluster node. INFO does not have it.
     pub id: Option<String>,
     /// The number of slots that the node migrates or imports. INFO does not have it.
@@ -112,6 +114,7 @@ impl Facts {
             has_append_only_file: number("aof_enabled") == 1,
             disk_fault: DISK_FAULTS.iter().find(|(field, _)| text(field) == "err").map(|(_, work)| *work),
             is_cluster_down: state == Some("fail"),
+            settings_digest: info_field(info, "shared_settings_digest").map(str::to_owned),
             id: None,
             open_slots: 0,
             rank,

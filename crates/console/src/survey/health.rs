@@ -219,6 +219,15 @@ fn cluster(picture: &Picture<'_>) -> Vec<Finding> {
         "Slots are being moved at",
         "If no move is running, `shoal cli --cluster fix` closes them.",
     );
+    let usual = usual_digest(picture);
+    add(
+        Level::Warning,
+        &|row| {
+            row.facts.and_then(|facts| facts.settings_digest.as_deref()).is_some_and(|own| Some(own) != usual)
+        },
+        "The shared users, functions or directives differ at",
+        "If this lasts, give all nodes the same cluster-secret.",
+    );
     let has_replicas = picture.rows.iter().any(|row| row.member.role == Role::Replica);
     add(
         if has_replicas { Level::Warning } else { Level::Note },
@@ -243,6 +252,14 @@ fn cluster(picture: &Picture<'_>) -> Vec<Finding> {
         findings.insert(0, Finding::new(Level::Critical, format!("{unowned} slots have no owner."), advice));
     }
     findings
+}
+
+/// The digest of the shared settings that most nodes have.
+fn usual_digest<'a>(picture: &'a Picture<'_>) -> Option<&'a str> {
+    let mut digests: Vec<&str> =
+        picture.rows.iter().filter_map(|row| row.facts?.settings_digest.as_deref()).collect();
+    digests.sort_unstable();
+    digests.chunk_by(|one, next| one == next).max_by_key(|equal| equal.len()).map(|equal| equal[0])
 }
 
 /// A group whose primary the running Sentinels could not replace.

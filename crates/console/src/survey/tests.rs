@@ -164,3 +164,16 @@ fn charts_and_events_are_bounded() {
     assert_eq!(survey.overview(998)["history"].as_array().unwrap().len(), 2);
     assert_eq!(column(&survey, "events", "at_ms").last().unwrap(), "801");
 }
+
+#[test]
+fn a_node_with_other_shared_settings_is_named() {
+    let mut survey = cluster();
+    for (address, role, digest) in [("h:1", "", "a"), ("h:2", "", "b"), ("h:3", REPLICA, "a")] {
+        let info = format!("{role}shared_settings_digest:{digest}\n");
+        give(&mut survey, address, Ok(of_cluster(&info, WELL, NODES)), 0);
+    }
+    assert_eq!(
+        column(&survey, "findings", "text"),
+        ["The shared users, functions or directives differ at h:2."]
+    );
+}
