@@ -1,6 +1,7 @@
 //! Decides when two replies count as equal. Each rule has a name, and `docs/compatibility.md` lists the same names with the
 //! reasons.
 
+use super::generate::Reference;
 use super::peer::Answer;
 use super::users;
 use shoal_protocol::command::Command;
@@ -15,50 +16,58 @@ const SMALLEST_TIME_MS: i64 = 1_000_000_000;
 /// A way in which replies may differ.
 pub struct Rule {
     pub name: &'static str,
+    /// The servers that differ in this way.
+    peers: &'static [Reference],
     /// The commands of the rule. An empty list means all commands.
     commands: &'static [&'static str],
     /// Whether the rule accepts the difference between these two replies.
     accepts: fn(&[Vec<u8>], &Value, &Value) -> bool,
 }
 
+const ALL: &[Reference] = &[Reference::Redis70, Reference::Redis72, Reference::Redis8, Reference::Valkey];
+const OLD: &[Reference] = &[Reference::Redis70];
+
 /// All rules. The first one that accepts a difference is used.
 pub const RULES: &[Rule] = &[
-    Rule { name: "order", commands: &[], accepts: same_elements },
-    Rule { name: "cursor", commands: &["scan"], accepts: both_pages },
+    Rule { name: "order", peers: ALL, commands: &[], accepts: same_elements },
+    Rule { name: "cursor", peers: ALL, commands: &["scan"], accepts: both_pages },
     Rule {
         name: "random",
+        peers: ALL,
         commands: &["randomkey", "spop", "srandmember", "hrandfield", "zrandmember"],
         accepts: same_shape,
     },
-    Rule { name: "equal-distance", commands: GEOGRAPHIC, accepts: same_in_any_order },
-    Rule { name: "list-encoding", commands: &["object"], accepts: both_list_encodings },
-    Rule { name: "size-hint", commands: &["object"], accepts: other_size },
-    Rule { name: "doubles", commands: &[], accepts: same_doubles },
-    Rule { name: "newer-errors", commands: &[], accepts: newer_error },
+    Rule { name: "equal-distance", peers: ALL, commands: GEOGRAPHIC, accepts: same_in_any_order },
+    Rule { name: "list-encoding", peers: OLD, commands: &["object"], accepts: both_list_encodings },
+    Rule { name: "size-hint", peers: ALL, commands: &["object"], accepts: other_size },
+    Rule { name: "doubles", peers: OLD, commands: &[], accepts: same_doubles },
+    Rule { name: "newer-errors", peers: OLD, commands: &[], accepts: newer_error },
     Rule {
         name: "damaged-hyperloglog",
+        peers: ALL,
         commands: &["pfadd", "pfcount", "pfmerge", "pfdebug"],
         accepts: only_ours_sees_damage,
     },
-    Rule { name: "stale-error", commands: &["sort", "sort_ro"], accepts: stale_error },
-    Rule { name: "newer-refusal", commands: &["xsetid"], accepts: newer_refusal },
-    Rule { name: "payload", commands: &["dump"], accepts: both_collections },
-    Rule { name: "idle", commands: &["xpending", "xinfo"], accepts: same_but_idle_times },
+    Rule { name: "stale-error", peers: ALL, commands: &["sort", "sort_ro"], accepts: stale_error },
+    Rule { name: "newer-refusal", peers: OLD, commands: &["xsetid"], accepts: newer_refusal },
+    Rule { name: "payload", peers: ALL, commands: &["dump"], accepts: both_collections },
+    Rule { name: "idle", peers: ALL, commands: &["xpending", "xinfo"], accepts: same_but_idle_times },
     Rule {
         name: "clock",
+        peers: ALL,
         commands: &["ttl", "pttl", "expiretime", "pexpiretime", "time", "lastsave"],
         accepts: close_times,
     },
-    Rule { name: "memory", commands: &["memory", "object"], accepts: both_positive },
-    Rule { name: "identity", commands: &["client"], accepts: same_kind },
-    Rule { name: "client-filters", commands: &["client"], accepts: several_filters },
-    Rule { name: users::LATE_HELLO, commands: &["hello"], accepts: users::late_hello },
-    Rule { name: "version", commands: &["hello", "info", "command"], accepts: same_kind },
-    Rule { name: "zero-byte", commands: &[], accepts: cut_at_zero },
-    Rule { name: "help", commands: &["object"], accepts: both_help },
-    Rule { name: "refusals", commands: &[], accepts: users::same_refusal },
-    Rule { name: "newer-commands", commands: &["acl"], accepts: users::newer_members },
-    Rule { name: "refusal-log", commands: &["acl"], accepts: users::same_log },
+    Rule { name: "memory", peers: ALL, commands: &["memory", "object"], accepts: both_positive },
+    Rule { name: "identity", peers: ALL, commands: &["client"], accepts: same_kind },
+    Rule { name: "client-filters", peers: ALL, commands: &["client"], accepts: several_filters },
+    Rule { name: users::LATE_HELLO, peers: ALL, commands: &["hello"], accepts: users::late_hello },
+    Rule { name: "version", peers: ALL, commands: &["hello", "info", "command"], accepts: same_kind },
+    Rule { name: "zero-byte", peers: ALL, commands: &[], accepts: cut_at_zero },
+    Rule { name: "help", peers: ALL, commands: &["object"], accepts: both_help },
+    Rule { name: "refusals", peers: OLD, commands: &[], accepts: users::same_refusal },
+    Rule { name: "newer-commands", peers: ALL, commands: &["acl"], accepts: users::newer_members },
+    Rule { name: "refusal-log", peers: ALL, commands: &["acl"], accepts: users::same_log },
 ];
 
 /// Commands that order places by their distance.
@@ -79,7 +88,13 @@ pub enum Verdict {
 }
 
 /// Compares the answers to a command. `queued` are the commands of the transaction an EXEC ends.
-pub fn compare(words: &[Vec<u8>], queued: &[Vec<Vec<u8>>], ours: &Answer, theirs: &Answer) -> Verdict {
+pub fn compare(
+    peer: Reference,
+    words: &[Vec<u8>],
+    queued: &[Vec<Vec<u8>>],
+    ours: &Answer,
+    theirs: &Answer,
+) -> Verdict {
     if ours == theirs {
         return Verdict::Equal;
     }
@@ -89,19 +104,19 @@ pub fn compare(words: &[Vec<u8>], queued: &[Vec<Vec<u8>>], ours: &Answer, theirs
         && ours.len() == theirs.len()
         && ours.len() == queued.len()
     {
-        return transaction(queued, ours, theirs);
+        return transaction(peer, queued, ours, theirs);
     }
-    compare_values(words, ours, theirs)
+    compare_values(peer, words, ours, theirs)
 }
 
 pub fn is_named(words: &[Vec<u8>], name: &str) -> bool {
     words.first().is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-fn transaction(queued: &[Vec<Vec<u8>>], ours: &[Value], theirs: &[Value]) -> Verdict {
+fn transaction(peer: Reference, queued: &[Vec<Vec<u8>>], ours: &[Value], theirs: &[Value]) -> Verdict {
     let mut verdict = Verdict::Equal;
     for (words, (ours, theirs)) in queued.iter().zip(ours.iter().zip(theirs)) {
-        match compare_values(words, ours, theirs) {
+        match compare_values(peer, words, ours, theirs) {
             Verdict::Equal => {}
             // Keep the name of a rule that leaves unequal data. Other rules must not replace it.
             Verdict::Accepted(_) if matches!(verdict, Verdict::Accepted(name) if UNEQUAL_DATA.contains(&name)) =>
@@ -113,12 +128,13 @@ fn transaction(queued: &[Vec<Vec<u8>>], ours: &[Value], theirs: &[Value]) -> Ver
     verdict
 }
 
-fn compare_values(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> Verdict {
+fn compare_values(peer: Reference, words: &[Vec<u8>], ours: &Value, theirs: &Value) -> Verdict {
     if ours == theirs {
         return Verdict::Equal;
     }
     let applies = |rule: &&Rule| {
-        (rule.commands.is_empty() || rule.commands.iter().any(|name| is_named(words, name)))
+        rule.peers.contains(&peer)
+            && (rule.commands.is_empty() || rule.commands.iter().any(|name| is_named(words, name)))
             && (rule.accepts)(words, ours, theirs)
     };
     RULES.iter().find(applies).map_or(Verdict::Different, |rule| Verdict::Accepted(rule.name))
@@ -414,7 +430,7 @@ fn both_help(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Answer, RULES, Verdict, compare};
+    use super::{Answer, RULES, Reference, Verdict, compare};
     use crate::users;
     use shoal_harness::workspace;
     use shoal_protocol::value::Value;
@@ -425,7 +441,8 @@ mod tests {
 
     /// Compares two replies to a command. `expected` is the name of the rule, or empty for equal replies.
     fn check((text, ours, theirs, expected): (&str, Value, Value, Option<&str>)) {
-        let verdict = compare(&words(text), &[], &Answer::Value(ours), &Answer::Value(theirs));
+        let verdict =
+            compare(Reference::Redis70, &words(text), &[], &Answer::Value(ours), &Answer::Value(theirs));
         let found = match verdict {
             Verdict::Equal => Some(""),
             Verdict::Accepted(name) => Some(name),

@@ -1,4 +1,4 @@
-//! The command `cargo xtask diff`. It sends random commands to Shoal and to an installed `redis-server`. The replies and the
+//! The command `cargo xtask diff`. It sends random commands to Shoal and to Redis or Valkey. The replies and the
 //! data must be equal.
 //!
 //! ```text
@@ -21,8 +21,8 @@ mod shrink;
 mod users;
 mod waiter;
 
-pub use generate::Choice;
 use generate::Generator;
+pub use generate::{Choice, Reference};
 use pair::{Pair, Problem};
 pub use proxied::{compare_forwarding, compare_proxy};
 use shoal_harness::{Outcome, workspace};
@@ -68,9 +68,6 @@ pub fn run(options: Options) -> Outcome<()> {
     if tls {
         shoal_harness::trial::encrypt(certificates.path())?;
     }
-    if let Some(name) = choice.groups.iter().find(|name| !Generator::knows_group(name)) {
-        return Err(format!("no such group: {name}"));
-    }
     let binary = match binary {
         Some(path) => path,
         None => workspace::program(false)?,
@@ -95,7 +92,8 @@ pub fn differential(
 ) -> Outcome<String> {
     let began = Instant::now();
     let mut pair = Pair::start(&binary.to_string_lossy(), choice)?;
-    let mut generator = Generator::new(seed, choice.clone());
+    let mut generator = Generator::new(seed, choice.clone(), pair.vocabulary.clone());
+    generator.check_groups()?;
     let mut history = Vec::new();
     let (mut races, mut failures) = (0, 0);
     for index in 1..=operations {

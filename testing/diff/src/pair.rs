@@ -1,7 +1,7 @@
 //! Runs the same commands on Shoal and on a real server, and compares the answers.
 
 use super::compare::{UNEQUAL_DATA, Verdict, compare, is_named};
-use super::generate::{Choice, Operation, SUBSCRIBER, WAITER, all_keys};
+use super::generate::{Choice, Operation, Reference, SUBSCRIBER, Vocabulary, WAITER, all_keys};
 use super::peer::{Answer, CLIENTS, CONTROL, LIMIT, Peer};
 use super::shown::{short, shown};
 use super::users;
@@ -56,6 +56,11 @@ pub enum Problem {
 pub struct Pair {
     /// Ours and theirs.
     peers: [Peer; 2],
+    reference: Reference,
+    /// The commands and options of the other server.
+    pub vocabulary: Vocabulary,
+    /// The keys that the generator uses.
+    keys: Vec<Vec<u8>>,
     tag: &'static str,
     /// Whether random commands change users. Then only the connections of the test itself have all rights.
     has_users: bool,
@@ -79,19 +84,26 @@ impl Pair {
     /// Starts both servers. In cluster mode, each one is a cluster with one node.
     pub fn start(binary: &str, choice: &Choice) -> Outcome<Self> {
         let cluster = if choice.is_cluster { CLUSTER } else { &[] };
-        // Shoal must write payloads in the format of the other server, and keep small sets in the encodings of 7.0.
-        let ours = [binary, "server", "--rdb-version-compat", "10", "--set-max-listpack-entries", "0"];
+        let ours = [&[binary, "server"], choice.peer.options_of_shoal()].concat();
         let io_threads = choice.io_threads.unwrap_or(1).to_string();
         let threads = ["--io-threads", &io_threads, "--io-threads-beyond-cores", "yes"];
         let ours = Peer::start("shoal", &[&ours[..], &threads, cluster].concat())?;
-        let theirs = Peer::start("redis", &[&["redis-server"][..], cluster].concat())?;
+        let program = choice.peer.kind().peer_program()?;
+        let mut theirs = Peer::start("peer", &[&[&*program.to_string_lossy()][..], cluster].concat())?;
+        let vocabulary = match choice.peer {
+            Reference::Redis70 => Vocabulary::Redis70,
+            _ => theirs.vocabulary()?,
+        };
         let mut pair = Self {
             peers: [ours, theirs],
+            reference: choice.peer,
+            keys: all_keys(choice.tag(), &vocabulary),
+            vocabulary,
             tag: choice.tag(),
             has_users: choice.has_users,
             queued: Default::default(),
             watching: Default::default(),
-            waiter: Waiter::default(),
+            waiter: Waiter::new(choice.peer),
             errors: 0,
             hears_events: true,
             accepted: BTreeMap::new(),
@@ -129,8 +141,8 @@ impl Pair {
     /// Runs a command on both. Gives the payloads if it was a DUMP.
     pub fn run(&mut self, operation: &Operation) -> Result<Vec<Vec<u8>>, Problem> {
         let Operation { client, words } = operation;
-        let creates_consumers =
-            ["xreadgroup", "xclaim", "xautoclaim"].iter().any(|name| is_named(words, name));
+        let creates_consumers = self.reference == Reference::Redis70
+            && ["xreadgroup", "xclaim", "xautoclaim"].iter().any(|name| is_named(words, name));
         if creates_consumers {
             self.create_consumers(*client, words);
         }
@@ -216,7 +228,7 @@ impl Pair {
         theirs: &Answer,
     ) -> Verdict {
         let [shoal, redis] = &mut self.peers;
-        match compare(words, queued, ours, theirs) {
+        match compare(self.reference, words, queued, ours, theirs) {
             Verdict::Different if users::ended_itself(shoal, *client, queued, [ours, theirs]) => {
                 Verdict::Accepted(users::OWN_END)
             }
@@ -270,7 +282,7 @@ impl Pair {
         if self.own_command(&["DEBUG", "DIGEST"]).is_err() {
             self.compare_keys()?;
         }
-        for key in all_keys(self.tag) {
+        for key in self.keys.clone() {
             self.own_words(&[b"OBJECT".to_vec(), b"ENCODING".to_vec(), key])?;
         }
         // Ignore the events of the reload and of these checks.
@@ -296,7 +308,7 @@ impl Pair {
     fn delete_expired(&mut self, client: usize) -> bool {
         let can = self.queued.get(client).is_some_and(Option::is_none);
         if can {
-            let words: Vec<Vec<u8>> = std::iter::once(b"EXISTS".to_vec()).chain(all_keys(self.tag)).collect();
+            let words: Vec<Vec<u8>> = std::iter::once(b"EXISTS".to_vec()).chain(self.keys.clone()).collect();
             let client = self.corrector(client);
             for peer in &mut self.peers {
                 peer.call(client, &words);
@@ -307,7 +319,7 @@ impl Pair {
 
     /// Accesses all keys in all databases, so that the servers delete the expired ones.
     fn delete_what_ended(&mut self) {
-        let words: Vec<Vec<u8>> = std::iter::once(b"EXISTS".to_vec()).chain(all_keys(self.tag)).collect();
+        let words: Vec<Vec<u8>> = std::iter::once(b"EXISTS".to_vec()).chain(self.keys.clone()).collect();
         let databases = if self.tag.is_empty() { DATABASES } else { &[] };
         for peer in &mut self.peers {
             for database in databases {
@@ -406,7 +418,7 @@ impl Pair {
 
     fn own_words(&mut self, words: &[Vec<u8>]) -> Result<(), Problem> {
         let [ours, theirs] = self.peers.each_mut().map(|peer| peer.call(CONTROL, words));
-        match compare(words, &[], &ours, &theirs) {
+        match compare(self.reference, words, &[], &ours, &theirs) {
             Verdict::Different => {
                 let operation = Operation { client: CONTROL, words: words.to_vec() };
                 let text =

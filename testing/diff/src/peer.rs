@@ -1,5 +1,6 @@
 //! A server process for the comparison, with its connections.
 
+use crate::generate::Vocabulary;
 use shoal_client::{Address, Client, ClientError, Timeouts, wait_for};
 use shoal_harness::{Daemon, Outcome, Port, trial};
 use shoal_protocol::value::Value;
@@ -158,6 +159,14 @@ impl Peer {
                 Answer::Value(message) => messages.push(message),
                 Answer::Closed | Answer::Silent => return messages,
             }
+        }
+    }
+
+    /// The commands and options that the server documents.
+    pub fn vocabulary(&mut self) -> Outcome<Vocabulary> {
+        match self.call(CONTROL, &[b"COMMAND".to_vec(), b"DOCS".to_vec()]) {
+            Answer::Value(docs) if !docs.is_error() => Ok(Vocabulary::documented(&docs)),
+            other => Err(format!("COMMAND DOCS: {other:?}")),
         }
     }
 

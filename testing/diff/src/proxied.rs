@@ -7,11 +7,11 @@
 
 use super::compare::{UNEQUAL_DATA, Verdict, compare, is_named};
 use super::forwarding::{self, Nodes};
-use super::generate::{Choice, Generator, Operation, WAITER};
+use super::generate::{Choice, Generator, Operation, Reference, Vocabulary, WAITER};
 use super::pair::{follow, let_shortest_expiry_pass};
 use super::peer::{Answer, CLIENTS, CONTROL, Peer};
 use super::shown::{short, shown};
-use shoal_harness::{Kind, Outcome};
+use shoal_harness::Outcome;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -48,7 +48,8 @@ pub fn compare_proxy(
 /// Does the same with one node of a cluster whose slots move, and with Redis.
 pub fn compare_forwarding(seed: u64, operations: usize, binary: &Path, choice: &Choice) -> Outcome<String> {
     let (nodes, first) = Nodes::start(&binary.to_string_lossy(), choice, seed)?;
-    let direct = start(&[&Kind::Redis72.peer_program()?.to_string_lossy()])?;
+    let peer = if choice.peer == Reference::Redis70 { Reference::Redis72 } else { choice.peer };
+    let direct = start(&[&peer.kind().peer_program()?.to_string_lossy()])?;
     Sides::new(first, direct, Some(nodes)).compare(seed, operations, choice.clone())
 }
 
@@ -56,6 +57,7 @@ struct Sides {
     proxy: Peer,
     direct: Peer,
     nodes: Option<Nodes>,
+    peer: Reference,
     queued: [Option<Vec<Vec<Vec<u8>>>>; CLIENTS],
     history: Vec<String>,
     refused: u64,
@@ -64,14 +66,20 @@ struct Sides {
 
 impl Sides {
     fn new(proxy: Peer, direct: Peer, nodes: Option<Nodes>) -> Self {
-        let (queued, history, accepted) = Default::default();
-        Self { proxy, direct, nodes, queued, history, refused: 0, accepted }
+        let (peer, queued, history, accepted) = Default::default();
+        Self { proxy, direct, nodes, peer, queued, history, refused: 0, accepted }
     }
 
     fn compare(mut self, seed: u64, operations: usize, mut choice: Choice) -> Outcome<String> {
         let began = Instant::now();
         choice.without.extend(LEFT_OUT.map(str::to_owned));
-        let mut generator = Generator::new(seed, choice);
+        let vocabulary = match choice.peer {
+            Reference::Redis70 => Vocabulary::Redis70,
+            _ => self.direct.vocabulary()?,
+        };
+        self.peer = choice.peer;
+        let mut generator = Generator::new(seed, choice, vocabulary);
+        generator.check_groups()?;
         for index in 1..=operations {
             let operation = generator.next();
             let Operation { client, words } = &operation;
@@ -124,7 +132,7 @@ impl Sides {
         let theirs = self.direct.call(*client, words);
         self.history.push(format!("{} ──▶ {}", shown(operation), short(&theirs)));
         let ended = follow(&mut self.queued[*client], words, &theirs);
-        match compare(words, &ended, &ours, &theirs) {
+        match compare(self.peer, words, &ended, &ours, &theirs) {
             Verdict::Equal => {}
             Verdict::Accepted(rule) => {
                 *self.accepted.entry(rule).or_default() += 1;

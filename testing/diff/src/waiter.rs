@@ -3,7 +3,7 @@
 //! The two servers may answer at different times. When one has answered, the other one must follow within a time limit.
 
 use super::compare::{Verdict, compare, is_named};
-use super::generate::{Operation, WAITER};
+use super::generate::{Operation, Reference, WAITER};
 use super::pair::Problem;
 use super::peer::{Answer, LIMIT, Peer};
 use super::shown::{short, shown};
@@ -18,13 +18,17 @@ const COMMANDS_MAX: u32 = 30;
 const GLANCE: Duration = Duration::from_micros(1);
 
 /// The blocking command that is running, if there is one.
-#[derive(Default)]
 pub struct Waiter {
+    peer: Reference,
     waiting: Option<Operation>,
     commands: u32,
 }
 
 impl Waiter {
+    pub fn new(peer: Reference) -> Self {
+        Self { peer, waiting: None, commands: 0 }
+    }
+
     /// Sends a blocking command to both servers, unless another one is still running.
     pub fn begin(&mut self, peers: &mut [Peer; 2], operation: &Operation) -> Result<(), Problem> {
         if self.waiting.is_some() {
@@ -98,7 +102,7 @@ impl Waiter {
     /// Compares the final answers of both servers.
     fn finish(&mut self, ours: &Answer, theirs: &Answer) -> Result<(), Problem> {
         let Some(operation) = self.waiting.take() else { return Ok(()) };
-        match compare(&operation.words, &[], ours, theirs) {
+        match compare(self.peer, &operation.words, &[], ours, theirs) {
             Verdict::Different => Err(Problem::Different(format!(
                 "{} (it waited)\n  shoal: {}\n  redis: {}",
                 shown(&operation),

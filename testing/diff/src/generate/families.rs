@@ -1,5 +1,6 @@
 //! Defines which commands are drawn, and how often.
 
+use super::Vocabulary;
 use shoal_protocol::command::Command;
 
 /// A family of commands. It is a group of the command table, or a list.
@@ -153,9 +154,12 @@ const PUBSUB: &[(u64, &str)] = &[
 pub const SCRIPT_FAMILY: &str = "script";
 
 /// Returns the named families. Without names, returns all families except that of scripts.
-pub fn families(only: &[String]) -> Vec<Family> {
-    let tables =
-        TABLE_GROUPS.iter().map(|&(name, weight)| Family { name, weight, commands: of_the_table(name) });
+pub fn families(only: &[String], vocabulary: &Vocabulary) -> Vec<Family> {
+    let tables = TABLE_GROUPS.iter().map(|&(name, weight)| Family {
+        name,
+        weight,
+        commands: of_the_table(name, vocabulary),
+    });
     let list = |name, weight, commands: &[_]| Family { name, weight, commands: commands.to_vec() };
     let lists = [
         list("generic", 14, GENERIC),
@@ -171,24 +175,19 @@ pub fn families(only: &[String]) -> Vec<Family> {
             [] => family.name != SCRIPT_FAMILY,
             only => only.iter().any(|name| name == family.name),
         })
+        .filter(|family| !family.commands.is_empty())
         .collect()
 }
 
 /// The commands of a group of the table, subcommands instead of containers.
-fn of_the_table(group: &str) -> Vec<(u64, &'static str)> {
+fn of_the_table(group: &str, vocabulary: &Vocabulary) -> Vec<(u64, &'static str)> {
     let rows = Command::top_level().flat_map(|row| match row.subcommands() {
         [] => std::slice::from_ref(row),
         subcommands => subcommands,
     });
-    let names = rows.filter(|row| row.group == group && !is_newer(row.since)).map(|row| row.name);
+    let names = rows.filter(|row| row.group == group && vocabulary.has_command(row)).map(|row| row.name);
     let names = names.filter(|name| LEFT_OUT.iter().all(|(left_out, _)| left_out != name));
     names.map(|name| (weight(name), name)).collect()
-}
-
-/// Whether a command or an argument of this version is newer than the installed servers. These are of version 7.0.
-pub fn is_newer(since: &str) -> bool {
-    let mut numbers = since.split('.').map(|number| number.parse().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) > (7, 0)
 }
 
 fn weight(name: &str) -> u64 {
@@ -201,7 +200,7 @@ fn weight(name: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{BLOCKING, FILLING, LEFT_OUT, SELDOM, families};
+    use super::{BLOCKING, FILLING, LEFT_OUT, SELDOM, Vocabulary, families};
     use shoal_protocol::command::Command;
 
     fn row(name: &str) -> Option<&'static Command> {
@@ -212,7 +211,7 @@ mod tests {
 
     #[test]
     fn every_name_is_in_the_table() {
-        let families = families(&[]);
+        let families = families(&[], &Vocabulary::Redis70);
         let names = families.iter().flat_map(|family| family.commands.iter().map(|(_, name)| *name));
         let named = FILLING.iter().chain(SELDOM).chain(BLOCKING).copied();
         for name in names.chain(named).chain(LEFT_OUT.iter().map(|(name, _)| *name)) {
@@ -223,7 +222,7 @@ mod tests {
     #[test]
     fn groups_are_whole() {
         let count = |group: &str| {
-            let named = families(&[group.to_owned()]);
+            let named = families(&[group.to_owned()], &Vocabulary::Redis70);
             named.first().map(|family| family.commands.len())
         };
         assert_eq!((count("list"), count("sorted-set"), count("hash")), (Some(22), Some(35), Some(16)));

@@ -10,12 +10,14 @@ mod scripts;
 mod special;
 mod users;
 mod values;
+mod vocabulary;
 
-pub use families::is_newer;
 use families::{BLOCKING, Family};
+use shoal_harness::Kind;
 use shoal_protocol::command::{Argument, ArgumentKind, Command};
 use shoal_state_machine::Rng;
 use std::collections::VecDeque;
+pub use vocabulary::{Vocabulary, is_newer};
 
 /// A command on one of the connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,8 +38,8 @@ const REPEAT_MAX: u64 = 4;
 const FILL_MAX: u64 = 150;
 
 /// All keys that the generator uses. Commands with changed words can create others.
-pub fn all_keys(tag: &str) -> Vec<Vec<u8>> {
-    let families = families::families(&[]);
+pub fn all_keys(tag: &str, vocabulary: &Vocabulary) -> Vec<Vec<u8>> {
+    let families = families::families(&[], vocabulary);
     let names = families.iter().map(|family| family.name).chain([families::SCRIPT_FAMILY]);
     let own = names.flat_map(|name| (0..values::OWN_KEYS).map(move |number| own_key(name, number)));
     let lexical = (0..values::OWN_KEYS).map(|number| format!("{}{number}", special::LEXICAL_KEY));
@@ -50,9 +52,42 @@ fn own_key(family: &str, number: u64) -> String {
     format!("{family}:{number}")
 }
 
+/// A server that Shoal is compared with.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reference {
+    #[default]
+    Redis70,
+    Redis72,
+    Redis8,
+    Valkey,
+}
+
+impl Reference {
+    pub fn kind(self) -> Kind {
+        match self {
+            Self::Redis70 => Kind::Redis,
+            Self::Redis72 => Kind::Redis72,
+            Self::Redis8 => Kind::Redis8,
+            Self::Valkey => Kind::Valkey,
+        }
+    }
+
+    /// Options with which Shoal writes payloads that this server reads, and has the same encodings.
+    pub fn options_of_shoal(self) -> &'static [&'static str] {
+        match self {
+            Self::Redis70 => &["--rdb-version-compat", "10", "--set-max-listpack-entries", "0"],
+            Self::Redis72 | Self::Valkey => &[],
+            Self::Redis8 => &["--rdb-version-compat", "12"],
+        }
+    }
+}
+
 /// The selection of commands.
 #[derive(clap::Args, Clone, Default)]
 pub struct Choice {
+    /// The other server. The commands have all its options.
+    #[arg(long, value_enum, default_value_t)]
+    pub peer: Reference,
     /// Draw only commands of these groups. The default is all groups except `script`.
     #[arg(long = "group", value_name = "G,G", value_delimiter = ',')]
     pub groups: Vec<String>,
@@ -89,6 +124,7 @@ impl Choice {
 pub struct Generator {
     rng: Rng,
     choice: Choice,
+    vocabulary: Vocabulary,
     families: Vec<Family>,
     payloads: VecDeque<Vec<u8>>,
     /// The family of the command that is being drawn.
@@ -102,8 +138,8 @@ pub struct Generator {
 }
 
 impl Generator {
-    pub fn new(seed: u64, choice: Choice) -> Self {
-        let mut families = families::families(&choice.groups);
+    pub fn new(seed: u64, choice: Choice, vocabulary: Vocabulary) -> Self {
+        let mut families = families::families(&choice.groups, &vocabulary);
         // Shoal shortens long names in ACL LOG. Logins with usual names come from `user_operation`.
         let is_left_out = |name: &str| {
             choice.without.iter().any(|other| other == name) || choice.has_users && name == "auth"
@@ -116,6 +152,7 @@ impl Generator {
             families,
             is_exact: choice.has_one_database(),
             choice,
+            vocabulary,
             payloads: VecDeque::new(),
             family: "string",
             key_count: 1,
@@ -123,8 +160,14 @@ impl Generator {
         }
     }
 
-    pub fn knows_group(name: &str) -> bool {
-        !families::families(&[name.to_owned()]).is_empty()
+    /// Fails if the other server has no commands of a chosen group.
+    pub fn check_groups(&self) -> Result<(), String> {
+        let is_unknown = |name: &&String| self.families.iter().all(|family| family.name != *name);
+        self.choice
+            .groups
+            .iter()
+            .find(is_unknown)
+            .map_or(Ok(()), |name| Err(format!("no such group: {name}")))
     }
 
     /// Keeps a reply of DUMP as an argument for RESTORE.
@@ -222,9 +265,7 @@ impl Generator {
     }
 
     fn argument(&mut self, command: &str, argument: &Argument, words: &mut Vec<Vec<u8>>) {
-        // The table gives no version for WITHSCORE, which is from 7.2.
-        let is_newer = families::is_newer(argument.since) || argument.token == Some("WITHSCORE");
-        if is_newer || argument.optional && self.rng.chance(3, 5) {
+        if !self.vocabulary.has_argument(command, argument) || argument.optional && self.rng.chance(3, 5) {
             return;
         }
         // In cluster mode Shoal has one database, and reports any other one as out of range.
@@ -240,8 +281,9 @@ impl Generator {
                 ArgumentKind::PureToken => {}
                 ArgumentKind::Oneof => {
                     // An identifier from the current time would differ between the servers.
-                    let is_drawn =
-                        |choice: &&Argument| choice.token != Some("*") && !families::is_newer(choice.since);
+                    let is_drawn = |choice: &&Argument| {
+                        choice.token != Some("*") && self.vocabulary.has_argument(command, choice)
+                    };
                     let choices: Vec<&Argument> = argument.arguments.iter().filter(is_drawn).collect();
                     if let Some(choice) = self.rng.choose(&choices) {
                         self.argument(command, choice, words);
@@ -455,13 +497,15 @@ fn decimal(number: i64) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Choice, Generator, Operation, WAITER};
+    use super::{Choice, Generator, Operation, Vocabulary, WAITER};
     use shoal_protocol::command::Command;
 
     #[test]
     fn the_same_seed_gives_the_same_commands_and_most_fit_their_arity() {
-        let (mut one, mut other) =
-            (Generator::new(7, Choice::default()), Generator::new(7, Choice::default()));
+        let (mut one, mut other) = (
+            Generator::new(7, Choice::default(), Vocabulary::Redis70),
+            Generator::new(7, Choice::default(), Vocabulary::Redis70),
+        );
         let mut fitting = 0;
         for _ in 0..1000 {
             let operation = one.next();
@@ -475,7 +519,7 @@ mod tests {
     #[test]
     fn keys_of_a_cluster_share_a_tag_and_only_one_connection_waits() {
         let choice = Choice { groups: vec!["list".to_owned()], is_cluster: true, ..Choice::default() };
-        let mut generator = Generator::new(3, choice);
+        let mut generator = Generator::new(3, choice, Vocabulary::Redis70);
         let (mut waiting, mut keys, mut tagged) = (0, 0, 0);
         for _ in 0..3000 {
             let Operation { client, words } = generator.next();

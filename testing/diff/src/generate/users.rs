@@ -1,6 +1,6 @@
 //! Draws ACL commands, logins, and requests whose result depends on the rules of the user.
 
-use super::{Generator, Operation, SUBSCRIBER, families, values};
+use super::{Generator, Operation, SUBSCRIBER, values};
 use crate::peer::CONTROL;
 use shoal_protocol::command::Command;
 
@@ -200,15 +200,16 @@ impl Generator {
     }
 
     fn category(&mut self) -> Vec<u8> {
-        let names: Vec<&str> = Command::top_level().flat_map(|row| row.categories.names()).collect();
+        let rows = Command::top_level().filter(|row| self.vocabulary.has_command(row));
+        let names: Vec<&str> = rows.flat_map(|row| row.categories.names()).collect();
         let name = self.rng.choose(&names).map_or("@read", |name| name);
         name.trim_start_matches('@').as_bytes().to_vec()
     }
 
-    /// Draws a command or a subcommand that the installed servers know.
+    /// Draws a command or a subcommand that the other server knows.
     fn command_name(&mut self) -> &'static str {
         let rows = Command::top_level().flat_map(|row| std::iter::once(row).chain(row.subcommands()));
-        let is_drawn = |row: &&Command| !families::is_newer(row.since) && !row.name.starts_with("sentinel");
+        let is_drawn = |row: &&Command| self.vocabulary.has_command(row) && !row.name.starts_with("sentinel");
         let names: Vec<&str> = rows.filter(is_drawn).map(|row| row.name).collect();
         self.rng.choose(&names).copied().unwrap_or("get")
     }
