@@ -19,16 +19,15 @@ pub enum RuleError {
     InvalidHash,
     /// A first argument was given for a subcommand. Only commands without subcommands can have one.
     ArgumentOfSubcommand,
-    /// The rule of Valkey limits the databases. Without it, the user would have more rights.
-    Databases,
+    DatabaseOutOfRange,
 }
 
 impl fmt::Display for RuleError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::UnknownCommand => "Unknown command or category name in ACL",
-Self::Databases => "Shoal has no rights per database. Limit the keys of the user instead",
-Self::Syntax => "Syntax error",
+            Self::DatabaseOutOfRange => "The provided database ID is out of range",
+            Self::Syntax => "Syntax error",
             Self::HasAllKeys => {
                 "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any \
                  effect. Try 'resetkeys' to start with an empty list of patterns"

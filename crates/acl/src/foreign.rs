@@ -1,29 +1,14 @@
-//! The commands and categories that Redis 8.8, its modules or Valkey 9.1 have, and Shoal lacks.
+//! The commands and categories of modules, which Shoal lacks.
 //!
 //! Rules for them are kept, so that users can move between these servers. Other unknown names stay errors, because a misspelled
 //! `-flushall` must not pass.
 
-use crate::category_named;
-use crate::commands::find_command;
+use shoal_protocol::modules::feature_of_command;
 
-const NAMES: &str = "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
-    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring arscan \
-    arseek arset client|capa client|import-source cluster|migration clusterscan commandlog commandlog|get commandlog|help \
-    commandlog|len commandlog|reset delex digest hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop increx \
-    trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
+const CATEGORIES: &str = "@bloom @cms @cuckoo @json @search @tdigest @timeseries @topk";
 
-/// The commands of a module begin with one of these words and a dot.
-const MODULES: [&str; 11] =
-    ["_ft", "bf", "cf", "cms", "ft", "json", "search", "tdigest", "timeseries", "topk", "ts"];
-
-/// Whether only other servers have this command, subcommand or category. Case does not matter.
+/// Whether only servers with modules have this command, subcommand or category. Case does not matter.
 pub fn is_foreign(name: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(name).to_ascii_lowercase();
-    let is_of_module = text.split_once('.').is_some_and(|(module, command)| {
-        MODULES.contains(&module)
-            && command.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_|".contains(&byte))
-    });
-    (is_of_module || NAMES.split(' ').any(|known| known == text))
-        && find_command(name).is_none()
-        && category_named(name).is_none()
+    feature_of_command(name).is_some()
+        || CATEGORIES.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }

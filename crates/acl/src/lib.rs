@@ -5,6 +5,7 @@
 
 mod categories;
 mod commands;
+mod databases;
 mod error;
 mod file;
 pub mod file_text;
@@ -19,6 +20,7 @@ mod users;
 
 pub use categories::{categories, category_named};
 pub use commands::CommandAccess;
+pub use databases::Databases;
 pub use error::{RuleError, SetUserError};
 pub use foreign::is_foreign;
 pub use log::{Log, LogContext, LogEntry, Refusal};

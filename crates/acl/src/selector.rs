@@ -1,7 +1,7 @@
 //! Selectors: sets of commands, keys and channels that a request may use together.
 
 use crate::commands::has_space;
-use crate::{CommandAccess, RuleError};
+use crate::{CommandAccess, Databases, RuleError};
 use shoal_protocol::command::{Command, CommandId, KeyFlags};
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::keys::KeyPosition;
@@ -68,6 +68,7 @@ impl KeyPattern {
 /// The reason why a request is refused. The last one is the most specific: the request got further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DenialReason {
+    Database,
     Command,
     Key,
     Channel,
@@ -77,7 +78,7 @@ pub enum DenialReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Denial {
     pub reason: DenialReason,
-    /// The position of the key or channel in the request, or 0.
+    /// The position of the database, key or channel in the request, or 0.
     pub position: usize,
 }
 
@@ -89,13 +90,22 @@ pub struct Selector {
     keys: Vec<KeyPattern>,
     has_all_channels: bool,
     channels: Vec<Vec<u8>>,
+    /// `None` allows all databases.
+    pub databases: Option<Databases>,
 }
 
 impl Selector {
     /// A selector without commands and keys.
     pub fn new(has_all_channels: bool) -> Self {
         let commands = CommandAccess::new(false);
-        Self { commands, has_all_keys: false, keys: Vec::new(), has_all_channels, channels: Vec::new() }
+        Self {
+            commands,
+            has_all_keys: false,
+            keys: Vec::new(),
+            has_all_channels,
+            channels: Vec::new(),
+            databases: None,
+        }
     }
 
     /// Reads a selector from a text in parentheses.
@@ -109,7 +119,7 @@ impl Selector {
 
     /// Whether every request is allowed.
     pub fn is_unrestricted(&self) -> bool {
-        self.has_all_keys && self.has_all_channels && self.commands.allows_all()
+        self.has_all_keys && self.has_all_channels && self.commands.allows_all() && self.databases.is_none()
     }
 
     /// Applies one rule.
@@ -124,9 +134,9 @@ impl Selector {
             b"resetchannels" => self.set_all_channels(false),
             b"allcommands" => self.commands = CommandAccess::new(true),
             b"nocommands" => self.commands = CommandAccess::new(false),
-            // Valkey 9.1 writes this rule. Every user can use all databases.
-            b"alldbs" => {}
-            b"resetdbs" | [b'd', b'b', b'=', ..] => return Err(RuleError::Databases),
+            b"alldbs" => self.databases = None,
+            b"resetdbs" => self.databases = Some(Databases::default()),
+            [b'd', b'b', b'=', list @ ..] => self.databases = Some(Databases::parse(list)?),
             _ => match rule {
                 [b'~', pattern @ ..] => self.add_keys(KeyAccess { reads: true, writes: true }, pattern)?,
                 [b'%', ..] if self.has_all_keys => return Err(RuleError::HasAllKeys),
@@ -183,7 +193,7 @@ impl Selector {
         Ok(())
     }
 
-    /// Checks the command, then its keys, then its channels.
+    /// Checks the databases, the command, its keys and its channels, in this order.
     ///
     /// # Errors
     /// The first of them that is not allowed.
@@ -193,7 +203,13 @@ impl Selector {
         command: &Command,
         request: &Request<'_>,
         keys: &[KeyPosition],
+        database: usize,
     ) -> Result<(), Denial> {
+        if let Some(allowed) = &self.databases
+            && let Some(position) = allowed.find_forbidden(command, request, database)
+        {
+            return Err(Denial { reason: DenialReason::Database, position });
+        }
         if !self.commands.allows(command, || (request.len() > 1).then(|| request.argument(1))) {
             return Err(Denial { reason: DenialReason::Command, position: 0 });
         }
@@ -256,6 +272,8 @@ impl Selector {
             rules.push(b"resetchannels".to_vec());
         }
         rules.extend(self.channel_rules());
+        // Redis would refuse `alldbs`.
+        rules.extend(self.databases.iter().map(|allowed| allowed.rule().unwrap_or(b"resetdbs".to_vec())));
         rules.extend(self.commands.rules());
         rules
     }

@@ -85,7 +85,7 @@ fn check(rules: &str, line: &str) -> Result<(), Denial> {
     if !keys::find(command, &request, &mut positions) {
         positions.clear();
     }
-    user(rules).expect("the rules are valid").check(command, &request, &positions)
+    user(rules).expect("the rules are valid").check(command, &request, &positions, 0)
 }
 
 #[test]
@@ -198,8 +198,7 @@ proptest! {
 
 #[test]
 fn files_of_newer_servers_are_loaded_and_saved() {
-    let rules =
-        "+@all -hotkeys +commandlog|get -client|capa -@array +json.get (resetchannels -@all +@search)";
+    let rules = "db=0,3 +@all -hotkeys +commandlog|get -vadd +json.get (resetchannels -@all +@search)";
     for end in ["\n", "\r\n", "\r"] {
         let text =
             [b"# caf\xe9 \xd6\xd0", format!("{end}\t#user b{end}user a {rules} # it's -get{end}").as_bytes()]
@@ -208,11 +207,9 @@ fn files_of_newer_servers_are_loaded_and_saved() {
         users.load("f", &text).unwrap();
         assert_eq!(users.lines().count(), 2);
         assert!(users.lines().next().unwrap().ends_with(rules.as_bytes()));
-        assert!(
-            users.warnings().concat().ends_with("hotkeys commandlog|get client|capa @array json.get @search")
-        );
+        assert!(users.warnings().concat().ends_with("vadd json.get @search"));
     }
-    for rule in ["-flushal", "-@dangerus", "-config.set", "db=0", "#comment"] {
+    for rule in ["-flushal", "-@dangerus", "-config.set", "db=", "#comment"] {
         assert!(Users::default().load("f", format!("user a {rule}").as_bytes()).is_err(), "{rule}");
     }
 }

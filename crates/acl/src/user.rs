@@ -118,7 +118,7 @@ impl User {
         if self.passwords.len() < count { Ok(()) } else { Err(RuleError::NoSuchPassword) }
     }
 
-    /// Checks a request. `keys` are the positions of all its keys.
+    /// Checks a request. `keys` are the positions of all its keys, and `database` is the selected one.
     ///
     /// # Errors
     /// No selector allows the request. The denial is the one of the selector that came furthest.
@@ -128,10 +128,11 @@ impl User {
         command: &Command,
         request: &Request<'_>,
         keys: &[KeyPosition],
+        database: usize,
     ) -> Result<(), Denial> {
-        let Err(mut furthest) = self.root.check(command, request, keys) else { return Ok(()) };
+        let Err(mut furthest) = self.root.check(command, request, keys, database) else { return Ok(()) };
         for selector in &self.selectors {
-            match selector.check(command, request, keys) {
+            match selector.check(command, request, keys, database) {
                 Ok(()) => return Ok(()),
                 Err(denial) => furthest = furthest.max(denial),
             }
@@ -145,9 +146,11 @@ impl User {
         command: &Command,
         request: &Request<'_>,
         keys: &[KeyPosition],
+        database: usize,
     ) -> bool {
         self.selectors().any(|selector| {
-            selector.check(command, request, keys).is_ok() && selector.allows_every_key(KeyAccess::READ)
+            selector.check(command, request, keys, database).is_ok()
+                && selector.allows_every_key(KeyAccess::READ)
         })
     }
 
@@ -192,7 +195,7 @@ impl User {
         rules.join(b" ".as_slice())
     }
 
-    /// The rules for commands, keys and channels. [`User::apply`] accepts each of them.
+    /// The rules for commands, keys, channels and databases. [`User::apply`] accepts each of them.
     pub fn rights(&self) -> Vec<Vec<u8>> {
         let mut rules = self.root.rules();
         rules.extend(self.selectors.iter().map(|selector| {

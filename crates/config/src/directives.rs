@@ -6,6 +6,7 @@
 //! 7.2. A test compares the defaults with the output of a real server. `without_effect.rs` lists the directives that nothing
 //! reads.
 
+use crate::REDIS_VERSION;
 use crate::choices::*;
 use crate::composite::*;
 use crate::kind::{Flags, Kind, any_text};
@@ -16,6 +17,7 @@ use crate::value::{RewrittenLine, Source, Value};
 mod checks;
 
 pub(crate) use checks::address;
+pub use checks::is_version;
 
 /// The largest value of C's `int`.
 const INT: i128 = i32::MAX as i128;
@@ -117,9 +119,9 @@ directives! {
     /// The address that outgoing connections leave from.
     bind_source_address: String = String::new(), "bind-source-addr", ADDRESS, [];
     /// The maximum number of connections that are accepted at a time (Redis 8, Valkey 8).
-    max_new_connections_per_cycle: u32 = 10, "max-new-connections-per-cycle", integer(1, 1000), [HIDDEN];
+    max_new_connections_per_cycle: u32 = 10, "max-new-connections-per-cycle", integer(1, 1000), [NEWER];
     /// The same for TLS connections.
-    max_new_tls_connections_per_cycle: u32 = 1, "max-new-tls-connections-per-cycle", integer(1, 1000), [HIDDEN];
+    max_new_tls_connections_per_cycle: u32 = 1, "max-new-tls-connections-per-cycle", integer(1, 1000), [NEWER];
     /// The port for Prometheus (`/metrics`) and for load balancers (`/health`). 0 disables it.
     metrics_port: u16 = 0, "metrics-port", integer(0, 65535), [IMMUTABLE NEWER];
     /// Whether clients can use Multipath TCP (Valkey 9).
@@ -136,7 +138,7 @@ directives! {
     rdma_port: u16 = 0, "rdma-port", integer(0, 65535), [HIDDEN];
     /// The size of the receive buffer for RDMA in bytes.
     rdma_rx_size_bytes: u32 = 1048576, "rdma-rx-size", integer(65536, 16777216), [IMMUTABLE HIDDEN];
-    /// The mark set on all sockets. 0 means no mark.
+    /// The mark of TCP sockets, for routing and firewalls. It needs `CAP_NET_ADMIN`. 0 means no mark.
     socket_mark_id: u32 = 0, "socket-mark-id", integer(0, UNSIGNED), [IMMUTABLE];
     /// The maximum number of connections that wait to be accepted.
     tcp_backlog: u32 = 511, "tcp-backlog", integer(0, INT), [IMMUTABLE];
@@ -228,10 +230,10 @@ directives! {
     ignore_warnings: String = String::new(), "ignore-warnings", TEXT, [];
     /// The collation of SORT's ALPHA.
     locale_collate: String = String::new(), "locale-collate", TEXT, [];
-    /// The format of log lines (Valkey 8).
-    log_format: LogFormat = LogFormat::Legacy, "log-format", Kind::Choice(LogFormat::WORDS), [HIDDEN];
+    /// The format of log lines (Valkey 8). Crash reports stay plain text.
+    log_format: LogFormat = LogFormat::Legacy, "log-format", Kind::Choice(LogFormat::WORDS), [NEWER] => log_format;
     /// The format of times in the log (Valkey 8).
-    log_timestamp_format: LogTimestampFormat = LogTimestampFormat::Legacy, "log-timestamp-format", Kind::Choice(LogTimestampFormat::WORDS), [HIDDEN];
+    log_timestamp_format: LogTimestampFormat = LogTimestampFormat::Legacy, "log-timestamp-format", Kind::Choice(LogTimestampFormat::WORDS), [NEWER] => log_format;
     /// The log file. An empty value means the standard output.
     logfile: String = String::new(), "logfile", TEXT, [IMMUTABLE];
     /// The least important message that is logged.
@@ -244,6 +246,8 @@ directives! {
     pidfile: String = String::new(), "pidfile", OPTIONAL, [IMMUTABLE];
     /// The template of the process title.
     proc_title_template: String = "{title} {listen-addr} {server-mode}".into(), "proc-title-template", Kind::Text(checks::proc_title_template), [] => shown_listeners;
+    /// The version in `INFO`, `HELLO` and scripts, by which clients choose their commands. Only Shoal has this directive.
+    reported_redis_version: String = REDIS_VERSION.into(), "reported-redis-version", Kind::Text(checks::version), [IMMUTABLE NEWER];
     /// Whether the process title is set.
     set_proc_title: bool = true, "set-proc-title", Kind::Bool, [IMMUTABLE];
     /// The shutdown options for SIGINT.
@@ -416,10 +420,11 @@ directives! {
     activedefrag: bool = true, "activedefrag", Kind::Bool, [];
     /// The effort to find expired keys, from 1 to 10.
     active_expire_effort: u32 = 1, "active-expire-effort", integer(1, 10), [];
-    /// The seed of the hash function (Valkey 9).
-    hash_seed: String = String::new(), "hash-seed", OPTIONAL, [IMMUTABLE HIDDEN];
-    /// Whether keys stay after their expiry while another server sends its data (Valkey 8). Only `no` is accepted.
-    import_mode: bool = false, "import-mode", Kind::Bool, [HIDDEN];
+    /// The seed of the hash function (Valkey 9). With one seed, a cursor of `SCAN` stays valid after a restart and on replicas. Keep
+    /// it secret, because keys that collide slow the server down.
+    hash_seed: String = String::new(), "hash-seed", OPTIONAL, [IMMUTABLE NEWER];
+    /// Whether expiry and eviction pause while a tool copies the data of another server (Valkey 8). See `CLIENT IMPORT-SOURCE`.
+    import_mode: bool = false, "import-mode", Kind::Bool, [NEWER];
     /// Whether jemalloc frees in the background.
     jemalloc_bg_thread: bool = true, "jemalloc-bg-thread", Kind::Bool, [];
     /// Whether evicted values are freed in the background.
@@ -454,7 +459,7 @@ directives! {
     aof_rewrite_cpulist: String = String::new(), "aof_rewrite_cpulist" / "aof-rewrite-cpulist", OPTIONAL, [IMMUTABLE];
     /// Processors for saving snapshots.
     bgsave_cpulist: String = String::new(), "bgsave_cpulist" / "bgsave-cpulist", OPTIONAL, [IMMUTABLE];
-    /// Processors for background threads.
+    /// Processors for the threads that free memory and sync files.
     bio_cpulist: String = String::new(), "bio_cpulist" / "bio-cpulist", OPTIONAL, [IMMUTABLE];
     /// Whether periodic work runs more often when many clients are connected.
     dynamic_hz: bool = true, "dynamic-hz", Kind::Bool, [];
@@ -470,15 +475,15 @@ directives! {
     lookahead: u64 = 16, "lookahead", integer(1, INT), [HIDDEN];
     /// How many commands the server prepares together (Valkey 8).
     prefetch_batch_max_size: u32 = 16, "prefetch-batch-max-size", integer(0, 128), [HIDDEN];
-    /// Processors for the server's main thread.
+    /// Processors for the executor and the I/O threads, such as `0-7:2,9`.
     server_cpulist: String = String::new(), "server_cpulist" / "server-cpulist", OPTIONAL, [IMMUTABLE];
     /// Whether commands for vector sets use one thread (Redis 8).
     vset_force_single_threaded_execution: bool = false, "vset-force-single-threaded-execution", Kind::Bool, [HIDDEN];
     // Append-only file
     /// Whether the files of earlier rewrites are kept, for tests.
     aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Kind::Bool, [HIDDEN] => aof_history;
-    /// The largest damaged end of the file that is cut off (Redis 8).
-    aof_load_corrupt_tail_max_size_bytes: u64 = 0, "aof-load-corrupt-tail-max-size", integer(0, LONG), [HIDDEN];
+    /// The largest damaged end of the last file that is cut off at the start, in bytes (Redis 8). Its commands are lost.
+    aof_load_corrupt_tail_max_size_bytes: u64 = 0, "aof-load-corrupt-tail-max-size", integer(0, LONG), [NEWER];
     /// Whether an incomplete end of the file is cut off when it is loaded.
     aof_load_truncated: bool = true, "aof-load-truncated", Kind::Bool, [];
     /// Whether a growing rewrite is flushed to disk in steps.
@@ -601,13 +606,13 @@ directives! {
     slot_migration_max_failover_repl_bytes: i64 = 0, "slot-migration-max-failover-repl-bytes", memory(-1, LONG), [HIDDEN];
     // Monitoring
     /// The maximum number of large replies in the command log (Valkey 8).
-    commandlog_large_reply_max_len: u64 = 128, "commandlog-large-reply-max-len", integer(0, LONG), [HIDDEN];
+    commandlog_large_reply_max_len: u64 = 128, "commandlog-large-reply-max-len", integer(0, LONG), [NEWER];
     /// The maximum number of large requests in the command log.
-    commandlog_large_request_max_len: u64 = 128, "commandlog-large-request-max-len", integer(0, LONG), [HIDDEN];
+    commandlog_large_request_max_len: u64 = 128, "commandlog-large-request-max-len", integer(0, LONG), [NEWER];
     /// Bytes from which the command log records a reply. -1 disables it.
-    commandlog_reply_larger_than_bytes: i64 = 1048576, "commandlog-reply-larger-than", integer(-1, LONG), [HIDDEN];
+    commandlog_reply_larger_than_bytes: i64 = 1048576, "commandlog-reply-larger-than", integer(-1, LONG), [NEWER];
     /// Bytes from which the command log records a request. -1 disables it.
-    commandlog_request_larger_than_bytes: i64 = 1048576, "commandlog-request-larger-than", integer(-1, LONG), [HIDDEN];
+    commandlog_request_larger_than_bytes: i64 = 1048576, "commandlog-request-larger-than", integer(-1, LONG), [NEWER];
     /// Whether INFO shows the distribution of key sizes (Redis 8).
     key_memory_histograms: bool = false, "key-memory-histograms", Kind::Bool, [HIDDEN];
     /// Milliseconds from which LATENCY records an event. 0 disables it.
@@ -619,9 +624,9 @@ directives! {
     /// The classes of key changes that the server publishes.
     notify_keyspace_events: KeyspaceEvents = KeyspaceEvents(0), "notify-keyspace-events", Kind::Special("letters of Ag$lshzxeKEtmdn"), [];
     /// The most arguments in an entry of the slow log (Redis 8).
-    slowlog_entry_max_argc: u64 = 32, "slowlog-entry-max-argc", integer(2, INT), [HIDDEN];
+    slowlog_entry_max_argc: u64 = 32, "slowlog-entry-max-argc", integer(2, INT), [NEWER];
     /// The longest argument in the slow log (Redis 8).
-    slowlog_entry_max_string_len: u64 = 128, "slowlog-entry-max-string-len", integer(1, LONG), [HIDDEN];
+    slowlog_entry_max_string_len: u64 = 128, "slowlog-entry-max-string-len", integer(1, LONG), [NEWER];
     /// Microseconds from which the slow log records a command. -1 disables it.
     slowlog_log_slower_than_us: i64 = 10000, "slowlog-log-slower-than" / "commandlog-execution-slower-than", integer(-1, LONG), [];
     /// The maximum length of the slow log.

@@ -52,7 +52,7 @@ pub use composite::{
     BindAddresses, ClientClass, Directory, KeyspaceEvents, MemoryLimit, OomScoreValues, OutputBufferLimit,
     OutputBufferLimits, Percentiles, ReplicaOf, SavePoint, SavePoints, ShutdownOptions,
 };
-pub use directives::{Config, Directive};
+pub use directives::{Config, Directive, is_version};
 pub use kind::{Flags, Kind};
 pub use load::{FileAccess, FileDirectives, LoadError, Mode, RenamedCommand, SentinelLine, UserLine};
 pub use number::{format_memory, parse_memory};
@@ -60,4 +60,4 @@ pub use reconfigure::{Consequence, Reconfigure, Reconfigured};
 pub use rewrite::SentinelText;
 
 /// The Redis version that the server reports to clients and tools.
-pub const REDIS_VERSION: &str = "7.2.4";
+pub const REDIS_VERSION: &str = "8.8.0";

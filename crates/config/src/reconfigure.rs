@@ -74,6 +74,8 @@ consequences! {
     memory_limit,
     /// The level of the log.
     log_level,
+    /// The form of the lines in the log.
+    log_format,
     /// What the process does at a crash.
     crash_reports,
     /// The score for the out-of-memory killer of Linux.

@@ -20,11 +20,6 @@ const UNSUPPORTED: &[Unsupported] = &[
         reason: "The server cannot set the group of the Unix socket. Remove the line, and set the group of its directory",
     },
     Unsupported {
-        directive: "import-mode",
-        is_set: |config| config.import_mode,
-        reason: "Keys would expire during the import. Set import-mode to no",
-    },
-    Unsupported {
         directive: "cluster-databases",
         is_set: |config| config.cluster_enabled && config.cluster_databases > 1,
         reason: "A cluster of Shoal has only database 0. Set cluster-databases to 1",
@@ -73,7 +68,6 @@ mod tests {
     fn missing_features_are_named() {
         let cases: &[(&str, Option<&str>)] = &[
             ("unixsocketgroup wheel", Some("unixsocketgroup wheel is refused")),
-            ("import-mode yes", Some("import-mode yes is refused")),
             ("cluster-databases 16", None),
             (
                 "cluster-enabled yes\ncluster-shared-settings yes\ncluster-secret short",
@@ -97,9 +91,16 @@ mod tests {
     #[test]
     fn a_running_server_refuses_them_too() {
         let context = crate::SetContext { is_loading: false, is_local_client: true };
-        let mut config = Config::default();
-        let error = config.set(&["timeout", "5", "import-mode", "yes"], context).unwrap_err().to_string();
-        assert!(error.contains("argument 'import-mode')"), "{error}");
-        assert_eq!(config, Config::default());
+        let sharing = Config {
+            cluster_enabled: true,
+            cluster_shared_settings: true,
+            cluster_secret: vec![b'x'; SECRET_MIN_BYTES],
+            ..Config::default()
+        };
+        let mut config = sharing.clone();
+        let error =
+            config.set(&["timeout", "5", "cluster-secret", "short"], context).unwrap_err().to_string();
+        assert!(error.contains("at least 16"), "{error}");
+        assert_eq!(config, sharing);
     }
 }

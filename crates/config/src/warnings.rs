@@ -95,7 +95,7 @@ mod tests {
         for (text, expected) in [
             ("aclfile empty", "all rights without a password"),
             ("vm-enabled yes", "vm-enabled has no effect"),
-            ("rename-command HOTKEYS \"\"", "Shoal lacks"),
+            ("rename-command VSIM \"\"", "Shoal lacks"),
             ("cluster-slot-stats-enabled cpu net", "uses \"yes\""),
             ("user default on nopass\nrequirepass a", "NO PASSWORD"),
             ("user default on >b\nrequirepass a", "cannot log in"),
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn files_and_config_set_give_the_same_warning() {
         for (name, value, shown) in [
-            ("log-format", "json", "json"),
+            ("lookahead", "8", "8"),
             ("masteruser", "a", "a"),
             ("maxmemory-policy", "volatile-LRM", "volatile-lru"),
             ("notify-keyspace-events", "KEocaSTIVx", "xKE"),

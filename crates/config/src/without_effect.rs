@@ -3,26 +3,19 @@
 //! `docs/configuration.md` shows this list. `cargo xtask tidy` finds directives that are missing here although nothing reads
 //! them, and directives that are listed although something reads them.
 
-const COMMAND_LOG: &str = "Shoal has only the slow log.";
-const PROCESSORS: &str = "The system chooses the processors. Use `taskset`.";
 const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
 const ARRAYS: &str = "Shoal has no arrays.";
 const IDEMPOTENCE: &str = "`XADD` has no option `IDMP`.";
 const MIGRATION: &str = "Shoal has no `CLUSTER MIGRATION`.";
-const LOG: &str = "The log has the format of Redis.";
 const TESTS: &str = "The directive exists for tests of Redis.";
 
 /// The names of the directives, and the reasons.
 pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("activerehashing", "Tables grow in small steps, without a rehash."),
-    ("aof-load-corrupt-tail-max-size", "A damaged file stops the start."),
-    ("aof_rewrite_cpulist", PROCESSORS),
     ("array-slice-size", ARRAYS),
     ("array-sparse-kmax", ARRAYS),
     ("array-sparse-kmin", ARRAYS),
-    ("bgsave_cpulist", PROCESSORS),
-    ("bio_cpulist", PROCESSORS),
     ("cluster-blacklist-ttl", "A forgotten node cannot return for 60 seconds."),
     ("cluster-compatibility-sample-ratio", TESTS),
     ("cluster-config-save-behavior", "A node always saves the state before it announces it."),
@@ -31,25 +24,19 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("cluster-slot-migration-max-archived-tasks", MIGRATION),
     ("cluster-slot-migration-sync-buffer-drain-timeout", MIGRATION),
     ("cluster-slot-migration-write-pause-timeout", MIGRATION),
-    ("commandlog-large-reply-max-len", COMMAND_LOG),
-    ("commandlog-large-request-max-len", COMMAND_LOG),
-    ("commandlog-reply-larger-than", COMMAND_LOG),
-    ("commandlog-request-larger-than", COMMAND_LOG),
     ("crash-memcheck-enabled", "A crash report does not test the memory."),
     ("dynamic-hz", "Periodic work does not depend on the number of clients."),
-    ("extended-redis-compatibility", "Shoal always reports the version of Redis."),
-    ("hash-seed", "The server chooses a random seed."),
+    (
+        "extended-redis-compatibility",
+        "Shoal always reports a version of Redis. See `reported-redis-version`.",
+    ),
     ("ignore-warnings", "No warning stops the start."),
     ("io-threads-do-reads", "The threads always do both."),
     ("jemalloc-bg-thread", "Shoal has its own thread that frees large values and returns unused memory."),
     ("key-memory-histograms", "Use `shoal cli --memkeys`."),
     ("locale-collate", "`SORT` with `ALPHA` compares bytes."),
-    ("log-format", LOG),
-    ("log-timestamp-format", LOG),
     ("lookahead", "The server chooses the number."),
     ("lua-enable-deprecated-api", "These functions weaken the sandbox."),
-    ("max-new-connections-per-cycle", "The server accepts all waiting connections together."),
-    ("max-new-tls-connections-per-cycle", "Another thread makes the handshakes."),
     ("mptcp", MULTIPATH),
     ("prefetch-batch-max-size", "The server chooses the number."),
     ("rdb-version-check", "The server refuses snapshots of unknown versions."),
@@ -60,11 +47,7 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("repl-mptcp", MULTIPATH),
     ("replica-full-sync-buffer-limit", "`client-output-buffer-limit` applies."),
     ("replica-lazy-flush", "Another thread always frees the old data."),
-    ("server_cpulist", PROCESSORS),
     ("slot-migration-max-failover-repl-bytes", "The server chooses the end of a slot migration."),
-    ("slowlog-entry-max-argc", "The limit is 32."),
-    ("slowlog-entry-max-string-len", "The limit is 128 bytes."),
-    ("socket-mark-id", "Sockets have no mark."),
     ("stream-idmp-duration", IDEMPOTENCE),
     ("stream-idmp-maxsize", IDEMPOTENCE),
     ("tls-dh-params-file", "Key exchange always uses elliptic curves or ML-KEM."),

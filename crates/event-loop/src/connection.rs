@@ -253,6 +253,11 @@ pub struct Connection<L> {
 }
 
 impl<L> Connection<L> {
+    /// The number of the thread that reads this connection. The executor has 0.
+    pub fn thread_number(&self) -> u8 {
+        self.watched_by.map_or(0, |thread| thread.number())
+    }
+
     pub fn new(stream: Stream, handle: Handle, link: Option<L>) -> Self {
         Self {
             stream,

@@ -106,9 +106,15 @@ impl Door {
         Ok(())
     }
 
-    /// The connections since the last call.
-    pub fn take_finished(&self) -> Vec<Arrival> {
-        std::mem::take(&mut *self.shared.finished())
+    /// The oldest connections that are ready. If more than `limit` are, the event loop is woken again.
+    pub fn take_finished(&self, limit: usize) -> Vec<Arrival> {
+        let mut finished = self.shared.finished();
+        if finished.len() <= limit {
+            return std::mem::take(&mut *finished);
+        }
+        // An error means that the event loop has just been woken by others.
+        let _ = self.shared.event_loop.wake();
+        finished.drain(..limit).collect()
     }
 }
 

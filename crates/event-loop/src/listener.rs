@@ -1,9 +1,10 @@
 //! Sockets that accept connections.
 
+use crate::marks::tcp_socket;
 use crate::resolver::{Resolved, Resolver};
 use mio::net::{TcpListener, UnixListener};
 use shoal_tls::SharedTls;
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::SockAddr;
 use std::fmt;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -221,7 +222,7 @@ fn listen(names: &mut Names, address: &str, port: u16, backlog: u32) -> std::io:
 }
 
 fn listen_at(address: SocketAddr, backlog: u32) -> std::io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    let socket = tcp_socket(address)?;
     socket.set_nonblocking(true)?;
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {

@@ -24,6 +24,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     pub fn receive<S: ClientService<Link = L>>(&mut self, service: &mut S, host: &mut S::Host) -> OwnTokens {
         self.time = TurnTime::begin(host);
         self.adjust_threads(service, host);
+        let reads = service.core().stats.reads;
         let mut own = OwnTokens::default();
         let Some(events) = self.events.take() else { return own };
         let busy_clients = events.iter().count() + self.queued.len();
@@ -44,6 +45,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         self.serve_arrivals(service, host);
         self.serve_visitors(service, host);
         self.serve_queued(service, host);
+        let stats = &mut service.core_mut().stats;
+        stats.client_cycles += u64::from(stats.reads > reads);
         self.shares.end_requests(host.stopwatch_us());
         own
     }
@@ -300,6 +303,7 @@ fn run_requests<S: ClientService>(
     let now = slice.began;
     service.requests_begin(now, host, handle);
     connection.may_have_requests = true;
+    let mut count = 0;
     for number in 0_usize.. {
         // For a single request, prefetching has no benefit.
         if number % S::PREFETCHED_REQUESTS == 1 && !connection.reader.is_idle() {
@@ -307,6 +311,7 @@ fn run_requests<S: ClientService>(
         }
         let status = match connection.reader.next(&limits) {
             Ok(Some(request)) => {
+                count = number + 1;
                 watched(&connection.stream, request, || service.execute(now, host, handle, request))
             }
             Ok(None) => {
@@ -340,4 +345,5 @@ fn run_requests<S: ClientService>(
         }
     }
     service.requests_end(host);
+    service.core_mut().requests_ran(handle, count, connection.thread_number());
 }

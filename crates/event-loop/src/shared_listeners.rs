@@ -85,9 +85,9 @@ impl SharedListeners {
             .map_err(|reason| ListenError { address: addresses.join(" "), reason })
     }
 
-    /// The TLS connections that are ready.
-    pub(crate) fn take_finished(&self) -> Vec<Arrival> {
-        self.door.take_finished()
+    /// The TLS connections that are ready, but at most `limit`.
+    pub(crate) fn take_finished(&self, limit: u32) -> Vec<Arrival> {
+        self.door.take_finished(limit as usize)
     }
 
     /// The certificates and settings of TLS.

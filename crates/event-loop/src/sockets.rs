@@ -32,8 +32,6 @@ pub(crate) const FIRST_CONNECTION: usize = 64;
 pub(crate) const FIRST_OPENING: usize = usize::MAX / 2;
 
 const EVENTS_PER_TURN: usize = 1024;
-/// Connections accepted by one listener in one turn.
-const ACCEPTS_PER_TURN: usize = 32;
 /// Waking up a little late is better than too early. A poll that ends before the deadline would only cause another turn.
 const LATENESS: Duration = Duration::from_micros(500);
 
@@ -196,7 +194,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         for token in std::mem::take(&mut self.accept_on) {
             self.accept_on_listener(service, host, token);
         }
-        for arrival in self.listeners.take_finished() {
+        for arrival in self.listeners.take_finished(service.core().config.max_new_tls_connections_per_cycle) {
             match arrival {
                 Ok(stream) => self.welcome(service, stream),
                 Err(reason) => host.log(LogLevel::Verbose, &reason),
@@ -217,7 +215,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         host: &mut S::Host,
         token: usize,
     ) {
-        for _ in 0..ACCEPTS_PER_TURN {
+        for _ in 0..service.core().config.max_new_connections_per_cycle {
             match self.listeners.accept(token) {
                 None => return,
                 Some(Ok(stream)) => self.welcome(service, stream),

@@ -3,8 +3,9 @@
 //! Other servers take this address for the one of this server, and tell it to clients. So this server must listen on it. The system
 //! does not know that, and chooses the first address of the network card.
 
+use crate::marks::tcp_socket;
 use mio::net::TcpStream;
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::SockAddr;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -21,12 +22,9 @@ pub fn connect(
 ) -> io::Result<TcpStream> {
     if !configured.is_empty() {
         let source = configured.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
-        return connect_from(source, target);
+        return connect_from(Some(source), target);
     }
-    match choose(target.ip(), listening, own, usual_source(target)) {
-        Some(source) => connect_from(source, target),
-        None => TcpStream::connect(target),
-    }
+    connect_from(choose(target.ip(), listening, own, usual_source(target)), target)
 }
 
 /// The address to connect from. `None` leaves the choice to the system, which would choose `usual`.
@@ -69,10 +67,12 @@ fn usual_source(target: SocketAddr) -> Option<IpAddr> {
     socket.local_addr().ok().map(|address| address.ip())
 }
 
-fn connect_from(source: IpAddr, target: SocketAddr) -> io::Result<TcpStream> {
-    let socket = Socket::new(Domain::for_address(target), Type::STREAM, Some(Protocol::TCP))?;
+fn connect_from(source: Option<IpAddr>, target: SocketAddr) -> io::Result<TcpStream> {
+    let socket = tcp_socket(target)?;
     socket.set_nonblocking(true)?;
-    socket.bind(&SockAddr::from(SocketAddr::new(source, 0)))?;
+    if let Some(source) = source {
+        socket.bind(&SockAddr::from(SocketAddr::new(source, 0)))?;
+    }
     match socket.connect(&SockAddr::from(target)) {
         Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => Err(error),
         _ => Ok(TcpStream::from_std(socket.into())),

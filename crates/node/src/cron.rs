@@ -1,7 +1,7 @@
 //! The regular timer, which runs `hz` times per second, and the samples that it takes for INFO.
 
 use crate::base::{Base, Below};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, Now};
 
 /// The interval between samples of the rates.
 const SAMPLE_INTERVAL_MS: u64 = 100;
@@ -18,6 +18,8 @@ pub(crate) struct Cron {
     next_memory_sample_at: Monotonic,
     /// The used memory at the first measurement, and its maximum since.
     memory_bytes: Option<(u64, u64)>,
+    /// The time of that maximum, in seconds since 1970.
+    peak_unix_s: u64,
 }
 
 impl Cron {
@@ -38,9 +40,16 @@ impl Cron {
     }
 
     /// Records the used memory. Returns its value at the start, and its peak.
-    pub fn record_memory(&mut self, used_bytes: u64) -> (u64, u64) {
+    pub fn record_memory(&mut self, now: Now, used_bytes: u64) -> (u64, u64) {
         let (start, peak) = self.memory_bytes.unwrap_or((used_bytes, 0));
+        if used_bytes > peak {
+            self.peak_unix_s = now.unix_s();
+        }
         *self.memory_bytes.insert((start, peak.max(used_bytes)))
+    }
+
+    pub fn peak_unix_s(&self) -> u64 {
+        self.peak_unix_s
     }
 
     pub fn sample(&mut self, below: &mut Below<'_>) {
@@ -52,9 +61,12 @@ impl Cron {
             stats.replication_input_rate.sample(input, now.as_ms());
             stats.replication_output_rate.sample(output, now.as_ms());
         }
+        if below.hot_keys.as_ref().is_some_and(|hot_keys| hot_keys.is_due(below.now)) {
+            below.stop_ranking_keys();
+        }
         if now >= self.next_memory_sample_at {
             self.next_memory_sample_at = now.plus_ms(MEMORY_SAMPLE_INTERVAL_MS);
-            self.record_memory(below.host.process().stats().used_memory_bytes);
+            self.record_memory(below.now, below.host.process().stats().used_memory_bytes);
         }
     }
 }
@@ -71,6 +83,6 @@ mod tests {
             cron.sample(&mut ground.below());
             ground.host.advance_us(500_000);
         }
-        assert_eq!(cron.record_memory(10), (5, 30));
+        assert_eq!(cron.record_memory(ground.host.clock, 10), (5, 30));
     }
 }

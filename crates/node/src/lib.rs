@@ -21,6 +21,7 @@ mod cron;
 mod dataset;
 mod dispatch;
 mod host;
+mod hot_keys;
 mod key_observers;
 mod node;
 mod persistence;

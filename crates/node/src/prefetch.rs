@@ -1,11 +1,12 @@
 //! Prefetches the memory that the next requests will probably use, so that the CPU waits for several addresses at the same
 //! time.
 
-use crate::base::Base;
+use crate::base::{Base, NodeStats};
 use shoal_protocol::RequestReader;
 use shoal_protocol::command::Properties;
 use shoal_protocol::request::UpcomingWords;
 use shoal_server_core::{Handle, Session};
+use shoal_store::Database;
 use shoal_store::prefetch::{
     self, REQUESTS_MAX as PREFETCHED_REQUESTS, has_many_keys, is_idle_after, is_worth_it,
 };
@@ -23,7 +24,7 @@ pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &mut R
     {
         reader.look_ahead(PREFETCHED_REQUESTS);
         let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
-        prefetch::prefetch(database, look_ahead(session, reader, &mut requests));
+        prefetch_and_count(database, look_ahead(session, reader, &mut requests), &mut base.stats);
     }
 }
 
@@ -47,7 +48,18 @@ pub(crate) fn prefetch_first_keys<'a>(
     }
     let count = PREFETCHED_REQUESTS - places.len();
     if let Some(database) = database {
-        prefetch::prefetch(base.dataset.keys_mut().database_mut(database), &requests[..count]);
+        prefetch_and_count(
+            base.dataset.keys_mut().database_mut(database),
+            &requests[..count],
+            &mut base.stats,
+        );
+    }
+}
+
+fn prefetch_and_count(database: &mut Database, requests: &[UpcomingWords<'_>], stats: &mut NodeStats) {
+    if prefetch::prefetch(database, requests) {
+        stats.prefetched_batches += 1;
+        stats.prefetched_requests += requests.len() as u64;
     }
 }
 

@@ -6,7 +6,7 @@ use crate::host::Host;
 use shoal_protocol::command::Properties;
 use shoal_protocol::command::{Flags, fold_short};
 use shoal_protocol::{Command, ErrorReply, Request};
-use shoal_server_core::{ClientCore, ClientKind, Handle, Names, Session};
+use shoal_server_core::{ClientCore, ClientKind, Handle, LogKind, Names, Session};
 use shoal_store::Access;
 
 /// The way that the key commands of a batch take. `dispatch/fast_path.rs` describes them.
@@ -25,6 +25,8 @@ pub(crate) struct Requests {
     path: Path,
     /// Shorter commands of the fast path are not recorded in the slow log or the latency monitor.
     recorded_from_us: u64,
+    /// A command whose request and reply together are smaller is not recorded in the command log.
+    recorded_from_bytes: u64,
     /// The conditions under which the client accesses keys on the fast and the guarded path.
     access: Access,
     /// The last command on the fast path, with its folded name. Clients often repeat the same command.
@@ -52,6 +54,8 @@ impl Requests {
 
     pub fn set_path(&mut self, core: &ClientCore, path: Path) {
         (self.path, self.recorded_from_us) = (path, core.recorded_from_us());
+        self.recorded_from_bytes =
+            LogKind::LargeRequest.threshold(&core.config).min(LogKind::LargeReply.threshold(&core.config));
     }
 
     /// The rest of the batch takes the full path.
@@ -99,10 +103,10 @@ impl Requests {
         Some(command)
     }
 
-    /// Whether a command of the fast path was slow enough for the slow log or the latency monitor.
+    /// Whether a command of the fast path was slow or large enough for a log or the latency monitor.
     #[inline]
-    pub fn is_slow(&self, duration_us: u64) -> bool {
-        duration_us >= self.recorded_from_us
+    pub fn is_remarkable(&self, duration_us: u64, size_bytes: usize) -> bool {
+        duration_us >= self.recorded_from_us || size_bytes as u64 >= self.recorded_from_bytes
     }
 
     /// The time when the last command ended, unless something else has happened since.

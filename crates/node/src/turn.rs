@@ -340,6 +340,7 @@ impl Node {
     /// The text to show for a configuration that cannot be carried out.
     pub fn new(settings: NodeSettings, now: Now) -> Result<Self, String> {
         let NodeSettings { config, identity, seed, hash_key } = settings;
+        let hash_key = if config.hash_seed.is_empty() { hash_key } else { key_of_seed(&config.hash_seed) };
         let mut core = ClientCore::new(config, identity, is_implemented, now)?;
         if core.config.cluster_enabled {
             core.mode = "cluster";
@@ -581,6 +582,13 @@ impl Node {
         self.base.core.check_output_limits(now, host);
         self.flush_aof(host);
     }
+}
+
+/// The key of the hash tables for a value of `hash-seed`. It must stay the same in later releases.
+fn key_of_seed(seed: &str) -> (u64, u64) {
+    let digest = sha1_smol::Sha1::from(seed).digest().bytes();
+    let words = digest.as_chunks().0;
+    (u64::from_le_bytes(words[0]), u64::from_le_bytes(words[1]))
 }
 
 /// Removes the name of a client from its line, because an application can put user data there.

@@ -68,6 +68,10 @@ pub fn unknown_command(name: &[u8], arguments: &[&[u8]]) -> ErrorReply {
         let argument = &argument[..argument.len().min(room)];
         shown.extend([b"'", argument, b"' "].concat());
     }
+    // Clients detect a missing module by the usual beginning.
+    if let Some(feature) = crate::modules::feature_of_command(name) {
+        shown.extend(format!("(Shoal has no module for {feature})").bytes());
+    }
     let name = &name[..name.len().min(REPEATED_BYTES)];
     ErrorReply::with_words("ERR unknown command '{}', with args beginning with: {}", &[name, &shown])
 }

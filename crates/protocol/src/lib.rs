@@ -9,6 +9,7 @@ pub mod errors;
 pub mod fixed_point;
 pub mod glob;
 pub mod keys;
+pub mod modules;
 pub mod number;
 pub mod quoting;
 pub mod redirection;

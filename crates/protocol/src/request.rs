@@ -191,6 +191,20 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// The size in bytes as an array of bulk strings.
+    pub fn encoded_bytes(&self) -> usize {
+        let line_bytes = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 4;
+        line_bytes(self.len())
+            + self.iter().map(|word| line_bytes(word.len()) + word.len() + 2).sum::<usize>()
+    }
+
+    /// About [`Request::encoded_bytes`], without a look at the words of a small request.
+    #[inline]
+    pub fn received_bytes(&self) -> usize {
+        let is_array = self.words.places.first().is_some_and(|place| place.start > 0);
+        if is_array && self.words.blocks.is_empty() { self.buffer.len() } else { self.encoded_bytes() }
+    }
+
     /// All words in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
         let request = *self;

@@ -110,9 +110,11 @@ impl ClientCore {
         let Some(user) = self.users.user(session.user) else {
             return Some(Denial { reason: DenialReason::Command, position: 0 });
         };
+        let database =
+            session.transaction.as_ref().and_then(|queued| queued.database).unwrap_or(session.database);
         let check = |user: &User| match keys::only_key(command, request) {
-            Some(key) => user.check(command, request, &[key]).err(),
-            None => user.check(command, request, &keys_of(command, request)).err(),
+            Some(key) => user.check(command, request, &[key], database).err(),
+            None => user.check(command, request, &keys_of(command, request), database).err(),
         };
         check(user).or_else(|| check(&session.restriction.as_ref()?.user))
     }
@@ -124,7 +126,9 @@ impl ClientCore {
         command: &'static Command,
         request: &Request<'_>,
     ) -> bool {
-        let allows = |user: &User| user.allows_with_every_key(command, request, &keys_of(command, request));
+        let allows = |user: &User| {
+            user.allows_with_every_key(command, request, &keys_of(command, request), session.database)
+        };
         self.is_unrestricted(session)
             || self.users.user(session.user).is_some_and(allows)
                 && session.restriction.as_ref().is_none_or(|restriction| allows(&restriction.user))
@@ -139,6 +143,7 @@ impl ClientCore {
     pub fn explain_denial(&self, session: &Session, command: &Command, denial: Denial) -> Vec<u8> {
         let name = self.name_in_denials(session);
         match denial.reason {
+            DenialReason::Database => b"No permissions to access database".to_vec(),
             DenialReason::Command => explain_command(name, command),
             DenialReason::Key => b"No permissions to access a key".to_vec(),
             DenialReason::Channel => b"No permissions to access a channel".to_vec(),
@@ -161,15 +166,14 @@ impl ClientCore {
         client: Vec<u8>,
     ) {
         let (reason, counter) = match denial.reason {
+            DenialReason::Database => ("database", &mut self.stats.denied_databases),
             DenialReason::Command => ("command", &mut self.stats.denied_commands),
             DenialReason::Key => ("key", &mut self.stats.denied_keys),
             DenialReason::Channel => ("channel", &mut self.stats.denied_channels),
         };
         *counter += 1;
-        let object = match denial.reason {
-            DenialReason::Command => command.name.as_bytes(),
-            DenialReason::Key | DenialReason::Channel => request.argument(denial.position),
-        };
+        let object =
+            if denial.position == 0 { command.name.as_bytes() } else { request.argument(denial.position) };
         let user = self.name_in_denials(session).to_vec();
         let refusal = Refusal { reason, context, object: object.to_vec(), user };
         self.add_to_acl_log(now, refusal, client);

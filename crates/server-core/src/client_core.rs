@@ -3,11 +3,11 @@
 use crate::access::configured_users;
 use crate::client_memory::ClientMemory;
 use crate::clients::{Clients, Handle};
+use crate::command_log::CommandLogs;
 use crate::latency::LatencyMonitor;
 use crate::names::Names;
 use crate::reserve::TOO_MANY_CLIENTS;
 use crate::session::{Close, Identity, Session};
-use crate::slow_log::SlowLog;
 use crate::stats::Stats;
 use crate::subscriptions::Subscribers;
 use shoal_acl::{Log, Users};
@@ -52,15 +52,15 @@ pub struct ClientCore {
     next_client_id: u64,
     /// The clients in MONITOR.
     pub monitors: Vec<Handle>,
-    pub slow_log: SlowLog,
+    pub command_logs: CommandLogs,
     pub latency: LatencyMonitor,
     /// The messages from the running command to its own client. They follow the reply.
     pub pushes_after_reply: OutputBuffer,
     /// The clients whose output may exceed a limit.
     pub over_output_limit: Vec<Handle>,
     pub client_memory: ClientMemory,
-    /// I/O threads are running. The event loop sets this flag.
-    pub has_io_threads: bool,
+    /// The number of running I/O threads, without the executor. The event loop sets it.
+    pub io_thread_count: usize,
 }
 
 impl ClientCore {
@@ -88,12 +88,12 @@ impl ClientCore {
             started_at: now,
             next_client_id: 1,
             monitors: Vec::new(),
-            slow_log: SlowLog::default(),
+            command_logs: CommandLogs::default(),
             latency: LatencyMonitor::default(),
             pushes_after_reply: OutputBuffer::new(),
             over_output_limit: Vec::new(),
             client_memory: ClientMemory::default(),
-            has_io_threads: false,
+            io_thread_count: 0,
         })
     }
 
@@ -148,6 +148,8 @@ impl ClientCore {
         self.stats.reads += 1;
         if let Some(session) = self.clients.session_mut(handle) {
             session.last_input_at = now.monotonic;
+            session.traffic.input_bytes += count as u64;
+            session.traffic.reads += 1;
             session.input_bytes = buffered_bytes;
             session.input_free_bytes = free_bytes;
             self.record_client_memory(handle);
@@ -162,6 +164,26 @@ impl ClientCore {
             session.input_bytes = buffered_bytes;
             session.input_free_bytes = free_bytes;
         }
+    }
+
+    /// Records that this number of requests of a client have run directly after each other. `thread` has read them.
+    #[inline]
+    pub fn requests_ran(&mut self, handle: Handle, count: usize, thread: u8) {
+        self.stats.pipelines.add(count);
+        if let Some(session) = self.clients.session_mut(handle) {
+            session.traffic.pipelines.add(count);
+            session.traffic.thread = thread;
+        }
+    }
+
+    /// Records that the first bytes of a client's output were sent.
+    #[inline]
+    pub fn output_sent(&mut self, handle: Handle, count: usize) {
+        let Some(session) = self.clients.session_mut(handle) else { return };
+        session.output.consume(count);
+        session.traffic.output_bytes += count as u64;
+        self.stats.writes += 1;
+        self.stats.output_bytes += count as u64;
     }
 
     /// Whether a client is authenticated. The limits for its input depend on this.
@@ -184,7 +206,9 @@ impl ClientCore {
     pub fn take_output(&mut self, handle: Handle, output: &mut OutputBuffer) {
         if let Some(session) = self.clients.session_mut(handle) {
             self.stats.writes += 1;
-            self.stats.threaded_writes += 1;
+            // A connection that leaves the executor for the first time has no thread yet.
+            self.stats.thread(session.traffic.thread.max(1)).writes += 1;
+            session.traffic.output_bytes += session.output.len() as u64;
             self.stats.output_bytes += session.output.len() as u64;
             if output.is_empty() {
                 std::mem::swap(&mut session.output, output);
@@ -198,6 +222,7 @@ impl ClientCore {
     pub fn return_output(&mut self, handle: Handle, output: &mut OutputBuffer) {
         if let Some(session) = self.clients.session_mut(handle) {
             self.stats.output_bytes = self.stats.output_bytes.saturating_sub(output.len() as u64);
+            session.traffic.output_bytes = session.traffic.output_bytes.saturating_sub(output.len() as u64);
             let mut newer = std::mem::replace(&mut session.output, std::mem::take(output));
             session.output.append(&mut newer);
             self.clients.mark_pending(handle);

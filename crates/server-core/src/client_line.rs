@@ -1,5 +1,6 @@
 //! The line of a client in `CLIENT LIST` and `CLIENT INFO`, and the types for selecting clients.
 
+use crate::session::Traffic;
 use crate::{Channel, ClientKind, Session};
 use shoal_acl::Users;
 use shoal_config::ClientClass;
@@ -81,7 +82,7 @@ fn other_bytes(session: &Session) -> usize {
         + queued
 }
 
-/// Appends the line of a client in the format of Redis 7.2, with a line end. `running` is set only for the client that sent
+/// Appends the line of a client, with a line end. `running` is set only for the client that sent
 /// the request. It has the running command and the size of its arguments.
 pub fn write_line(
     out: &mut String,
@@ -103,7 +104,7 @@ pub fn write_line(
     let is_output_waiting = session.has_pending_output && !output.is_empty();
     let user = if session.kind == ClientKind::Primary { b"(superuser)" } else { users.name(session.user) };
     let user = text(user);
-    let _ = writeln!(
+    let _ = write!(
         out,
         "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={queued} \
          qbuf={} qbuf-free={} argv-mem={} multi-mem={queue_bytes} rbs={} rbp={} obl={} oll={} omem={in_blocks} \
@@ -134,5 +135,23 @@ pub fn write_line(
         if session.is_resp3 { 3 } else { 2 },
         text(&session.library_name),
         text(&session.library_version),
+    );
+    write_newer_fields(out, session, in_blocks);
+}
+
+/// Appends the fields of Redis 8 and Valkey. They come last, so that the older ones keep their positions.
+fn write_newer_fields(out: &mut String, session: &Session, output_bytes: usize) {
+    let Traffic { input_bytes, output_bytes: sent_bytes, commands, reads, pipelines, thread } =
+        session.traffic;
+    let shared_bytes = session.output.shared_bytes().min(output_bytes);
+    let _ = writeln!(
+        out,
+        " watch={} capa={} omem-shared={shared_bytes} omem-unshared={} io-thread={thread} tot-net-in={input_bytes} \
+         tot-net-out={sent_bytes} tot-cmds={commands} read-events={reads} avg-pipeline-len-sum={} avg-pipeline-len-cnt={}",
+        session.watched.len(),
+        if session.follows_redirects { "r" } else { "" },
+        output_bytes - shared_bytes,
+        pipelines.requests,
+        pipelines.count,
     );
 }

@@ -3,8 +3,7 @@
 use crate::client_core::ClientCore;
 use crate::client_line::ClientType;
 use crate::session::Session;
-use crate::stats::Rate;
-use shoal_config::REDIS_VERSION;
+use crate::stats::{Rate, SlowCalls, ThreadStats};
 use shoal_protocol::command::COMMANDS;
 use shoal_protocol::fixed_point;
 use shoal_state_machine::Now;
@@ -12,6 +11,9 @@ use std::fmt::Write as _;
 
 /// The bits of the time in the field `lru_clock`.
 const LRU_CLOCK_MASK: u64 = 0xff_ffff;
+
+/// A client counts as active for this time after its last request.
+const ACTIVE_MS: u64 = 512;
 
 /// Whether a client has asked for a section. Without names it gets those that are shown by default.
 pub fn is_wanted(wanted: &[&[u8]], name: &str, is_default: bool) -> bool {
@@ -110,7 +112,7 @@ impl FieldValue for Human {
 }
 
 /// Microseconds as seconds.
-struct Seconds(u64);
+pub struct Seconds(pub u64);
 
 impl FieldValue for Seconds {
     fn push_to(self, text: &mut String) {
@@ -130,6 +132,7 @@ pub struct WaitingClients {
     pub keys: usize,
     /// The keys among them whose deletion also ends the waiting.
     pub keys_until_gone: usize,
+    pub watched_keys: usize,
 }
 
 /// The bytes that other servers have sent and received.
@@ -146,12 +149,14 @@ impl ClientCore {
     pub fn server_info(&self, now: Now, mode: &str, shutdown_remaining_ms: Option<u64>, lines: &mut Lines) {
         let (config, identity) = (&self.config, &self.identity);
         let uptime_s = now.monotonic.ms_since(self.started_at.monotonic) / 1000;
-        lines.field("redis_version", REDIS_VERSION);
+        lines.field("redis_version", &config.reported_redis_version);
         lines.field("shoal_version", env!("CARGO_PKG_VERSION"));
+        lines.field("server_name", "shoal");
         lines.field("redis_git_sha1", "00000000");
         lines.field("redis_git_dirty", 0);
         lines.field("redis_build_id", "0");
         lines.field("redis_mode", mode);
+        lines.field("server_mode", mode);
         lines.field("os", &identity.system);
         lines.field("arch_bits", usize::BITS);
         lines.field("monotonic_clock", "POSIX clock_gettime");
@@ -167,13 +172,12 @@ impl ClientCore {
         lines.field("uptime_in_days", uptime_s / 86_400);
         lines.field("hz", config.hz);
         lines.field("configured_hz", config.hz);
+        lines.field("clients_hz", config.hz);
         lines.field("lru_clock", now.unix_s() & LRU_CLOCK_MASK);
         lines.field("executable", &identity.executable);
         lines.field("config_file", config.file.path.as_deref().unwrap_or_default());
-        lines.field("io_threads_active", u8::from(self.has_io_threads));
-        if !config.availability_zone.is_empty() {
-            lines.field("availability_zone", &config.availability_zone);
-        }
+        lines.field("io_threads_active", u8::from(self.io_thread_count > 0));
+        lines.field("availability_zone", &config.availability_zone);
         if let Some(remaining_ms) = shutdown_remaining_ms {
             lines.field("shutdown_in_milliseconds", remaining_ms);
         }
@@ -183,7 +187,7 @@ impl ClientCore {
     }
 
     /// The section Clients. `session` is the client that asks, which is not in the table.
-    pub fn client_info(&self, session: &Session, waiting: &WaitingClients, lines: &mut Lines) {
+    pub fn client_info(&self, now: Now, session: &Session, waiting: &WaitingClients, lines: &mut Lines) {
         let all = || self.clients.iter().map(|(_, other)| other).chain(std::iter::once(session));
         let input_bytes = |client: &Session| client.input_bytes + client.input_free_bytes;
         let replicas = all().filter(|client| ClientType::of(client) == ClientType::Replica).count();
@@ -200,6 +204,31 @@ impl ClientCore {
         lines.field("clients_in_timeout_table", waiting.with_deadline);
         lines.field("total_blocking_keys", waiting.keys);
         lines.field("total_blocking_keys_on_nokey", waiting.keys_until_gone);
+        let is_active = |client: &&Session| now.monotonic.ms_since(client.last_input_at) < ACTIVE_MS;
+        lines.field("active_clients", all().filter(is_active).count());
+        lines.field("pubsub_clients", all().filter(|client| !client.subscriptions.is_empty()).count());
+        lines.field("watching_clients", all().filter(|client| !client.watched.is_empty()).count());
+        lines.field("total_watched_keys", waiting.watched_keys);
+    }
+
+    /// The section Threads. A client belongs to the thread that has read its last requests.
+    pub fn thread_info(&self, session: &Session, lines: &mut Lines) {
+        let mut clients = vec![0; self.io_thread_count + 1];
+        for client in self.clients.iter().map(|(_, other)| other).chain([session]) {
+            clients[Some(usize::from(client.traffic.thread))
+                .filter(|at| *at <= self.io_thread_count)
+                .unwrap_or(0)] += 1;
+        }
+        let (stats, threaded) = (&self.stats, self.stats.threaded());
+        let own = ThreadStats {
+            reads: stats.reads.saturating_sub(threaded.reads),
+            writes: stats.writes.saturating_sub(threaded.writes),
+        };
+        for (number, clients) in clients.iter().enumerate() {
+            let ThreadStats { reads, writes } =
+                if number == 0 { own } else { stats.threads.get(number).copied().unwrap_or_default() };
+            let _ = write!(lines.0, "io_thread_{number}:clients={clients},reads={reads},writes={writes}\r\n");
+        }
     }
 
     /// The first fields of the section Stats: connections, commands and bytes.
@@ -225,8 +254,8 @@ impl ClientCore {
         let stats = &self.stats;
         lines.field("total_reads_processed", stats.reads);
         lines.field("total_writes_processed", stats.writes);
-        lines.field("io_threaded_reads_processed", stats.threaded_reads);
-        lines.field("io_threaded_writes_processed", stats.threaded_writes);
+        lines.field("io_threaded_reads_processed", stats.threaded().reads);
+        lines.field("io_threaded_writes_processed", stats.threaded().writes);
         lines.field("reply_buffer_shrinks", 0);
         lines.field("reply_buffer_expands", 0);
         lines.field("eventloop_cycles", stats.loop_cycles);
@@ -238,21 +267,41 @@ impl ClientCore {
         lines.field("acl_access_denied_cmd", stats.denied_commands);
         lines.field("acl_access_denied_key", stats.denied_keys);
         lines.field("acl_access_denied_channel", stats.denied_channels);
-        if stats.denied_certificates > 0 {
-            lines.field("acl_access_denied_tls_cert", stats.denied_certificates);
-        }
+        lines.field("acl_access_denied_tls_cert", stats.denied_certificates);
+        lines.field("acl_access_denied_db", stats.denied_databases);
+        lines.field("client_query_buffer_limit_disconnections", stats.query_limit_disconnections);
+        lines.field("client_output_buffer_limit_disconnections", stats.output_limit_disconnections);
+        // Other threads than those for I/O free values and accept connections.
+        lines.field("io_threaded_freed_objects", 0);
+        lines.field("io_threaded_accept_processed", 0);
+        lines.field("eventloop_cycles_with_clients_processing", stats.client_cycles);
+        lines.field("total_client_processing_events", stats.reads);
+        lines.field("avg_pipeline_length_sum", stats.pipelines.requests);
+        lines.field("avg_pipeline_length_cnt", stats.pipelines.count);
+        let average = stats.pipelines.requests as f64 / stats.pipelines.count.max(1) as f64;
+        lines.field("avg_pipeline_length", Hundredths(average, ""));
+        lines.field("slowlog_commands_count", stats.slow.count);
+        lines.field("slowlog_commands_time_ms_max", Hundredths(stats.slow.longest_us as f64 / 1000.0, ""));
+        lines.field("slowlog_commands_time_ms_sum", Hundredths(stats.slow.total_us as f64 / 1000.0, ""));
     }
 
     pub fn command_stats_info(&self, lines: &mut Lines) {
-        for (command, stats) in COMMANDS.iter().zip(&self.stats.commands) {
+        for (command, stats) in COMMANDS.iter().zip(&self.stats.commands.0) {
             if stats.calls == 0 && stats.rejected_calls == 0 && stats.failed_calls == 0 {
                 continue;
             }
             let per_call = stats.duration_us as f64 / stats.calls.max(1) as f64;
-            let value = format!(
+            let mut value = format!(
                 "calls={},usec={},usec_per_call={per_call:.2},rejected_calls={},failed_calls={}",
                 stats.calls, stats.duration_us, stats.rejected_calls, stats.failed_calls
             );
+            if let SlowCalls { count: count @ 1.., total_us, longest_us } = stats.slow {
+                let (total_ms, longest_ms) = (total_us as f64 / 1000.0, longest_us as f64 / 1000.0);
+                let _ = write!(
+                    value,
+                    ",slowlog_count={count},slowlog_time_ms_sum={total_ms:.2},slowlog_time_ms_max={longest_ms:.2}"
+                );
+            }
             lines.field(&format!("cmdstat_{}", command.name), value);
         }
     }
@@ -268,7 +317,7 @@ impl ClientCore {
             return;
         }
         let percentiles = &self.config.latency_tracking_info_percentiles.0;
-        for (command, stats) in COMMANDS.iter().zip(&self.stats.commands) {
+        for (command, stats) in COMMANDS.iter().zip(&self.stats.commands.0) {
             if stats.latencies.total() == 0 {
                 continue;
             }

@@ -6,6 +6,7 @@ mod client_core;
 mod client_line;
 mod client_memory;
 mod clients;
+mod command_log;
 pub mod commands;
 mod context;
 mod histogram;
@@ -20,7 +21,6 @@ mod requests;
 mod reserve;
 mod service;
 mod session;
-mod slow_log;
 mod stats;
 mod subscriptions;
 mod turn;
@@ -29,6 +29,7 @@ mod user_lines;
 pub use client_core::{ClientCore, ServerIdentity};
 pub use client_line::{ClientType, held_bytes, memory_bytes, own_bytes, write_line};
 pub use clients::{Clients, Handle};
+pub use command_log::{LogKind, LoggedCommand};
 pub use context::{ConnectionContext, ConnectionHandler, all_clients, reply_help, subcommand_syntax};
 pub use histogram::Histogram;
 pub use host::{AclHost, CoreHost, LogLevel};
@@ -41,7 +42,6 @@ pub use session::{
     ClientKind, Close, Identity, QUEUED_COMMAND_OVERHEAD_BYTES, ReplyMode, Restriction, Session,
     TrackingSummary, Transaction,
 };
-pub use slow_log::SlowCommand;
 pub use stats::{CommandStats, Rate, Stats};
 pub use subscriptions::{Channel, Subscribers, Subscriptions};
 pub use turn::{Committed, Io, Service, Turn, run_turn};

@@ -1,7 +1,7 @@
-//! MONITOR: shows every command to the clients that monitor. This module also records slow commands.
+//! MONITOR: shows every command to the clients that monitor. This module also records slow and large commands.
 
 use crate::client_core::ClientCore;
-use crate::{Handle, Session};
+use crate::{Handle, LogKind, Session};
 use shoal_protocol::command::Flags;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::secrets::secret_words;
@@ -19,8 +19,7 @@ impl ClientCore {
             0 => u64::MAX,
             threshold_ms => threshold_ms.saturating_mul(1000),
         };
-        // A negative value turns the slow log off.
-        latency_us.min(u64::try_from(self.config.slowlog_log_slower_than_us).unwrap_or(u64::MAX))
+        latency_us.min(LogKind::Slow.threshold(&self.config))
     }
 
     /// Records the duration of a slow command.
@@ -38,13 +37,43 @@ impl ClientCore {
             let event = if is_fast { "fast-command" } else { "command" };
             self.latency.record(event, (now.unix_us + duration_us) / 1_000_000, duration_us / 1000);
         }
-        if self.config.slowlog_log_slower_than_us >= 0
-            && duration_us >= self.config.slowlog_log_slower_than_us.cast_unsigned()
-            && !command.flags.contains(Flags::SKIP_SLOWLOG)
-        {
-            let capacity = usize::try_from(self.config.slowlog_max_len).unwrap_or(usize::MAX);
-            self.slow_log.add(now, session, command, request, duration_us, capacity);
+        if self.log_command((LogKind::Slow, duration_us), now, session, (command, request)) {
+            self.stats.slow.add(duration_us);
+            self.stats.command(command.id).slow.add(duration_us);
         }
+    }
+
+    /// Records a large request or reply of a client.
+    pub fn record_sizes(
+        &mut self,
+        now: Now,
+        session: &Session,
+        call: (&Command, &Request<'_>),
+        reply_bytes: usize,
+    ) {
+        if session.is_script {
+            return;
+        }
+        if call.1.received_bytes() as u64 >= LogKind::LargeRequest.threshold(&self.config) {
+            self.log_command((LogKind::LargeRequest, call.1.encoded_bytes() as u64), now, session, call);
+        }
+        self.log_command((LogKind::LargeReply, reply_bytes as u64), now, session, call);
+    }
+
+    /// Adds a command to a log if its amount is large enough. Returns whether it was added.
+    #[inline]
+    fn log_command(
+        &mut self,
+        (kind, amount): (LogKind, u64),
+        now: Now,
+        session: &Session,
+        call: (&Command, &Request<'_>),
+    ) -> bool {
+        let is_logged = amount >= kind.threshold(&self.config) && !call.0.flags.contains(Flags::SKIP_SLOWLOG);
+        if is_logged {
+            self.command_logs.add((kind, amount), &self.config, now, session, call);
+        }
+        is_logged
     }
 
     /// Records a long delay that was not caused by a command.

@@ -20,6 +20,7 @@ impl ClientCore {
     ) -> Option<&'static Command> {
         let (command, refusal) = match self.names.find(request) {
             Ok(command) => {
+                session.last_command = Some(command);
                 let checked = self.check_place(session, command);
                 let checked = checked.and_then(|()| self.check_client(now, session, command, request));
                 (Some(command), checked.err())
@@ -68,7 +69,7 @@ impl ClientCore {
             self.show_to_monitors(now, handle, session, command, request);
         }
         self.record_duration(now, session, command, request, duration_us);
-        session.last_command = Some(command);
+        session.traffic.commands += 1;
     }
 
     /// Puts a session back after its command has run. `mark` is the position before the reply. Returns true if the connection

@@ -35,7 +35,7 @@ impl ClientCore {
         }
         let is_unused = |session: &Session| {
             session.is_in_reserve
-                && session.last_command.is_none()
+                && session.traffic.commands == 0
                 && session.close == Close::No
                 && now.monotonic.ms_since(session.created_at.monotonic) >= UNUSED_MS
         };

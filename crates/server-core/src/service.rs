@@ -153,11 +153,7 @@ pub trait ClientService: Service<Host: CoreHost> {
 
     /// Records that the first `count` bytes of [`ClientService::output_slices`] were sent.
     fn output_sent(&mut self, handle: Handle, count: usize) {
-        let core = self.core_mut();
-        let Some(session) = core.clients.session_mut(handle) else { return };
-        session.output.consume(count);
-        core.stats.writes += 1;
-        core.stats.output_bytes += count as u64;
+        self.core_mut().output_sent(handle, count);
     }
 
     /// A connection to another server is open. Returns its session, or `None` if the connection is not needed any more.

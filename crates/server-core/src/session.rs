@@ -1,5 +1,6 @@
 //! The state of a client connection, without its socket.
 
+use crate::stats::Pipelines;
 use crate::subscriptions::Subscriptions;
 use shoal_acl::{User, UserId};
 use shoal_protocol::command::Flags;
@@ -85,6 +86,8 @@ pub struct Transaction {
     pub is_spoilt: bool,
     /// The memory of the queue, in bytes.
     pub size_bytes: usize,
+    /// The database that the last queued SELECT names.
+    pub database: Option<usize>,
     /// At least one queued command can write.
     pub has_write: bool,
     /// The flags that at least one queued command has.
@@ -100,6 +103,7 @@ impl Default for Transaction {
             queue: Vec::new(),
             is_spoilt: false,
             size_bytes: 0,
+            database: None,
             has_write: false,
             any_flags: Flags(0),
             common_flags: Flags(u32::MAX),
@@ -120,6 +124,19 @@ pub struct TrackingSummary {
 impl TrackingSummary {
     /// The client tracks no keys.
     pub const OFF: Self = Self { letters: "", redirect_id: -1 };
+}
+
+/// The counters of one connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    pub input_bytes: u64,
+    pub output_bytes: u64,
+    /// The commands that have run.
+    pub commands: u64,
+    pub reads: u64,
+    pub pipelines: Pipelines,
+    /// The number of the thread that has read the last requests. 0 is the executor.
+    pub thread: u8,
 }
 
 /// The state of one connection.
@@ -183,7 +200,11 @@ pub struct Session {
     pub no_evict: bool,
     /// `CLIENT NO-TOUCH`.
     pub no_touch: bool,
-    /// The client sent `READONLY`, so it can read from replicas of a cluster.
+    /// The client follows the error `REDIRECT` of a replica (`CLIENT CAPA redirect`).
+    pub follows_redirects: bool,
+    /// `CLIENT IMPORT-SOURCE`.
+    pub is_import_source: bool,
+    /// The client sent `READONLY`, so replicas do not redirect its reads.
     pub is_readonly: bool,
     /// The client sent `ASKING`. The next command can use a slot that is being imported.
     pub is_asking: bool,
@@ -207,6 +228,7 @@ pub struct Session {
     pub last_aof_position: u64,
     /// The last recorded memory of this client, for `maxmemory-clients`.
     pub counted_bytes: usize,
+    pub traffic: Traffic,
 }
 
 impl Session {
@@ -245,6 +267,8 @@ impl Session {
             killed_at: None,
             no_evict: false,
             no_touch: false,
+            follows_redirects: false,
+            is_import_source: false,
             is_readonly: false,
             is_asking: false,
             is_monitor: false,
@@ -258,6 +282,7 @@ impl Session {
             last_write_offset: 0,
             last_aof_position: 0,
             counted_bytes: 0,
+            traffic: Traffic::default(),
         }
     }
 
@@ -291,7 +316,9 @@ impl Session {
             library_version: _, database: _, is_resp3: _, output: _, has_pending_output: _, is_in_exec: _,
             killed_at: _, no_evict: _, no_touch: _, is_readonly: _, is_blocked: _, is_deferred: _, last_command: _,
             input_bytes: _, input_free_bytes: _, leaving_bytes: _, over_soft_limit_since: _, last_write_offset: _,
-            last_aof_position: _, counted_bytes: _,
+            last_aof_position: _, counted_bytes: _, traffic: _,
+            // The node checks these beside its role and its configuration.
+            follows_redirects: _, is_import_source: _,
         } = self;
         (*kind, *reply_mode, *close) == (ClientKind::Normal, ReplyMode::On, Close::No)
             && transaction.is_none()
@@ -324,6 +351,7 @@ impl Session {
             (self.is_readonly, 'r'),
             (self.no_evict, 'e'),
             (self.no_touch, 'T'),
+            (self.is_import_source, 'I'),
         ];
         let chosen = |letters: &[(bool, char)]| -> String {
             letters.iter().filter(|(is_set, _)| *is_set).map(|(_, letter)| *letter).collect()

@@ -14,6 +14,44 @@ pub struct CommandStats {
     pub failed_calls: u64,
     /// The durations of single calls, if `latency-tracking` is on.
     pub latencies: Histogram,
+    pub slow: SlowCalls,
+}
+
+/// The calls that have reached the slow log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SlowCalls {
+    pub count: u64,
+    pub total_us: u64,
+    pub longest_us: u64,
+}
+
+impl SlowCalls {
+    pub fn add(&mut self, duration_us: u64) {
+        self.count += 1;
+        self.total_us += duration_us;
+        self.longest_us = self.longest_us.max(duration_us);
+    }
+}
+
+/// The times that requests of a client have run directly after each other, and the number of these requests.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pipelines {
+    pub count: u64,
+    pub requests: u64,
+}
+
+impl Pipelines {
+    pub fn add(&mut self, requests: usize) {
+        self.count += u64::from(requests > 0);
+        self.requests += requests as u64;
+    }
+}
+
+/// The reads and writes for the clients of one I/O thread.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ThreadStats {
+    pub reads: u64,
+    pub writes: u64,
 }
 
 /// The maximum number of different error codes. Without a limit, scripts with random error codes could fill the memory.
@@ -50,9 +88,9 @@ impl Rate {
 }
 
 /// The counters that every program with clients has. `CONFIG RESETSTAT` resets them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Stats {
-    pub commands: Vec<CommandStats>,
+    pub commands: StatsByCommand,
     /// The number of errors by their code.
     pub errors: BTreeMap<Box<str>, u64>,
     pub total_errors: u64,
@@ -65,9 +103,10 @@ pub struct Stats {
     pub output_bytes: u64,
     pub reads: u64,
     pub writes: u64,
-    /// The reads and writes that I/O threads have done.
-    pub threaded_reads: u64,
-    pub threaded_writes: u64,
+    /// The part of the I/O threads in these, by their numbers. The entry of the executor stays empty.
+    pub threads: Vec<ThreadStats>,
+    pub pipelines: Pipelines,
+    pub slow: SlowCalls,
     /// Clients disconnected because their memory was used up.
     pub evicted_clients: u64,
     pub denied_authentications: u64,
@@ -77,6 +116,7 @@ pub struct Stats {
     pub denied_commands: u64,
     pub denied_keys: u64,
     pub denied_channels: u64,
+    pub denied_databases: u64,
     /// Clients disconnected for their output buffers.
     pub output_limit_disconnections: u64,
     /// Clients disconnected for their query buffers.
@@ -84,6 +124,8 @@ pub struct Stats {
     /// Connections closed because their input broke the protocol.
     pub protocol_errors: u64,
     pub loop_cycles: u64,
+    /// The turns of the loop in which clients were read.
+    pub client_cycles: u64,
     /// Time spent in turns of the loop.
     pub loop_us: u64,
     /// Time spent in commands.
@@ -98,45 +140,37 @@ pub struct Stats {
     pub loop_rate: Rate,
 }
 
-impl Default for Stats {
+/// The counters of all commands, in the order of the command table.
+#[derive(Debug)]
+pub struct StatsByCommand(pub Box<[CommandStats]>);
+
+impl Default for StatsByCommand {
     fn default() -> Self {
-        Self {
-            commands: vec![CommandStats::default(); CommandId::COUNT],
-            errors: BTreeMap::new(),
-            total_errors: 0,
-            total_commands: 0,
-            connections: 0,
-            rejected_connections: 0,
-            input_bytes: 0,
-            output_bytes: 0,
-            reads: 0,
-            writes: 0,
-            threaded_reads: 0,
-            threaded_writes: 0,
-            evicted_clients: 0,
-            denied_authentications: 0,
-            denied_certificates: 0,
-            denied_commands: 0,
-            denied_keys: 0,
-            denied_channels: 0,
-            output_limit_disconnections: 0,
-            query_limit_disconnections: 0,
-            protocol_errors: 0,
-            loop_cycles: 0,
-            loop_us: 0,
-            command_us: 0,
-            command_rate: Rate::default(),
-            input_rate: Rate::default(),
-            output_rate: Rate::default(),
-            loop_rate: Rate::default(),
-        }
+        Self(vec![CommandStats::default(); CommandId::COUNT].into())
     }
 }
 
 impl Stats {
     #[inline]
     pub fn command(&mut self, id: CommandId) -> &mut CommandStats {
-        &mut self.commands[id as usize]
+        &mut self.commands.0[id as usize]
+    }
+
+    pub fn thread(&mut self, number: u8) -> &mut ThreadStats {
+        let number = usize::from(number);
+        if self.threads.len() <= number {
+            self.threads.resize(number + 1, ThreadStats::default());
+        }
+        &mut self.threads[number]
+    }
+
+    /// The reads and writes of all I/O threads.
+    pub fn threaded(&self) -> ThreadStats {
+        let threads = || self.threads.iter();
+        ThreadStats {
+            reads: threads().map(|one| one.reads).sum(),
+            writes: threads().map(|one| one.writes).sum(),
+        }
     }
 
     pub fn count_error(&mut self, code: &str) {

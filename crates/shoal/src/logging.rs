@@ -1,9 +1,7 @@
-//! The log, in the format of Redis: `pid:role dd Mon yyyy hh:mm:ss.mmm level message`.
-//!
-//! The role is `X` for Sentinel, `S` for a replica and `M` for a primary. `C` means a process that is still starting or a
-//! child that writes a file. The levels are `.` for debug, `-` for verbose, `*` for notice and `#` for warning. Lines go to
-//! the log file or the standard output, and optionally to syslog. There is one log per process, and all threads use it.
-//! Commands do not log, because this would slow them down.
+//! The log. Lines go to the log file or the standard output, and optionally to syslog. There is one log per process, and all
+//! threads use it. Commands do not log, because this would slow them down.
+
+mod line;
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -16,22 +14,19 @@ use std::sync::{Mutex, PoisonError, TryLockError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use shoal_config::LogLevel;
-use shoal_config::SyslogFacility;
+use shoal_config::{LogFormat, LogTimestampFormat, SyslogFacility};
 
 use crate::process::syslog;
-
-/// The maximum length of a line. Longer lines are cut off.
-const LINE_LENGTH_MAX: usize = 1 << 20;
+use line::Line;
 
 /// The kind of process that writes the lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
 pub enum Role {
     /// A process that is still starting, or a child that writes a file.
-    Child = b'C',
-    Replica = b'S',
-    Primary = b'M',
-    Sentinel = b'X',
+    Child,
+    Replica,
+    Primary,
+    Sentinel,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -51,15 +46,22 @@ macro_rules! log_line {
 }
 
 static LEVEL: AtomicU8 = AtomicU8::new(LogLevel::Notice as u8);
-static ROLE: AtomicU8 = AtomicU8::new(Role::Child as u8);
 /// The file descriptor of the log. Signal handlers use it, because they must not use locks.
 static DESCRIPTOR: AtomicI32 = AtomicI32::new(1);
-static LOG: Mutex<Log> = Mutex::new(Log { path: None, file: None, has_syslog: false });
+static LOG: Mutex<Log> = Mutex::new(Log {
+    path: None,
+    file: None,
+    has_syslog: false,
+    role: Role::Child,
+    format: (LogFormat::Legacy, LogTimestampFormat::Legacy),
+});
 
 struct Log {
     path: Option<PathBuf>,
     file: Option<File>,
     has_syslog: bool,
+    role: Role,
+    format: (LogFormat, LogTimestampFormat),
 }
 
 /// Sets the destinations of the log.
@@ -73,7 +75,7 @@ pub fn configure(settings: LogSettings) -> io::Result<()> {
     }
     DESCRIPTOR.store(file.as_ref().map_or(1, AsRawFd::as_raw_fd), Ordering::Relaxed);
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
-    *log = Log { path: settings.file, file, has_syslog: settings.syslog.is_some() };
+    (log.path, log.file, log.has_syslog) = (settings.file, file, settings.syslog.is_some());
     Ok(())
 }
 
@@ -84,7 +86,12 @@ pub fn set_level(level: LogLevel) {
 
 /// Sets the kind of process for the following lines.
 pub fn set_role(role: Role) {
-    ROLE.store(role as u8, Ordering::Relaxed);
+    LOG.lock().unwrap_or_else(PoisonError::into_inner).role = role;
+}
+
+/// Sets the form of the following lines.
+pub fn set_format(format: LogFormat, time_format: LogTimestampFormat) {
+    LOG.lock().unwrap_or_else(PoisonError::into_inner).format = (format, time_format);
 }
 
 /// Whether lines of this level are logged. Callers can use it to avoid expensive formatting.
@@ -101,9 +108,11 @@ pub fn write(level: LogLevel, message: fmt::Arguments<'_>) {
         return;
     }
     let message = message.to_string();
-    let line = format_line(level, &message, SystemTime::now());
+    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
-    log.put(line.as_bytes());
+    let line = Line { process: std::process::id(), role: log.role, time, level, message: &message };
+    let text = line.text(log.format.0, log.format.1);
+    log.put(text.as_bytes());
     if log.has_syslog {
         syslog::write_syslog(level, &message);
     }
@@ -137,32 +146,6 @@ pub fn reopen() {
 
 fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
-}
-
-fn format_line(level: LogLevel, message: &str, now: SystemTime) -> String {
-    let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let time = shoal_system::local_time(since_epoch.as_secs());
-    let sign = match level {
-        LogLevel::Debug => '.',
-        LogLevel::Verbose => '-',
-        LogLevel::Notice => '*',
-        LogLevel::Warning | LogLevel::Nothing => '#',
-    };
-    let mut line = format!(
-        "{}:{} {:02} {} {} {:02}:{:02}:{:02}.{:03} {sign} {message}",
-        std::process::id(),
-        char::from(ROLE.load(Ordering::Relaxed)),
-        time.day,
-        shoal_system::MONTHS.get(time.month).unwrap_or(&"???"),
-        time.year,
-        time.hour,
-        time.minute,
-        time.second,
-        since_epoch.subsec_millis(),
-    );
-    line.truncate(line.floor_char_boundary(LINE_LENGTH_MAX));
-    line.push('\n');
-    line
 }
 
 impl Log {
@@ -203,21 +186,6 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
-
-    #[test]
-    fn lines_have_the_form_of_redis() {
-        let line =
-            format_line(LogLevel::Warning, "Hello", UNIX_EPOCH + Duration::from_millis(1_577_754_306_225));
-        let (process, rest) = line.split_once(':').unwrap();
-        assert_eq!(process, std::process::id().to_string());
-        // The hour in the line depends on the time zone of the machine.
-        assert!(rest.starts_with('C'), "{rest}");
-        let shape: String =
-            rest.chars().skip(1).map(|letter| if letter.is_ascii_digit() { '9' } else { letter }).collect();
-        assert_eq!(shape.replace("Jan", "Dec"), " 99 Dec 9999 99:99:99.999 # Hello\n");
-        assert!(rest.contains(".225 # "));
-    }
 
     #[test]
     fn levels_are_ordered() {

@@ -6,6 +6,7 @@
 pub mod crash;
 pub mod daemon;
 pub mod limits;
+pub mod placement;
 pub mod supervisor;
 pub mod syslog;
 pub mod title;

@@ -36,15 +36,17 @@ pub fn is_worth_it(database: &Database, [first, second]: [&UpcomingWords<'_>; 2]
 }
 
 /// Prefetches the memory that these requests will probably use, for at most [`REQUESTS_MAX`] requests. The first word of
-/// each request is its key.
-pub fn prefetch(database: &mut Database, requests: &[UpcomingWords<'_>]) {
-    let [first, second, ..] = requests else { return };
-    if has_many_keys(database) {
+/// each request is its key. Returns false if there was nothing to gain.
+pub fn prefetch(database: &mut Database, requests: &[UpcomingWords<'_>]) -> bool {
+    let [first, second, ..] = requests else { return false };
+    let (for_keys, for_elements) = (has_many_keys(database), are_for_elements(first, second));
+    if for_keys {
         database.prefetch(requests.iter().map(|words| words[0]));
     }
-    if are_for_elements(first, second) {
+    if for_elements {
         prefetch_elements(database, first[0], requests);
     }
+    for_keys || for_elements
 }
 
 /// The keys of a command. Prefetches the memory for several keys before it returns the first of them.

@@ -22,6 +22,8 @@ pub struct LocalTime {
     pub second: i32,
     /// The days since Sunday.
     pub weekday: usize,
+    /// The distance from UTC in minutes, positive in the east.
+    pub offset_minutes: i32,
 }
 
 /// Converts seconds since 1970 to the local time.
@@ -42,6 +44,7 @@ pub fn local_time(seconds: u64) -> LocalTime {
         hour: broken.tm_hour,
         minute: broken.tm_min,
         second: broken.tm_sec,
+        offset_minutes: i32::try_from(broken.tm_gmtoff / 60).unwrap_or(0),
         weekday: usize::try_from(broken.tm_wday).unwrap_or(0),
     }
 }

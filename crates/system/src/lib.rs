@@ -10,6 +10,7 @@ pub mod facts;
 mod linux;
 #[cfg(not(target_os = "linux"))]
 mod portable;
+pub mod processors;
 pub mod signals;
 pub mod title;
 

@@ -2,6 +2,7 @@
 
 #![allow(unsafe_code, reason = "no library sets time slices or marks all descriptors")]
 
+use rustix::thread::CpuSet;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::SocketAddr;
@@ -62,6 +63,18 @@ pub fn abstract_socket(name: &str) -> io::Result<SocketAddr> {
 /// `None` if the process has ended, or belongs to another user.
 pub fn working_directory(process: i32) -> Option<PathBuf> {
     std::fs::read_link(format!("/proc/{process}/cwd")).ok()
+}
+
+/// The processors on which this thread may run.
+pub(crate) fn processors() -> Vec<usize> {
+    let set = rustix::thread::sched_getaffinity(None).unwrap_or_default();
+    (0..CpuSet::MAX_CPU).filter(|number| set.is_set(*number)).collect()
+}
+
+pub(crate) fn set_processors(numbers: &[usize]) -> io::Result<()> {
+    let mut set = CpuSet::new();
+    numbers.iter().filter(|number| **number < CpuSet::MAX_CPU).for_each(|number| set.set(*number));
+    Ok(rustix::thread::sched_setaffinity(None, &set)?)
 }
 
 pub(crate) fn die_with_parent() {

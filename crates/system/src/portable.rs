@@ -38,4 +38,12 @@ pub fn working_directory(process: i32) -> Option<PathBuf> {
     String::from_utf8_lossy(&output.stdout).lines().find_map(|line| line.strip_prefix('n')).map(PathBuf::from)
 }
 
+pub(crate) fn processors() -> Vec<usize> {
+    Vec::new()
+}
+
+pub(crate) fn set_processors(_: &[usize]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 pub(crate) fn die_with_parent() {}

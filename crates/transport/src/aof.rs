@@ -17,6 +17,7 @@ use shoal_config::AppendFsync;
 use shoal_event_loop::error_text;
 use shoal_node::{AofHealth, AppendOnlyFiles, SnapshotContext};
 use shoal_store::Keyspace;
+use shoal_system::processors::{Work, run_as};
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -238,7 +239,10 @@ impl AofFiles {
             return Ok(());
         }
         let shared = Arc::clone(&self.shared);
-        let thread = std::thread::Builder::new().name("append-only".to_owned()).spawn(move || write(&shared));
+        let thread = std::thread::Builder::new().name("append-only".to_owned()).spawn(move || {
+            run_as(Work::Background);
+            write(&shared);
+        });
         self.thread = Some(thread.map_err(|error| error_text(&error))?);
         Ok(())
     }
@@ -382,7 +386,10 @@ impl AppendOnlyFiles for AofFiles {
         // does it. A file that remains does no harm.
         let file = self.disk.open(&path);
         let _ = self.disk.remove(&path);
-        let free = move || drop(file);
+        let free = move || {
+            run_as(Work::Background);
+            drop(file);
+        };
         let _ = std::thread::Builder::new().name("removing".to_owned()).spawn(free);
     }
 

@@ -4,6 +4,7 @@ use crate::process_stats;
 use shoal_state_machine::Monotonic;
 use shoal_store::Garbage;
 use shoal_system::give_way;
+use shoal_system::processors::{Work, run_as};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
@@ -49,6 +50,7 @@ impl BackgroundFree {
         let pending = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&pending);
         let work = move || {
+            run_as(Work::Background);
             give_way();
             for task in receiver {
                 match task {

@@ -194,7 +194,11 @@ fn connect(addresses: Vec<SocketAddr>, timeout: Duration) -> io::Result<TcpStrea
     for address in addresses {
         let check =
             |stream: TcpStream| check_addresses(stream.local_addr(), stream.peer_addr()).map(|()| stream);
-        match TcpStream::connect_timeout(&address, timeout).and_then(check) {
+        let connected = shoal_event_loop::tcp_socket(address).and_then(|socket| {
+            socket.connect_timeout(&address.into(), timeout)?;
+            check(socket.into())
+        });
+        match connected {
             Ok(stream) => return stream.set_nodelay(true).map(|()| stream),
             Err(error) => last_error = error,
         }

@@ -3,6 +3,7 @@
 use shoal_node::{Pages, ProcessStats};
 use shoal_state_machine::Monotonic;
 use shoal_system::{cgroup, cpu_times_us, facts};
+use std::ffi::CStr;
 
 /// The time for which a reading of the memory is used. Redis reads the same figures ten times per second.
 const READING_MS: u64 = 100;
@@ -48,6 +49,7 @@ pub fn read() -> ProcessStats {
         used_memory_bytes: if allocated > 0 { allocated } else { resident_bytes },
         allocator_active_bytes: active,
         allocator_resident_bytes: resident,
+        allocator_muzzy_bytes: page_bytes(c"stats.arenas.4096.pmuzzy"),
         allocator: allocator_name(),
         resident_bytes,
         system_memory_bytes: facts::total_bytes(),
@@ -67,12 +69,19 @@ fn allocator() -> (u64, u64, u64) {
 }
 
 /// The allocator's pages at this moment.
-#[allow(unsafe_code, reason = "a figure of jemalloc that its crate lacks")]
 pub fn pages() -> Pages {
     let (_, active_bytes, _) = allocator();
-    // SAFETY: the names end with a zero byte, and both figures have the type `size_t`.
-    let read = |name: &[u8]| unsafe { tikv_jemalloc_ctl::raw::read::<usize>(name) }.unwrap_or(0) as u64;
-    Pages { active_bytes, empty_bytes: read(b"stats.arenas.4096.pdirty\0") * read(b"arenas.page\0") }
+    Pages { active_bytes, empty_bytes: page_bytes(c"stats.arenas.4096.pdirty") }
+}
+
+/// Reads a number of pages from the allocator's statistics, and returns their size.
+#[allow(unsafe_code, reason = "a figure of jemalloc that its crate lacks")]
+fn page_bytes(name: &CStr) -> u64 {
+    // SAFETY: numbers of pages and the size of a page have the type `size_t`.
+    let read = |name: &CStr| {
+        unsafe { tikv_jemalloc_ctl::raw::read::<usize>(name.to_bytes_with_nul()) }.unwrap_or(0) as u64
+    };
+    read(name) * read(c"arenas.page")
 }
 
 /// Returns all unused pages to the system.
@@ -89,7 +98,7 @@ pub fn purge_old() {
 /// Calls a control of the allocator that has no input and no output. In the names, 4096 means all arenas
 /// (`MALLCTL_ARENAS_ALL`).
 #[allow(unsafe_code, reason = "facts of the system that only libc tells")]
-fn control(name: &std::ffi::CStr) {
+fn control(name: &CStr) {
     let (none, length) = (std::ptr::null_mut(), std::ptr::null_mut());
     // SAFETY: the name ends with a zero byte, and the control has no input and no output.
     unsafe { tikv_jemalloc_sys::mallctl(name.as_ptr(), none, length, none, 0) };

@@ -24,6 +24,7 @@ use shoal_node::{
 };
 use shoal_store::snapshot::{Chunk, Snapshot};
 use shoal_store::{Census, Keyspace};
+use shoal_system::processors::{Work, run_as};
 use shoal_system::{Fork, close_sockets, end_with, exit_immediately, fork, give_way};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -132,6 +133,7 @@ impl SnapshotWriter {
                 drop(receiver);
                 close_sockets();
                 end_with(parent);
+                run_as(work_of(target));
                 // A replica or another node waits for a stream, so a child that writes one keeps its priority.
                 if !is_piped(target) {
                     give_way();
@@ -175,6 +177,7 @@ impl SnapshotWriter {
         let (temporary, path) = (absolute(temporary)?, absolute(path)?);
         let (disk, context, paths) = (Arc::clone(&self.disk), context.clone(), (temporary.clone(), path));
         let work = move |batches: &mut Batches, shared: &Shared| {
+            run_as(work_of(target));
             let snapshot = Snapshot::of_walk(census, batches, &context.options);
             let job = Job {
                 context: &context,
@@ -388,6 +391,10 @@ fn run_child(
         let _ = pipe.write_all(reason.as_bytes());
     }
     i32::from(written.is_err())
+}
+
+fn work_of(target: SnapshotTarget) -> Work {
+    if target == SnapshotTarget::AofBase { Work::Rewrite } else { Work::Snapshot }
 }
 
 /// Whether the pipe carries the snapshot itself. Otherwise it carries the reason of a failure.

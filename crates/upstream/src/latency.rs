@@ -4,14 +4,11 @@ use crate::links::{Expected, Recipient};
 use crate::retries::ACCEPTED;
 use crate::upstream::Upstream;
 use shoal_protocol::{Command, CommandId, RequestReader};
-use shoal_server_core::ClientCore;
+use shoal_server_core::{ClientCore, LogKind};
 use shoal_state_machine::Now;
 
 /// The maximum number of lines about slow requests in a second.
 const SLOW_LINES_MAX: u32 = 20;
-
-/// The number of requests that SLOWLOG shows.
-const SLOW_REQUESTS_MAX: usize = 128;
 
 /// The lines of the log about slow requests.
 #[derive(Debug, Default)]
@@ -114,8 +111,13 @@ impl Upstream {
         };
         let Some(command) = Command::lookup(request.argument(0)) else { return };
         // The log of slow commands shortens long words and hides passwords.
-        core.slow_log.add(now, session, command, &request, duration_us, SLOW_REQUESTS_MAX);
-        let words = core.slow_log.iter().next().map(|entry| entry.words.clone()).unwrap_or_default();
+        core.command_logs.add((LogKind::Slow, duration_us), &core.config, now, session, (command, &request));
+        let words = core
+            .command_logs
+            .entries(LogKind::Slow)
+            .next()
+            .map(|entry| entry.words.clone())
+            .unwrap_or_default();
         let words: Vec<String> = words.iter().map(|word| word.escape_ascii().to_string()).collect();
         let text = format!(
             "needed {} ms for '{}' of {}",

@@ -5,13 +5,14 @@ use super::{File, Finding};
 const SOURCES: &str = "crates/node/src/";
 
 /// The layers, from the lowest to the highest. ARCHITECTURE.md shows them.
-const LAYERS: [&str; 21] = [
+const LAYERS: [&str; 22] = [
     "host",
     "clients",
     "dataset",
     "change_log",
     "key_observers",
     "snapshots",
+    "hot_keys",
     "base",
     "persistence",
     "replication",

@@ -31,7 +31,8 @@ pub(super) fn has_shoal(cluster: &mut Cluster, primary: usize) -> bool {
 pub(super) fn find_unheld(source: &mut Member, slots: &BTreeSet<u16>) -> Step<Option<String>> {
     let info = info(source);
     let may_have = info_field(&info, "module").is_some()
-        || info_number(&info, "redis_version") >= FIRST_VERSION_WITH_MORE;
+        || info_number(&info, "redis_version") >= FIRST_VERSION_WITH_MORE
+            && info_field(&info, "shoal_version").is_none();
     // The user of the manager may lack the right to list keys.
     if slots.is_empty() || !may_have || source.call(&["SCAN", "0"]).is_err() {
         return Ok(None);

@@ -16,6 +16,19 @@ pub(crate) fn address(text: &[u8]) -> Result<(), &'static str> {
     text.iter().all(is_fine).then_some(()).ok_or("argument must be an address or a host name")
 }
 
+/// Whether a text is a version such as `7.2.4`.
+pub fn is_version(text: &[u8]) -> bool {
+    let is_part = |part: &[u8]| {
+        part.iter().all(u8::is_ascii_digit) && String::from_utf8_lossy(part).parse::<u8>().is_ok()
+    };
+    let parts: Vec<&[u8]> = text.split(|byte| *byte == b'.').collect();
+    parts.len() == 3 && parts.into_iter().all(is_part)
+}
+
+pub(super) fn version(text: &[u8]) -> Result<(), &'static str> {
+    is_version(text).then_some(()).ok_or("argument must be three numbers up to 255, such as 7.2.4")
+}
+
 pub(super) fn snapshot_file_name(name: &[u8]) -> Result<(), &'static str> {
     if is_path(name) { Err("dbfilename can't be a path, just a filename") } else { Ok(()) }
 }
@@ -113,6 +126,10 @@ mod tests {
         assert!(snapshot_file_name(b"dump.rdb").is_ok());
         assert!(snapshot_file_name(b"../dump.rdb").is_err());
         assert!(append_file_name(b"").is_err());
+        assert!(version(b"7.2.4").is_ok());
+        assert!(
+            ["7.2", "7.2.256", "7.2.+4", "7..4", ""].iter().all(|text| version(text.as_bytes()).is_err())
+        );
         assert!(append_directory_name(b"a/b").is_err());
         assert!(host_name(b"node-1.example").is_ok());
         assert!(host_name(b"node_1").is_err());

@@ -15,6 +15,13 @@ const STACK_BYTES: usize = 256 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ThreadId(u16);
 
+impl ThreadId {
+    /// The number in the name of the thread. The executor has 0.
+    pub fn number(self) -> u8 {
+        self.0 as u8 + 1
+    }
+}
+
 /// See the module's comment.
 pub(crate) struct Crew<L> {
     desk: Arc<Desk<L>>,

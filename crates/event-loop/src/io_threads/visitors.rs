@@ -54,7 +54,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
                 break;
             }
         }
-        service.core_mut().has_io_threads = self.crew.len() > 0;
+        service.core_mut().io_thread_count = self.crew.len();
     }
 
     /// Serves the connections that the I/O threads have read.
@@ -90,7 +90,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         if self.crew.arrived(handle) {
             core.clients.mark_pending(handle);
         }
-        core.stats.threaded_reads += u64::from(connection.arrived_bytes > 0);
+        core.stats.thread(connection.thread_number().max(1)).reads += u64::from(connection.arrived_bytes > 0);
         self.connections[handle.0 as usize] = Some(connection);
     }
 

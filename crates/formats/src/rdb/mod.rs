@@ -197,7 +197,9 @@ impl fmt::Display for RdbProblem {
             Self::UnsupportedType(name) => write!(formatter, "cannot load a value of type {name}"),
             Self::ModuleValue(id) => {
                 let name = module_name(*id);
-                write!(formatter, "the value of an unknown module with type '{name}'")
+                write!(formatter, "the value of an unknown module with type '{name}'")?;
+                let feature = shoal_protocol::modules::feature_of_type(&name);
+                feature.map_or(Ok(()), |feature| write!(formatter, " ({feature})"))
             }
             Self::MalformedLength => formatter.write_str("malformed length"),
             Self::StringTooLong => formatter.write_str("a string is too long"),

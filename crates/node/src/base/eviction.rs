@@ -85,6 +85,7 @@ impl Eviction {
         let excess_bytes = excess_bytes(below, used_bytes);
         let pressure = match policy_of(below.core.config.maxmemory_policy) {
             _ if excess_bytes == 0 => Pressure::Fine,
+            Some(_) if below.core.config.import_mode && !below.is_replica() => Pressure::Failed,
             None => Pressure::Failed,
             Some(policy) => self.make_room(below, own, policy, excess_bytes),
         };

@@ -97,6 +97,9 @@ impl Expiry {
             expire_own_keys(below);
             return true;
         }
+        if below.core.config.import_mode {
+            return true;
+        }
         let (now_ms, mut is_round_done) = (below.now.unix_ms(), true);
         for database in 0..below.dataset.keys().database_count() {
             is_round_done &= expire_fields(below, database);
@@ -137,6 +140,7 @@ pub(super) fn delete_by_server(
 
 fn delete_expired(below: &mut Below<'_>, database: usize, key: &[u8]) {
     below.stats.expired_keys += 1;
+    below.stats.searched_keys += 1;
     let is_lazy = below.core.config.lazyfree_lazy_expire;
     let deletion = Deletion { class: EventClass::Expired, event: "expired", is_lazy, frees_elsewhere: true };
     let outer = below.begin_nested();
@@ -155,10 +159,12 @@ fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
     // The keys of hidden slots expire at the node that owns the slots.
     due.retain(|key| !keys.is_hidden(key_slot(key)));
     for key in &due {
-        is_done &= below.change(now, Cause::Server, None, |context| {
+        let count = below.change(now, Cause::Server, None, |context| {
             context.database_index = database;
-            context.expire_fields(key, FIELDS_PER_HASH) < FIELDS_PER_HASH
+            context.expire_fields(key, FIELDS_PER_HASH)
         });
+        below.stats.searched_fields += count as u64;
+        is_done &= count < FIELDS_PER_HASH;
     }
     is_done
 }

@@ -25,6 +25,7 @@ use crate::change_log::ChangeLog;
 use crate::clients::{Own, session_of};
 use crate::dataset::Dataset;
 use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
+use crate::hot_keys::{HotKeys, Reading};
 use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{RunningSnapshot, Snapshots, Step};
 use pause::Pauses;
@@ -61,6 +62,7 @@ pub(crate) struct Base {
     pub changes: ChangeLog,
     pub observers: KeyObservers,
     pub snapshots: Snapshots,
+    pub hot_keys: Option<Box<HotKeys>>,
     pub pauses: Pauses,
     pub stats: NodeStats,
     pub rng: Rng,
@@ -91,6 +93,7 @@ impl Base {
             changes: ChangeLog::new(ReplicationId::random(&mut rng), is_following),
             observers: KeyObservers::new(hasher),
             snapshots: Snapshots::default(),
+            hot_keys: None,
             pauses: Pauses::default(),
             stats: NodeStats::default(),
             effects: Effects::default(),
@@ -128,6 +131,7 @@ impl Base {
             pauses,
             observers: _,
             snapshots: _,
+            hot_keys: _,
             stats: _,
             rng: _,
             effects: _,
@@ -137,8 +141,14 @@ impl Base {
             events: _,
             last_ticket: _,
         } = self;
-        let is_unobserved = core.monitors.is_empty() && core.pushes_after_reply.is_empty();
+        let is_unobserved =
+            core.monitors.is_empty() && core.pushes_after_reply.is_empty() && !self.is_ranking_keys();
         is_unobserved && !dataset.is_loading() && !changes.is_collecting() && !pauses.holds_data()
+    }
+
+    /// Whether HOTKEYS measures the commands.
+    pub fn is_ranking_keys(&self) -> bool {
+        self.hot_keys.as_ref().is_some_and(|hot_keys| hot_keys.is_running())
     }
 
     /// Whether a command on keys needs the checks of the guarded path.
@@ -284,6 +294,17 @@ impl Below<'_> {
 
     pub fn warn(&mut self, text: &str) {
         self.host.log(LogLevel::Warning, text);
+    }
+
+    /// The time and the CPU time of the process.
+    pub fn reading(&mut self) -> Reading {
+        let stats = self.host.process().stats();
+        Reading { now: self.now, user_us: stats.user_cpu_us[0], system_us: stats.system_cpu_us[0] }
+    }
+
+    pub fn stop_ranking_keys(&mut self) {
+        let end = self.reading();
+        self.base.hot_keys.iter_mut().for_each(|hot_keys| hot_keys.end = Some(end));
     }
 
     /// Passes memory to the shell that takes long to free.

@@ -128,8 +128,9 @@ impl Base {
     pub fn access(&self, session: &Session, respects_no_touch: bool) -> Access {
         Access {
             // A pause also stops the deletion of expired keys, because the dataset must not change.
-            on_replica: self.is_replica() || self.pauses.holds_data(),
+            on_replica: self.is_replica() || self.pauses.holds_data() || self.core.config.import_mode,
             from_primary: is_fed_by_primary(session),
+            is_import_source: session.is_import_source && self.core.config.import_mode,
             no_touch: session.no_touch && respects_no_touch,
             deny_blocking: self.changes.is_collecting() || is_fed_by_primary(session),
             in_script: session.is_script,

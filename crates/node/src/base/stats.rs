@@ -21,6 +21,12 @@ pub struct NodeStats {
     pub expired_keys: u64,
     /// Fields of hashes deleted because they had expired.
     pub expired_fields: u64,
+    /// The expired keys and fields that the search in the background has found.
+    pub searched_keys: u64,
+    pub searched_fields: u64,
+    /// The groups of requests whose keys were prefetched, and the requests in them.
+    pub prefetched_batches: u64,
+    pub prefetched_requests: u64,
     /// Keys deleted because the memory was used up.
     pub evicted_keys: u64,
     /// For how long the memory was used up, until there was room again.

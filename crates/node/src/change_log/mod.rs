@@ -220,8 +220,10 @@ impl ChangeLog {
         self.scratch.clear();
         encode(request, &mut self.scratch);
         if recipients.replicas && self.stream.takes_effects() {
-            let is_message = command.is_none() && matches!(request.argument(0), b"PUBLISH" | b"SPUBLISH");
-            self.stream.append(database, &self.scratch, !is_message);
+            let own_name = if command.is_none() { request.argument(0) } else { &[] };
+            // As in Redis, the first effect of a transaction selects its database after MULTI.
+            let database = Some(database).filter(|_| !matches!(own_name, b"MULTI" | b"EXEC"));
+            self.stream.append(database, &self.scratch, !matches!(own_name, b"PUBLISH" | b"SPUBLISH"));
         }
         if recipients.aof && self.aof.is_open() {
             self.aof.append(database, &self.scratch);
@@ -275,6 +277,6 @@ mod tests {
         let select = encoded(&["SELECT", "2"]);
         let [multi, a, b, exec] = ["MULTI", "A", "B", "EXEC"].map(|word| encoded(&[word]));
         assert_eq!(log.aof.take(), [&select[..], &a].concat());
-        assert_eq!(*log.stream.bytes().slices(1, 1)[0], [select, multi, a, b, exec].concat());
+        assert_eq!(*log.stream.bytes().slices(1, 1)[0], [multi, select, a, b, exec].concat());
     }
 }

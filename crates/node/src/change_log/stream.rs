@@ -158,9 +158,11 @@ impl StreamLog {
         self.can_resume = can_resume;
     }
 
-    /// Appends a command. `is_change` is false for a message.
-    pub(super) fn append(&mut self, database: usize, command: &[u8], is_change: bool) {
-        if self.selected_database.replace(database) != Some(database) {
+    /// Appends a command, after SELECT if it needs another database. `is_change` is false for a message.
+    pub(super) fn append(&mut self, database: Option<usize>, command: &[u8], is_change: bool) {
+        if let Some(database) = database
+            && self.selected_database.replace(database) != Some(database)
+        {
             self.append_words(&["SELECT", &database.to_string()]);
         }
         self.bytes.append(command);

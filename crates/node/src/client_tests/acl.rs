@@ -229,3 +229,44 @@ fn a_rewrite_saves_a_password_that_the_acl_file_would_replace() {
         );
     }
 }
+
+#[test]
+fn users_are_limited_to_their_databases() {
+    const DENIED: &str = "-NOPERM No permissions to access database";
+    let mut fixture = Fixture::new();
+    let client = fixture.connect();
+    fixture.check("ACL SETUSER u on nopass ~* +@all db=3,2", "+OK");
+    assert!(fixture.run("ACL GETUSER u").contains("\"databases\", \"db=2,3\""));
+    assert!(!fixture.run("ACL GETUSER default").contains("databases"));
+    let cases = [
+        ("AUTH u any", "+OK"),
+        ("PING", "+PONG"),
+        ("GET k", DENIED),
+        ("DBSIZE", DENIED),
+        ("MULTI", "+OK"),
+        ("SELECT 2", "+QUEUED"),
+        ("SET k v", "+QUEUED"),
+        ("EXEC", "[+OK, +OK]"),
+        ("SELECT 1", DENIED),
+        ("MOVE k 1", DENIED),
+        ("COPY k other REPLACE DB 1", DENIED),
+        ("SWAPDB 2 1", DENIED),
+        ("FLUSHALL", DENIED),
+        ("MOVE k 3", ":1"),
+        ("SWAPDB 2 3", "+OK"),
+        ("GET k", "\"v\""),
+    ];
+    cases.into_iter().for_each(|(line, expected)| fixture.check_as(client, line, expected));
+    let in_script = "-ERR ACL failure in script: No permissions to access database";
+    fixture.check_start_as(client, "EVAL \"redis.call('select',1)\" 0", in_script);
+    fixture.check_start(
+        "ACL LOG 1",
+        "[[\"count\", :1, \"reason\", \"database\", \"context\", \"lua\", \"object\", \"1\"",
+    );
+    assert!(fixture.text("INFO stats").contains("acl_access_denied_db:8\r\n"));
+    fixture.check("ACL SETUSER u resetdbs", "+OK");
+    assert!(fixture.run("ACL LIST").contains("resetchannels resetdbs +@all"));
+    fixture.check_as(client, "GET k", DENIED);
+    fixture.check("ACL SETUSER u alldbs", "+OK");
+    fixture.check_as(client, "FLUSHALL", "+OK");
+}

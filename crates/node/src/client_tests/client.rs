@@ -37,8 +37,9 @@ fn names_and_details() {
         "{line}"
     );
     assert!(
-        line.ends_with(
-            " events=r cmd=client|info user=default redir=-1 resp=2 lib-name=redis-py lib-ver=5.0\n"
+        line.contains(
+            " events=r cmd=client|info user=default redir=-1 resp=2 lib-name=redis-py lib-ver=5.0 watch=0 capa= \
+             omem-shared=0 omem-unshared=0 io-thread=0 tot-net-in=800 tot-net-out=0 tot-cmds=12 read-events=15 "
         ),
         "{line}"
     );

@@ -186,6 +186,9 @@ fn single_commands() {
     assert!(fixture.run("COMMAND INFO xgroup|CREATE").starts_with("[[\"xgroup|create\", :-5, "));
     let docs = fixture.run("COMMAND DOCS getset");
     assert!(docs.contains("\"doc_flags\", [+deprecated], \"deprecated_since\", \"6.2.0\""), "{docs}");
+    let docs = fixture.run("COMMAND DOCS bgsave");
+    let history = "\"history\", [[\"3.2.2\", \"Added `SCHEDULE`.\"], [\"8.1.0\", \"Added `CANCEL`.\"]]";
+    assert!(docs.contains(history), "{docs}");
     let docs = fixture.run("COMMAND DOCS");
     assert!(docs.contains("\"subcommands\", [\"config|get\", [\"summary\", "), "{docs}");
 }

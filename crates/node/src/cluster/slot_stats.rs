@@ -21,7 +21,7 @@ pub(crate) struct SlotStats {
 
 impl SlotCost {
     pub fn of(request: &Request<'_>, sent_bytes: usize, cpu_us: u64) -> Self {
-        Self { cpu_us, received_bytes: request_bytes(request), sent_bytes: sent_bytes as u64 }
+        Self { cpu_us, received_bytes: request.encoded_bytes() as u64, sent_bytes: sent_bytes as u64 }
     }
 }
 
@@ -52,13 +52,6 @@ impl SlotStats {
     }
 }
 
-/// The encoded size of a request in bytes: `*n`, then `$length` and the argument for each argument, all with line ends.
-fn request_bytes(request: &Request<'_>) -> u64 {
-    let digits = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 1;
-    let words: usize = request.iter().map(|word| 1 + digits(word.len()) + 2 + word.len() + 2).sum();
-    (1 + digits(request.len()) + 2 + words) as u64
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,7 +61,7 @@ mod tests {
     fn requests_are_measured_as_they_are_sent() {
         let request = OwnedRequest::new([b"SET".as_slice(), b"key", &[b'x'; 1000]]);
         let sent = format!("*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$1000\r\n{}\r\n", "x".repeat(1000));
-        assert_eq!(request_bytes(&request.as_request()), sent.len() as u64);
+        assert_eq!(request.as_request().encoded_bytes() as u64, sent.len() as u64);
     }
 
     #[test]

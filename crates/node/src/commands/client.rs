@@ -1,9 +1,9 @@
-//! The subcommands of CLIENT that concern commands of other clients: PAUSE, UNPAUSE and UNBLOCK.
+//! The subcommands of CLIENT that only a node has: PAUSE, UNPAUSE, UNBLOCK and IMPORT-SOURCE.
 
 use crate::base::{PauseKind, PauseReason, UNBLOCKED_BY_CLIENT, end_blocking};
 use crate::context::NodeContext;
 use crate::node::Parts;
-use shoal_protocol::{Arguments, ErrorReply, Outcome};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_store::commands::timeout::timeout_given_in_ms;
 
 pub(super) fn pause(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -43,6 +43,16 @@ pub(super) fn unblock(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
 
 pub(super) fn unpause(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.base.end_pause(PauseReason::ByClient);
+    context.reply().ok();
+    Ok(())
+}
+
+pub(super) fn import_source(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+    let is_source = arguments.take_choice([("ON", true), ("OFF", false)]);
+    if !context.node.config().import_mode && is_source != Some(false) {
+        return Err(ErrorReply::new("ERR Server is not in import mode"));
+    }
+    context.session.is_import_source = is_source.ok_or(errors::SYNTAX)?;
     context.reply().ok();
     Ok(())
 }

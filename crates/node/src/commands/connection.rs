@@ -29,15 +29,18 @@ pub(super) fn asking(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
 }
 
 pub(super) fn readonly(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.require_cluster()?;
-    context.session.is_readonly = true;
-    context.reply().ok();
-    Ok(())
+    set_readonly(context, true)
 }
 
 pub(super) fn readwrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.require_cluster()?;
-    context.session.is_readonly = false;
+    set_readonly(context, false)
+}
+
+fn set_readonly(context: &mut NodeContext<'_>, is_readonly: bool) -> Outcome {
+    if !context.session.follows_redirects {
+        context.require_cluster()?;
+    }
+    context.session.is_readonly = is_readonly;
     context.reply().ok();
     Ok(())
 }

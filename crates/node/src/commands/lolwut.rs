@@ -1,7 +1,6 @@
 //! LOLWUT: shows a picture and the version.
 
 use crate::context::NodeContext;
-use shoal_config::REDIS_VERSION;
 use shoal_protocol::{Arguments, Outcome, errors};
 use shoal_state_machine::Rng;
 
@@ -27,7 +26,9 @@ pub(super) fn lolwut(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     let width = size(WIDTH_STANDARD, WIDTH_MAX)?;
     let height = size(HEIGHT_STANDARD, HEIGHT_MAX)?;
     let mut text = draw(&mut context.node.base.rng, width, height);
-    text.extend_from_slice(format!("\nRedis ver. {REDIS_VERSION}\n").as_bytes());
+    text.extend_from_slice(
+        format!("\nRedis ver. {}\n", context.node.config().reported_redis_version).as_bytes(),
+    );
     context.reply().verbatim("txt", &text);
     Ok(())
 }
@@ -77,7 +78,7 @@ mod tests {
     fn every_picture_ends_with_the_version() {
         let mut fixture = Fixture::new();
         for line in ["LOLWUT", "LOLWUT VERSION 5", "LOLWUT VERSION 6 20 3", "LOLWUT 1 1"] {
-            assert!(fixture.text(line).ends_with("\nRedis ver. 7.2.4\n"), "{line}");
+            assert!(fixture.text(line).ends_with("\nRedis ver. 8.8.0\n"), "{line}");
         }
         assert!(fixture.text("LOLWUT").contains('>'));
         fixture.check("LOLWUT x", "-ERR value is not an integer or out of range");

@@ -10,6 +10,7 @@ mod debug;
 mod debug_layout;
 mod debug_tables;
 mod functions;
+mod hot_keys;
 mod info;
 mod lolwut;
 mod memory;

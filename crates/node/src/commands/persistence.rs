@@ -31,6 +31,10 @@ pub(super) fn save(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 pub(super) fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+    if arguments.take_keyword("cancel") {
+        arguments.finish()?;
+        return cancel_save(context);
+    }
     let may_wait = !arguments.is_empty();
     if may_wait {
         if !arguments.take_keyword("schedule") {
@@ -51,6 +55,21 @@ pub(super) fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
             persistence.saves.schedule();
             "Background saving scheduled"
         }
+    };
+    context.reply().simple(text);
+    Ok(())
+}
+
+fn cancel_save(context: &mut NodeContext<'_>) -> Outcome {
+    let Parts { below, persistence, .. } = &mut context.parts();
+    let text = if below.snapshots.is_saving() {
+        below.notice("Background saving will be aborted due to user request");
+        below.cancel_snapshot();
+        "Background saving cancelled"
+    } else if persistence.saves.unschedule() {
+        "Scheduled background saving cancelled"
+    } else {
+        return Err(ErrorReply::new("ERR Background saving is currently not in progress or scheduled"));
     };
     context.reply().simple(text);
     Ok(())
@@ -171,6 +190,22 @@ mod tests {
         ]);
         fixture.advance_ms(100);
         assert_eq!(fixture.host.snapshots.len(), 2);
+    }
+
+    #[test]
+    fn a_cancelled_snapshot_is_not_a_failure() {
+        let mut fixture = Fixture::new();
+        fixture.check_all(&[("SET k v", "+OK"), ("BGSAVE", "+Background saving started")]);
+        fixture.check("BGSAVE CANCEL", "+Background saving cancelled");
+        fixture.end_snapshot(Err("cancelled".to_owned()));
+        let text = fixture.text("INFO persistence");
+        assert!(
+            text.contains("rdb_last_bgsave_status:ok") && text.contains("rdb_changes_since_last_save:1"),
+            "{text}"
+        );
+        fixture.check("BGSAVE CANCEL", "-ERR Background saving is currently not in progress or scheduled");
+        fixture.check_all(&[("MULTI", "+OK"), ("BGSAVE", "+QUEUED"), ("BGSAVE CANCEL", "+QUEUED")]);
+        fixture.check("EXEC", "[+Background saving scheduled, +Scheduled background saving cancelled]");
     }
 
     #[test]

@@ -53,8 +53,8 @@ impl Dataset {
             (Layout::Single, config.databases as usize)
         };
         Self {
-            scripts: ScriptCache::default(),
-            libraries: Libraries::default(),
+            scripts: ScriptCache::new(config.reported_redis_version.clone()),
+            libraries: Libraries::new(config.reported_redis_version.clone()),
             keyspace: Keyspace::new(databases, layout, hasher),
             options: StoreOptions::default(),
             own_keys: OwnKeys::default(),

@@ -76,6 +76,8 @@ impl Node {
             Err(Refusal::Gate) if self.base.pauses.gate().is_some_and(|gate| !gate.refuses) => {
                 return Ok(Admission::Defer);
             }
+            // The target of a failover would send the client back until it is the primary.
+            Err(Refusal::Redirect(_)) if self.replication.is_failing_over() => return Ok(Admission::Defer),
             checked => checked?,
         }
         let pauses = &self.base.pauses;
@@ -109,6 +111,12 @@ impl Node {
             ClientKind::Import if lacks_memory => return Err(errors::OUT_OF_MEMORY.into()),
             ClientKind::Primary | ClientKind::Import => return Ok(()),
             _ => {}
+        }
+        if session.follows_redirects
+            && needs_primary(session, keys, flags)
+            && let Some(error) = self.replication.redirection(&self.base, session)
+        {
+            return Err(Refusal::Redirect(error));
         }
         let route =
             self.base.is_cluster().then(|| self.cluster.router.check(&self.base, now, session, keys, flags));
@@ -174,6 +182,13 @@ impl Node {
     }
 }
 
+/// Whether a replica redirects a command: all writes, and the reads of a client without READONLY.
+fn needs_primary(session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> bool {
+    let queued = session.transaction.as_ref().filter(|_| keys.command.id == CommandId::Exec);
+    let reads = queued.map_or(flags, |queued| queued.any_flags).contains(Flags::READONLY);
+    keys.writes(session, flags) || reads && !session.is_readonly
+}
+
 fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission {
     if session.transaction.is_some() && !command.has(Properties::NOT_QUEUED) {
         Admission::Queue(flags)
@@ -194,6 +209,7 @@ fn check_queued_rights(
     let client = core.line_for_log(now, session);
     core.record_denial(now, session, (command, request), denial, LogContext::Multi, client);
     let reason = match denial.reason {
+        DenialReason::Database => "no permission to access the specified database",
         DenialReason::Command => "no permission to execute the command or subcommand",
         DenialReason::Key => "no permission to touch the specified keys",
         DenialReason::Channel => "no permission to access one of the channels used as arguments",

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | fast | if no special state applies | nothing |
 //! | guarded | with a memory limit, limited rights, observers of keys, a snapshot without fork, or on a replica | their own checks |
-//! | full | in a transaction, with a pause or MONITOR, while data is loaded, and for a client that tracks keys | all checks |
+//! | full | in a transaction, with a pause, MONITOR or HOTKEYS, while data is loaded, and for a client that tracks keys | all checks |
 //!
 //! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
 //!
@@ -58,7 +58,8 @@ impl Node {
         let config = &base.core.config;
         let serves = !replication.is_stale(config)
             && !replication.has_replaced_data()
-            && replication.load_kind() == LoadKind::Hidden;
+            && replication.load_kind() == LoadKind::Hidden
+            && !(session.follows_redirects && replication.is_replica() && !base.is_cluster());
         let is_ordinary =
             session.is_idle() && session.tracking == TrackingSummary::OFF && base.core.is_admitted(session);
         if !(is_ordinary && serves && base.is_idle() && persistence.is_idle(config) && cluster.is_idle()) {
@@ -170,12 +171,16 @@ impl Node {
         let respects_no_touch = command.id != CommandId::Touch;
         let is_usual = respects_no_touch && !session.is_script;
         let access = if is_usual { self.requests.access() } else { base.access(session, respects_no_touch) };
+        let waiting_bytes = session.output.len();
         self.run_on_keys(now, host, session, (command, request), handler, access);
         let duration_us = self.requests.end_command(host, began_us);
         self.base.core.account(command, duration_us);
-        if self.requests.is_slow(duration_us) {
+        let reply_bytes = session.output.len().wrapping_sub(waiting_bytes);
+        if self.requests.is_remarkable(duration_us, request.received_bytes().wrapping_add(reply_bytes)) {
             self.base.core.record_duration(now, session, command, &request, duration_us);
+            self.base.core.record_sizes(now, session, (command, &request), reply_bytes);
         }
+        session.last_command = Some(command);
         self.record(handle, session, command, &request, before);
     }
 }

@@ -145,6 +145,7 @@ fn counters(fixture: &Fixture) -> String {
     let (stats, clients) = (&fixture.node.base.stats, &fixture.node.base.core.stats);
     let commands: Vec<_> = clients
         .commands
+        .0
         .iter()
         .map(|command| (command.calls, command.failed_calls, command.rejected_calls))
         .collect();

@@ -11,6 +11,7 @@ use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
 use shoal_protocol::command::Flags;
+use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
 use shoal_server_core::{ClientKind, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
 use shoal_state_machine::Now;
@@ -18,6 +19,8 @@ use shoal_state_machine::Now;
 /// The reason why a command does not run.
 enum Refusal {
     Route(Misroute),
+    /// The client must ask the primary.
+    Redirect(ErrorReply),
     /// No majority could confirm the reply.
     Gate,
     Error(ErrorReply),
@@ -50,6 +53,10 @@ impl Node {
     ) -> RequestStatus {
         let (command, refusal) = match self.find(&caller, &request) {
             Ok(command) => {
+                // ACL LOG shows the command also if it is refused.
+                if matches!(caller.source, Source::Connection) {
+                    caller.session.last_command = Some(command);
+                }
                 let keys = RequestKeys::new(command, request);
                 match self.admit(now, host, &mut caller, &keys) {
                     Ok(admission) => return self.proceed(now, host, caller, &keys, admission),
@@ -136,6 +143,7 @@ impl Node {
     ) {
         let (mut error, is_misroute) = match refusal {
             Refusal::Route(misroute) => (misroute.reply(&self.base, session), true),
+            Refusal::Redirect(error) => (error, true),
             Refusal::Gate => (NO_MAJORITY, false),
             Refusal::Error(error) => (error, false),
         };
@@ -174,6 +182,9 @@ impl Node {
 
 fn queue(session: &mut Session, command: &'static Command, flags: Flags, request: &Request<'_>) {
     let Some(transaction) = &mut session.transaction else { return };
+    if command.id == CommandId::Select {
+        transaction.database = parse_i64(request.argument(1)).and_then(|number| usize::try_from(number).ok());
+    }
     // A transaction that can no longer run does not store further commands.
     if !transaction.is_spoilt && !session.is_watch_broken {
         let owned = OwnedRequest::copy(request);

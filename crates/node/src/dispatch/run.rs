@@ -6,6 +6,7 @@ use crate::cluster::{RequestKeys, SlotCost};
 use crate::commands;
 use crate::context::{Caller, NodeContext, Source};
 use crate::host::Host;
+use crate::hot_keys::Cost;
 use crate::key_observers::{Watchers, databases_to_be_emptied};
 use crate::node::{Node, Parts};
 use shoal_config::LogLevel;
@@ -59,11 +60,13 @@ impl Node {
         let earlier_us =
             if let Source::Unblocked(_, spent_us) = caller.source { Some(spent_us) } else { None };
         let duration_us = self.requests.end_command(host, began_us) + earlier_us.unwrap_or(0);
+        let reply_bytes = session.output.len().saturating_sub(waiting_bytes);
         if let (Some(slot), Some(stats)) = (slot, self.cluster.slot_stats_mut()) {
-            stats.count(
-                slot,
-                SlotCost::of(&request, session.output.len().saturating_sub(waiting_bytes), duration_us),
-            );
+            stats.count(slot, SlotCost::of(&request, reply_bytes, duration_us));
+        }
+        if !session.is_internal && !session.is_script && self.base.effects.block.is_none() {
+            self.base.core.record_sizes(now, session, (command, &request), reply_bytes);
+            rank_keys(&mut self.base, session, keys, duration_us, reply_bytes);
         }
         self.account_or_wait(now, (handle, session), keys, duration_us, earlier_us.is_some());
         if is_outermost && command.id != CommandId::Asking && !session.is_blocked {
@@ -116,7 +119,7 @@ impl Node {
         request: &Request<'_>,
         before: Option<(u64, u64)>,
     ) {
-        session.last_command = Some(command);
+        session.traffic.commands += 1;
         self.base.record(Cause::Command(command, request), Some((handle, session)));
         // WAIT and WAITAOF need these positions. The effects of a transaction reach the change log only at its end.
         let after = self.base.changes.positions();
@@ -199,6 +202,23 @@ impl Node {
         if !session.is_blocked {
             core.record_duration(now, session, command, request, duration_us);
         }
+    }
+}
+
+/// Shares the cost of a command among its keys, while HOTKEYS runs.
+fn rank_keys(base: &mut Base, session: &Session, keys: &RequestKeys<'_>, cpu_us: u64, reply_bytes: usize) {
+    if !base.is_ranking_keys() {
+        return;
+    }
+    let (command, request, mut key_count) = (keys.command, &keys.request, 0);
+    shoal_protocol::keys::for_each(command, request, |_| key_count += 1);
+    let slot = base.is_cluster().then(|| keys.slot(base, session)).flatten();
+    let cost = Cost { cpu_us, network_bytes: (request.encoded_bytes() + reply_bytes) as u64 };
+    if let Some(hot_keys) = base.hot_keys.as_mut().filter(|_| key_count > 0)
+        && hot_keys.count(cost, slot, &mut base.rng)
+    {
+        let hasher = base.dataset.keys().hasher();
+        shoal_protocol::keys::for_each(command, request, |key| hot_keys.rank(hasher, key, cost, key_count));
     }
 }
 

@@ -34,6 +34,8 @@ pub struct ProcessStats {
     /// Bytes in pages with data, as the allocator sees them.
     pub allocator_active_bytes: u64,
     pub allocator_resident_bytes: u64,
+    /// Unused pages that the system can take back at any time.
+    pub allocator_muzzy_bytes: u64,
     /// The allocator and its version, such as `jemalloc-5.3.0`.
     pub allocator: String,
     /// The number of open connections to other servers, for MIGRATE.

@@ -39,6 +39,10 @@ enum Consequence {
 }
 
 impl Watchers {
+    pub fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
     /// Whether no client watches a key.
     #[inline]
     pub fn is_empty(&self) -> bool {

@@ -18,8 +18,8 @@ pub(crate) struct Saves {
     last_save_unix_s: u64,
     /// The same time on the monotonic clock.
     last_save_at: Monotonic,
-    /// The last background snapshot has failed.
-    has_failed: bool,
+    /// The number of background snapshots that have failed since the last successful snapshot.
+    failures: u64,
     /// The duration of the last background snapshot.
     last_duration_s: Option<u64>,
     /// The start time of the running background snapshot.
@@ -52,12 +52,17 @@ impl Saves {
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        self.has_failed
+        self.failures > 0
     }
 
     /// Asks for a background snapshot as soon as possible.
     pub fn schedule(&mut self) {
         self.is_scheduled = true;
+    }
+
+    /// Undoes [`Saves::schedule`]. Returns false if no snapshot was scheduled.
+    pub fn unschedule(&mut self) -> bool {
+        std::mem::take(&mut self.is_scheduled)
     }
 
     pub(super) fn record_loaded(&mut self, (keys, expired_keys): (u64, u64)) {
@@ -95,7 +100,7 @@ impl Saves {
         self.is_file_for_replicas = false;
         self.begin(below, aof, SnapshotTarget::File, below.dataset.options().rdb_version).inspect_err(
             |reason| {
-                self.has_failed = true;
+                self.failures += 1;
                 below.warn(&format!("Can't save in background: {reason}"));
             },
         )
@@ -146,7 +151,7 @@ impl Saves {
             }
             (SnapshotTarget::File, Err(reason)) => {
                 below.warn(&format!("Background saving error: {reason}"));
-                self.has_failed |= !snapshot.is_cancelled;
+                self.failures += u64::from(!snapshot.is_cancelled);
             }
             (_, Ok(report)) => {
                 self.last_copied_bytes = report.copied_bytes;
@@ -183,7 +188,7 @@ impl Saves {
             return;
         }
         let tried_ms_ago = self.last_try_at.map_or(u64::MAX, |at| below.now.monotonic.ms_since(at));
-        if self.has_failed && tried_ms_ago <= RETRY_AFTER_MS {
+        if self.has_failed() && tried_ms_ago <= RETRY_AFTER_MS {
             return;
         }
         let saved_ms_ago = below.now.monotonic.ms_since(self.last_save_at);
@@ -216,10 +221,11 @@ impl Saves {
         lines.field("rdb_changes_since_last_save", below.dataset.unsaved_changes());
         lines.field("rdb_bgsave_in_progress", u8::from(running_s.is_some()));
         lines.field("rdb_last_save_time", self.last_save_unix_s);
-        lines.field("rdb_last_bgsave_status", status(!self.has_failed));
+        lines.field("rdb_last_bgsave_status", status(!self.has_failed()));
         lines.field("rdb_last_bgsave_time_sec", seconds(self.last_duration_s));
         lines.field("rdb_current_bgsave_time_sec", seconds(running_s));
         lines.field("rdb_saves", self.saves);
+        lines.field("rdb_saves_consecutive_failures", self.failures);
         lines.field("rdb_last_cow_size", self.last_copied_bytes);
         lines.field("rdb_last_load_keys_expired", self.loaded_expired_keys);
         lines.field("rdb_last_load_keys_loaded", self.loaded_keys);
@@ -229,7 +235,7 @@ impl Saves {
         self.last_save_unix_s = now.unix_s();
         self.last_save_at = now.monotonic;
         self.saves += 1;
-        self.has_failed = false;
+        self.failures = 0;
     }
 }
 

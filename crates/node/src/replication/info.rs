@@ -28,9 +28,10 @@ pub(super) fn stream_info(base: &Base, primary: &Primary, failover_state: &str, 
     let History { id, second, first, end } = primary.history(base);
     let (second_id, second_offset) =
         second.map_or((ReplicationId::NONE, -1), |(id, offset)| (id, offset.cast_signed()));
+    let waiting = primary.replicas().iter().filter(|(_, replica)| replica.awaits_main_connection()).count();
     let _ = write!(
         text,
-        "master_failover_state:{failover_state}\r\nmaster_replid:{id}\r\nmaster_replid2:{second_id}\r\n\
+        "replicas_waiting_psync:{waiting}\r\nmaster_failover_state:{failover_state}\r\nmaster_replid:{id}\r\nmaster_replid2:{second_id}\r\n\
          master_repl_offset:{}\r\nsecond_repl_offset:{second_offset}\r\nrepl_backlog_active:{}\r\n\
          repl_backlog_size:{}\r\nrepl_backlog_first_byte_offset:{}\r\nrepl_backlog_histlen:{}\r\n",
         end - 1,

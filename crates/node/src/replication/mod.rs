@@ -199,6 +199,12 @@ impl Replication {
         }
     }
 
+    /// The error that sends a client to the primary, if this is a replica outside a cluster and the client follows such errors.
+    pub fn redirection(&self, base: &Base, session: &Session) -> Option<ErrorReply> {
+        let upstream = self.followed().filter(|_| session.follows_redirects && !base.is_cluster())?;
+        Some(redirection_to(upstream.address()))
+    }
+
     /// The facts by which a replica recognises this server.
     pub fn introduction(&self, base: &Base) -> Introduction {
         self.guard.introduction(base, self.upstream.as_ref().map(Upstream::standing))
@@ -455,8 +461,13 @@ impl Replication {
         let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers.blocking.iter().map(|(handle, ..)| handle).collect();
         for handle in blocked {
-            end_blocking(below, handle, Some(ROLE_CHANGED));
-            below.core.close(handle, Close::AfterReply);
+            let follows = below.core.clients.session(handle).is_some_and(|session| session.follows_redirects);
+            if follows && !below.is_cluster() {
+                end_blocking(below, handle, Some(redirection_to((address, port))));
+            } else {
+                end_blocking(below, handle, Some(ROLE_CHANGED));
+                below.core.close(handle, Close::AfterReply);
+            }
         }
         self.waits.abort(below);
         if !below.is_replica() {
@@ -492,4 +503,8 @@ fn begin_own_stream(below: &mut Below<'_>, primary: &mut Primary) {
 /// Whether writes require a minimum number of good replicas.
 fn wants_good_replicas(config: &Config) -> bool {
     config.min_replicas_to_write > 0 && config.min_replicas_max_lag_seconds > 0
+}
+
+fn redirection_to((host, port): (&str, u16)) -> ErrorReply {
+    format!("REDIRECT {host}:{port}").into()
 }

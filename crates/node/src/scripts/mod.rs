@@ -139,6 +139,7 @@ impl Scripts {
         session.restriction.clone_from(&caller.restriction);
         session.database = caller.database;
         session.no_touch = caller.no_touch;
+        session.is_import_source = caller.is_import_source;
         session.is_readonly = caller.is_readonly;
         session.is_asking = caller.is_asking;
         session

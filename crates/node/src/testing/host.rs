@@ -93,6 +93,7 @@ impl Default for TestHost {
             log: Vec::new(),
             files: BTreeMap::new(),
             facts: ProcessStats {
+                allocator_muzzy_bytes: 0,
                 used_memory_bytes: 2 << 20,
                 cluster_link_bytes: 0,
                 pending_objects: 0,

@@ -123,6 +123,11 @@ impl OutputBuffer {
         self.tail.capacity() + self.sealed.iter().map(own_part).sum::<usize>()
     }
 
+    /// The size of the values that this buffer shares with keys or other buffers.
+    pub fn shared_bytes(&self) -> usize {
+        self.sealed.iter().map(|block| if let Block::Shared(bytes) = block { bytes.len() } else { 0 }).sum()
+    }
+
     /// Appends bytes.
     #[inline]
     pub fn extend(&mut self, bytes: &[u8]) {

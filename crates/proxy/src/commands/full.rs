@@ -42,7 +42,7 @@ pub(super) fn route_to_only_server(command: &Command) -> Option<Route> {
             Some(Route::Any)
         }
         // They would change the connection that all clients share.
-        Id::ClientReply | Id::ScriptDebug | Id::Restrict => None,
+        Id::ClientReply | Id::ClientImportSource | Id::ScriptDebug | Id::Restrict => None,
         // They need the ids or the writes of a direct connection.
         Id::ClientUnblock | Id::Wait | Id::Waitaof => None,
         _ if Route::of(command).is_none() => Some(Route::Any),

@@ -112,6 +112,8 @@ pub struct PoolConfig {
     pub retry_ms: u64,
     /// Requests that need longer appear in the log.
     pub slow_ms: Option<u64>,
+    /// The version in the replies of HELLO and INFO, if it is not that of Shoal's server.
+    pub reported_redis_version: Option<String>,
     pub predixy: Option<Box<PredixyConfig>>,
 }
 
@@ -159,6 +161,7 @@ impl PoolConfig {
             failure_limit: 1,
             retry_ms: 0,
             slow_ms: None,
+            reported_redis_version: None,
             predixy: None,
         }
     }

@@ -292,6 +292,11 @@ fn read_pool(name: String, mut keys: Keys) -> Result<PoolConfig, ConfigError> {
         failure_limit: keys.number("failure_limit", 1..=u32::MAX, FAILURE_LIMIT)?,
         retry_ms: keys.number("retry_ms", 1..=u32::MAX, RETRY_MS as u32)?.into(),
         slow_ms: Some(u64::from(keys.number("slow_ms", 0..=u32::MAX, 0)?)).filter(|&ms| ms > 0),
+        reported_redis_version: keys.converted(
+            "reported_redis_version",
+            "a version like \"7.2.4\"",
+            |text| shoal_config::is_version(text.as_bytes()).then(|| text.to_owned()),
+        )?,
         servers,
         name,
         ..PoolConfig::new(Dialect::SHOAL, listen)
@@ -390,7 +395,7 @@ mod tests {
     fn all_keys() {
         let text = "[pools.\"my pool\"]\nlisten = \"/run/a.sock 0660\"\nhash = \"md5\"\nhash_tag = \"<>\"\n\
             distribution = \"modula\"\neject = true\nbacklog = 100\nthreads = 2\nmax_clients = 10\nkeepalive = true\npassword = \"secret\"\nserver_password = \"other\"\nusers = [\"anna on >a\"]\nclient_timeout_seconds = 60\nmax_memory = \"1G\"\n\
-            database = 3\ndatabases = 4\ntimeout_ms = 0\nconnections_per_server = 2\npreconnect = true\nfailure_limit = 1\nretry_ms = 5\nslow_ms = 7\n\
+            database = 3\ndatabases = 4\ntimeout_ms = 0\nconnections_per_server = 2\npreconnect = true\nfailure_limit = 1\nretry_ms = 5\nslow_ms = 7\nreported_redis_version = \"7.2.4\"\n\
             servers = [{ address = \"[::1]:6379\", weight = 2, name = \"one\" }, \"/run/redis.sock\"]\n";
         let server = |address, name: &str, weight| RingServer { address, name: name.to_owned(), weight };
         let ring = RingConfig {
@@ -429,6 +434,7 @@ mod tests {
             failure_limit: 1,
             retry_ms: 5,
             slow_ms: Some(7),
+            reported_redis_version: Some("7.2.4".to_owned()),
             predixy: None,
         };
         assert_eq!(parse(text).unwrap().pools, [expected]);

@@ -172,7 +172,7 @@ impl ProxyServer {
     /// The counters since the start, and the present numbers.
     pub fn report(&self) -> PoolReport {
         let (stats, counters) = (&self.core.stats, self.upstream.counters());
-        let commands = COMMANDS.iter().zip(&stats.commands).filter(|(_, stats)| stats.calls > 0);
+        let commands = COMMANDS.iter().zip(&stats.commands.0).filter(|(_, stats)| stats.calls > 0);
         PoolReport {
             name: self.config.name.clone(),
             accepted: stats.connections,
@@ -265,6 +265,11 @@ fn core_config(config: &PoolConfig) -> Config {
         maxclients_admin_reserve: 0,
         timeout_seconds: config.client_timeout_seconds,
         tcp_keepalive_seconds: config.keepalive_seconds,
+        reported_redis_version: config
+            .reported_redis_version
+            .as_deref()
+            .unwrap_or(shoal_config::REDIS_VERSION)
+            .to_owned(),
         ..Config::default()
     }
 }
@@ -362,10 +367,7 @@ impl ClientService for ProxyServer {
     }
 
     fn output_sent(&mut self, handle: Handle, count: usize) {
-        let Some(session) = self.core.clients.session_mut(handle) else { return };
-        session.output.consume(count);
-        self.core.stats.writes += 1;
-        self.core.stats.output_bytes += count as u64;
+        self.core.output_sent(handle, count);
         if let Some(client) = self.clients.get_mut(handle.0 as usize) {
             client.load.has_read();
         }

@@ -99,7 +99,7 @@ impl Interpreter {
     ///
     /// # Errors
     /// There is not enough memory.
-    pub fn new(environment: Environment, redis_version: &'static str) -> Result<Self, String> {
+    pub fn new(environment: Environment, redis_version: &str) -> Result<Self, String> {
         let context = Box::new(Context::new());
         let stack = DefaultStack::new(STACK_BYTES)
             .map_err(|error| format!("no memory for the stack of scripts: {error}"))?;
@@ -442,9 +442,9 @@ fn stack_context<'a>(state: *mut ffi::lua_State) -> &'a Context {
 }
 
 /// The arguments and the result of [`set_up`].
-struct Setup {
+struct Setup<'a> {
     environment: Environment,
-    redis_version: &'static str,
+    redis_version: &'a str,
     kept: Option<Kept>,
 }
 
@@ -460,7 +460,7 @@ struct Kept {
 unsafe extern "C-unwind" fn set_up(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: `lua_cpcall` calls this with the pointer from `new`.
     unsafe {
-        let setup = &mut *ffi::lua_touserdata(state, 1).cast::<Setup>();
+        let setup = &mut *ffi::lua_touserdata(state, 1).cast::<Setup<'_>>();
         let (environment, version) = (setup.environment, setup.redis_version);
         ffi::lua_settop(state, 0);
         ffi::lua_pushcclosure(state, sandbox::describe_error, 0);

@@ -165,7 +165,7 @@ impl SentinelServer {
         }
         if is_wanted(wanted, "clients", true) {
             lines.section("Clients");
-            core.client_info(session, &WaitingClients::default(), &mut lines);
+            core.client_info(now, session, &WaitingClients::default(), &mut lines);
         }
         if is_wanted(wanted, "stats", true) {
             lines.section("Stats");

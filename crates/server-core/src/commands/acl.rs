@@ -67,7 +67,7 @@ pub(super) fn getuser(context: &mut ConnectionContext<'_>, mut arguments: Argume
         return Ok(());
     };
     let mut reply = context.session.reply();
-    reply.map(6);
+    reply.map(3 + selector_field_count(user.root()));
     let flags = user.flags();
     reply.field("flags").set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
@@ -75,17 +75,24 @@ pub(super) fn getuser(context: &mut ConnectionContext<'_>, mut arguments: Argume
     describe_selector(&mut reply, user.root());
     reply.field("selectors").array(user.further_selectors().len());
     for selector in user.further_selectors() {
-        reply.map(3);
+        reply.map(selector_field_count(selector));
         describe_selector(&mut reply, selector);
     }
     Ok(())
 }
 
-/// Writes three fields of a map.
+/// Clients of Redis do not expect the field `databases`, so only a selector with a limit has it.
+fn selector_field_count(selector: &Selector) -> usize {
+    3 + usize::from(selector.databases.is_some())
+}
+
 fn describe_selector(reply: &mut Reply<'_>, selector: &Selector) {
     reply.field("commands").bulk(&selector.commands.rules().join(&b' '));
     reply.field("keys").bulk(&selector.key_rules().join(&b' '));
     reply.field("channels").bulk(&selector.channel_rules().join(&b' '));
+    if let Some(allowed) = &selector.databases {
+        reply.field("databases").bulk(&allowed.rule().unwrap_or_default());
+    }
 }
 
 pub(super) fn list(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -150,17 +157,27 @@ pub(super) fn dryrun(context: &mut ConnectionContext<'_>, mut arguments: Argumen
         Some(command) => errors::wrong_arity(command.name),
         None => ErrorReply::with_words("ERR Command '{}' not found", &[request.argument(0)]),
     })?;
-    let refusal = user.check(command, &request, &keys_of(command, &request)).err().map(|denial| {
-        let object = |kind: &[u8]| {
-            let word = request.argument(denial.position);
-            [b"User ", name, b" has no permissions to access the '", word, b"' ", kind].concat()
-        };
-        match denial.reason {
-            DenialReason::Command => explain_command(name, command),
-            DenialReason::Key => object(b"key"),
-            DenialReason::Channel => object(b"channel"),
-        }
-    });
+    let refusal = user
+        .check(command, &request, &keys_of(command, &request), context.session.database)
+        .err()
+        .map(|denial| {
+            let object = |kind: &[u8]| {
+                let word = request.argument(denial.position);
+                [b"User ", name, b" has no permissions to access the '", word, b"' ", kind].concat()
+            };
+            match denial.reason {
+                DenialReason::Database => [
+                    b"User ",
+                    name,
+                    b" has no permissions to access database ",
+                    request.argument(denial.position),
+                ]
+                .concat(),
+                DenialReason::Command => explain_command(name, command),
+                DenialReason::Key => object(b"key"),
+                DenialReason::Channel => object(b"channel"),
+            }
+        });
     match refusal {
         None => context.reply().ok(),
         Some(text) => context.reply().bulk(&text),

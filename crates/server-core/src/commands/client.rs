@@ -48,6 +48,13 @@ pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Argume
     Ok(())
 }
 
+/// Unknown capabilities are ignored, because clients announce them to servers of all versions.
+pub(super) fn capa(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
+    context.session.follows_redirects |= arguments.rest().any(|word| word.eq_ignore_ascii_case(b"redirect"));
+    context.reply().ok();
+    Ok(())
+}
+
 pub(super) fn list(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let filters = Filters::parse(arguments, &INVALID_ID, &INVALID_ID, context.core)?;
     let mut text = String::new();
@@ -148,12 +155,16 @@ pub(super) fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Out
     context.reply_help(&[
         "CACHING (YES|NO)",
         "    Whether the keys of the next command are tracked, in the modes OPTIN and OPTOUT of TRACKING.",
+        "CAPA <capability> [...]",
+        "    With REDIRECT, a replica outside a cluster sends this connection to its primary.",
         "GETNAME",
         "    The name of this connection.",
         "GETREDIR",
         "    The number of the connection that receives the messages of TRACKING: 0 for this one, -1 without TRACKING.",
         "ID",
         "    The number of this connection.",
+        "IMPORT-SOURCE (ON|OFF)",
+        "    Whether this connection sees expired keys while import-mode is on.",
         "INFO",
         "    What there is to know about this connection, in the form of LIST.",
         "KILL <ip:port>",
@@ -168,7 +179,7 @@ pub(super) fn help(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Out
         "    * USER <username>",
         "    * NAME <name>, LIB-NAME <name>, LIB-VER <version>",
         "    * DB <number>",
-        "    * FLAGS <letters>: all of these letters, as in LIST.",
+        "    * FLAGS <letters>, CAPA <letters>: all of these letters, as in LIST.",
         "    * IDLE <seconds>, MAXAGE <seconds>: at least this time.",
         "    * SKIPME (YES|NO): whether this connection is left out (default: yes).",
         "    All but IDLE, MAXAGE and SKIPME have an opposite, such as NOT-ID.",

@@ -9,7 +9,7 @@ use shoal_protocol::{Arguments, ErrorReply, errors};
 use shoal_state_machine::Now;
 
 /// The letters of [`Session::flag_letters`].
-const FLAG_LETTERS: &[u8] = b"SOMPxbtRBdcAUreTN";
+const FLAG_LETTERS: &[u8] = b"SOMPxbtRBdcAUreTIN";
 
 /// A property of a client.
 enum Property {
@@ -25,6 +25,8 @@ enum Property {
     LibraryVersion(Vec<u8>),
     /// All these letters.
     Flags(Vec<u8>),
+    /// All these letters of capabilities. `r` is the only one.
+    Capabilities(Vec<u8>),
     Database(usize),
     /// At least this number of seconds.
     IdleSeconds(u64),
@@ -68,6 +70,14 @@ impl Property {
                 }
                 Self::Flags(flags.to_vec())
             }
+            b"capa" => {
+                let letters = arguments.take()?;
+                if letters.iter().any(|letter| *letter != b'r') {
+                    let text = "ERR Unknown capa found in the provided filter: {}";
+                    return Err(ErrorReply::with_words(text, &[letters]));
+                }
+                Self::Capabilities(letters.to_vec())
+            }
             b"db" => {
                 let databases = core.config.databases;
                 let database = u32::try_from(take_number(arguments, "DB")?).ok();
@@ -101,6 +111,7 @@ impl Property {
                 let flags = session.flag_letters();
                 wanted.iter().all(|letter| flags.as_bytes().contains(letter))
             }
+            Self::Capabilities(letters) => letters.is_empty() || session.follows_redirects,
             Self::Database(database) => session.database == *database,
             Self::IdleSeconds(least) => seconds(session.last_input_at) >= *least,
             Self::AgeSeconds(least) => seconds(session.created_at.monotonic) >= *least,

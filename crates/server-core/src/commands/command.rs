@@ -7,6 +7,7 @@ use shoal_protocol::command::{Argument, ArgumentKind, BeginSearch, FindKeys, Fla
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::keys::KeyPosition;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, Reply, errors};
+use std::collections::BTreeMap;
 
 pub(super) fn all(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     let names = &context.core.names;
@@ -165,7 +166,10 @@ fn write_docs(reply: &mut Reply<'_>, names: &Names, command: &Command) {
     let later = [("deprecated_since", command.deprecated_since), ("replaced_by", command.replaced_by)];
     let given = |texts: &[(&str, &str)]| texts.iter().filter(|(_, text)| !text.is_empty()).count();
     let subcommands = known_subcommands(names, command);
+    let mut history = BTreeMap::new();
+    collect_history(command.arguments, command.since, &mut history);
     let count = given(&texts)
+        + usize::from(!history.is_empty())
         + given(&later)
         + usize::from(!command.doc_flags.is_empty())
         + usize::from(!command.arguments.is_empty())
@@ -181,6 +185,12 @@ fn write_docs(reply: &mut Reply<'_>, names: &Names, command: &Command) {
         write_names(reply.field("doc_flags"), command.doc_flags.iter().copied());
     }
     write_texts(reply, &later);
+    if !history.is_empty() {
+        reply.field("history").set(history.len());
+        for (version, names) in history {
+            reply.bulks([version.to_owned(), format!("Added {}.", names.join(", "))]);
+        }
+    }
     if !command.arguments.is_empty() {
         write_arguments(reply.field("arguments"), command.arguments);
     }
@@ -188,6 +198,21 @@ fn write_docs(reply: &mut Reply<'_>, names: &Names, command: &Command) {
         reply.field("subcommands").map(subcommands.len());
         for subcommand in subcommands {
             write_docs(reply.field(subcommand.name), names, subcommand);
+        }
+    }
+}
+
+/// Finds the arguments that are younger than their command, by the version that has added them.
+fn collect_history(arguments: &[Argument], since: &str, history: &mut BTreeMap<&str, Vec<String>>) {
+    for argument in arguments {
+        if argument.since.is_empty() || argument.since == since {
+            collect_history(argument.arguments, since, history);
+        } else {
+            history
+                .entry(argument.since)
+                .or_default()
+                .push(format!("`{}`", argument.token.unwrap_or(argument.name)));
+            collect_history(argument.arguments, argument.since, history);
         }
     }
 }

@@ -3,7 +3,6 @@
 use crate::context::ConnectionContext;
 use crate::{Channel, Close, ReplyMode};
 use shoal_acl::UserId;
-use shoal_config::REDIS_VERSION;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
@@ -109,10 +108,10 @@ fn reply_greeting(context: &mut ConnectionContext<'_>) {
     let (mode, role) = (context.core.mode_for(context.session), context.core.role);
     let protocol = if context.session.is_resp3 { 3 } else { 2 };
     let id = context.session.id.cast_signed();
-    let mut reply = context.reply();
+    let mut reply = context.session.reply();
     reply.map(6 + usize::from(role.is_some()));
     reply.field("server").bulk(b"redis");
-    reply.field("version").bulk(REDIS_VERSION.as_bytes());
+    reply.field("version").bulk(context.core.config.reported_redis_version.as_bytes());
     reply.field("proto").integer(protocol);
     reply.field("id").integer(id);
     reply.field("mode").bulk(mode.as_bytes());
@@ -153,6 +152,7 @@ pub fn reset(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     session.is_readonly = false;
     session.no_evict = false;
     session.no_touch = false;
+    session.is_import_source = false;
     session.database = 0;
     session.is_resp3 = false;
     session.name.clear();

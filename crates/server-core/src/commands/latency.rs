@@ -133,7 +133,7 @@ pub(super) fn doctor(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> O
 
 pub(super) fn histogram(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let ConnectionContext { core, session, .. } = context;
-    let has_any = |command: &&Command| core.stats.commands[command.id as usize].latencies.total() > 0;
+    let has_any = |command: &&Command| core.stats.commands.0[command.id as usize].latencies.total() > 0;
     let wanted: Vec<&'static Command> = if arguments.is_empty() {
         COMMANDS.iter().filter(has_any).collect()
     } else {
@@ -146,7 +146,7 @@ pub(super) fn histogram(context: &mut ConnectionContext<'_>, arguments: Argument
     let mut reply = session.reply();
     reply.map(wanted.len());
     for command in wanted {
-        let latencies = &core.stats.commands[command.id as usize].latencies;
+        let latencies = &core.stats.commands.0[command.id as usize].latencies;
         reply.bulk(command.name.as_bytes());
         write_histogram(&mut reply, latencies.total(), &latencies.cumulative());
     }

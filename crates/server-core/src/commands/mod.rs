@@ -8,8 +8,8 @@ mod client_filters;
 mod command;
 mod connection;
 mod latency;
+mod logs;
 mod pubsub;
-mod slowlog;
 
 pub use acl_host::acl_with_host;
 pub use connection::{hello, reset};

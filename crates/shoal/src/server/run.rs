@@ -374,6 +374,11 @@ impl Reconfigure for Program {
         Ok(())
     }
 
+    fn log_format(&mut self, config: &Config) -> Reconfigured {
+        logging::set_format(config.log_format, config.log_timestamp_format);
+        Ok(())
+    }
+
     fn crash_reports(&mut self, config: &Config) -> Reconfigured {
         crate::process::crash::set_exit_on_panic(config.use_exit_on_panic);
         crate::process::crash::set_signals_reported(config.crash_log_enabled);

@@ -20,17 +20,18 @@ use std::{env, fs, io};
 
 use shoal_event_loop::error_text;
 use shoal_system::facts;
+use shoal_system::processors::{self, Work};
 use shoal_transport::{SharedDisk, SystemDisk};
 
 use shoal_config::{
-    Config, FileAccess, Invocation, LoadError, Mode, OomScoreAdjust, REDIS_VERSION, RunOptions,
+    Config, FileAccess, Invocation, LoadError, LogFormat, Mode, OomScoreAdjust, REDIS_VERSION, RunOptions,
 };
 
 use crate::log_line;
 use crate::logging::{self, LogSettings, Role};
 use crate::process::daemon::{self, PidFile};
 use crate::process::supervisor::Supervisor;
-use crate::process::{crash, limits, title, warnings};
+use crate::process::{crash, limits, placement, title, warnings};
 use crate::sentinel;
 
 /// The port of a Sentinel without `port` in its configuration.
@@ -83,6 +84,7 @@ pub fn prepare(program: &str, arguments: Vec<OsString>) -> Result<Prepared, i32>
     let run = run_options(program, arguments)?;
     let config = read_config(&run)?;
     logging::set_level(config.loglevel);
+    logging::set_format(config.log_format, config.log_timestamp_format);
     if run.mode == Mode::Sentinel {
         logging::set_role(Role::Sentinel);
     }
@@ -109,6 +111,7 @@ pub fn prepare(program: &str, arguments: Vec<OsString>) -> Result<Prepared, i32>
     for warning in prepared.config.warnings(run.mode) {
         log_line!(Warning, "{warning}");
     }
+    placement::apply(&prepared.config);
     prepared.config.maxclients =
         limits::raise_file_limit(prepared.config.maxclients).map_err(|limits::TooFewFiles| 1)?;
     Ok(prepared)
@@ -137,8 +140,10 @@ impl Prepared {
         }
     }
 
-    /// Reports that the server accepts clients.
+    /// Reports that the server accepts clients, and moves the executor to its processors.
     pub fn ready(&self) {
+        // The threads of the bus, of TLS and of the metrics are running already, and keep all processors.
+        processors::run_as(Work::Requests);
         let config = &self.config;
         if self.mode == Mode::Server {
             if config.port != 0 {
@@ -220,7 +225,7 @@ impl Prepared {
         let port = config.shown_port();
         let is_on_terminal =
             config.logfile.is_empty() && !config.syslog_enabled && std::io::stdout().is_terminal();
-        if !config.always_show_logo && !is_on_terminal {
+        if !config.always_show_logo && !is_on_terminal || config.log_format != LogFormat::Legacy {
             log_line!(Notice, "Running mode={mode}, port={port}.");
             return;
         }

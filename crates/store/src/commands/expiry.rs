@@ -70,7 +70,7 @@ impl ExpiryArgument<'_> {
 /// Whether a key with this expiry must be deleted at once. This is the case on a primary if the time has passed. A replica,
 /// or a primary that loads a file, keeps the key until it receives the deletion.
 pub(super) fn is_already_past(context: &KeyContext<'_, '_>, unix_ms: i64) -> bool {
-    unix_ms <= context.now.unix_ms() as i64 && !context.access.on_replica && !context.access.from_primary
+    unix_ms <= context.now.unix_ms() as i64 && !context.access.on_replica && !context.access.sees_expired()
 }
 
 /// The conditions for setting the expiry of a key or field.

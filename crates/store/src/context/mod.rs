@@ -51,8 +51,10 @@ pub struct Editor<'a, 'r> {
 pub struct Access {
     /// This node is a replica. It hides expired keys and deletes them when the primary does.
     pub on_replica: bool,
-    /// The command comes from the primary or from a file. Expired keys are visible to it.
+    /// The command comes from the primary or from a file.
     pub from_primary: bool,
+    /// `CLIENT IMPORT-SOURCE`.
+    pub is_import_source: bool,
     /// Reads do not change the access clock (`CLIENT NO-TOUCH`, or a snapshot shares the pages).
     pub no_touch: bool,
     /// Blocking is not allowed: the command runs in a transaction, in a script, or in the stream of the primary. A blocking
@@ -68,6 +70,11 @@ pub struct Access {
 }
 
 impl Access {
+    /// Whether expired keys and fields are visible, because another server decides when they end.
+    pub fn sees_expired(&self) -> bool {
+        self.from_primary || self.is_import_source
+    }
+
     /// Whether the pending reply exceeds the limit. The client then receives nothing more.
     pub fn gives_up(&self, reply: &Reply<'_>) -> bool {
         self.reply_max_bytes > 0 && reply.waiting_bytes() > self.reply_max_bytes
@@ -116,7 +123,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     /// Whether an expiry has passed, as this client sees it.
     pub fn is_expired(&self, expiry_ms: Option<u64>) -> bool {
-        expiry_ms.is_some_and(|at| at <= self.now.unix_ms()) && !self.access.from_primary
+        expiry_ms.is_some_and(|at| at <= self.now.unix_ms()) && !self.access.sees_expired()
     }
 
     /// Finds a key for a read. Counts a hit or miss, updates the access clock, and hides expired keys.
@@ -359,9 +366,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         Ok(self.find_hash_for_write(key, fields)?.unwrap_or_else(|| self.create(key, Hash::default())))
     }
 
-    /// The time that decides which fields have expired for this client. Commands from the primary or a file see all fields.
+    /// The time that decides which fields have expired for this client.
     pub fn fields_now_ms(&self) -> u64 {
-        if self.access.from_primary { 0 } else { self.now.unix_ms() }
+        if self.access.sees_expired() { 0 } else { self.now.unix_ms() }
     }
 
     /// Deletes at most `limit` expired fields of a key, if it is a hash, and the key with its last field. Returns their number.

@@ -47,6 +47,7 @@ impl Route {
             | Id::ClientGetname
             | Id::ClientSetname
             | Id::ClientSetinfo
+            | Id::ClientCapa
             | Id::ClientInfo
             | Id::ClientList
             | Id::ClientKill

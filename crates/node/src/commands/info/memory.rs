@@ -4,8 +4,10 @@ use super::Facts;
 use crate::dataset::Dataset;
 use crate::host::{Host, ProcessStats};
 use crate::node::Node;
+use crate::replication::Upstream;
 use shoal_server_core::info::{Human, Hundredths, Lines, percent};
 use shoal_server_core::{ClientType, Session, held_bytes};
+use shoal_state_machine::Now;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryUse {
@@ -22,6 +24,8 @@ pub(crate) struct MemoryUse {
     pub table_bytes: u64,
     pub backlog_bytes: u64,
     pub normal_client_bytes: u64,
+    /// The part of it in values that replies share with keys or with each other.
+    pub shared_reply_bytes: u64,
     /// The memory that is kept for slow replicas beyond the backlog.
     pub replica_client_bytes: u64,
     /// The memory that does not count for `maxmemory`.
@@ -44,12 +48,18 @@ impl MemoryUse {
 /// Measures the memory in use. `own` is the client whose command is running.
 pub(crate) fn memory_use(node: &mut Node, host: &mut dyn Host, own: &Session) -> MemoryUse {
     let table_bytes = node.base.dataset.table_bytes();
-    divide_memory(node, host.process().stats(), table_bytes, own)
+    divide_memory(node, host.now(), host.process().stats(), table_bytes, own)
 }
 
-fn divide_memory(node: &mut Node, process: ProcessStats, table_bytes: u64, own: &Session) -> MemoryUse {
+fn divide_memory(
+    node: &mut Node,
+    now: Now,
+    process: ProcessStats,
+    table_bytes: u64,
+    own: &Session,
+) -> MemoryUse {
     let ((startup_bytes, peak_bytes), base) =
-        (node.cron.record_memory(process.used_memory_bytes), &node.base);
+        (node.cron.record_memory(now, process.used_memory_bytes), &node.base);
     // Without replicas, the memory beyond the backlog is freed soon, so it does not count.
     let has_replicas = !node.replication.primary.replicas().online().is_empty();
     let replica_output_bytes = if has_replicas { base.replica_output_bytes() } else { 0 };
@@ -70,6 +80,7 @@ fn divide_memory(node: &mut Node, process: ProcessStats, table_bytes: u64, own: 
         // The output for replicas is a part of the replication stream, and counts there.
         if ClientType::of(session) != ClientType::Replica {
             found.normal_client_bytes += held_bytes(session) as u64;
+            found.shared_reply_bytes += session.output.shared_bytes() as u64;
         }
     }
     found.overhead_bytes = found.startup_bytes
@@ -98,12 +109,13 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     let process = facts.process().clone();
     let Facts { node, session, now, .. } = facts;
     let table_bytes = node.base.dataset.recent_table_bytes(now.monotonic);
-    let found = divide_memory(node, process, table_bytes, session);
+    let found = divide_memory(node, *now, process, table_bytes, session);
     let process = &found.process;
     let used = process.used_memory_bytes;
     lines.bytes("used_memory", used);
     lines.bytes("used_memory_rss", process.resident_bytes);
     lines.bytes("used_memory_peak", found.peak_bytes);
+    lines.field("used_memory_peak_time", node.cron.peak_unix_s());
     lines.field("used_memory_peak_perc", percent(used, found.peak_bytes));
     lines.field("used_memory_overhead", found.overhead_bytes);
     lines.field("used_memory_startup", found.startup_bytes);
@@ -112,6 +124,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("allocator_allocated", used);
     lines.field("allocator_active", process.allocator_active_bytes);
     lines.field("allocator_resident", process.allocator_resident_bytes);
+    lines.field("allocator_muzzy", process.allocator_muzzy_bytes);
     lines.bytes("total_system_memory", process.system_memory_bytes);
     lines.bytes("cgroup_memory_limit", process.cgroup_limit_bytes);
     write_scripts(&node.base.dataset, lines);
@@ -124,11 +137,21 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_not_counted_for_evict", found.uncounted_bytes);
     lines.field("mem_replication_backlog", found.backlog_bytes);
     lines.field("mem_total_replication_buffers", node.base.changes.stream.bytes().size_bytes());
+    let kept_bytes = node.replication.upstream().map_or(0, Upstream::kept_bytes);
+    lines.field("mem_replica_full_sync_buffer", kept_bytes);
+    lines.field("mem_replicas_repl_buffer", kept_bytes);
     lines.field("mem_clients_slaves", found.replica_client_bytes);
     lines.field("mem_clients_normal", found.normal_client_bytes);
+    lines.field("mem_clients_normal_shared", found.shared_reply_bytes);
+    lines.field(
+        "mem_clients_normal_unshared",
+        found.normal_client_bytes.saturating_sub(found.shared_reply_bytes),
+    );
     lines.field("mem_cluster_links", process.cluster_link_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
     lines.field("mem_allocator", &process.allocator);
+    // Tables grow without a second table.
+    lines.field("mem_overhead_db_hashtable_rehashing", 0);
     lines.field("active_defrag_running", node.defragmentation.state(now.monotonic).0);
     lines.field("lazyfree_pending_objects", process.pending_objects);
     lines.field(

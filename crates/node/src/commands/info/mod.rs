@@ -1,4 +1,4 @@
-//! INFO: its sections, in the order of Redis 7.2.
+//! INFO: its sections, in the order of Redis.
 
 mod memory;
 mod server;
@@ -15,7 +15,7 @@ use shoal_server_core::info::{Lines, is_wanted};
 use shoal_state_machine::Now;
 
 /// The default sections fit into this size.
-const USUAL_BYTES: usize = 7 * 1024;
+const USUAL_BYTES: usize = 8 * 1024;
 
 struct Section {
     name: &'static str,
@@ -31,9 +31,16 @@ const SECTIONS: &[Section] = &[
     Section { name: "clients", title: "Clients", is_default: true, write: server::clients },
     Section { name: "memory", title: "Memory", is_default: true, write: memory::memory },
     Section { name: "persistence", title: "Persistence", is_default: true, write: statistics::persistence },
+    Section {
+        name: "threads",
+        title: "Threads",
+        is_default: true,
+        write: |facts, lines| facts.node.base.core.thread_info(facts.session, lines),
+    },
     Section { name: "stats", title: "Stats", is_default: true, write: statistics::stats },
     Section { name: "replication", title: "Replication", is_default: true, write: replication },
     Section { name: "cpu", title: "CPU", is_default: true, write: server::cpu },
+    Section { name: "hotkeys", title: "Hotkeys", is_default: true, write: server::hot_keys },
     Section { name: "module_list", title: "Modules", is_default: true, write: |_, _| {} },
     Section {
         name: "commandstats",
@@ -52,6 +59,12 @@ const SECTIONS: &[Section] = &[
         title: "Latencystats",
         is_default: false,
         write: |facts, lines| facts.node.base.core.latency_stats_info(lines),
+    },
+    Section {
+        name: "scriptingengines",
+        title: "Scripting Engines",
+        is_default: false,
+        write: server::engines,
     },
     Section { name: "cluster", title: "Cluster", is_default: true, write: server::cluster },
     Section { name: "keyspace", title: "Keyspace", is_default: true, write: server::keyspace },
@@ -146,28 +159,54 @@ mod tests {
     fn sections_and_fields_are_those_of_redis() {
         let mut fixture = Fixture::new();
         let shown = names(&fixture.text("INFO everything"));
-        let mut expected = reference();
-        expected[0].1.insert(1, "shoal_version".to_owned());
-        let memory = &mut expected.iter_mut().find(|(title, _)| title == "Memory").unwrap().1;
-        let after = memory.iter().position(|name| name == "total_system_memory_human").unwrap() + 1;
-        memory.splice(after..after, ["cgroup_memory_limit", "cgroup_memory_limit_human"].map(String::from));
-        // This field came with expiring hash fields in Redis 7.4.
-        let stats = expected.iter_mut().find(|(title, _)| title == "Stats").unwrap();
-        let expired = stats.1.iter().position(|name| name == "expired_keys").unwrap();
-        stats.1.insert(expired + 1, "expired_subkeys".to_owned());
-        expected
-            .iter_mut()
-            .find(|(title, _)| title == "Replication")
-            .unwrap()
-            .1
-            .extend(["started_empty", "durability", "durability_holds"].map(str::to_owned));
-        assert_eq!(shown.len(), expected.len());
-        for ((title, fields), (expected_title, expected_fields)) in shown.iter().zip(&expected) {
-            assert_eq!(title, expected_title);
+        // Later versions and Shoal add sections and fields. Those of 7.2 keep their order.
+        let mut sections = shown.iter();
+        for (title, expected) in reference() {
+            let (_, fields) =
+                sections.find(|(shown, _)| *shown == title).unwrap_or_else(|| panic!("{title}"));
+            let old: Vec<String> = fields.iter().filter(|name| expected.contains(name)).cloned().collect();
             if !VARYING.contains(&title.as_str()) {
-                assert_eq!(fields, expected_fields, "section {title}");
+                assert_eq!(old, expected, "section {title}");
             }
         }
+    }
+
+    #[test]
+    fn newer_fields_count_what_has_happened() {
+        let mut fixture = Fixture::new();
+        let (subscriber, watcher) = (fixture.connect(), fixture.connect());
+        fixture.run_as(subscriber, "SUBSCRIBE a");
+        fixture.run_as(watcher, "WATCH a b");
+        for line in
+            ["HSET h a 1 b 2", "HPEXPIRE h 1 FIELDS 1 a", "HPEXPIRE h 9000 FIELDS 1 b", "SET k v PX 1"]
+        {
+            fixture.run(line);
+        }
+        fixture.advance_ms(1000);
+        for line in ["DEBUG SLEEP 0.02", "CLIENT PAUSE 700 WRITE"] {
+            fixture.run(line);
+        }
+        let text = fixture.text("INFO all");
+        for line in [
+            "active_clients:1",
+            "pubsub_clients:1",
+            "watching_clients:1",
+            "total_watched_keys:2",
+            "paused_reason:client_pause",
+            "paused_actions:write",
+            "paused_timeout_milliseconds:700",
+            "expired_keys_active:1",
+            "expired_subkeys_active:1",
+            "slowlog_commands_count:1",
+            "slowlog_commands_time_ms_max:20.00",
+            "db0:keys=1,expires=0,avg_ttl=0,subexpiry=1,keys_with_volatile_items=1",
+        ] {
+            assert!(text.contains(&format!("\r\n{line}\r\n")), "{line} is missing in {text}");
+        }
+        assert!(
+            text.contains(",slowlog_count=1,slowlog_time_ms_sum=20.00,")
+                && text.contains("io_thread_0:clients=3,")
+        );
     }
 
     #[test]
@@ -179,10 +218,10 @@ mod tests {
         assert_eq!(titles(&mut fixture, "INFO KEYSPACE server"), ["Server", "Keyspace"]);
         assert_eq!(titles(&mut fixture, "INFO nosuch"), [""; 0]);
         let standard = titles(&mut fixture, "INFO");
-        assert_eq!(standard.len(), 11);
+        assert_eq!(standard.len(), 13);
         assert_eq!(titles(&mut fixture, "INFO default"), standard);
-        assert_eq!(titles(&mut fixture, "INFO default commandstats").len(), 12);
-        assert_eq!(titles(&mut fixture, "INFO all").len(), 13);
+        assert_eq!(titles(&mut fixture, "INFO default commandstats").len(), 14);
+        assert_eq!(titles(&mut fixture, "INFO all").len(), 16);
     }
 
     #[test]
@@ -199,7 +238,7 @@ mod tests {
         fixture.run("DEBUG SLEEP 0.001");
         let text = fixture.text("INFO all");
         for line in [
-            "redis_version:7.2.4",
+            "redis_version:8.8.0",
             "uptime_in_seconds:86405",
             "uptime_in_days:1",
             "process_id:4242",
@@ -225,7 +264,7 @@ mod tests {
             "errorstat_ERR:count=2",
             "latency_percentiles_usec_debug:p50=0.001,p99=1003.519,p99.9=1003.519",
             "cluster_enabled:0",
-            "db0:keys=10,expires=0,avg_ttl=0",
+            "db0:keys=10,expires=0,avg_ttl=0,subexpiry=0,keys_with_volatile_items=0",
         ] {
             assert!(text.contains(&format!("\r\n{line}\r\n")), "{line} is missing in {text}");
         }

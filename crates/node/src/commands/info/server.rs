@@ -1,10 +1,12 @@
-//! The sections Server, Clients, CPU, Cluster and Keyspace.
+//! The sections Server, TLS, Clients, CPU, Hotkeys, Scripting Engines, Cluster and Keyspace.
 
 use super::Facts;
+use crate::base::{PauseKind, PauseReason};
 use crate::cluster::Knowledge;
+use crate::dataset::Dataset;
 use crate::host::CertificateInfo;
 use shoal_cluster::view::NodeFacts;
-use shoal_server_core::info::{Lines, WaitingClients, cpu_info};
+use shoal_server_core::info::{Lines, Seconds, WaitingClients, cpu_info};
 use shoal_state_machine::Rng;
 use shoal_store::Database;
 
@@ -29,13 +31,47 @@ pub(super) fn clients(facts: &mut Facts<'_>, lines: &mut Lines) {
         with_deadline: with_deadline + node.base.observers.blocking.deadline_count(),
         keys,
         keys_until_gone,
+        watched_keys: node.base.observers.watchers.key_count(),
     };
-    node.base.core.client_info(facts.session, &waiting, lines);
+    node.base.core.client_info(facts.now, facts.session, &waiting, lines);
+    let pause = node.base.pauses.reason();
+    let reason = pause.map_or("none", |(reason, _)| match reason {
+        PauseReason::ByClient => "client_pause",
+        PauseReason::Shutdown => "shutdown_in_progress",
+        PauseReason::Failover => "failover_in_progress",
+    });
+    lines.field("paused_reason", reason);
+    let actions = node.base.pauses.kind().map(|kind| if kind == PauseKind::All { "all" } else { "write" });
+    lines.field("paused_actions", actions.unwrap_or("none"));
+    lines.field(
+        "paused_timeout_milliseconds",
+        pause.map_or(0, |(_, until)| until.ms_since(facts.now.monotonic)),
+    );
 }
 
 pub(super) fn cpu(facts: &mut Facts<'_>, lines: &mut Lines) {
     let process = facts.process();
     cpu_info(process.system_cpu_us, process.user_cpu_us, lines);
+    lines.field("used_active_time_main_thread", Seconds(facts.node.base.core.stats.loop_us));
+}
+
+pub(super) fn hot_keys(facts: &mut Facts<'_>, lines: &mut Lines) {
+    if let Some(hot_keys) = &facts.node.base.hot_keys {
+        lines.field("hotkeys-tracking-active", u8::from(hot_keys.is_running()));
+    }
+}
+
+pub(super) fn engines(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let Dataset { scripts, libraries, .. } = &facts.node.base.dataset;
+    let used_bytes = scripts.interpreter_bytes() + libraries.interpreter_bytes();
+    let overhead_bytes = scripts.bytes() + libraries.bytes();
+    lines.field("engines_count", 1);
+    lines.field("engines_total_used_memory", used_bytes);
+    lines.field("engines_total_memory_overhead", overhead_bytes);
+    lines.field(
+        "engine_0",
+        format!("name=LUA,module=built-in,used_memory={used_bytes},memory_overhead={overhead_bytes}"),
+    );
 }
 
 pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
@@ -60,8 +96,9 @@ pub(super) fn keyspace(facts: &mut Facts<'_>, lines: &mut Lines) {
         if database.visible_len().0 == 0 {
             continue;
         }
+        let timed_hashes = database.timed_hashes_len();
         let value = format!(
-            "keys={},expires={},avg_ttl={}",
+            "keys={},expires={},avg_ttl={},subexpiry={timed_hashes},keys_with_volatile_items={timed_hashes}",
             database.visible_len().0,
             database.visible_len().1,
             average_ttl_ms(database, now.unix_ms(), &mut rng)

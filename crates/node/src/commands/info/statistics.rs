@@ -43,12 +43,15 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("sync_partial_err", stats.refused_partial_syncs);
     lines.field("expired_keys", stats.expired_keys);
     lines.field("expired_subkeys", stats.expired_fields);
+    lines.field("expired_fields", stats.expired_fields);
+    lines.field("expired_keys_active", stats.searched_keys);
+    lines.field("expired_subkeys_active", stats.searched_fields);
     lines.field("expired_stale_perc", Hundredths(stats.expired_stale_percent, ""));
     lines.field("expired_time_cap_reached_count", stats.expired_time_cap_reached);
     lines.field("expire_cycle_cpu_milliseconds", stats.expire_cycle_us / 1000);
     lines.field("evicted_keys", stats.evicted_keys);
     lines.field("evicted_clients", clients.evicted_clients);
-
+    lines.field("evicted_scripts", node.base.dataset.scripts.evicted);
     lines.field("total_eviction_exceeded_time", exceeded_us / 1000);
     lines.field("current_eviction_exceeded_time", now_exceeded_us / 1000);
     lines.field("keyspace_hits", stats.keyspace_hits);
@@ -75,4 +78,6 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("total_error_replies", clients.total_errors);
     lines.field("dump_payload_sanitizations", 0);
     node.base.core.work_info(lines);
+    lines.field("io_threaded_total_prefetch_batches", stats.prefetched_batches);
+    lines.field("io_threaded_total_prefetch_entries", stats.prefetched_requests);
 }

@@ -66,15 +66,23 @@ struct Script {
 /// All scripts, and the interpreter that has compiled them.
 #[derive(Default)]
 pub(crate) struct ScriptCache {
+    /// The value of `redis.REDIS_VERSION`.
+    redis_version: String,
     interpreter: Option<Box<Interpreter>>,
     scripts: BTreeMap<Digest, Script>,
     /// Scripts that only EVAL has sent, the oldest first. SCRIPT LOAD may have sent some of them since.
     sent: VecDeque<Digest>,
     sent_bytes: usize,
     bytes: usize,
+    /// The number of evicted scripts, for INFO.
+    pub evicted: u64,
 }
 
 impl ScriptCache {
+    pub fn new(redis_version: String) -> Self {
+        Self { redis_version, ..Self::default() }
+    }
+
     pub fn len(&self) -> usize {
         self.scripts.len()
     }
@@ -141,7 +149,7 @@ impl ScriptCache {
         let Shebang { flags, length } = Shebang::read(text)?;
         let interpreter = match &mut self.interpreter {
             Some(interpreter) => interpreter,
-            none => none.insert(new_interpreter(Environment::Scripts)?),
+            none => none.insert(new_interpreter(Environment::Scripts, &self.redis_version)?),
         };
         let compiled = interpreter.compile(&text[length..], c"@user_script").map_err(|message| {
             ErrorReply::with_words("ERR Error compiling script (new function): {}", &[&message])
@@ -180,6 +188,7 @@ impl ScriptCache {
         let Some(script) = self.scripts.remove(digest) else { return };
         self.sent_bytes -= script.text.len();
         self.bytes -= script.text.len();
+        self.evicted += 1;
         if let Some(interpreter) = &mut self.interpreter {
             interpreter.release(script.compiled);
         }
@@ -187,7 +196,7 @@ impl ScriptCache {
 
     /// Deletes all scripts, and the interpreter with all data that they have created.
     pub fn flush(&mut self) {
-        *self = Self::default();
+        *self = Self { evicted: self.evicted, ..Self::new(std::mem::take(&mut self.redis_version)) };
     }
 }
 

@@ -54,6 +54,8 @@ pub(crate) enum Joining {
 /// All libraries, and the interpreter that has compiled their functions.
 #[derive(Default)]
 pub(crate) struct Libraries {
+    /// The value of `redis.REDIS_VERSION`.
+    redis_version: String,
     interpreter: Option<Box<Interpreter>>,
     libraries: BTreeMap<Vec<u8>, Library>,
     /// The functions by their names in lower case, because callers can use any case.
@@ -63,6 +65,10 @@ pub(crate) struct Libraries {
 }
 
 impl Libraries {
+    pub fn new(redis_version: String) -> Self {
+        Self { redis_version, ..Self::default() }
+    }
+
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], &Library)> {
         self.libraries.iter().map(|(name, library)| (name.as_slice(), library))
     }
@@ -138,7 +144,7 @@ impl Libraries {
         let (name, length) = read_first_line(code)?;
         let interpreter = match &mut self.interpreter {
             Some(interpreter) => interpreter,
-            none => none.insert(new_interpreter(Environment::Functions)?),
+            none => none.insert(new_interpreter(Environment::Functions, &self.redis_version)?),
         };
         let compiled = interpreter
             .compile(&code[length..], c"@user_function")
@@ -279,7 +285,7 @@ impl Libraries {
 
     /// Removes all libraries and what they have left in the interpreter.
     pub fn flush(&mut self) {
-        *self = Self::default();
+        *self = Self::new(std::mem::take(&mut self.redis_version));
     }
 
     /// Frees the functions of a library that is not added.

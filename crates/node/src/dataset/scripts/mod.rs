@@ -8,7 +8,7 @@ pub(crate) use cache::{Digest, ScriptCache, digest_of, digest_text, parse_digest
 pub(crate) use flags::{ScriptFlags, Shebang};
 pub(crate) use libraries::{Function, Joining, Libraries, Library, log_of_script};
 
-use shoal_config::{Config, REDIS_VERSION};
+use shoal_config::Config;
 use shoal_protocol::ErrorReply;
 use shoal_script::{Environment, Interpreter, MemoryLimit};
 
@@ -29,7 +29,7 @@ pub(crate) fn configured_limit(config: &Config) -> MemoryLimit {
 }
 
 /// Creates an interpreter. It is in a box, because it is moved for every script.
-fn new_interpreter(environment: Environment) -> Result<Box<Interpreter>, ErrorReply> {
-    let interpreter = Interpreter::new(environment, REDIS_VERSION);
+fn new_interpreter(environment: Environment, redis_version: &str) -> Result<Box<Interpreter>, ErrorReply> {
+    let interpreter = Interpreter::new(environment, redis_version);
     interpreter.map(Box::new).map_err(|reason| ErrorReply::from(format!("ERR {reason}")))
 }

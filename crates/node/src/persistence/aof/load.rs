@@ -167,7 +167,7 @@ impl AofLoad {
                 end => {
                     self.record_progress();
                     return end
-                        .or_else(|error| self.cut_lost_sectors(below, &self.name(), &error).map(|()| None));
+                        .or_else(|error| self.cut_damaged_end(below, &self.name(), &error).map(|()| None));
                 }
             }
         }
@@ -319,24 +319,28 @@ impl AofLoad {
         if self.files.len() > 1 {
             return Err(format!("Fatal error: the truncated file {name} is not the last file"));
         }
+        below.warn(&format!("!!! Warning: short read while loading the AOF file {name}!!!"));
+        self.truncate(below, name, "aof-load-truncated")
+    }
+
+    /// Removes all that follows the last whole command. `directive` has allowed this.
+    fn truncate(&mut self, below: &mut Below<'_>, name: &str, directive: &str) -> Result<(), String> {
         self.place = None;
         let offset = self.valid_bytes;
-        let text = format!("!!! Warning: short read while loading the AOF file {name}!!!");
-        below.warn(&text);
         below.warn(&format!("!!! Truncating the AOF {name} at offset {offset} !!!"));
         below
             .host
             .aof_files()
             .truncate(name, offset)
             .map_err(|reason| format!("Error truncating the AOF file {name}: {reason}"))?;
-        let text = format!("AOF {name} loaded anyway because aof-load-truncated is enabled");
+        let text = format!("AOF {name} loaded anyway because {directive} is enabled");
         below.warn(&text);
         Ok(())
     }
 
     /// Handles bytes that are not a command. After a power cut, sectors that did not reach the disk are zeros, while later
     /// sectors may be intact. Such an end is truncated like an incomplete command.
-    fn cut_lost_sectors(
+    fn cut_damaged_end(
         &mut self,
         below: &mut Below<'_>,
         name: &str,
@@ -349,6 +353,15 @@ impl AofLoad {
         let size = below.host.aof_files().size(name)?;
         let is_last = self.files.len() == 1 && self.last_increment.as_deref() == Some(name);
         let is_near_end = size.saturating_sub(error.offset) <= TORN_END_MAX_BYTES;
+        let lost_bytes = size.saturating_sub(self.valid_bytes);
+        if is_last && lost_bytes <= below.core.config.aof_load_corrupt_tail_max_size_bytes {
+            below.warn(&format!(
+                "The last {lost_bytes} bytes of the AOF file {name} cannot be read ({error})"
+            ));
+            self.truncate(below, name, "aof-load-corrupt-tail-max-size")?;
+            self.continue_at_cut();
+            return Ok(());
+        }
         if !is_last || !is_near_end || !below.core.config.aof_load_truncated {
             return Err(refused);
         }
@@ -368,10 +381,14 @@ impl AofLoad {
         }
         below.warn(&format!("Sectors of the AOF file {name} never reached the disk ({error})"));
         self.cut_torn_file(below, name)?;
+        self.continue_at_cut();
+        Ok(())
+    }
+
+    fn continue_at_cut(&mut self) {
         self.position = self.valid_bytes;
         (self.session.transaction, self.running_bytes, self.fed_bytes) = (None, 0, self.piece.len());
         self.part = Part::Commands(CommandReader::new(self.valid_bytes, None));
-        Ok(())
     }
 }
 

@@ -401,7 +401,11 @@ fn sectors_lost_in_a_power_cut_are_truncated() {
         load(&|bytes| bytes.extend([0; 100]), &[])
             .is_ok_and(|(keys, left)| keys == 100 && left == whole.len())
     );
+    let garble = |bytes: &mut Vec<u8>| bytes.extend(b"garbage\r\n");
+    let cut = load(&garble, &[("aof-load-corrupt-tail-max-size", "9")]);
+    assert_eq!(cut, Ok((100, whole.len())));
     for refused in [
+        load(&garble, &[("aof-load-corrupt-tail-max-size", "8")]),
         load(&|bytes| bytes[size] = b'!', &[]),
         load(&|bytes| bytes[1530..1600].fill(0), &[]),
         load(&|bytes| bytes[1536..2048].fill(0), &[("aof-load-truncated", "no")]),

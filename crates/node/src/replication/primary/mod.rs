@@ -149,6 +149,7 @@ impl Primary {
         let Some(session) = base.core.clients.session_mut(handle) else { return };
         let own = session.output.len().min(count);
         session.output.consume(own);
+        session.traffic.output_bytes += count as u64;
         base.core.stats.writes += 1;
 
         if self.replicas.sent(handle, count as u64, (count - own) as u64) {

@@ -100,6 +100,13 @@ impl Replica {
         self.address.as_deref().unwrap_or(host)
     }
 
+    /// Whether this connection receives a snapshot, and its replica has not asked for the stream yet.
+    pub fn awaits_main_connection(&self) -> bool {
+        self.is_snapshot_channel
+            && !self.has_main
+            && matches!(self.stage, Stage::InSnapshot { .. } | Stage::Served)
+    }
+
     /// The name in the log, as `address:port`.
     pub fn name(&self, session: Option<&Session>) -> String {
         let address = self.address(session);

@@ -173,6 +173,11 @@ impl Upstream {
         matches!(&self.link, Link::Up(incoming) if incoming.is_held())
     }
 
+    /// The bytes of the stream that wait for the end of a snapshot on another connection.
+    pub fn kept_bytes(&self) -> u64 {
+        if let Link::Dual(dual) = &self.link { dual.kept_bytes() } else { 0 }
+    }
+
     /// Asks the shell to connect to the primary. The log line begins with `verb`.
     pub(super) fn connect(&mut self, below: &mut Below<'_>, verb: &str) {
         if self.permit == Permit::Nothing {

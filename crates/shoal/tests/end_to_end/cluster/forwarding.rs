@@ -273,7 +273,11 @@ fn a_read_waits_for_the_failover() {
     let (mut nodes, [_, key, _]) = (Nodes::start(6, "cluster-node-timeout 15000"), keys());
     let mut client = nodes.connect(0);
     check(&mut client, &[(&format!("SET {key} kept"), "OK")]);
-    nodes.cluster.nodes[4].wait_for_info("keyspace", "db0", "keys=1,expires=0,avg_ttl=0");
+    nodes.cluster.nodes[4].wait_for_info(
+        "keyspace",
+        "db0",
+        "keys=1,expires=0,avg_ttl=0,subexpiry=0,keys_with_volatile_items=0",
+    );
     nodes.cluster.nodes[1].kill();
     check(&mut client, &[(&format!("GET {key}"), "kept")]);
 }

@@ -129,7 +129,7 @@ fn mistakes_name_their_line() {
         let output = Command::new(SHOAL).arg("server").arg(&path).stdin(Stdio::null()).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(1), "{text}: {error}");
-        assert!(error.starts_with("\n*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\n"), "{text}: {error}");
+        assert!(error.starts_with("\n*** FATAL CONFIG FILE ERROR (Redis 8.8.0) ***\n"), "{text}: {error}");
         let place = format!("Reading the configuration file, at line {line}\n>>> '{shown}'\n");
         assert!(error.contains(&place), "{text}: {error}");
         assert!(error.contains(reason), "{text}: {error}");
@@ -296,4 +296,88 @@ fn the_cores_limit_the_io_threads() {
     server.wait_for_log(&format!("io-threads is {configured}, but the server uses only {cores},"));
     assert_eq!(server.cli(&["CONFIG", "GET", "io-threads"]), format!("io-threads\n{configured}"));
     server.wait_for_info("server", "io_threads_active", if cores > 1 { "1" } else { "0" });
+}
+
+#[test]
+fn the_log_can_be_json() {
+    let server = Server::shoal("log-format json\nlog-timestamp-format iso8601\nalways-show-logo yes");
+    server.wait_for_log("Ready to accept");
+    for line in server.log().lines() {
+        let entry: serde_json::Value = serde_json::from_str(line).unwrap_or_else(|_| panic!("{line}"));
+        assert_eq!(
+            (entry["pid"].as_u64(), &entry["timestamp"].as_str().unwrap()[10..11]),
+            (Some(server.pid().into()), "T")
+        );
+    }
+    assert_eq!(server.call(&["CONFIG", "SET", "log-format", "logfmt"]), "OK");
+    assert_eq!(server.call(&["SAVE"]), "OK");
+    server.wait_for_log(" level=notice message=\"DB saved on disk\"");
+}
+
+#[test]
+fn the_reported_version_can_be_chosen() {
+    let server = Server::shoal("reported-redis-version 7.2.4");
+    assert_eq!(server.info("server", "redis_version").as_deref(), Some("7.2.4"));
+    assert!(server.cli(&["HELLO"]).contains("version\n7.2.4\n"));
+    assert_eq!(server.call(&["SCRIPT", "FLUSH"]), "OK");
+    assert_eq!(server.call(&["EVAL", "return redis.REDIS_VERSION", "0"]), "7.2.4");
+}
+
+#[test]
+fn servers_with_one_hash_seed_share_their_cursors() {
+    let page = |lines: &str| {
+        let server = Server::shoal(&format!("enable-debug-command yes\n{lines}"));
+        assert_eq!(server.call(&["DEBUG", "POPULATE", "1000"]), "OK");
+        server.cli(&["SCAN", "0", "COUNT", "20"])
+    };
+    assert_eq!(page("hash-seed one"), page("hash-seed one"));
+    assert_ne!(page("hash-seed one"), page("hash-seed two"));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn threads_run_on_their_processors() {
+    let allowed = |task: &Path| {
+        let status = fs::read_to_string(task.join("status")).unwrap_or_default();
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix("Cpus_allowed_list:"))
+            .unwrap_or_default()
+            .trim()
+            .to_owned()
+    };
+    let all = allowed(Path::new("/proc/self"));
+    let (first, last) = (all.split(['-', ',']).next().unwrap(), all.rsplit(['-', ',']).next().unwrap());
+    let lines = format!(
+        "server_cpulist {first}\nbio_cpulist {last}\naof_rewrite_cpulist 9-1\nrdb-key-save-delay 5000000"
+    );
+    let server = Server::shoal(&lines);
+    server.wait_for_log("aof_rewrite_cpulist 9-1 has no effect");
+    server.call(&["SET", "k", "v"]);
+    server.call(&["BGSAVE"]);
+    let process = Path::new("/proc").join(server.pid().to_string());
+    assert_eq!(allowed(&process), first);
+    for (name, expected) in [("freeing\n", last), ("snapshot\n", &all)] {
+        wait_for(name, SOON, || {
+            let mut tasks = fs::read_dir(process.join("task")).unwrap().map(|entry| entry.unwrap().path());
+            tasks.any(|task| {
+                fs::read_to_string(task.join("comm")).is_ok_and(|own| own == name)
+                    && allowed(&task) == expected
+            })
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn sockets_have_their_mark_as_root() {
+    let (primary, replica) =
+        (Server::shoal("socket-mark-id 7\nrepl-diskless-sync-delay 0"), Server::shoal("socket-mark-id 9"));
+    assert_eq!(replica.call(&["REPLICAOF", primary.host(), &primary.port().to_string()]), "OK");
+    replica.wait_for_info("replication", "master_link_status", "up");
+    for (end, mark) in [("sport", "fwmark:0x7"), ("dport", "fwmark:0x9")] {
+        let filter = format!("{end} = :{}", primary.port());
+        let output = Command::new("ss").args(["-Htne", "state", "established", &filter]).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains(mark), "{output:?}");
+    }
 }

@@ -24,7 +24,7 @@ pub(crate) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let database = context.keyspace.database(context.database_index);
     let (reply, now_ms, access) = (&mut *context.reply, context.now.unix_ms(), context.access);
     let visit = |entry: &Entry| {
-        let expired = !access.from_primary && entry.expiry_ms().is_some_and(|at| at <= now_ms);
+        let expired = !access.sees_expired() && entry.expiry_ms().is_some_and(|at| at <= now_ms);
         if !expired && !access.gives_up(reply) && pattern.matches(entry.key()) {
             reply.bulk(entry.key());
             count += 1;

@@ -1,6 +1,7 @@
-//! SLOWLOG and MONITOR.
+//! SLOWLOG, COMMANDLOG and MONITOR.
 
 use crate::testing::Fixture;
+use shoal_protocol::OwnedRequest;
 
 #[test]
 fn slow_commands_are_kept() {
@@ -33,6 +34,53 @@ fn slow_commands_are_kept() {
     fixture.run("CONFIG SET masterauth secret");
     let shown = fixture.run("SLOWLOG GET 1");
     assert!(shown.contains("\"masterauth\", \"(redacted)\""), "{shown}");
+}
+
+#[test]
+fn entries_have_the_configured_size() {
+    let limits = [
+        ("slowlog-entry-max-argc", "2"),
+        ("slowlog-entry-max-string-len", "3"),
+        ("slowlog-log-slower-than", "0"),
+    ];
+    let mut fixture = Fixture::with_configuration(&limits);
+    fixture.run("MSET a 1 b 2");
+    let shown = fixture.run("COMMANDLOG GET 1 slow");
+    assert!(shown.contains("[\"MSE... (1 more bytes)\", \"... (4 more arguments)\"]"), "{shown}");
+}
+
+#[test]
+fn large_requests_and_replies_are_kept_on_all_paths() {
+    for (is_batch, maxmemory) in [(false, "0"), (true, "0"), (true, "1gb")] {
+        let mut fixture = Fixture::with_configuration(&[
+            ("commandlog-request-larger-than", "50000"),
+            ("commandlog-reply-larger-than", "50010"),
+            ("commandlog-large-reply-max-len", "1"),
+            ("maxmemory", maxmemory),
+        ]);
+        let value = "v".repeat(50_000);
+        let lines =
+            [&["SET", "a", &value][..], &["GET", "a"], &["SET", "b", "1"], &["MGET", "a"], &["GET", "b"]];
+        fixture.send_batch(&lines.map(|words| OwnedRequest::new(words.iter().copied())), is_batch);
+        fixture.received(fixture.first());
+        fixture.check_all(&[("COMMANDLOG LEN large-request", ":1"), ("COMMANDLOG LEN slow", ":0")]);
+        fixture.check_start(
+            "COMMANDLOG GET -1 LARGE-REQUEST",
+            "[[:0, :1700000000, :50030, [\"SET\", \"a\", \"vvv",
+        );
+        fixture.check_all(&[
+            (
+                "COMMANDLOG GET 5 large-reply",
+                "[[:1, :1700000000, :50014, [\"MGET\", \"a\"], \"127.0.0.1:50000\", \"\"]]",
+            ),
+            ("COMMANDLOG RESET large-reply", "+OK"),
+            ("COMMANDLOG LEN large-reply", ":0"),
+            (
+                "COMMANDLOG LEN x",
+                "-ERR type should be one of the following: slow, large-request, large-reply",
+            ),
+        ]);
+    }
 }
 
 #[test]

@@ -1,0 +1,246 @@
+//! HOTKEYS. Source of the replies: Redis 8.8.
+
+use crate::context::NodeContext;
+use crate::hot_keys::{Cost, HotKeys, Order, Ranking, Reading};
+use shoal_cluster::SlotSet;
+use shoal_protocol::number::parse_i64;
+use shoal_protocol::slot::SLOT_COUNT;
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
+
+const COUNT_DEFAULT: usize = 10;
+const COUNT_MAX: i64 = 64;
+const DURATION_MAX_S: i64 = 1_000_000;
+
+pub(super) fn start(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+    if context.node.base.is_ranking_keys() {
+        return Err(ErrorReply::new("ERR hotkey tracking session already in progress"));
+    }
+    let mut order = take_metrics(&mut arguments)?;
+    while !arguments.is_empty() {
+        if arguments.take_option("COUNT") {
+            order.count =
+                take_positive(&mut arguments, COUNT_MAX, "ERR COUNT must be between 1 and 64")? as usize;
+        } else if arguments.take_option("DURATION") {
+            let text = "ERR DURATION must be between 1 and 1000000";
+            order.duration_ms = Some(take_positive(&mut arguments, DURATION_MAX_S, text)? * 1000);
+        } else if arguments.take_option("SAMPLE") {
+            order.sample_ratio =
+                take_positive(&mut arguments, i32::MAX.into(), "ERR SAMPLE ratio must be positive")?;
+        } else if !arguments.take_option("SLOTS") {
+            return Err(errors::SYNTAX);
+        } else if order.slots.is_some() {
+            return Err(ErrorReply::new("ERR SLOTS parameter already specified"));
+        } else {
+            order.slots = Some(take_slots(context, &mut arguments)?);
+        }
+    }
+    let start = context.parts().below.reading();
+    context.node.base.hot_keys = Some(Box::new(HotKeys::new(order, start)));
+    context.reply().ok();
+    Ok(())
+}
+
+fn take_metrics(arguments: &mut Arguments<'_>) -> Result<Order, ErrorReply> {
+    if !arguments.take_option("METRICS") {
+        return Err(ErrorReply::new("ERR METRICS parameter is required"));
+    }
+    let count = take_positive(arguments, 2, "ERR METRICS count must be > 0 and <= 2")? as usize;
+    let too_few = ErrorReply::new("ERR METRICS count does not match number of metric types provided");
+    let mut order = Order {
+        by_cpu: None,
+        by_network: None,
+        count: COUNT_DEFAULT,
+        duration_ms: None,
+        sample_ratio: 1,
+        slots: None,
+    };
+    for word in arguments.take_many(count).map_err(|_| too_few)? {
+        let (name, ranking) = match word.to_ascii_uppercase().as_slice() {
+            b"CPU" => ("CPU", &mut order.by_cpu),
+            b"NET" => ("NET", &mut order.by_network),
+            _ => continue,
+        };
+        if ranking.replace(Ranking::default()).is_some() {
+            return Err(format!("ERR METRICS {name} defined more than once!").into());
+        }
+    }
+    if order.by_cpu.is_none() && order.by_network.is_none() {
+        return Err(ErrorReply::new("ERR METRICS no valid metrics passed. Supported: CPU|NET"));
+    }
+    Ok(order)
+}
+
+fn take_positive(arguments: &mut Arguments<'_>, max: i64, error: &'static str) -> Result<u64, ErrorReply> {
+    let number = parse_i64(arguments.take()?).filter(|number| (1..=max).contains(number));
+    number.map(i64::cast_unsigned).ok_or(ErrorReply::new(error))
+}
+
+fn take_slots(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Result<Box<SlotSet>, ErrorReply> {
+    if !context.node.base.is_cluster() {
+        return Err(ErrorReply::new("ERR SLOTS parameter cannot be used in non-cluster mode"));
+    }
+    let count = take_positive(arguments, SLOT_COUNT.into(), "ERR SLOTS count must be between 1 and 16384")?;
+    let words = arguments
+        .take_many(count as usize)
+        .map_err(|_| ErrorReply::new("ERR not enough slot numbers provided"))?;
+    let (served, mut slots) = (context.view()?.shard_slots().to_set(), Box::<SlotSet>::default());
+    for word in words {
+        let slot =
+            parse_i64(word).and_then(|slot| u16::try_from(slot).ok()).filter(|slot| *slot < SLOT_COUNT);
+        let slot = slot.ok_or(ErrorReply::new("ERR Invalid or out of range slot"))?;
+        if !served.contains(slot) {
+            return Err(format!("ERR slot {slot} not handled by this node").into());
+        }
+        if !slots.insert(slot) {
+            return Err(ErrorReply::new("ERR duplicate slot number"));
+        }
+    }
+    Ok(slots)
+}
+
+pub(super) fn stop(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+    if context.node.base.is_ranking_keys() {
+        context.parts().below.stop_ranking_keys();
+        context.reply().ok();
+    } else {
+        context.reply().null();
+    }
+    Ok(())
+}
+
+pub(super) fn reset(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+    if context.node.base.is_ranking_keys() {
+        return Err(ErrorReply::new("ERR hotkey tracking session in progress, stop tracking first"));
+    }
+    context.node.base.hot_keys = None;
+    context.reply().ok();
+    Ok(())
+}
+
+pub(super) fn get(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+    let reading = context.parts().below.reading();
+    let (base, mut reply) = (&context.node.base, context.session.reply());
+    let Some(hot_keys) = &base.hot_keys else {
+        reply.null();
+        return Ok(());
+    };
+    let order = &hot_keys.order;
+    let figures = figures(hot_keys, hot_keys.end.unwrap_or(reading));
+    let rankings = [("by-cpu-time-us", &order.by_cpu), ("by-net-bytes", &order.by_network)];
+    let rankings: Vec<_> =
+        rankings.iter().filter_map(|(name, ranking)| Some((name, ranking.as_ref()?))).collect();
+    reply.array(1);
+    reply.map(3 + figures.len() + rankings.len());
+    reply.field("tracking-active").integer(hot_keys.is_running().into());
+    reply.field("sample-ratio").integer(order.sample_ratio.cast_signed());
+    let slots = order.slots.as_ref().map(|slots| slots.ranges()).or_else(|| Some(base.view()?.shard_slots()));
+    let all_slots = [(0, SLOT_COUNT - 1)];
+    write_ranges(reply.field("selected-slots"), slots.as_ref().map_or(&all_slots, |slots| slots.as_slice()));
+    for (name, value) in figures {
+        reply.field(name).integer(value.cast_signed());
+    }
+    for (name, ranking) in rankings {
+        let top = ranking.top(order.count);
+        reply.field(name).array(2 * top.len());
+        for (key, sum) in top {
+            reply.bulk(key);
+            reply.integer(sum.cast_signed());
+        }
+    }
+    Ok(())
+}
+
+/// The fields between the slots and the rankings.
+fn figures(hot_keys: &HotKeys, end: Reading) -> Vec<(&'static str, u64)> {
+    let HotKeys { order, start, all, chosen, sampled, .. } = hot_keys;
+    let has_slots = order.slots.is_some();
+    let (has_samples, has_cpu) = (has_slots && order.sample_ratio > 1, order.by_cpu.is_some());
+    let Cost { cpu_us, network_bytes } = *all;
+    let fields = [
+        (has_samples, "sampled-commands-selected-slots-us", sampled.cpu_us),
+        (has_slots, "all-commands-selected-slots-us", chosen.cpu_us),
+        (true, "all-commands-all-slots-us", cpu_us),
+        (has_samples, "net-bytes-sampled-commands-selected-slots", sampled.network_bytes),
+        (has_slots, "net-bytes-all-commands-selected-slots", chosen.network_bytes),
+        (true, "net-bytes-all-commands-all-slots", network_bytes),
+        (true, "collection-start-time-unix-ms", start.now.unix_ms()),
+        (true, "collection-duration-ms", end.now.monotonic.ms_since(start.now.monotonic)),
+        (has_cpu, "total-cpu-time-user-ms", end.user_us.saturating_sub(start.user_us) / 1000),
+        (has_cpu, "total-cpu-time-sys-ms", end.system_us.saturating_sub(start.system_us) / 1000),
+        (order.by_network.is_some(), "total-net-bytes", sampled.network_bytes),
+    ];
+    fields.into_iter().filter_map(|(is_shown, name, value)| is_shown.then_some((name, value))).collect()
+}
+
+fn write_ranges(reply: &mut Reply<'_>, ranges: &[(u16, u16)]) {
+    reply.array(ranges.len());
+    for &(first, last) in ranges {
+        let ends = if first == last { &[first][..] } else { &[first, last] };
+        reply.array(ends.len());
+        ends.iter().for_each(|&slot| reply.integer(slot.into()));
+    }
+}
+
+pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+    context.reply_help(&[
+        "START METRICS <count> [CPU] [NET] [COUNT <keys>] [DURATION <seconds>] [SAMPLE <ratio>] [SLOTS <count> <slot> ...]",
+        "    Rank keys by their CPU time or their network bytes. The defaults are 10 keys, no time limit,",
+        "    every command and all slots.",
+        "STOP",
+        "    End the measurement, and keep its result.",
+        "GET",
+        "    The result so far.",
+        "RESET",
+        "    Delete the result of a finished measurement.",
+    ]);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Fixture;
+
+    #[test]
+    fn keys_share_the_bytes_of_their_commands() {
+        let mut fixture = Fixture::new();
+        fixture
+            .check_all(&[("HOTKEYS GET", "nil"), ("HOTKEYS START METRICS 1 NET COUNT 3 DURATION 2", "+OK")]);
+        for line in [
+            "SET a 1",
+            "MSET a 1 bb 2",
+            "GET nokey",
+            "PING",
+            "EVAL \"return redis.call('get',KEYS[1])\" 1 ev",
+        ] {
+            fixture.run(line);
+        }
+        fixture.check_start("HOTKEYS RESET", "-ERR hotkey tracking session in progress");
+        fixture.advance_ms(2000);
+        fixture.check_all(&[("SET late 1", "+OK"), ("HOTKEYS STOP", "nil")]);
+        let result = fixture.run("HOTKEYS GET");
+        assert!(result.starts_with(
+            "[[\"tracking-active\", :0, \"sample-ratio\", :1, \"selected-slots\", [[:0, :16383]]"
+        ));
+        let end = "\"total-net-bytes\", :182, \"by-net-bytes\", [\"ev\", :73, \"a\", :56, \"nokey\", :29]]]";
+        assert!(result.ends_with(end), "{result}");
+        fixture.check_all(&[("HOTKEYS RESET", "+OK"), ("HOTKEYS GET", "nil")]);
+    }
+
+    #[test]
+    fn wrong_options_start_nothing() {
+        let mut fixture = Fixture::new();
+        for (options, error) in [
+            ("x 1 CPU", "METRICS parameter is required"),
+            ("METRICS 2 CPU", "METRICS count does not match"),
+            ("METRICS 2 NET NET", "METRICS NET defined more than once!"),
+            ("METRICS 1 x", "METRICS no valid metrics"),
+            ("METRICS 1 CPU COUNT 65", "COUNT must be"),
+            ("METRICS 1 CPU COUNT", "syntax error"),
+            ("METRICS 1 CPU SAMPLE 0", "SAMPLE ratio"),
+            ("METRICS 1 CPU SLOTS 1 1", "SLOTS parameter cannot"),
+        ] {
+            fixture.check_start(&format!("HOTKEYS START {options}"), &format!("-ERR {error}"));
+        }
+        fixture.check("HOTKEYS GET", "nil");
+    }
+}
