@@ -67,7 +67,8 @@ pub const RULES: &[Rule] = &[
     Rule { name: "help", peers: ALL, commands: &["object"], accepts: both_help },
     Rule { name: "refusals", peers: OLD, commands: &[], accepts: users::same_refusal },
     Rule { name: "newer-commands", peers: ALL, commands: &["acl"], accepts: users::newer_members },
-    Rule { name: "refusal-log", peers: ALL, commands: &["acl"], accepts: users::same_log },
+    Rule { name: "refusal-log", peers: OLD, commands: &["acl"], accepts: users::same_log },
+    Rule { name: "refusal-log", peers: ALL, commands: &["acl"], accepts: users::same_whole_log },
 ];
 
 /// Commands that order places by their distance.

@@ -11,6 +11,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
 mod compare;
+mod exchange;
 mod forwarding;
 mod generate;
 mod pair;
@@ -18,6 +19,7 @@ mod peer;
 mod proxied;
 mod shown;
 mod shrink;
+mod stream;
 mod users;
 mod waiter;
 
@@ -50,6 +52,9 @@ pub struct Options {
     /// Compare the proxy in front of this number of servers with a direct connection to one server
     #[arg(long = "proxy", value_name = "N", value_parser = clap::value_parser!(u8).range(1..=8))]
     proxied_servers: Option<u8>,
+    /// Compare the data that snapshots, append-only files and replication carry in both directions
+    #[arg(long, conflicts_with_all = ["proxied_servers", "is_forwarded", "is_cluster", "has_users", "tls"])]
+    exchange: bool,
     /// Encrypt all connections
     #[arg(long)]
     tls: bool,
@@ -63,7 +68,7 @@ pub struct Options {
 
 /// Compares the replies to random commands.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { seed, operations, choice, proxied_servers, tls, keep_going, binary } = options;
+    let Options { seed, operations, choice, proxied_servers, exchange, tls, keep_going, binary } = options;
     let certificates = tempfile::tempdir().map_err(|error| error.to_string())?;
     if tls {
         shoal_harness::trial::encrypt(certificates.path())?;
@@ -74,6 +79,7 @@ pub fn run(options: Options) -> Outcome<()> {
     };
     let summary = match proxied_servers {
         Some(servers) => compare_proxy(seed, operations, &binary, &choice, servers)?,
+        None if exchange => exchange::exchange(seed, operations, &binary, &choice)?,
         None if choice.is_forwarded => compare_forwarding(seed, operations, &binary, &choice)?,
         None => differential(seed, operations, &binary, &choice, keep_going)?,
     };

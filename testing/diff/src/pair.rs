@@ -4,6 +4,7 @@ use super::compare::{UNEQUAL_DATA, Verdict, compare, is_named};
 use super::generate::{Choice, Operation, Reference, SUBSCRIBER, Vocabulary, WAITER, all_keys};
 use super::peer::{Answer, CLIENTS, CONTROL, LIMIT, Peer};
 use super::shown::{short, shown};
+use super::stream::{Streams, has_own_form};
 use super::users;
 use super::waiter::Waiter;
 use shoal_harness::Outcome;
@@ -78,6 +79,8 @@ pub struct Pair {
     accepted: BTreeMap<&'static str, u64>,
     /// Events that were equal.
     events: u64,
+    /// Shoal writes the replication stream of Redis 7.2, so only the streams of that peer are compared.
+    streams: Option<Streams>,
 }
 
 impl Pair {
@@ -90,10 +93,7 @@ impl Pair {
         let ours = Peer::start("shoal", &[&ours[..], &threads, cluster].concat())?;
         let program = choice.peer.kind().peer_program()?;
         let mut theirs = Peer::start("peer", &[&[&*program.to_string_lossy()][..], cluster].concat())?;
-        let vocabulary = match choice.peer {
-            Reference::Redis70 => Vocabulary::Redis70,
-            _ => theirs.vocabulary()?,
-        };
+        let vocabulary = theirs.vocabulary(choice.peer)?;
         let mut pair = Self {
             peers: [ours, theirs],
             reference: choice.peer,
@@ -108,9 +108,13 @@ impl Pair {
             hears_events: true,
             accepted: BTreeMap::new(),
             events: 0,
+            streams: None,
         };
         if choice.is_cluster {
             pair.form_clusters()?;
+        }
+        if choice.peer == Reference::Redis72 && !choice.has_users {
+            pair.streams = Some(Streams::begin(&mut pair.peers).map_err(|problem| problem.to_string())?);
         }
         pair.reset().map_err(|problem| problem.to_string())?;
         Ok(pair)
@@ -134,6 +138,7 @@ impl Pair {
                 }
             }
         }
+        self.skip_streams()?;
         self.hear_events();
         Ok(())
     }
@@ -145,6 +150,10 @@ impl Pair {
             && ["xreadgroup", "xclaim", "xautoclaim"].iter().any(|name| is_named(words, name));
         if creates_consumers {
             self.create_consumers(*client, words);
+        }
+        let runs_later = *client == WAITER || self.queued.get(*client).is_some_and(Option::is_some);
+        if runs_later && has_own_form(words) && self.streams.is_some() && self.hears_events {
+            return Ok(Vec::new());
         }
         if *client == WAITER && !self.has_users {
             self.waiter.begin(&mut self.peers, operation)?;
@@ -159,6 +168,9 @@ impl Pair {
         if *client == CONTROL && words.get(2).is_some_and(|name| name == b"requirepass") {
             // Redis ignores an unchanged password, even if rules have opened the server since.
             self.answers(CONTROL, &self::words(&["CONFIG", "SET", "requirepass", "other"]));
+        }
+        if has_own_form(words) {
+            self.compare_streams()?;
         }
         let [ours, theirs] = self.answers(*client, words);
         let queued = match self.queued.get_mut(*client) {
@@ -181,6 +193,7 @@ impl Pair {
                 }
                 if UNEQUAL_DATA.contains(&rule) {
                     self.delete_unequal(*client, words, &queued);
+                    self.skip_streams()?;
                 }
             }
             Verdict::Different => {
@@ -188,6 +201,9 @@ impl Pair {
                     format!("{}\n  shoal: {}\n  redis: {}", shown(operation), short(&ours), short(&theirs));
                 return Err(Problem::Different(text));
             }
+        }
+        if has_own_form(words) {
+            self.skip_streams()?;
         }
         let is_closed = theirs == Answer::Closed || is_named(words, "quit");
         if is_closed && self.has_users {
@@ -260,6 +276,10 @@ impl Pair {
         if self.has_users && is_merge.is_some_and(|at| at + 2 == words.len()) {
             return true;
         }
+        // ROLE shows the offset, which includes what the comparison of the streams skips.
+        if self.streams.is_some() && is_named(words, "role") {
+            return true;
+        }
         if self.hears_events && grows_in_silence(words) {
             return true;
         }
@@ -273,6 +293,7 @@ impl Pair {
     pub fn compare_all(&mut self, with_reload: bool) -> Result<(), Problem> {
         self.waiter.call_back(&mut self.peers)?;
         self.compare_events()?;
+        self.compare_streams()?;
         if with_reload {
             self.own_command(&["DEBUG", "RELOAD"])?;
         }
@@ -285,7 +306,8 @@ impl Pair {
         for key in self.keys.clone() {
             self.own_words(&[b"OBJECT".to_vec(), b"ENCODING".to_vec(), key])?;
         }
-        // Ignore the events of the reload and of these checks.
+        // Ignore the effects of the reload and of these checks.
+        self.skip_streams()?;
         self.skip_events();
         Ok(())
     }
@@ -294,7 +316,10 @@ impl Pair {
     pub fn accepted(&self) -> String {
         let counts: Vec<String> =
             self.accepted.iter().map(|(rule, count)| format!("{rule} {count}")).collect();
-        format!("{} equal events; accepted differences: {}", self.events, counts.join(", "))
+        let streams =
+            self.streams.as_ref().map(|streams| format!("{} equal commands in the streams; ", streams.equal));
+        streams.unwrap_or_default()
+            + &format!("{} equal events; accepted differences: {}", self.events, counts.join(", "))
     }
 
     /// The log of Shoal if it crashed, otherwise an empty text.
@@ -482,6 +507,18 @@ impl Pair {
         Err(Problem::Different(text))
     }
 
+    /// Without `hears_events`, other commands can find the expired keys.
+    fn compare_streams(&mut self) -> Result<(), Problem> {
+        match &mut self.streams {
+            Some(streams) if self.hears_events => streams.compare(&mut self.peers),
+            _ => self.skip_streams(),
+        }
+    }
+
+    fn skip_streams(&mut self) -> Result<(), Problem> {
+        self.streams.iter_mut().try_for_each(|streams| streams.skip(&mut self.peers))
+    }
+
     fn skip_events(&mut self) {
         for peer in &mut self.peers {
             peer.messages(LISTENER);
@@ -552,13 +589,19 @@ fn words(command: &[&str]) -> Vec<Vec<u8>> {
     command.iter().map(|word| word.as_bytes().to_vec()).collect()
 }
 
-fn members(answer: &Answer) -> Vec<Vec<u8>> {
+pub fn members(answer: &Answer) -> Vec<Vec<u8>> {
     match answer {
         Answer::Value(Value::Array(all) | Value::Set(all)) => {
             all.iter().filter_map(|value| value.as_bytes().map(<[u8]>::to_vec)).collect()
         }
-        Answer::Value(Value::Bulk(member)) => vec![member.clone()],
+        Answer::Value(Value::Bulk(member) | Value::Simple(member)) => vec![member.clone()],
         _ => Vec::new(),
+    }
+}
+
+impl From<String> for Problem {
+    fn from(text: String) -> Self {
+        Self::Broken(text)
     }
 }
 

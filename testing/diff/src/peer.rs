@@ -1,8 +1,9 @@
 //! A server process for the comparison, with its connections.
 
-use crate::generate::Vocabulary;
+use crate::generate::{Reference, Vocabulary};
 use shoal_client::{Address, Client, ClientError, Timeouts, wait_for};
 use shoal_harness::{Daemon, Outcome, Port, trial};
+use shoal_protocol::OwnedRequest;
 use shoal_protocol::value::Value;
 use std::path::Path;
 use std::process::Command;
@@ -47,18 +48,37 @@ struct Connection {
 impl Peer {
     /// Starts a server. `command` is the program with its first arguments. The port and the directory are added.
     pub fn start(name: &'static str, command: &[&str]) -> Outcome<Self> {
-        Self::start_with(name, command, |ports| trial::server_options(ports[0].number()))
+        Self::start_with(name, command, place()?, |ports| trial::server_options(ports[0].number()))
+    }
+
+    /// Starts a server with copies of another one's data files, and waits until it has loaded them.
+    pub fn start_on_copy(name: &'static str, command: &[&str], other: &Self) -> Outcome<Self> {
+        let (ports, directory) = place()?;
+        let files = ["dump.rdb", "appendonlydir"].map(|name| other.directory.path().join(name));
+        let copied = Command::new("cp").arg("-R").args(files).arg(directory.path()).status();
+        if !copied.is_ok_and(|status| status.success()) {
+            return Err(format!("{name} cannot be copied"));
+        }
+        let mut peer = Self::start_with(name, command, (ports, directory), |ports| {
+            trial::server_options(ports[0].number())
+        })?;
+        peer.wait_for_zeros(&["loading"])?;
+        Ok(peer)
     }
 
     /// Starts a node of a cluster. The connections lead to its forwarding port.
     pub fn forwarding(command: &[&str]) -> Outcome<Self> {
-        Self::start_with("shoal", command, |ports| {
+        Self::start_with("shoal", command, place()?, |ports| {
             let own = format!(
                 "--cluster-enabled yes --cluster-forwarding yes --cluster-forwarding-port {}",
                 ports[0].number()
             );
             own.split(' ').map(str::to_owned).chain(trial::server_options(ports[1].number())).collect()
         })
+    }
+
+    pub fn port(&self) -> u16 {
+        self.ports[0].number()
     }
 
     /// The ordinary port of [`Peer::forwarding`].
@@ -69,9 +89,9 @@ impl Peer {
     fn start_with(
         name: &'static str,
         command: &[&str],
+        (ports, directory): (Vec<Port>, TempDir),
         port_options: impl Fn(&[Port]) -> Vec<String>,
     ) -> Outcome<Self> {
-        let (ports, directory) = place()?;
         let mut command: Vec<String> = command.iter().map(|&word| word.to_owned()).collect();
         command.extend(port_options(&ports));
         let options =
@@ -79,7 +99,7 @@ impl Peer {
         command.extend(options.split(' ').map(str::to_owned));
         let path = |name: &str| directory.path().join(name).to_string_lossy().into_owned();
         command.extend(["--save", "", "--logfile", &path("log"), "--dir", &path("")].map(str::to_owned));
-        Self::run(name, command, ports, directory)
+        Self::launch(name, command, ports, directory)
     }
 
     /// Starts Shoal's proxy in front of these servers.
@@ -96,10 +116,15 @@ impl Peer {
         let path = |name: &str| directory.path().join(name).to_string_lossy().into_owned();
         let command =
             [binary, "proxy", &path("proxy.toml"), "-o", &path("log"), "-a", "127.0.0.1", "-s", &statistics];
-        Self::run("proxy", command.map(str::to_owned).to_vec(), ports, directory)
+        Self::launch("proxy", command.map(str::to_owned).to_vec(), ports, directory)
     }
 
-    fn run(name: &'static str, command: Vec<String>, ports: Vec<Port>, directory: TempDir) -> Outcome<Self> {
+    fn launch(
+        name: &'static str,
+        command: Vec<String>,
+        ports: Vec<Port>,
+        directory: TempDir,
+    ) -> Outcome<Self> {
         let process = spawn(&command, directory.path())?;
         let mut peer = Self { name, command, process, ports, directory, clients: Vec::new() };
         peer.connect()?;
@@ -162,21 +187,84 @@ impl Peer {
         }
     }
 
-    /// The commands and options that the server documents.
-    pub fn vocabulary(&mut self) -> Outcome<Vocabulary> {
-        match self.call(CONTROL, &[b"COMMAND".to_vec(), b"DOCS".to_vec()]) {
+    /// Runs a command whose words have no spaces.
+    pub fn run(&mut self, client: usize, line: &str) -> Answer {
+        self.call(client, &words(line))
+    }
+
+    /// Runs a command of the test itself.
+    pub fn expect_ok(&mut self, line: &str) -> Outcome<()> {
+        match self.run(CONTROL, line) {
+            Answer::Value(Value::Simple(status)) if status == b"OK" => Ok(()),
+            other => Err(format!("{}: {line}: {other:?}\n{}", self.name, self.log())),
+        }
+    }
+
+    /// A field of INFO.
+    pub fn info(&mut self, name: &str) -> Option<String> {
+        let Answer::Value(text) = self.run(CONTROL, "INFO clients persistence stats replication") else {
+            return None;
+        };
+        text.as_text()?.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.to_owned()))
+    }
+
+    fn wait_for_zeros(&mut self, names: &[&str]) -> Outcome<()> {
+        let are_zero =
+            || names.iter().all(|name| self.info(name).is_some_and(|value| value == "0")).then_some(());
+        wait_for(&names.join(", "), LIMIT, are_zero)
+            .map_err(|error| format!("{}: {error}\n{}", self.name, self.log()))
+    }
+
+    pub fn wait_for_snapshots(&mut self) -> Outcome<()> {
+        self.wait_for_zeros(&["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"])
+    }
+
+    /// The commands and options of the server, which is of this kind.
+    pub fn vocabulary(&mut self, kind: Reference) -> Outcome<Vocabulary> {
+        match self.run(CONTROL, "COMMAND DOCS") {
+            _ if kind == Reference::Redis70 => Ok(Vocabulary::Redis70),
             Answer::Value(docs) if !docs.is_error() => Ok(Vocabulary::documented(&docs)),
             other => Err(format!("COMMAND DOCS: {other:?}")),
         }
     }
 
+    /// Makes the server record its replication stream, by asking for it once.
+    pub fn begin_stream(&mut self) -> Outcome<()> {
+        let mut replica = self.new_connection()?;
+        replica.client.send(&words("PSYNC ? -1")).map_err(|error| error.to_string())?;
+        let has_backlog = || self.info("repl_backlog_active").filter(|active| active == "1");
+        wait_for("the backlog", LIMIT, has_backlog).map_err(|error| error.to_string())?;
+        self.run(CONTROL, "CLIENT KILL TYPE replica");
+        self.wait_for_snapshots()
+    }
+
+    pub fn stream_offset(&mut self) -> Outcome<u64> {
+        let offset = self.info("master_repl_offset").and_then(|offset| offset.parse().ok());
+        offset.ok_or_else(|| format!("{} shows no offset\n{}", self.name, self.log()))
+    }
+
+    /// The commands in the replication stream after `offset`, which moves to their end.
+    pub fn read_stream(&mut self, offset: &mut u64) -> Outcome<Vec<Vec<Vec<u8>>>> {
+        let (end, mut replica, mut commands) = (self.stream_offset()?, self.new_connection()?, Vec::new());
+        let request = format!("PSYNC {} {}", self.info("master_replid").unwrap_or_default(), *offset + 1);
+        replica.client.send(&words(&request)).map_err(|error| error.to_string())?;
+        let greeting = replica.answer(LIMIT);
+        while *offset < end {
+            let Answer::Value(Value::Array(parts)) = replica.answer(LIMIT) else {
+                return Err(format!("{}: no stream after {greeting:?}", self.name));
+            };
+            let command: Vec<Vec<u8>> =
+                parts.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect();
+            *offset += OwnedRequest::new(&command).as_request().encoded_bytes() as u64;
+            commands.push(command);
+        }
+        self.run(CONTROL, "CLIENT KILL TYPE replica");
+        Ok(commands)
+    }
+
     /// Whether a client is blocked by a command.
     pub fn has_waiting_client(&mut self) -> bool {
-        let answer = self.call(CONTROL, &[b"INFO".to_vec(), b"clients".to_vec()]);
-        let Answer::Value(Value::Bulk(text) | Value::Verbatim { text, .. }) = answer else { return false };
-        String::from_utf8_lossy(&text)
-            .lines()
-            .any(|line| line.trim_end().strip_prefix("blocked_clients:").is_some_and(|count| count != "0"))
+        self.info("blocked_clients").is_some_and(|count| count != "0")
     }
 
     pub fn unblock(&mut self, client: usize) {
@@ -254,6 +342,10 @@ impl Connection {
             Err(_) => Answer::Closed,
         }
     }
+}
+
+pub fn words(line: &str) -> Vec<Vec<u8>> {
+    line.split_whitespace().map(Vec::from).collect()
 }
 
 /// Two ports and a new directory. The second port is for the statistics of a proxy, or the ordinary port of a node.

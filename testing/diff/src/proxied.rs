@@ -7,7 +7,7 @@
 
 use super::compare::{UNEQUAL_DATA, Verdict, compare, is_named};
 use super::forwarding::{self, Nodes};
-use super::generate::{Choice, Generator, Operation, Reference, Vocabulary, WAITER};
+use super::generate::{Choice, Generator, Operation, Reference, WAITER};
 use super::pair::{follow, let_shortest_expiry_pass};
 use super::peer::{Answer, CLIENTS, CONTROL, Peer};
 use super::shown::{short, shown};
@@ -73,10 +73,7 @@ impl Sides {
     fn compare(mut self, seed: u64, operations: usize, mut choice: Choice) -> Outcome<String> {
         let began = Instant::now();
         choice.without.extend(LEFT_OUT.map(str::to_owned));
-        let vocabulary = match choice.peer {
-            Reference::Redis70 => Vocabulary::Redis70,
-            _ => self.direct.vocabulary()?,
-        };
+        let vocabulary = self.direct.vocabulary(choice.peer)?;
         self.peer = choice.peer;
         let mut generator = Generator::new(seed, choice, vocabulary);
         generator.check_groups()?;

@@ -9,8 +9,11 @@ const SHOWN_MAX: usize = 900;
 
 /// A command as one would type it, with its connection.
 pub fn shown(operation: &Operation) -> String {
-    let words: Vec<String> = operation.words.iter().map(|word| quoted(word)).collect();
-    format!("client {}: {}", operation.client, words.join(" "))
+    format!("client {}: {}", operation.client, shown_words(&operation.words))
+}
+
+pub fn shown_words(words: &[Vec<u8>]) -> String {
+    words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }
 
 fn quoted(word: &[u8]) -> String {

@@ -244,9 +244,30 @@ pub fn newer_members(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
 
 /// Accepts entries of ACL LOG with other times and clients. 7.2 has three more fields.
 pub fn same_log(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
+    same_entries(words, [ours, theirs], compared_fields)
+}
+
+/// Accepts entries of ACL LOG with other times, and with other addresses, ages and sizes of clients.
+pub fn same_whole_log(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
+    same_entries(words, [ours, theirs], |entry| {
+        let client = fields(entry).into_iter().find(|(name, _)| name == "client-info");
+        let client = client.and_then(|(_, line)| line.as_text()).unwrap_or_default();
+        let is_compared =
+            |field: &&str| field.split_once('=').is_some_and(|(name, _)| CLIENT_FIELDS.contains(&name));
+        compared_fields(entry)
+            .into_iter()
+            .chain(client.split(' ').filter(is_compared).map(str::to_owned))
+            .collect()
+    })
+}
+
+/// The fields of a client that are equal on both servers.
+const CLIENT_FIELDS: [&str; 9] = ["name", "flags", "db", "sub", "psub", "ssub", "cmd", "user", "resp"];
+
+fn same_entries(words: &[Vec<u8>], [ours, theirs]: [&Value; 2], compared: fn(&Value) -> Vec<String>) -> bool {
     let entries = |log: &Value| -> Option<Vec<Vec<String>>> {
         let entries = log.as_elements()?.iter();
-        Some(entries.map(compared_fields).collect())
+        Some(entries.map(compared).collect())
     };
     is_named(words.get(1..).unwrap_or_default(), "log")
         && entries(ours).is_some_and(|ours| Some(ours) == entries(theirs))

@@ -1,0 +1,177 @@
+//! Checks that data from random commands arrive whole in the other server (`cargo xtask diff --exchange`).
+//!
+//! ```text
+//!                          ┌─ replication stream ─▶ a replica
+//!  Generator ──▶ source ───┼─ snapshot ───────────▶ a new server        all of the other kind
+//!                          └─ append-only file ───▶ a new server
+//! ```
+//!
+//! The peer is the source first, and then Shoal.
+
+use crate::compare::{Verdict, compare, is_named};
+use crate::generate::{Choice, Generator, Operation, Reference, Vocabulary, WAITER};
+use crate::pair::{Problem, members};
+use crate::peer::{Answer, CONTROL, LIMIT, Peer, words};
+use crate::shown::{short, shown_words};
+use shoal_client::wait_for;
+use shoal_harness::Outcome;
+use shoal_protocol::value::Value;
+use std::path::Path;
+use std::time::Duration;
+
+/// The number of commands between two comparisons.
+const COMPARE_EVERY: usize = 2000;
+const DATABASES: u8 = 16;
+/// Longer than the shortest time to live, which is one millisecond.
+const EXPIRY_PAUSE: Duration = Duration::from_millis(4);
+/// The greatest index of an array.
+const INDEX_MAX: &str = "18446744073709551614";
+
+/// Returns a summary, or an error that names the first key that differs.
+pub fn exchange(seed: u64, operations: usize, binary: &Path, choice: &Choice) -> Outcome<String> {
+    let (binary, program) = (binary.to_string_lossy(), choice.peer.kind().peer_program()?);
+    let shoal = [&[&binary, "server"], choice.peer.options_of_shoal()].concat();
+    let program = program.to_string_lossy();
+    let vocabulary = Peer::start("peer", &[&program])?.vocabulary(choice.peer)?;
+    let mut summary = format!("{operations} commands of seed {seed} on each side");
+    for (name, source, target) in [("to", &[&*program][..], &shoal[..]), ("from", &shoal, &[&program])] {
+        let direction =
+            Direction { target, peer: choice.peer, is_to_shoal: name == "to", vocabulary: &vocabulary };
+        let generator = Generator::new(seed, choice.clone(), vocabulary.clone());
+        generator.check_groups()?;
+        let keys = direction.run(source, generator, operations);
+        summary += &format!(
+            "; {} equal keys {name} Shoal",
+            keys.map_err(|problem| format!("seed {seed}, {name} Shoal: {problem}"))?
+        );
+    }
+    Ok(summary)
+}
+
+struct Direction<'a> {
+    /// The program that receives the data, with its first arguments.
+    target: &'a [&'a str],
+    peer: Reference,
+    is_to_shoal: bool,
+    vocabulary: &'a Vocabulary,
+}
+
+impl Direction<'_> {
+    /// Returns the number of compared keys.
+    fn run(&self, source: &[&str], mut generator: Generator, operations: usize) -> Result<usize, Problem> {
+        let options =
+            "--appendonly yes --appendfsync no --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0";
+        let source: Vec<&str> = source.iter().copied().chain(options.split(' ')).collect();
+        let (mut source, mut replica) =
+            (Peer::start("source", &source)?, Peer::start("replica", self.target)?);
+        replica.expect_ok(&format!("REPLICAOF 127.0.0.1 {}", source.port()))?;
+        let mut keys = 0;
+        for index in 1..=operations {
+            let Operation { client, words } = generator.next();
+            if client != WAITER && !is_named(&words, "quit") {
+                match source.call(client, &words) {
+                    Answer::Value(Value::Bulk(payload)) if is_named(&words, "dump") => {
+                        generator.remember_payload(&payload)
+                    }
+                    Answer::Value(_) => {}
+                    _ => return Err(format!("no reply to {}\n{}", shown_words(&words), source.log()).into()),
+                }
+            }
+            if index % COMPARE_EVERY == 0 || index == operations {
+                let compared = self.compare_all(&mut source, &mut replica, index / COMPARE_EVERY);
+                keys += compared.map_err(|problem| format!("after command {index}: {problem}"))?;
+            }
+        }
+        Ok(keys)
+    }
+
+    /// The rounds take turns in what the next append-only file begins with, and in how the replica gets its data.
+    fn compare_all(&self, source: &mut Peer, replica: &mut Peer, round: usize) -> Result<usize, Problem> {
+        std::thread::sleep(EXPIRY_PAUSE);
+        // The reply to a write leaves when all earlier commands are in the file.
+        for line in ["CONFIG SET appendfsync always", "SET exchange:marker 1", "CONFIG SET appendfsync no"] {
+            source.expect_ok(line)?;
+        }
+        let offset = source.stream_offset()?;
+        let has_all = || {
+            let is_up = replica.info("master_link_status").is_some_and(|status| status == "up");
+            (is_up && replica.stream_offset().is_ok_and(|own| own >= offset)).then_some(())
+        };
+        wait_for("the replica has the stream", LIMIT, has_all)
+            .map_err(|error| format!("{error}\n{}", replica.log()))?;
+        if replica.info("unexpected_error_replies").is_some_and(|count| count != "0") {
+            return Err(format!("a command of the stream has failed\n{}", replica.log()).into());
+        }
+        let mut keys = self.compare_data("the replica", source, replica)?;
+        source.wait_for_snapshots()?;
+        source.expect_ok("SAVE")?;
+        for (name, appendonly) in [("the snapshot", "no"), ("the append-only file", "yes")] {
+            let mut loaded =
+                Peer::start_on_copy(name, &[self.target, &["--appendonly", appendonly]].concat(), source)?;
+            keys += self.compare_data(name, source, &mut loaded)?;
+        }
+        source.expect_ok(&format!(
+            "CONFIG SET aof-use-rdb-preamble {}",
+            if round % 2 == 0 { "yes" } else { "no" }
+        ))?;
+        source.run(CONTROL, "BGREWRITEAOF");
+        source.wait_for_snapshots()?;
+        if round % 3 == 2 {
+            // A write of its own makes the replica need a full synchronisation.
+            for line in ["REPLICAOF NO ONE", "SET own 1", &format!("REPLICAOF 127.0.0.1 {}", source.port())] {
+                replica.expect_ok(line)?;
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Returns the number of keys.
+    fn compare_data(&self, name: &str, source: &mut Peer, copy: &mut Peer) -> Result<usize, Problem> {
+        let mut ask = |request: Vec<Vec<u8>>| {
+            let (original, copied) = (source.call(CONTROL, &request), copy.call(CONTROL, &request));
+            let (ours, theirs) = if self.is_to_shoal { (&copied, &original) } else { (&original, &copied) };
+            match compare(self.peer, &request, &[], ours, theirs) {
+                Verdict::Different => {
+                    let (request, original, copied) =
+                        (shown_words(&request), short(&original), short(&copied));
+                    Err(Problem::Different(format!(
+                        "{request}\n  the source: {original}\n  {name}: {copied}"
+                    )))
+                }
+                _ => Ok(original),
+            }
+        };
+        let mut count = 0;
+        for database in (0..DATABASES).rev() {
+            ask(words(&format!("SELECT {database}")))?;
+            for key in members(&ask(words("KEYS *"))?) {
+                let about = |start: &str, end: &str| [words(start), vec![key.clone()], words(end)].concat();
+                ask(about("PEXPIRETIME", ""))?;
+                let kind = members(&ask(about("TYPE", ""))?).concat();
+                for (start, end) in requests_for(&kind) {
+                    ask(about(start, &end))?;
+                }
+                if kind == b"hash" && self.vocabulary.has_option("hpexpiretime", "FIELDS") {
+                    let fields = members(&ask(about("HKEYS", ""))?);
+                    ask([about("HPEXPIRETIME", &format!("FIELDS {}", fields.len())), fields].concat())?;
+                }
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+}
+
+/// The requests that show a whole value, as the words before and after its key.
+fn requests_for(kind: &[u8]) -> Vec<(&'static str, String)> {
+    let one = |start, end: &str| vec![(start, end.to_owned())];
+    match kind {
+        b"string" => one("GET", ""),
+        b"list" => one("LRANGE", "0 -1"),
+        b"set" => one("SMEMBERS", ""),
+        b"zset" => one("ZRANGE", "0 -1 WITHSCORES"),
+        b"hash" => one("HGETALL", ""),
+        b"stream" => one("XINFO STREAM", "FULL COUNT 0"),
+        _ => [one("ARSCAN", &format!("0 {INDEX_MAX}")), one("ARNEXT", "")].concat(),
+    }
+}
