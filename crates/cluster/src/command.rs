@@ -30,7 +30,7 @@ pub enum ClusterCommand {
         slots: Vec<u16>,
     },
     FlushSlots {
-        /// Database 0 holds no key.
+        /// No database holds a key.
         database_is_empty: bool,
     },
     SetSlot {
@@ -41,16 +41,18 @@ pub enum ClusterCommand {
     },
     Replicate {
         node: NodeName,
-        /// Database 0 holds no key.
+        /// No database holds a key.
         database_is_empty: bool,
     },
+    /// CLUSTER REPLICATE NO ONE. A replica becomes a primary without slots and keys.
+    LeaveShard,
     Forget {
         node: NodeName,
     },
     Reset {
         /// Hard or soft.
         kind: ResetKind,
-        /// The selected database holds no key.
+        /// No database holds a key.
         database_is_empty: bool,
     },
     Failover {

@@ -46,6 +46,10 @@ pub struct ClusterConfig {
     pub preferred_endpoint: EndpointKind,
     /// `cluster-node-timeout` in milliseconds.
     pub node_timeout_ms: u64,
+    /// `cluster-manual-failover-timeout` in milliseconds.
+    pub manual_failover_timeout_ms: u64,
+    /// `cluster-blacklist-ttl`. For this time, gossip cannot add a node again after CLUSTER FORGET.
+    pub forget_ms: u64,
     /// `cluster-ping-interval` in milliseconds. This is the interval of the regular ping to a random node.
     pub ping_interval_ms: u64,
     /// `cluster-replica-validity-factor`. With 0, a replica may start an election whatever the age of its data.
@@ -93,6 +97,8 @@ impl Default for ClusterConfig {
             announce_client: None,
             preferred_endpoint: EndpointKind::Ip,
             node_timeout_ms: 15_000,
+            manual_failover_timeout_ms: 5000,
+            forget_ms: 60_000,
             ping_interval_ms: 1000,
             replica_validity_factor: 10,
             replication_ping_period_s: 10,

@@ -520,13 +520,16 @@ pub struct ShutdownOptions {
     pub now: bool,
     /// The server stops even if it cannot save.
     pub force: bool,
-    /// A primary asks a replica to take over, as after every SIGTERM. Valkey 9 has this word.
+    /// A primary with slots does not stop, except with `force`.
+    pub safe: bool,
+    /// A primary asks a replica to take over first.
     pub failover: bool,
 }
 
 impl ShutdownOptions {
     /// The words of the directive.
-    pub const WORDS: &'static [&'static str] = &["default", "save", "nosave", "now", "force", "failover"];
+    pub const WORDS: &'static [&'static str] =
+        &["default", "save", "nosave", "now", "force", "safe", "failover"];
 }
 
 impl Value for ShutdownOptions {
@@ -539,6 +542,7 @@ impl Value for ShutdownOptions {
                 b"nosave" => options.nosave = true,
                 b"now" => options.now = true,
                 b"force" => options.force = true,
+                b"safe" => options.safe = true,
                 b"failover" => options.failover = true,
                 _ => return Err(not_listed(Self::WORDS)),
             }
@@ -559,6 +563,7 @@ impl Value for ShutdownOptions {
             (self.nosave, "nosave"),
             (self.now, "now"),
             (self.force, "force"),
+            (self.safe, "safe"),
             (self.failover, "failover"),
         ];
         let set: Vec<_> = words.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect();

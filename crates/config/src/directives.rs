@@ -544,16 +544,16 @@ directives! {
     cluster_announce_port: u16 = 0, "cluster-announce-port", integer(0, 65535), [] => cluster_addresses;
     /// The TLS port announced to other nodes. 0 means the real TLS port.
     cluster_announce_tls_port: u16 = 0, "cluster-announce-tls-port", integer(0, 65535), [] => cluster_addresses;
-    /// Seconds for which a forgotten node cannot return (Valkey 9).
-    cluster_blacklist_ttl_seconds: u64 = 60, "cluster-blacklist-ttl", integer(0, LONG), [HIDDEN];
+    /// Seconds for which a forgotten node cannot return.
+    cluster_blacklist_ttl_seconds: u64 = 60, "cluster-blacklist-ttl", integer(0, LONG), [NEWER];
     /// The percentage of commands that are checked for use in a cluster (Redis 8).
     cluster_compatibility_sample_ratio: u32 = 0, "cluster-compatibility-sample-ratio", integer(0, 100), [HIDDEN];
     /// The file in which the node saves the state of the cluster.
     cluster_config_file: String = "nodes.conf".into(), "cluster-config-file", TEXT, [IMMUTABLE];
     /// Whether a node stops when it cannot save the state of the cluster (Valkey 9).
     cluster_config_save_behavior: SaveBehavior = SaveBehavior::Sync, "cluster-config-save-behavior", Kind::Choice(SaveBehavior::WORDS), [HIDDEN];
-    /// The number of databases in a cluster (Valkey 9). A cluster of Shoal has one.
-    cluster_databases: u32 = 1, "cluster-databases", integer(1, INT), [IMMUTABLE HIDDEN];
+    /// The number of databases in a cluster, instead of `databases`. Use one value on all nodes.
+    cluster_databases: u32 = 1, "cluster-databases", integer(1, INT), [IMMUTABLE NEWER];
     /// Whether the server is a node of a cluster.
     cluster_enabled: bool = false, "cluster-enabled", Kind::Bool, [IMMUTABLE];
     /// The maximum number of bytes that wait on a bus link. 0 means no limit.
@@ -563,8 +563,8 @@ directives! {
     cluster_fast_failure_detection: bool = true, "cluster-fast-failure-detection", Kind::Bool, [NEWER];
     /// Whether a primary asks its best replica to take over when it receives SIGTERM. Only Shoal has this directive.
     cluster_handover_on_shutdown: bool = true, "cluster-handover-on-shutdown", Kind::Bool, [NEWER];
-    /// Milliseconds after which a manual failover is cancelled (Valkey 9).
-    cluster_manual_failover_timeout_ms: u32 = 5000, "cluster-manual-failover-timeout", integer(1, INT), [HIDDEN];
+    /// Milliseconds after which a manual failover is cancelled.
+    cluster_manual_failover_timeout_ms: u32 = 5000, "cluster-manual-failover-timeout", integer(1, INT), [NEWER];
     /// The minimum number of replicas that a primary keeps when one of them moves to another primary.
     cluster_migration_barrier: u32 = 1, "cluster-migration-barrier", integer(0, INT), [];
     /// Milliseconds without an answer after which a node is suspected to have failed.
@@ -579,14 +579,14 @@ directives! {
     cluster_replica_no_failover: bool = false, "cluster-replica-no-failover" / "cluster-slave-no-failover", Kind::Bool, [];
     /// The maximum age of a replica's data for a failover, in node timeouts. 0 means no limit.
     cluster_replica_validity_factor: u32 = 10, "cluster-replica-validity-factor" / "cluster-slave-validity-factor", integer(0, INT), [];
-    /// The unsent bytes at which a slot migration pauses writes (Redis 8).
-    cluster_slot_migration_handoff_max_lag_bytes: u64 = 1048576, "cluster-slot-migration-handoff-max-lag-bytes", memory(0, LONG), [HIDDEN];
-    /// The number of finished migrations that are kept (Redis 8).
+    /// The unsent bytes at which a slot migration pauses writes.
+    cluster_slot_migration_handoff_max_lag_bytes: u64 = 65536, "cluster-slot-migration-handoff-max-lag-bytes", memory(0, LONG), [NEWER];
+    /// The maximum number of finished slot migrations that CLUSTER MIGRATION STATUS shows.
     cluster_slot_migration_max_archived_tasks: u64 = 32, "cluster-slot-migration-max-archived-tasks", integer(1, INT), [HIDDEN];
     /// Milliseconds in which the target must apply the changes (Redis 8).
     cluster_slot_migration_sync_buffer_drain_timeout_ms: u64 = 60000, "cluster-slot-migration-sync-buffer-drain-timeout", integer(0, LONG), [HIDDEN];
-    /// Milliseconds for which a slot migration may pause writes (Redis 8).
-    cluster_slot_migration_write_pause_timeout_ms: u64 = 10000, "cluster-slot-migration-write-pause-timeout", integer(0, LONG), [HIDDEN];
+    /// Milliseconds for which a slot migration may pause writes. Greater values count as 5000.
+    cluster_slot_migration_write_pause_timeout_ms: u64 = 5000, "cluster-slot-migration-write-pause-timeout", integer(0, LONG), [NEWER];
     /// The maximum number of finished slot migrations that CLUSTER GETSLOTMIGRATIONS shows.
     cluster_slot_migration_log_max_len: u32 = 1000, "cluster-slot-migration-log-max-len", integer(0, INT), [NEWER];
     /// The maximum number of bytes per second that a slot migration sends while it copies the keys. 0 means no limit.
@@ -597,8 +597,8 @@ directives! {
     cluster_shared_settings: bool = false, "cluster-shared-settings", Kind::Bool, [IMMUTABLE NEWER];
     /// The key that encrypts shared settings: a random text of at least 16 characters, equal on all nodes. Only Shoal has this directive.
     cluster_secret: Vec<u8> = Vec::new(), "cluster-secret", OPTIONAL, [SENSITIVE NEWER];
-    /// The maximum number of unsent bytes at the end of a slot migration (Valkey 9). -1 means no limit.
-    slot_migration_max_failover_repl_bytes: i64 = 0, "slot-migration-max-failover-repl-bytes", memory(-1, LONG), [HIDDEN];
+    /// Like `cluster-slot-migration-handoff-max-lag-bytes`; the greater one counts. -1 means no limit.
+    slot_migration_max_failover_repl_bytes: i64 = 0, "slot-migration-max-failover-repl-bytes", memory(-1, LONG), [NEWER];
     // Monitoring
     /// The maximum number of large replies in the command log (Valkey 8).
     commandlog_large_reply_max_len: u64 = 128, "commandlog-large-reply-max-len", integer(0, LONG), [HIDDEN];

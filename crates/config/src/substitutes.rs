@@ -1,12 +1,10 @@
 //! Values of newer servers that Shoal lacks. The nearest value takes their place, and CONFIG GET shows it.
 
 /// A directive, its foreign word, and the substitute.
-const WORDS: [(&str, &str, &str); 5] = [
+const WORDS: [(&str, &str, &str); 3] = [
     ("maxmemory-policy", "allkeys-lrm", "allkeys-lru"),
     ("maxmemory-policy", "volatile-lrm", "volatile-lru"),
     ("repl-diskless-load", "flushdb", "disabled"),
-    ("shutdown-on-sigint", "safe", "default"),
-    ("shutdown-on-sigterm", "safe", "default"),
 ];
 /// The classes of events that only Redis 8 publishes.
 const EVENT_LETTERS: &str = "ocaSTIV";

@@ -25,11 +25,6 @@ const UNSUPPORTED: &[Unsupported] = &[
         reason: "Keys would expire during the import. Set import-mode to no",
     },
     Unsupported {
-        directive: "cluster-databases",
-        is_set: |config| config.cluster_enabled && config.cluster_databases > 1,
-        reason: "A cluster of Shoal has only database 0. Set cluster-databases to 1",
-    },
-    Unsupported {
         directive: "cluster-shared-settings",
         is_set: |config| config.shares_settings() && config.cluster_secret.len() < SECRET_MIN_BYTES,
         reason: "Each program that reaches the bus could add users. Set cluster-secret to the same random text of at least 16 \
@@ -42,6 +37,11 @@ const TWO_SOURCES_OF_USERS: &str = "Configuring Redis with users defined in redi
     ACL file or declare users directly in your redis.conf, but not both.";
 
 impl Config {
+    /// The number of databases that clients can select.
+    pub fn database_count(&self) -> u32 {
+        if self.cluster_enabled { self.cluster_databases } else { self.databases }
+    }
+
     /// Checks that the server supports what its configuration asks for.
     ///
     /// # Errors
@@ -74,12 +74,11 @@ mod tests {
         let cases: &[(&str, Option<&str>)] = &[
             ("unixsocketgroup wheel", Some("unixsocketgroup wheel is refused")),
             ("import-mode yes", Some("import-mode yes is refused")),
-            ("cluster-databases 16", None),
             (
                 "cluster-enabled yes\ncluster-shared-settings yes\ncluster-secret short",
                 Some("cluster-shared-settings yes is refused"),
             ),
-            ("cluster-databases 16\ncluster-enabled yes", Some("cluster-databases 16 is refused")),
+            ("cluster-databases 16\ncluster-enabled yes", None),
             ("user a on\naclfile users.acl", Some("Configuring Redis with users defined in redis.conf and")),
         ];
         for (text, expected) in cases {

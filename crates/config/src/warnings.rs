@@ -114,7 +114,6 @@ mod tests {
             ("maxmemory-policy", "volatile-LRM", "volatile-lru"),
             ("notify-keyspace-events", "KEocaSTIVx", "xKE"),
             ("repl-diskless-load", "flushdb", "disabled"),
-            ("shutdown-on-sigterm", "safe save", "save"),
         ] {
             let mut config = Config::default();
             let change =

@@ -9,7 +9,6 @@ const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
 const ARRAYS: &str = "Shoal has no arrays.";
 const IDEMPOTENCE: &str = "`XADD` has no option `IDMP`.";
-const MIGRATION: &str = "Shoal has no `CLUSTER MIGRATION`.";
 const LOG: &str = "The log has the format of Redis.";
 const TESTS: &str = "The directive exists for tests of Redis.";
 
@@ -23,14 +22,9 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("array-sparse-kmin", ARRAYS),
     ("bgsave_cpulist", PROCESSORS),
     ("bio_cpulist", PROCESSORS),
-    ("cluster-blacklist-ttl", "A forgotten node cannot return for 60 seconds."),
     ("cluster-compatibility-sample-ratio", TESTS),
     ("cluster-config-save-behavior", "A node always saves the state before it announces it."),
-    ("cluster-manual-failover-timeout", "The time limit is 5 seconds."),
-    ("cluster-slot-migration-handoff-max-lag-bytes", MIGRATION),
-    ("cluster-slot-migration-max-archived-tasks", MIGRATION),
-    ("cluster-slot-migration-sync-buffer-drain-timeout", MIGRATION),
-    ("cluster-slot-migration-write-pause-timeout", MIGRATION),
+    ("cluster-slot-migration-sync-buffer-drain-timeout", "The target applies each change as it arrives."),
     ("commandlog-large-reply-max-len", COMMAND_LOG),
     ("commandlog-large-request-max-len", COMMAND_LOG),
     ("commandlog-reply-larger-than", COMMAND_LOG),
@@ -61,7 +55,6 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("replica-full-sync-buffer-limit", "`client-output-buffer-limit` applies."),
     ("replica-lazy-flush", "Another thread always frees the old data."),
     ("server_cpulist", PROCESSORS),
-    ("slot-migration-max-failover-repl-bytes", "The server chooses the end of a slot migration."),
     ("slowlog-entry-max-argc", "The limit is 32."),
     ("slowlog-entry-max-string-len", "The limit is 128 bytes."),
     ("socket-mark-id", "Sockets have no mark."),

@@ -37,10 +37,10 @@ mod turn;
 pub use base::NodeStats;
 pub use cluster::{TARGETS_MAX as EXCHANGE_CONNECTIONS_MAX, apply_saved_directives};
 pub use host::{
-    Action, AofHealth, AppendOnlyFiles, Backlog, CertificateInfo, ClusterAnswer, ClusterBus, Configuration,
-    Crash, Host, LinkBuffer, LogLevel, NodeLink, Pages, Process, ProcessStats, Remote, RemoteFailure,
-    RemoteReplies, RemoteRequest, SnapshotContext, SnapshotFile, SnapshotProgress, SnapshotReport,
-    SnapshotStart, SnapshotTarget, Snapshots,
+    Action, AofHealth, AppendOnlyFiles, Backlog, BusTraffic, CertificateInfo, ClusterAnswer, ClusterBus,
+    Configuration, Crash, Host, LinkBuffer, LogLevel, NodeLink, Pages, Process, ProcessStats, Remote,
+    RemoteFailure, RemoteReplies, RemoteRequest, SnapshotContext, SnapshotFile, SnapshotProgress,
+    SnapshotReport, SnapshotStart, SnapshotTarget, Snapshots,
 };
 pub use node::{Node, NodeSettings};
 pub use shoal_server_core::{ClientService, CoreHost, Handle, RequestStatus, Service, ShutdownRequest};

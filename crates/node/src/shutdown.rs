@@ -1,7 +1,7 @@
 //! Shuts the server down: waits until the replicas are up to date, saves the dataset, and informs the shell.
 //!
 //! ```text
-//! begin ── a primary of a cluster after SIGTERM: ask a replica to take over, and wait for it
+//! begin ── a primary of a cluster after SIGTERM or FAILOVER: ask a replica to take over, and wait for it
 //!         ├─ all replicas up to date, or no wait wanted ──────▶ finish ──┬─ saved ──▶ Action::Shutdown
 //!         └─▶ waiting, writes paused ── up to date, or timeout ─▶        └─ failed ─▶ the server continues to run
 //!                    └── SHUTDOWN ABORT ─▶ the server continues to run
@@ -84,10 +84,10 @@ impl Shutdown {
             below.notice("User requested shutdown...");
         }
         let timeout_ms = u64::from(below.core.config.shutdown_timeout_seconds) * 1000;
-        let may_hand_over =
-            request.hand_over && below.core.config.cluster_handover_on_shutdown && !below.is_replica();
+        let may_hand_over = request.failover
+            || request.hand_over && !request.now && below.core.config.cluster_handover_on_shutdown;
         let is_handing_over = self.pending.is_none()
-            && !request.now
+            && !below.is_replica()
             && timeout_ms > 0
             && may_hand_over
             && below.is_cluster()
@@ -177,6 +177,17 @@ impl Shutdown {
         replication: &mut Replication,
         request: ShutdownRequest,
     ) -> ShutdownProgress {
+        let has_slots =
+            below.view().and_then(|view| view.my_facts()).is_some_and(|myself| !myself.slots.is_empty());
+        if request.safe && has_slots {
+            let end = if request.force { "Exit anyway" } else { "Can't exit" };
+            below.warn(&format!(
+                "This is a voting primary. Shutting down may cause the cluster to go down. {end}."
+            ));
+            if !request.force {
+                return self.fail(below);
+            }
+        }
         replication.primary.log_lagging_replicas(below);
         if below.snapshots.is_writing(SnapshotTarget::AofBase) {
             if persistence.aof.is_writing_first_base() && !request.force {
@@ -240,7 +251,10 @@ impl Shutdown {
 /// Whether SIGTERM must wait for the first base of the append-only file, because it would fail otherwise. A cluster node writes
 /// one after each full synchronisation, which can follow its handover.
 fn awaits_aof(base: &Base, persistence: &Persistence, request: ShutdownRequest) -> bool {
-    request.hand_over && !request.force && base.is_cluster() && persistence.aof.is_writing_first_base()
+    (request.hand_over || request.failover)
+        && !request.force
+        && base.is_cluster()
+        && persistence.aof.is_writing_first_base()
 }
 
 fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {

@@ -268,7 +268,7 @@ impl ClientService for Node {
 
     fn output_sent(&mut self, handle: Handle, count: usize) {
         self.replication.primary.output_sent(&mut self.base, handle, count);
-        self.cluster.migrations.record_sent(handle);
+        self.cluster.migrations.record_sent(&mut self.base, handle, count);
     }
 
     fn link_opened(

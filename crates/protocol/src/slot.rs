@@ -1,5 +1,7 @@
 //! Hash slots of Redis Cluster.
 
+use std::sync::LazyLock;
+
 pub const SLOT_COUNT: u16 = 16384;
 
 /// The table for CRC16 with polynomial 0x1021 and initial value 0, not reflected (XMODEM). It has one entry per byte value.
@@ -86,9 +88,32 @@ pub fn key_slot(key: &[u8]) -> u16 {
     crc16(hash_tag(key)) % SLOT_COUNT
 }
 
+/// Three letters or digits that hash to a slot, which is below [`SLOT_COUNT`].
+pub fn tag_of_slot(slot: u16) -> [u8; 3] {
+    static TAGS: LazyLock<Vec<[u8; 3]>> = LazyLock::new(|| {
+        let letters = || (b'0'..=b'z').filter(u8::is_ascii_alphanumeric).rev();
+        let mut tags = vec![[0; 3]; usize::from(SLOT_COUNT)];
+        for first in letters() {
+            for tag in letters().flat_map(|second| letters().map(move |third| [first, second, third])) {
+                tags[usize::from(key_slot(&tag))] = tag;
+            }
+        }
+        tags
+    });
+    TAGS[usize::from(slot)]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_slot_has_a_tag() {
+        for slot in 0..SLOT_COUNT {
+            let tag = tag_of_slot(slot);
+            assert!(key_slot(&tag) == slot && tag.iter().all(u8::is_ascii_alphanumeric), "{slot}");
+        }
+    }
 
     #[test]
     fn slots_as_redis_computes_them() {

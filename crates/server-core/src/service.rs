@@ -31,7 +31,11 @@ pub struct ShutdownRequest {
     pub now: bool,
     /// Stop even if saving fails.
     pub force: bool,
+    /// A primary with slots does not stop, except with `force`.
+    pub safe: bool,
     /// A primary of a cluster asks a replica to take over first.
+    pub failover: bool,
+    /// Like `failover`, unless `now` or `cluster-handover-on-shutdown` prevents it.
     pub hand_over: bool,
 }
 

@@ -91,6 +91,8 @@ pub struct Transaction {
     pub any_flags: Flags,
     /// The flags that all queued commands have.
     pub common_flags: Flags,
+    /// The database of the next queued command, if an earlier one selects it.
+    pub database: Option<usize>,
     pub restriction: Option<Arc<Restriction>>,
 }
 
@@ -101,6 +103,7 @@ impl Default for Transaction {
             is_spoilt: false,
             size_bytes: 0,
             has_write: false,
+            database: None,
             any_flags: Flags(0),
             common_flags: Flags(u32::MAX),
             restriction: None,

@@ -18,6 +18,7 @@ use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADL
 use crate::types::Hash;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
+use std::sync::Arc;
 use walk::Walk;
 
 /// The distribution of keys over tables.
@@ -55,11 +56,12 @@ const _: () = assert!(1u64 << (CURSOR_BITS + SLOT_BITS) < 10u64.pow(15));
 pub struct Database {
     hasher: Hasher,
     layout: Layout,
+    /// With one table per slot, this list and `occupied` are empty until the first key arrives.
     tables: Vec<Option<Box<Table<Entry>>>>,
     /// One bit per table, set if the table has keys.
     occupied: Vec<u64>,
     /// One bit per slot, set if the keys of the slot are hidden. Empty if all slots are visible.
-    hidden: Vec<u64>,
+    hidden: Arc<[u64]>,
     length: usize,
     expiring: usize,
     expire_slot: usize,
@@ -88,7 +90,7 @@ impl Database {
             layout,
             tables: Vec::new(),
             occupied: Vec::new(),
-            hidden: Vec::new(),
+            hidden: Arc::default(),
             length: 0,
             expiring: 0,
             expire_slot: 0,
@@ -116,10 +118,9 @@ impl Database {
         self.length == 0
     }
 
-    /// Hides the keys of the slots in `ranges` and shows all others. SCAN, KEYS, RANDOMKEY, eviction and the search for expired
-    /// keys skip hidden keys. Commands that name a hidden key still find it.
-    pub fn hide_slots(&mut self, ranges: &[(u16, u16)]) {
-        self.hidden = if ranges.is_empty() { Vec::new() } else { slot_bits(ranges) };
+    /// See [`crate::Keyspace::hide_slots`].
+    pub(crate) fn hide_slots(&mut self, bits: Arc<[u64]>) {
+        self.hidden = bits;
     }
 
     pub fn is_hidden(&self, slot: u16) -> bool {
@@ -397,6 +398,9 @@ impl Database {
 
     /// Inserts an entry whose key does not exist yet.
     pub fn insert(&mut self, place: HashedKey, mut entry: Entry) -> Found {
+        if self.tables.is_empty() {
+            self.make_room_for(SLOT_COUNT.into());
+        }
         entry.set_saved(self.is_ahead(place));
         let expiry_ms = entry.expiry_ms();
         let hasher = self.hasher;
@@ -489,17 +493,21 @@ impl Database {
 
     /// Empties the database. Returns the tables, so that the caller can free them on another thread.
     pub fn clear(&mut self) -> Garbage {
-        let count = if self.layout == Layout::PerSlot { usize::from(SLOT_COUNT) } else { 1 };
         self.recent = Recent::default();
         self.length = 0;
         self.expiring = 0;
         self.expire_slot = 0;
         self.expire_hash = 0;
-        self.occupied = vec![0; count.div_ceil(64)];
-        let fresh = (0..count).map(|_| None).collect();
-        let tables = (0..).zip(std::mem::replace(&mut self.tables, fresh));
+        let tables = (0..).zip(std::mem::take(&mut self.tables));
+        self.make_room_for(usize::from(self.layout == Layout::Single));
         let tables = tables.filter_map(|(slot, table)| self.unless_needed(slot, table?)).collect();
         Garbage::Tables(tables, std::mem::take(&mut self.field_expiry))
+    }
+
+    #[cold]
+    fn make_room_for(&mut self, table_count: usize) {
+        self.occupied = vec![0; table_count.div_ceil(64)];
+        self.tables = (0..table_count).map(|_| None).collect();
     }
 
     pub fn clear_slot(&mut self, slot: u16) -> Garbage {
@@ -544,12 +552,24 @@ impl Database {
     /// visits every key that exists during the whole scan. Cursors have at most 15 digits. If each slot has a table, the lower
     /// bits hold the slot and the upper bits hold the cursor of the table. Any other number is accepted and starts at an
     /// arbitrary position.
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&Entry)) -> u64 {
+    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
         let slot_bits = if self.layout() == Layout::PerSlot { SLOT_BITS } else { 0 };
-        let mut slot = (cursor & ((1 << slot_bits) - 1)) as usize;
-        let mut hash_cursor = cursor >> slot_bits;
-        let mut left = count.max(1);
-        while let Some(occupied) = self.next_visible(slot) {
+        let start = ((cursor & ((1 << slot_bits) - 1)) as u16, cursor >> slot_bits);
+        let next = self.scan_slots(start, SLOT_COUNT - 1, count, visit);
+        next.map_or(0, |(slot, hash_cursor)| hash_cursor << slot_bits | u64::from(slot))
+    }
+
+    /// Like [`Database::scan`], from a slot and a cursor of its table up to the slot `last`. Returns `None` at the end.
+    pub fn scan_slots(
+        &self,
+        (first, mut hash_cursor): (u16, u64),
+        last: u16,
+        count: usize,
+        mut visit: impl FnMut(&Entry),
+    ) -> Option<(u16, u64)> {
+        let next_from = |slot| self.next_visible(slot).filter(|&next| next <= usize::from(last));
+        let (mut slot, mut left) = (usize::from(first), count.max(1));
+        while let Some(occupied) = next_from(slot) {
             if occupied != slot {
                 hash_cursor = 0;
             }
@@ -566,11 +586,11 @@ impl Database {
                 slot += 1;
             }
             if left == 0 {
-                let more = hash_cursor != 0 || self.next_visible(slot).is_some();
-                return if more { hash_cursor << slot_bits | slot as u64 } else { 0 };
+                let more = hash_cursor != 0 || next_from(slot).is_some();
+                return more.then_some((slot as u16, hash_cursor));
             }
         }
-        0
+        None
     }
 
     /// Visits every entry that is not hidden, slot by slot.
@@ -689,7 +709,7 @@ impl Database {
 }
 
 /// One bit for each slot, set for those in the ranges.
-fn slot_bits(ranges: &[(u16, u16)]) -> Vec<u64> {
+pub(crate) fn slot_bits(ranges: &[(u16, u16)]) -> Vec<u64> {
     let mut bits = vec![0; usize::from(SLOT_COUNT) / 64];
     for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
         if let Some(word) = bits.get_mut(usize::from(slot) / 64) {

@@ -343,7 +343,7 @@ mod tests {
             let (policy, slot) = (policy(Ranking::Random, volatile_only), key_slot(b"hidden"));
             evict_one(&mut fixture, &mut pool, policy).unwrap();
             let hidden = fixture.keyspace.database(0).slot_len(slot);
-            fixture.keyspace.database_mut(0).hide_slots(&[(slot, slot)]);
+            fixture.keyspace.hide_slots(&[(slot, slot)]);
             while evict_one(&mut fixture, &mut pool, policy).is_some() {}
             assert_eq!(
                 (fixture.keyspace.len(), fixture.keyspace.database(0).slot_len(slot)),

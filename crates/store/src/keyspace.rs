@@ -1,7 +1,7 @@
 //! All databases of a node.
 
 use crate::batch::{Batch, Weight};
-use crate::database::{Database, Found, Garbage, Layout};
+use crate::database::{Database, Found, Garbage, Layout, slot_bits};
 use crate::entry::{Entry, Text};
 use crate::eviction::Adaptive;
 use crate::hasher::Hasher;
@@ -9,6 +9,7 @@ use crate::table::{ItemMut, ItemRef};
 use crate::types::Collection;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 /// The numbers that a snapshot states before its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,6 +153,18 @@ impl Keyspace {
 
     pub fn is_empty(&self) -> bool {
         self.databases.iter().all(Database::is_empty)
+    }
+
+    /// The number of keys of a slot in all databases.
+    pub fn slot_len(&self, slot: u16) -> usize {
+        self.databases.iter().map(|database| database.slot_len(slot)).sum()
+    }
+
+    /// Hides the keys of the slots in `ranges` and shows all others. SCAN, KEYS, RANDOMKEY, eviction and the search for expired
+    /// keys skip hidden keys. Commands that name a hidden key still find it.
+    pub fn hide_slots(&mut self, ranges: &[(u16, u16)]) {
+        let bits: Arc<[u64]> = if ranges.is_empty() { Arc::default() } else { slot_bits(ranges).into() };
+        self.databases.iter_mut().for_each(|database| database.hide_slots(Arc::clone(&bits)));
     }
 
     /// Empties database `index`.

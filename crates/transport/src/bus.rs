@@ -23,16 +23,16 @@ use shoal_cluster::nodes_conf::NodesConf;
 use shoal_cluster::wire::{Decoder, Encoder};
 use shoal_cluster::{ClusterCommand, ClusterConfig, Input, MachineMessage, NodeMessage, Output};
 use shoal_event_loop::{Clock, Listeners, Log, Resolver, Stream, connect};
-use shoal_node::{ClusterAnswer, LinkBuffer, LogLevel};
+use shoal_node::{BusTraffic, ClusterAnswer, LinkBuffer, LogLevel};
 use shoal_state_machine::{Machine, Rng};
 use shoal_tls::SharedTls;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -83,6 +83,13 @@ struct Shared {
     link_max_bytes: AtomicUsize,
     /// New links use TLS.
     uses_tls: AtomicBool,
+    traffic: Mutex<BusTraffic>,
+}
+
+impl Shared {
+    fn traffic(&self) -> MutexGuard<'_, BusTraffic> {
+        self.traffic.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The executor's access to the bus.
@@ -211,6 +218,10 @@ impl BusHandle {
     /// The number of bytes that wait to be sent on all links.
     pub fn link_bytes(&self) -> u64 {
         self.shared.link_bytes.load(Ordering::Relaxed)
+    }
+
+    pub fn traffic(&self) -> BusTraffic {
+        *self.shared.traffic()
     }
 
     /// Sets `cluster-link-sendbuf-limit`. 0 means no limit.
@@ -529,6 +540,7 @@ impl Bus {
             return self.close_broken(token, true);
         }
         link.output.extend_from_slice(&bytes);
+        self.shared.traffic().sent.add(&message.body, bytes.len());
         self.shared.link_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         if !link.is_connecting {
             self.flush(token);
@@ -589,9 +601,12 @@ impl Bus {
     fn take_link_messages(&mut self, token: usize) -> bool {
         loop {
             let Some(link) = self.links.get_mut(&token) else { return false };
-            let id = link.id;
+            let (id, before) = (link.id, link.decoder.waiting_bytes());
             match link.decoder.next_message() {
-                Ok(Some(message)) => self.give(Input::Message { link: id, message: Arc::new(message) }),
+                Ok(Some(message)) => {
+                    self.shared.traffic().received.add(&message.body, before - link.decoder.waiting_bytes());
+                    self.give(Input::Message { link: id, message: Arc::new(message) });
+                }
                 Ok(None) => return true,
                 Err(error) => {
                     self.log.write(LogLevel::Warning, &format!("Bad message on the cluster bus: {error}"));

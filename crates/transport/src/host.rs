@@ -14,8 +14,8 @@ use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
 use shoal_config::{Config, Consequence, Reconfigure, Reconfigured};
 use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
 use shoal_node::{
-    AppendOnlyFiles, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash, Host,
-    LinkBuffer, LogLevel, Pages, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest,
+    AppendOnlyFiles, BusTraffic, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash,
+    Host, LinkBuffer, LogLevel, Pages, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest,
     SnapshotContext, SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
 };
 use shoal_state_machine::{Monotonic, Now};
@@ -233,6 +233,10 @@ impl ClusterBus for ShellHost {
 
     fn next_message(&mut self) -> Option<MachineMessage> {
         self.bus.as_mut().and_then(BusHandle::try_event)
+    }
+
+    fn traffic(&mut self) -> BusTraffic {
+        self.bus.as_ref().map(BusHandle::traffic).unwrap_or_default()
     }
 
     fn link_buffers(&mut self) -> BTreeMap<LinkId, LinkBuffer> {

@@ -1,7 +1,7 @@
 //! Connections that one client has for itself: for a transaction, a command that waits, subscriptions or client-side caching.
 
 use crate::clients::Messages;
-use crate::links::{Expected, Link, Purpose, Task};
+use crate::links::{Expected, Link, LinkKind, Purpose, Task};
 use crate::replies::{Answer, error};
 use crate::upstream::Upstream;
 use shoal_protocol::CommandId;
@@ -137,13 +137,17 @@ impl Upstream {
         }
     }
 
-    /// Follows SELECT or HELLO. The client uses other shared connections from now on, and its own connection changes.
+    /// Follows SELECT or HELLO. The client uses other shared connections from now on, and its own connections change.
     pub fn follow_session(&mut self, core: &mut ClientCore, now: Now, client: Handle) {
         self.wait_for_replies(client);
-        let Some(index) = self.clients[client.0 as usize].binding.and_then(|binding| binding.link) else {
-            return;
-        };
-        let new = self.link_kind(core, client);
+        let state = &self.clients[client.0 as usize];
+        let tracked = state.tracking.iter().flat_map(|tracking| &tracking.links).map(|&(_, link)| link);
+        let links: Vec<usize> = tracked.chain(state.binding.and_then(|binding| binding.link)).collect();
+        let kind = self.link_kind(core, client);
+        links.into_iter().for_each(|index| self.change_kind(core, now, index, kind));
+    }
+
+    fn change_kind(&mut self, core: &mut ClientCore, now: Now, index: usize, new: LinkKind) {
         let old = std::mem::replace(&mut self.links[index].kind, new);
         let hello = [("HELLO", if new.is_resp3 { 3 } else { 2 })]
             .into_iter()

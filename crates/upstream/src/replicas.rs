@@ -19,7 +19,7 @@ const CHECK_MS: std::ops::RangeInclusive<u64> = 50..=1000;
 #[inline]
 pub fn needs_primary(command: &Command) -> bool {
     use CommandId as Id;
-    let has_cursor = matches!(command.id, Id::Scan | Id::Hscan | Id::Sscan | Id::Zscan);
+    let has_cursor = matches!(command.id, Id::Scan | Id::Clusterscan | Id::Hscan | Id::Sscan | Id::Zscan);
     let uses_access_times = matches!(command.id, Id::Touch | Id::ObjectIdletime | Id::ObjectFreq);
     has_cursor || uses_access_times || matches!(command.id, Id::EvalshaRo | Id::Pubsub)
 }

@@ -8,7 +8,7 @@ use crate::world::World;
 use shoal_cluster::command::NOT_SAVED;
 use shoal_cluster::slot_migration::{
     EPOCH_IS_OLD, Export, ExportInput, ExportOutput, ExportState, Import, ImportInput, ImportOutput,
-    ImportState, JobName, LinkMessage, Outcome, SlotsOf,
+    ImportState, JobName, LinkMessage, Outcome, PAUSE_MAX_MS, PauseLimits, SlotsOf,
 };
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{ClusterCommand, ClusterView, NodeFlags, NodeId, NodeMessage, SlotRanges};
@@ -218,7 +218,8 @@ impl World {
             return Ok(());
         }
         let mut outputs = Vec::new();
-        let machine = Export::new(now, TIMEOUT_MS, &mut outputs);
+        let pause = PauseLimits { unsent_bytes: 64 * 1024, timeout_ms: PAUSE_MAX_MS };
+        let machine = Export::new(now, TIMEOUT_MS, pause, &mut outputs);
         let text = slots.to_string();
         migrations.exports.push(SimulatedExport {
             name,

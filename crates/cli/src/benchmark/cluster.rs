@@ -7,8 +7,8 @@ use crate::console::{err, out};
 use crate::exit::{Step, fail};
 use shoal_client::Address;
 use shoal_client::ClientError;
-use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use std::sync::{LazyLock, RwLock};
+use shoal_protocol::slot::tag_of_slot;
+use std::sync::RwLock;
 
 /// A primary that owns slots, or one of its replicas.
 pub(super) struct Member {
@@ -26,7 +26,7 @@ impl Member {
     pub(super) fn tag(&self, random: &mut fastrand::Rng) -> [u8; 3] {
         let slots = self.slots.read().unwrap_or_else(std::sync::PoisonError::into_inner);
         let slot = if slots.is_empty() { 0 } else { slots[random.usize(..slots.len())] };
-        tags()[usize::from(slot)]
+        tag_of_slot(slot)
     }
 }
 
@@ -115,43 +115,4 @@ fn known_nodes(address: &Address, options: &Options) -> Step<Vec<Node>> {
         Err(error) => err!("Error: {error}"),
     }
     fail!("Failed to fetch cluster configuration from {address}");
-}
-
-/// Three bytes for each slot that hash to it.
-fn tags() -> &'static [[u8; 3]] {
-    static TAGS: LazyLock<Vec<[u8; 3]>> = LazyLock::new(|| {
-        const LETTERS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_";
-        let mut tags = vec![[0; 3]; usize::from(SLOT_COUNT)];
-        let mut missing = tags.len();
-        for first in LETTERS {
-            for second in LETTERS {
-                for third in LETTERS {
-                    let tag = [*first, *second, *third];
-                    let slot = usize::from(key_slot(&tag));
-                    if tags[slot] == [0; 3] {
-                        tags[slot] = tag;
-                        missing -= 1;
-                    }
-                }
-            }
-            if missing == 0 {
-                break;
-            }
-        }
-        tags
-    });
-    &TAGS
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_slot_has_a_tag() {
-        for (slot, tag) in tags().iter().enumerate() {
-            assert_eq!(usize::from(key_slot(tag)), slot);
-            assert_ne!(*tag, [0; 3]);
-        }
-    }
 }

@@ -1,5 +1,6 @@
 //! The connections of the manager to the nodes of a cluster.
 
+use super::databases::sizes_in;
 use super::hints::{Login, give_hint_on};
 use super::log::{hint, log};
 use super::node::{Node, parse_nodes};
@@ -25,6 +26,8 @@ pub(super) struct Member {
     /// another command.
     is_late: bool,
     login: Login,
+    /// The selected database.
+    database: u64,
 }
 
 /// All reachable nodes of a cluster. The first one is the node that the user named.
@@ -74,7 +77,7 @@ impl Member {
         let connection = Client::connect(&address, timeouts)
             .or_fail(format_args!("Could not connect to Redis at {address}"))?;
         let limits = (reply_limit(None, options), reply_limit(Some(b"MIGRATE"), options));
-        let mut member = Self { node, connection, limits, is_late: false, login };
+        let mut member = Self { node, connection, limits, is_late: false, login, database: 0 };
         member.limit_waiting(limits.0);
         if let Some(words) = options.server.login().request() {
             member.call_or_complain(&words)?;
@@ -168,9 +171,33 @@ impl Member {
         Ok(self.known_nodes()?.iter().any(|node| node.slots.binary_search(&slot).is_ok()))
     }
 
-    /// The number of keys in the current database.
+    /// The number of keys in all databases.
     pub(super) fn size(&mut self) -> Step<i64> {
-        Ok(self.call_or_complain(&["DBSIZE"])?.as_integer().unwrap_or(0))
+        // INFO alone would not wait for the end of a load.
+        self.call_or_complain(&["DBSIZE"])?;
+        self.size_in_info()
+    }
+
+    pub(super) fn size_in_info(&mut self) -> Step<i64> {
+        Ok(sizes_in(&self.text(&["INFO", "keyspace"])?).map(|(_, keys)| keys).sum())
+    }
+
+    pub(super) fn database(&self) -> u64 {
+        self.database
+    }
+
+    /// Selects a database, unless it is selected. No queued command may be without its reply.
+    pub(super) fn try_select(&mut self, database: u64) -> Result<(), CallError> {
+        if self.database != database {
+            self.call(&["SELECT", &database.to_string()])?;
+            self.database = database;
+        }
+        Ok(())
+    }
+
+    /// Like [`Member::try_select`], but prints an error.
+    pub(super) fn select(&mut self, database: u64) -> Step {
+        self.try_select(database).map_err(|error| self.complain(&error))
     }
 
     /// Records that the node owns a slot.
@@ -194,9 +221,8 @@ impl Member {
         Err(Exit(1))
     }
 
-    /// Whether it has keys in database 0.
     pub(super) fn has_keys(&mut self) -> Step<bool> {
-        Ok(self.text(&["INFO", "keyspace"])?.contains("db0:"))
+        Ok(sizes_in(&self.text(&["INFO", "keyspace"])?).next().is_some())
     }
 
     /// Whether the node has no keys and knows no other node.

@@ -4,6 +4,7 @@
 //! statistics, the bytes are estimated from the size of its dataset.
 
 use super::client::{Cluster, Member};
+use super::databases;
 use super::node::ranges;
 use crate::exit::{Step, fail};
 use crate::modes::statistics::info_number;
@@ -69,8 +70,18 @@ pub(super) fn measure_at(member: &mut Member, slots: &[u16], measure: Measure) -
     Ok(keys.into_iter().map(|keys| keys * per_key).collect())
 }
 
-/// The number of keys that a member holds of each slot.
+/// The number of keys that a member holds of each slot, in all databases.
 pub(super) fn count_keys(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
+    let (mut counts, used) = (vec![0; slots.len()], databases::used(member)?);
+    databases::in_each(member, &used, |member| {
+        counts.iter_mut().zip(count_selected(member, slots)?).for_each(|(sum, count)| *sum += count);
+        Ok(())
+    })?;
+    Ok(counts)
+}
+
+/// Does the same as [`count_keys`] for the selected database.
+pub(super) fn count_selected(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
     let mut counts = Vec::with_capacity(slots.len());
     for slots in slots.chunks(PIPELINE_LENGTH) {
         for slot in slots {

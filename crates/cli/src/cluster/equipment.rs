@@ -7,9 +7,10 @@ use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The directives whose differences clients notice, or that risk data after a failover.
-const COMPARED_DIRECTIVES: [&str; 10] = [
+const COMPARED_DIRECTIVES: [&str; 11] = [
     "appendfsync",
     "appendonly",
+    "cluster-databases",
     "cluster-node-timeout",
     "cluster-require-full-coverage",
     "cluster-shared-settings",

@@ -7,7 +7,7 @@ use super::moving::authentication;
 use super::node::{Node, parse_address};
 use super::plan::step::{self, PlannedStep};
 use super::progress::Progress;
-use super::{check, equipment, value_types};
+use super::{check, databases, equipment, value_types};
 use crate::console::{self, out};
 use crate::exit::{Exit, Step, fail};
 use crate::modes::statistics::info_number;
@@ -16,11 +16,12 @@ use crate::repl::ask_password;
 use crate::text::lossy;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
+use std::collections::BTreeMap;
 
 /// Keys asked for with one SCAN.
 const SCAN_COUNT: &str = "1000";
 
-/// Imports database 0 of the server that `--cluster-from` names.
+/// Imports the databases of the server that `--cluster-from` names, as far as the cluster has them.
 pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let (host, port) = source_address(options)?;
     let address = arguments.first().map(|address| lossy(address).into_owned()).unwrap_or_default();
@@ -34,17 +35,19 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     if info_number(&info, "cluster_enabled") != 0 {
         abort!("[ERR] The source node should not be a cluster node.\n");
     }
-    let size = source.size()?;
-    log!(Warning, "*** Importing {size} keys from DB 0\n");
-    let left_out = other_databases(&info);
+    let Databases { imported, left_out } = Databases::of(&mut cluster, &info)?;
+    for (database, keys) in &imported {
+        log!(Warning, "*** Importing {keys} keys from DB {database}\n");
+    }
+    let (size, used): (i64, Vec<u64>) = (imported.values().sum(), imported.into_keys().collect());
     if !left_out.is_empty() {
         let list = left_out.join(" and database ");
         log!(Warning, "*** The keys in database {list} of the source are left out\n");
     }
     let owners = owners(&cluster)?;
-    prepare(&mut cluster, &mut source)?;
+    prepare(&mut cluster, &mut source, &used)?;
     let progress = Progress::of_keys("Importing", u64::try_from(size).unwrap_or(0), options);
-    scan(&mut source, |source, keys| {
+    scan(&mut source, &used, |source, keys| {
         for key in keys {
             let owner = &cluster.members[owners[usize::from(key_slot(key))]].node;
             progress.aside(|| {
@@ -62,14 +65,16 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 }
 
 /// Makes sure that the primaries can hold the values, and gives them the functions of the source.
-fn prepare(cluster: &mut Cluster, source: &mut Member) -> Step {
+fn prepare(cluster: &mut Cluster, source: &mut Member, used: &[u64]) -> Step {
     let mut slots = std::collections::BTreeSet::new();
     for index in 0..cluster.members.len() {
         if value_types::has_shoal(cluster, index) {
             slots.extend(&cluster.members[index].node.slots);
         }
     }
-    value_types::require_held(source, &slots)?;
+    if let Some(text) = value_types::find_unheld_in(source, used, &slots)? {
+        fail!("[ERR] {text} Nothing was moved.");
+    }
     let libraries = equipment::libraries(source).unwrap_or_default();
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
         equipment::give_libraries(&libraries, member);
@@ -77,10 +82,25 @@ fn prepare(cluster: &mut Cluster, source: &mut Member) -> Step {
     Ok(())
 }
 
-/// The databases with keys, other than 0.
-fn other_databases(info: &str) -> Vec<&str> {
-    let databases = info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(":keys="));
-    databases.map(|(number, _)| number).filter(|number| *number != "0").collect()
+/// The databases of the source.
+struct Databases {
+    /// The numbers of keys by database. Database 0 is always there.
+    imported: BTreeMap<u64, i64>,
+    /// The databases with keys that the cluster lacks.
+    left_out: Vec<String>,
+}
+
+impl Databases {
+    fn of(cluster: &mut Cluster, info: &str) -> Step<Self> {
+        let mut found = Self { imported: [(0, 0)].into(), left_out: Vec::new() };
+        for (database, keys) in databases::sizes_in(info) {
+            match databases::owner_without(cluster, database)? {
+                Some(_) => found.left_out.push(database.to_string()),
+                None => _ = found.imported.insert(database, keys),
+            }
+        }
+        Ok(found)
+    }
 }
 
 /// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of them exist
@@ -97,10 +117,12 @@ pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
     let bytes_per_key = u64::try_from(bytes_per_key).unwrap_or(0);
     let owners = owners(cluster)?;
     let mut seen = vec![(0, 0); cluster.members.len()];
-    scan(&mut source, |_, keys| {
+    let used: Vec<u64> = Databases::of(cluster, &info)?.imported.into_keys().collect();
+    scan(&mut source, &used, |source, keys| {
         let mut asked = vec![0; cluster.members.len()];
         for key in keys {
             let at = owners[usize::from(key_slot(key))];
+            cluster.members[at].select(source.database())?;
             cluster.members[at].connection.queue(&[b"EXISTS".as_slice(), key]);
             asked[at] += 1;
         }
@@ -116,6 +138,7 @@ pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
         }
         Ok(())
     })?;
+    cluster.members.iter_mut().try_for_each(|member| member.select(0))?;
     let of_member = |(at, (keys, present)): (usize, (u64, u64))| {
         let node = &cluster.members[at].node;
         let text = format!("import keys of {host}:{port} to {}", node.address());
@@ -138,8 +161,16 @@ fn source_address(options: &Options) -> Step<(String, i64)> {
     }
 }
 
-/// Lists all keys of the source, some at a time.
-pub(super) fn scan(source: &mut Member, mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step) -> Step {
+/// Lists all keys in these databases of the source, some at a time. Their database is selected meanwhile.
+pub(super) fn scan(
+    source: &mut Member,
+    used: &[u64],
+    mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step,
+) -> Step {
+    databases::in_each(source, used, |source| scan_selected(source, &mut take))
+}
+
+fn scan_selected(source: &mut Member, mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step) -> Step {
     let mut cursor = b"0".to_vec();
     loop {
         let reply =
@@ -180,9 +211,16 @@ fn owners(cluster: &Cluster) -> Step<Vec<usize>> {
 }
 
 fn migrate(source: &mut Member, owner: &Node, key: &[u8], options: &Options) -> Step {
+    let database = source.database().to_string();
     let (port, timeout) = (owner.port.to_string(), options.cluster.timeout_ms.to_string());
-    let mut words: Vec<&[u8]> =
-        vec![b"MIGRATE", owner.host.as_bytes(), port.as_bytes(), key, b"0", timeout.as_bytes()];
+    let mut words: Vec<&[u8]> = vec![
+        b"MIGRATE",
+        owner.host.as_bytes(),
+        port.as_bytes(),
+        key,
+        database.as_bytes(),
+        timeout.as_bytes(),
+    ];
     words.extend(authentication(options));
     if options.cluster.copy {
         words.push(b"COPY");

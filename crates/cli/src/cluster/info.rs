@@ -5,8 +5,6 @@ use super::client::{CallError, Cluster, Member};
 use super::log::log;
 use crate::console::out;
 use crate::exit::Step;
-use crate::modes::statistics::info_field;
-use crate::text::leading_integer;
 use serde_json::{Value as Json, json};
 use shoal_protocol::slot::SLOT_COUNT;
 
@@ -60,15 +58,11 @@ impl KeyCounts {
     }
 }
 
-/// A durable primary without a majority refuses DBSIZE. INFO has the number too, so the check can continue and name the fault.
+/// DBSIZE shows whether the node serves its keys. A durable primary without a majority refuses it. INFO has the numbers, so the check can continue and name the fault.
 fn key_count(primary: &mut Member) -> Step<i64> {
     match primary.call(&["DBSIZE"]) {
-        Ok(reply) => Ok(reply.as_integer().unwrap_or(0)),
-        Err(CallError::Refused(text)) if text.starts_with("NOREPLICAS") => {
-            let info = primary.text(&["INFO", "keyspace"])?;
-            let keys = info_field(&info, "db0").and_then(|fields| fields.strip_prefix("keys="));
-            Ok(keys.map_or(0, |keys| leading_integer(keys.as_bytes())))
-        }
+        Ok(_) => primary.size_in_info(),
+        Err(CallError::Refused(text)) if text.starts_with("NOREPLICAS") => primary.size_in_info(),
         Err(CallError::Refused(text)) if text.starts_with("LOADING ") => primary.size(),
         Err(error) => Err(primary.complain(&error)),
     }

@@ -12,6 +12,7 @@ mod client;
 pub(crate) mod control;
 mod costs;
 mod create;
+mod databases;
 mod drain;
 mod equipment;
 mod failover;

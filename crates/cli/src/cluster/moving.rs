@@ -3,7 +3,7 @@
 use super::client::{CallError, Cluster, Member};
 use super::log::{abort, log};
 use super::plan::slots::Transfer;
-use super::{equipment, saved_keys, value_types};
+use super::{databases, equipment, saved_keys, value_types};
 use crate::console::{self, out};
 use crate::exit::{Step, fail};
 use crate::options::Options;
@@ -45,8 +45,13 @@ impl Cluster {
 
     /// The number of keys that a node holds of a slot.
     pub(super) fn count_keys(&mut self, at: usize, slot: u16) -> Step<i64> {
-        let reply = self.members[at].call_or_complain(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
-        Ok(reply.as_integer().unwrap_or(0))
+        let (mut count, used) = (0, databases::used(&mut self.members[at])?);
+        databases::in_each(&mut self.members[at], &used, |member| {
+            let reply = member.call_or_complain(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
+            count += reply.as_integer().unwrap_or(0);
+            Ok(())
+        })?;
+        Ok(count)
     }
 
     /// Makes sure that the targets can hold the values, and gives them the functions of their sources.
@@ -57,6 +62,13 @@ impl Cluster {
         }
         for (source, slots) in to_shoal {
             value_types::require_held(&mut self.members[source], &slots)?;
+        }
+        for transfer in transfers {
+            if let Some(text) =
+                databases::find_missing(self, (transfer.source, transfer.target), &transfer.slots)?
+            {
+                fail!("[ERR] {text} Nothing was moved.");
+            }
         }
         transfers.iter().for_each(|transfer| self.copy_libraries(transfer.source, transfer.target));
         Ok(())
@@ -75,13 +87,12 @@ impl Cluster {
         moving: MoveOptions,
         options: &Options,
     ) -> Step {
-        if !value_types::has_shoal(self, target) {
-            return Ok(());
+        let mut unheld = databases::find_missing(self, (source, target), &[slot])?;
+        if unheld.is_none() && value_types::has_shoal(self, target) {
+            self.members[source].load()?;
+            unheld = value_types::find_unheld(&mut self.members[source], &[slot].into())?;
         }
-        self.members[source].load()?;
-        let Some(text) = value_types::find_unheld(&mut self.members[source], &[slot].into())? else {
-            return Ok(());
-        };
+        let Some(text) = unheld else { return Ok(()) };
         if moving.cold {
             fail!("[ERR] {text}");
         }
@@ -147,7 +158,23 @@ impl Cluster {
         Ok(())
     }
 
+    /// Moves the keys of all databases. An open slot gets no new keys at its source, so no further database can get any.
     fn migrate_keys(
+        &mut self,
+        slot: u16,
+        source: usize,
+        target: usize,
+        moving: MoveOptions,
+        options: &Options,
+    ) -> Step {
+        let outcome = databases::used(&mut self.members[source])?.into_iter().try_for_each(|database| {
+            self.members[source].select(database)?;
+            self.migrate_selected(slot, source, target, moving, options)
+        });
+        outcome.and(self.members[source].select(0)).and(self.members[target].select(0))
+    }
+
+    fn migrate_selected(
         &mut self,
         slot: u16,
         source: usize,
@@ -164,6 +191,8 @@ impl Cluster {
             if keys.is_empty() {
                 return Ok(());
             }
+            let database = self.members[source].database();
+            self.members[target].select(database)?;
             let request = migrate_request(&self.members[target], &keys, false, options);
             if let Err(error) = self.members[source].call(&request) {
                 self.try_again(slot, (source, target), &keys, &error, moving, options)?;
@@ -267,11 +296,12 @@ impl Member {
     }
 }
 
+/// The request that moves keys into the selected database of the target.
 fn migrate_request(target: &Member, keys: &[Vec<u8>], replace: bool, options: &Options) -> Vec<Vec<u8>> {
-    let node = &target.node;
+    let (node, database) = (&target.node, target.database().to_string());
     let (port, timeout) = (node.port.to_string(), options.cluster.timeout_ms.to_string());
     let mut words: Vec<&[u8]> =
-        vec![b"MIGRATE", node.host.as_bytes(), port.as_bytes(), b"", b"0", timeout.as_bytes()];
+        vec![b"MIGRATE", node.host.as_bytes(), port.as_bytes(), b"", database.as_bytes(), timeout.as_bytes()];
     if replace {
         words.push(b"REPLACE");
     }

@@ -6,6 +6,7 @@
 use super::backup::{NODES_FILE, SNAPSHOT};
 use super::check;
 use super::client::Cluster;
+use super::databases;
 use super::log::log;
 use super::plan::step::{self, PlannedStep, Risk};
 use super::progress::Progress;
@@ -48,7 +49,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     if !check::check(&mut cluster, false)?.is_clean() {
         return Ok(1);
     }
-    snapshots.iter().try_for_each(|name| require_restorable(&directory.join(name), options))?;
+    snapshots.iter().try_for_each(|name| require_restorable(&mut cluster, &directory.join(name), options))?;
     let mut restoration = Restoration::new(&cluster, &options.cluster);
     for name in &snapshots {
         log!(Information, ">>> Restoring {name}\n");
@@ -103,11 +104,22 @@ pub(super) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options
 }
 
 /// Refuses a snapshot that cannot be restored whole, before the first key is sent.
-fn require_restorable(path: &Path, options: &Options) -> Step {
+fn require_restorable(cluster: &mut Cluster, path: &Path, options: &Options) -> Step {
+    let mut checked = BTreeSet::new();
     read_events(path, "Checking", options, |event| match event {
         RdbEvent::ModuleEntry { key, .. } => refuse_module(key),
+        RdbEvent::SelectDatabase(index) if checked.insert(index) => require_database(cluster, index),
         _ => Ok(()),
     })
+}
+
+fn require_database(cluster: &mut Cluster, index: u64) -> Step {
+    match databases::owner_without(cluster, index)? {
+        Some(node) => fail!(
+            "[ERR] The snapshot has keys in database {index}, which {node} lacks. Raise its cluster-databases."
+        ),
+        None => Ok(()),
+    }
 }
 
 fn refuse_module(key: &[u8]) -> Step {
@@ -202,6 +214,8 @@ struct Restoration {
     /// The member that owns each slot.
     owners: Vec<usize>,
     in_flight: Vec<InFlight>,
+    /// The database of the next key in the snapshot.
+    database: u64,
     replaces: bool,
     /// Existing keys keep their values.
     keeps: bool,
@@ -229,7 +243,17 @@ impl Restoration {
 
     fn read_snapshot(&mut self, cluster: &mut Cluster, path: &Path, options: &Options) -> Step {
         let mut opened = None;
-        read_events(path, "Restoring", options, |event| self.take(cluster, event, &mut opened))
+        read_events(path, "Restoring", options, |event| self.take(cluster, event, &mut opened))?;
+        self.database = 0;
+        (0..cluster.members.len()).try_for_each(|at| self.follow_database(cluster, at))
+    }
+
+    /// Lets a node use the database of the next key.
+    fn follow_database(&mut self, cluster: &mut Cluster, at: usize) -> Step {
+        if cluster.members[at].database() != self.database {
+            self.settle(cluster, at)?;
+        }
+        cluster.members[at].select(self.database)
     }
 
     fn take(&mut self, cluster: &mut Cluster, event: RdbEvent<'_>, opened: &mut Option<Opened>) -> Step {
@@ -264,9 +288,7 @@ impl Restoration {
                 self.libraries.insert(code.to_vec());
             }
             RdbEvent::ModuleEntry { key, .. } => refuse_module(key)?,
-            RdbEvent::SelectDatabase(index) if index != 0 => {
-                fail!("[ERR] The snapshot has keys in database {index}; a cluster has database 0 only.");
-            }
+            RdbEvent::SelectDatabase(index) => self.database = index,
             _ => {}
         }
         Ok(())
@@ -278,6 +300,7 @@ impl Restoration {
             return Ok(());
         }
         let at = self.owners[usize::from(key_slot(key))];
+        self.follow_database(cluster, at)?;
         if self.only_looks {
             self.seen[at].bytes += payload.len() as u64;
             cluster.members[at].connection.queue(&[b"EXISTS".as_slice(), key]);

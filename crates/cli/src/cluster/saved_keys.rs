@@ -1,5 +1,5 @@
 //! Saves keys to a file before a repair or a move replaces them. The file has one JSON object per line with the node, slot,
-//! key, time to live and DUMP payload. Keys and payloads are in hexadecimal digits.
+//! database, key, time to live and DUMP payload. Keys and payloads are in hexadecimal digits.
 
 use super::client::Cluster;
 use super::log::log;
@@ -25,7 +25,7 @@ pub(super) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>]
         let Some(payload) = dump.as_bytes() else { continue };
         let ttl_ms = member.read_held(b"PTTL", key)?.as_integer().unwrap_or(-1);
         let (node, key, payload) = (&member.node.id, hexadecimal(key), hexadecimal(payload));
-        let line = json!({"node": node, "slot": slot, "key": key, "ttl_ms": ttl_ms, "dump": payload});
+        let line = json!({"node": node, "slot": slot, "database": member.database(), "key": key, "ttl_ms": ttl_ms, "dump": payload});
         text += &format!("{line}\n");
         count += 1;
     }

@@ -1,6 +1,7 @@
 //! Finds the values that Shoal cannot hold, before they would stop a move half way.
 
 use super::client::{Cluster, Member};
+use super::databases;
 use super::import::scan;
 use super::log::log;
 use crate::exit::{Step, fail};
@@ -29,6 +30,16 @@ pub(super) fn has_shoal(cluster: &mut Cluster, primary: usize) -> bool {
 
 /// Describes the keys in these slots that Shoal cannot hold. `None` if there are none.
 pub(super) fn find_unheld(source: &mut Member, slots: &BTreeSet<u16>) -> Step<Option<String>> {
+    let used = databases::used(source)?;
+    find_unheld_in(source, &used, slots)
+}
+
+/// Does the same as [`find_unheld`] for some databases.
+pub(super) fn find_unheld_in(
+    source: &mut Member,
+    used: &[u64],
+    slots: &BTreeSet<u16>,
+) -> Step<Option<String>> {
     let info = info(source);
     let may_have = info_field(&info, "module").is_some()
         || info_number(&info, "redis_version") >= FIRST_VERSION_WITH_MORE;
@@ -37,7 +48,7 @@ pub(super) fn find_unheld(source: &mut Member, slots: &BTreeSet<u16>) -> Step<Op
         return Ok(None);
     }
     let (mut count, mut named) = (0, String::new());
-    scan(source, |source, keys| {
+    scan(source, used, |source, keys| {
         let keys: Vec<&[u8]> = keys.iter().copied().filter(|key| slots.contains(&key_slot(key))).collect();
         for (key, kind) in unheld_among(source, &keys)? {
             count += 1;

@@ -271,7 +271,7 @@ impl Election {
 
     /// Starts a manual failover. With `force`, the replica does not wait for the primary.
     pub fn begin_manual(&mut self, state: &mut State, force: bool) {
-        let until = state.now().plus_ms(hand_over::TIMEOUT_MS);
+        let until = state.now().plus_ms(state.config().manual_failover_timeout_ms);
         (self.phase, self.manual) =
             (Phase::Idle, Some(Manual { until, primary_offset: None, can_start: force }));
         state.request(Check::Election);

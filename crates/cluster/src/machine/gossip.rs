@@ -28,8 +28,6 @@ const INTRODUCTION_INTERVAL_MS: u64 = 100;
 const TRIES_PER_ENTRY: usize = 3;
 /// The time that a pong in gossip may lie in the future, because clocks differ.
 const CLOCK_TOLERANCE_MS: u64 = 500;
-/// The time in which gossip cannot add a node again after CLUSTER FORGET.
-const FORGET_MS: u64 = 60_000;
 /// The maximum number of forgotten nodes in one message.
 const MAX_FORGOTTEN_TOLD: usize = 64;
 /// The maximum time for which a peer can make this node forget another one.
@@ -189,7 +187,7 @@ impl Gossip {
 
     /// CLUSTER FORGET. Gossip does not add the node again for some time.
     pub fn forget(&mut self, state: &State, id: NodeId) {
-        self.forgotten.insert(id, state.now().plus_ms(FORGET_MS));
+        self.forgotten.insert(id, state.now().plus_ms(state.config().forget_ms));
     }
 
     pub fn forget_on_request(&mut self, state: &mut State, id: NodeId, seconds: u64) -> Option<Effect> {
@@ -351,7 +349,7 @@ mod tests {
     fn a_forgotten_node_is_not_added_for_a_minute() {
         let (mut state, mut gossip) = (state(0), Gossip::default());
         gossip.forget(&state, id(6));
-        for (after_ms, known) in [(FORGET_MS - 1, 6), (1, 7)] {
+        for (after_ms, known) in [(state.config().forget_ms - 1, 6), (1, 7)] {
             pass(&mut state, after_ms);
             gossip.learn_new_node(&mut state, &mut Rng::new(1), &entry(6, NodeFlags::PRIMARY));
             assert_eq!(state.nodes().len(), known);

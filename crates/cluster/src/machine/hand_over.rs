@@ -17,11 +17,9 @@ use crate::view::NodeKey;
 use crate::{LogLevel, MachineMessage};
 use shoal_state_machine::Monotonic;
 
-/// The timeout of a manual failover.
-pub(super) const TIMEOUT_MS: u64 = 5000;
-/// The log text for that timeout, on both sides.
+/// The log text for the timeout of a manual failover, on both sides.
 pub(super) const TIMED_OUT: &str = "Manual failover timed out.";
-/// The maximum duration of the write pause, in multiples of `TIMEOUT_MS`. It applies if nothing ends the pause earlier.
+/// The maximum duration of the write pause, in multiples of that timeout. It applies if nothing ends the pause earlier.
 const PAUSE_TIMEOUTS: u64 = 2;
 
 /// See the module's comment.
@@ -76,10 +74,11 @@ impl HandOver {
         let is_mine = |node: &&Node| node.primary == Some(state.myself()) && state.me().is_primary();
         let Some(id) = state.node(replica).filter(is_mine).map(|node| node.id) else { return };
         self.ticket += 1;
-        self.pause = Some(Pause { until: state.now().plus_ms(TIMEOUT_MS), replica, offset: None });
+        let timeout_ms = state.config().manual_failover_timeout_ms;
+        self.pause = Some(Pause { until: state.now().plus_ms(timeout_ms), replica, offset: None });
         state.tell_executor(MachineMessage::PauseWrites {
             ticket: self.ticket,
-            for_ms: TIMEOUT_MS * PAUSE_TIMEOUTS,
+            for_ms: timeout_ms * PAUSE_TIMEOUTS,
         });
         state.log(LogLevel::Warning, format!("Manual failover requested by replica {id}."));
     }
@@ -129,7 +128,7 @@ impl HandOver {
     }
 
     fn ask(&mut self, state: &State, replica: NodeKey) -> Effect {
-        self.asked = Some((replica, state.now().plus_ms(TIMEOUT_MS)));
+        self.asked = Some((replica, state.now().plus_ms(state.config().manual_failover_timeout_ms)));
         Effect::Ping(replica)
     }
 }

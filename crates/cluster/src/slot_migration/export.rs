@@ -1,8 +1,6 @@
 //! The source of a migration. See the module's comment in `slot_migration`.
 
-use super::{
-    ACK_INTERVAL_MS, ASK_INTERVAL_MS, EPOCHS_GRANTED, LinkMessage, Outcome, PAUSE_AT_MOST_BYTES, PAUSE_MAX_MS,
-};
+use super::{ACK_INTERVAL_MS, ASK_INTERVAL_MS, EPOCHS_GRANTED, LinkMessage, Outcome, PAUSE_MAX_MS};
 use shoal_state_machine::Monotonic;
 
 /// How far an export has come.
@@ -120,6 +118,15 @@ pub enum ExportOutput {
     Ended(Outcome, String),
 }
 
+/// The begin and the end of the pause of writes.
+#[derive(Clone, Copy, Debug)]
+pub struct PauseLimits {
+    /// The maximum number of unsent bytes at the start of the pause.
+    pub unsent_bytes: u64,
+    /// The maximum time that writes wait for the target to ask for the slots. After it the job fails, and the writes continue.
+    pub timeout_ms: u64,
+}
+
 #[derive(Clone, Debug)]
 pub struct Export {
     state: ExportState,
@@ -127,19 +134,21 @@ pub struct Export {
     heard_at: Monotonic,
     next_ack_at: Monotonic,
     timeout_ms: u64,
+    pause: PauseLimits,
     epoch: u64,
     is_target_gone: bool,
 }
 
 impl Export {
     /// Creates an export that begins to connect. It fails if the target is silent for `timeout_ms`.
-    pub fn new(now: Monotonic, timeout_ms: u64, outputs: &mut Vec<ExportOutput>) -> Self {
+    pub fn new(now: Monotonic, timeout_ms: u64, pause: PauseLimits, outputs: &mut Vec<ExportOutput>) -> Self {
         outputs.push(ExportOutput::Connect);
         Self {
             state: ExportState::Connecting,
             heard_at: now,
             next_ack_at: now,
             timeout_ms,
+            pause,
             epoch: 0,
             is_target_gone: false,
         }
@@ -362,8 +371,8 @@ impl Export {
     }
 
     fn pause_if_due(&mut self, now: Monotonic, waiting_bytes: usize, outputs: &mut Vec<ExportOutput>) {
-        if self.state == ExportState::WaitingToPause && waiting_bytes <= PAUSE_AT_MOST_BYTES {
-            self.state = ExportState::Paused { until: now.plus_ms(PAUSE_MAX_MS) };
+        if self.state == ExportState::WaitingToPause && waiting_bytes as u64 <= self.pause.unsent_bytes {
+            self.state = ExportState::Paused { until: now.plus_ms(self.pause.timeout_ms.min(PAUSE_MAX_MS)) };
             outputs.push(ExportOutput::PauseWrites);
             outputs.push(ExportOutput::Send(LinkMessage::Paused));
         }

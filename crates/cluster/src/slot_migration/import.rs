@@ -53,6 +53,8 @@ pub enum ImportInput {
     },
     /// The import cannot continue.
     Abort(String),
+    /// A user ends the import. After the grant this has no effect.
+    Cancel,
     /// All keys have been deleted.
     CleanedUp,
     /// The primary has reported the result.
@@ -181,7 +183,10 @@ impl Import {
             (CleaningUp(_), _) => {}
             (OccurringOnPrimary, input) => self.told_elsewhere(input, outputs),
             // The claim is running. Only its result counts now.
-            (FailoverGranted, ImportInput::LinkLost | ImportInput::Abort(_) | ImportInput::Message(_)) => {}
+            (
+                FailoverGranted,
+                ImportInput::LinkLost | ImportInput::Abort(_) | ImportInput::Cancel | ImportInput::Message(_),
+            ) => {}
             (_, ImportInput::Message(message)) => {
                 self.heard_at = now;
                 self.told(now, message, outputs);
@@ -210,6 +215,10 @@ impl Import {
             (_, ImportInput::EpochIsOld { .. }) => {}
             (_, ImportInput::LinkLost) => self.fail(LINK_LOST.to_owned(), outputs),
             (_, ImportInput::Abort(reason)) => self.give_up(reason, outputs),
+            (_, ImportInput::Cancel) => {
+                self.give_up(String::new(), outputs);
+                self.state = CleaningUp(Outcome::Cancelled);
+            }
             (_, ImportInput::Demoted) => {
                 self.state = OccurringOnPrimary;
                 self.granted = None;

@@ -38,7 +38,7 @@ mod import;
 #[cfg(test)]
 mod tests;
 
-pub use export::{Export, ExportInput, ExportOutput, ExportState, SlotsOf};
+pub use export::{Export, ExportInput, ExportOutput, ExportState, PauseLimits, SlotsOf};
 pub use import::{Import, ImportInput, ImportOutput, ImportState};
 
 use crate::NodeId;
@@ -46,10 +46,8 @@ use crate::NodeId;
 /// The name of a job, which has 40 hexadecimal characters like the name of a node.
 pub type JobName = NodeId;
 
-/// The maximum time that writes wait for the target to ask for the slots. After it the job fails, and the writes continue.
+/// The greatest value of [`PauseLimits::timeout_ms`]. The successor of a durable target relies on it, whatever its own settings.
 pub const PAUSE_MAX_MS: u64 = 5000;
-/// The maximum number of unsent bytes at the start of the write pause. Sending them takes only a few milliseconds.
-pub const PAUSE_AT_MOST_BYTES: usize = 64 * 1024;
 /// The maximum time that the target waits for its own replicas before the write pause. After it the target gives up.
 pub const REPLICA_CATCH_UP_MAX_MS: u64 = 30_000;
 /// The maximum time that the target waits for its own replicas during the write pause. After it the target gives up.

@@ -5,6 +5,7 @@
 use super::*;
 use shoal_state_machine::Monotonic;
 
+const PAUSE_AT_MOST_BYTES: usize = 1000;
 const TIMEOUT_MS: u64 = 60_000;
 
 fn at(ms: u64) -> Monotonic {
@@ -18,7 +19,12 @@ fn view(slots_of: SlotsOf) -> ExportInput {
 /// Creates an export and gives it these inputs. Returns it with the outputs of the last input.
 fn export(inputs: &[ExportInput]) -> (Export, Vec<ExportOutput>) {
     let mut outputs = Vec::new();
-    let mut export = Export::new(at(0), TIMEOUT_MS, &mut outputs);
+    let mut export = Export::new(
+        at(0),
+        TIMEOUT_MS,
+        PauseLimits { unsent_bytes: PAUSE_AT_MOST_BYTES as u64, timeout_ms: u64::MAX },
+        &mut outputs,
+    );
     assert_eq!(outputs, [ExportOutput::Connect]);
     for input in inputs {
         outputs.clear();

@@ -150,6 +150,12 @@ impl ClusterView {
             _ => self.myself,
         };
         let my_epoch = self.node(epoch_of).map_or(0, |node| node.config_epoch);
+        let count = |must_vote: bool| {
+            let nodes = || self.nodes.iter().filter(|node| !must_vote || !node.slots.is_empty());
+            [NodeFlags::SUSPECTED, NodeFlags::FAILED]
+                .map(|flag| nodes().filter(|node| node.flags.has(flag)).count())
+        };
+        let [[suspected, failed], [suspected_voters, failed_voters]] = [false, true].map(count);
         let mut text = format!(
             "cluster_state:{state}\r\ncluster_slots_assigned:{assigned}\r\ncluster_slots_ok:{slots_ok}\r\n\
              cluster_slots_pfail:{slots_suspected}\r\ncluster_slots_fail:{slots_failed}\r\n\
@@ -164,7 +170,12 @@ impl ClusterView {
             }
             let _ = write!(text, "cluster_stats_messages_{word}:{}\r\n", counts.iter().sum::<u64>());
         }
-        let _ = write!(text, "total_cluster_links_buffer_limit_exceeded:{}\r\n", self.links_over_limit);
+        let _ = write!(
+            text,
+            "total_cluster_links_buffer_limit_exceeded:{}\r\ncluster_nodes_pfail:{suspected}\r\ncluster_nodes_fail:{failed}\r\n\
+             cluster_voting_nodes_pfail:{suspected_voters}\r\ncluster_voting_nodes_fail:{failed_voters}\r\n",
+            self.links_over_limit
+        );
         text
     }
 

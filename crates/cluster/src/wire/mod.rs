@@ -127,6 +127,11 @@ impl Decoder {
         self.buffer.extend_from_slice(bytes);
     }
 
+    /// The number of received bytes that are not decoded yet.
+    pub fn waiting_bytes(&self) -> usize {
+        self.buffer.len() - self.start
+    }
+
     /// Returns the next whole message, or `None` if more bytes are needed. After an error the stream cannot continue, so the
     /// caller must close the link.
     ///

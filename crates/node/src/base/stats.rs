@@ -13,6 +13,9 @@ pub struct NodeStats {
     pub replication_input_bytes: u64,
     /// Bytes written to replicas.
     pub replication_output_bytes: u64,
+    /// Bytes read from the sources of slot migrations, and written to their targets.
+    pub slot_import_bytes: u64,
+    pub slot_export_bytes: u64,
     /// Keys found by reads.
     pub keyspace_hits: u64,
     /// Keys not found by reads.

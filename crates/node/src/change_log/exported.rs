@@ -8,8 +8,15 @@ use shoal_protocol::{Command, Request};
 #[derive(Debug, Default)]
 pub(crate) struct ExportedChanges {
     slots: Option<Box<SlotSet>>,
-    /// The encoded commands with their slots.
-    changes: Vec<(u16, Vec<u8>)>,
+    changes: Vec<ExportedChange>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ExportedChange {
+    pub slot: u16,
+    pub database: usize,
+    /// The encoded command.
+    pub bytes: Vec<u8>,
 }
 
 impl ExportedChanges {
@@ -28,7 +35,7 @@ impl ExportedChanges {
         self.changes.is_empty()
     }
 
-    pub fn take(&mut self) -> Vec<(u16, Vec<u8>)> {
+    pub fn take(&mut self) -> Vec<ExportedChange> {
         std::mem::take(&mut self.changes)
     }
 
@@ -36,7 +43,13 @@ impl ExportedChanges {
     /// out. The target does not need them, because it hides the slots until all data has arrived.
     ///
     /// A client may have used another name (`rename-command`), so its `command` is given. The server's own requests have none.
-    pub(super) fn append(&mut self, command: Option<&'static Command>, request: &Request<'_>, bytes: &[u8]) {
+    pub(super) fn append(
+        &mut self,
+        database: usize,
+        command: Option<&'static Command>,
+        request: &Request<'_>,
+        bytes: &[u8],
+    ) {
         let named = || {
             Command::lookup(request.argument(0))
                 .map(|command| command.subcommand(request.argument(1)).unwrap_or(command))
@@ -46,7 +59,7 @@ impl ExportedChanges {
         keys::for_each(command, request, |key| slot = slot.or_else(|| Some(key_slot(key))));
         if let Some(slot) = slot.filter(|slot| self.slots.as_ref().is_some_and(|slots| slots.contains(*slot)))
         {
-            self.changes.push((slot, bytes.to_vec()));
+            self.changes.push(ExportedChange { slot, database, bytes: bytes.to_vec() });
         }
     }
 }

@@ -151,7 +151,9 @@ impl ChangeLog {
                 Propagation::Instead(requests) => requests.into_iter().for_each(|request| add(None, request)),
             }
         }
-        if !self.is_collecting && matches!(command.id, CommandId::Scan | CommandId::Randomkey) {
+        if !self.is_collecting
+            && matches!(command.id, CommandId::Scan | CommandId::Clusterscan | CommandId::Randomkey)
+        {
             // The expired keys that SCAN and RANDOMKEY find are independent of each other. So they need no transaction.
             for effect in &collected {
                 self.feed(effect.database, effect.command, &effect.request.as_request(), effect.recipients);
@@ -227,7 +229,7 @@ impl ChangeLog {
             self.aof.append(database, &self.scratch);
         }
         if recipients.replicas && self.exported.takes_effects() {
-            self.exported.append(command, request, &self.scratch);
+            self.exported.append(database, command, request, &self.scratch);
         }
         if self.scratch.capacity() > SCRATCH_KEPT_BYTES {
             self.scratch = Vec::new();

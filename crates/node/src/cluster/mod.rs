@@ -11,11 +11,11 @@ mod slot_stats;
 mod targets;
 
 pub(crate) use forwarding::{Forwarding, Place};
-pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint, has_one_key};
+pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint, has_one_key, selected_by};
 pub use shared::apply_saved_directives;
 pub(crate) use shared::{Knowledge, SharedSettings, UNINFORMED};
-pub(crate) use slot_migration::{EpochBounds, JobFacts};
-pub(crate) use slot_stats::{SlotCost, SlotStats};
+pub(crate) use slot_migration::{EpochBounds, JobFacts, propagate_deletions};
+pub(crate) use slot_stats::{SlotCost, SlotStats, request_bytes};
 pub use targets::TARGETS_MAX;
 
 use crate::base::{Below, PauseKind, PauseReason, end_blocking};
@@ -235,9 +235,9 @@ impl ClusterState {
         self.resume_orders(below, persistence, replication);
         self.migrations.after_loading(below);
         let mut slots = SlotSet::default();
-        let database = below.dataset.keys().database(0);
+        let keys = below.dataset.keys();
         for slot in
-            (0..SLOT_COUNT).filter(|&slot| database.slot_len(slot) > 0 && !self.migrations.is_importing(slot))
+            (0..SLOT_COUNT).filter(|&slot| keys.slot_len(slot) > 0 && !self.migrations.is_importing(slot))
         {
             slots.insert(slot);
         }

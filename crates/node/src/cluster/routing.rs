@@ -16,6 +16,9 @@
 //! The rules are those of Redis 7.2 (`getNodeByQuery`), with two stricter exceptions. If the cluster state machine has been
 //! silent for too long, the cluster counts as down. If a cluster that is down serves reads, a transaction with a write
 //! counts as a write.
+//!
+//! While a slot migrates, a key can be on another node than its namesake in another database. So MOVE, and COPY into another
+//! database, get TRYAGAIN, as in Valkey 9.
 
 use crate::base::Base;
 use shoal_cluster::view::{NodeFacts, NodeKey};
@@ -24,11 +27,12 @@ use shoal_config::Config;
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
 use shoal_protocol::keys;
+use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
 use shoal_server_core::Session;
 use shoal_state_machine::{Monotonic, Now};
-use shoal_store::database::Database;
+use shoal_store::{Database, Keyspace};
 use shoal_upstream::Route;
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -69,6 +73,17 @@ struct Summary {
     crosses_slots: bool,
     /// At least two keys are different.
     has_several: bool,
+}
+
+/// The keys of a request in a slot that is migrating.
+#[derive(Debug, Default)]
+struct Presence {
+    here: usize,
+    missing: usize,
+    /// A transaction selects a database.
+    selects: bool,
+    /// A command takes a value into another database.
+    crosses_databases: bool,
 }
 
 /// The slots that this node serves under all circumstances: it owns them, they do not move, and the cluster is up. They are in a
@@ -178,17 +193,50 @@ impl<'a> RequestKeys<'a> {
         }
     }
 
-    /// The number of existing keys and the number of missing keys. Expired keys count as missing. Shard channels do not count,
-    /// because the owner of a slot serves them until the whole slot has moved.
-    fn count(&self, database: &Database, now: Now, session: &Session) -> (usize, usize) {
-        let (mut here, mut missing) = (0, 0);
-        self.for_each(session, false, |key| {
+    /// Looks for the keys, each in the database in which its command will run.
+    fn presence(&self, keyspace: &Keyspace, now: Now, session: &Session) -> Presence {
+        let (mut presence, mut database) = (Presence::default(), session.database);
+        match &session.transaction {
+            Some(transaction) if self.command.id == CommandId::Exec => {
+                for (command, request) in &transaction.queue {
+                    let request = request.as_request();
+                    if let Some(selected) = selected_by(keyspace, command, &request) {
+                        (database, presence.selects) = (selected, true);
+                    }
+                    presence.add(keyspace, database, now, command, &request);
+                }
+            }
+            transaction => {
+                let queued = transaction.as_ref().and_then(|transaction| transaction.database);
+                presence.add(keyspace, queued.unwrap_or(database), now, self.command, &self.request);
+            }
+        }
+        presence
+    }
+}
+
+impl Presence {
+    /// Expired keys count as missing. Shard channels and cursors do not count, because the owner of a slot serves them until
+    /// the whole slot has moved.
+    fn add(&mut self, keyspace: &Keyspace, index: usize, now: Now, command: &Command, request: &Request<'_>) {
+        if command.has(Properties::SHARD_CHANNELS) || command.id == CommandId::Clusterscan {
+            return;
+        }
+        let is_other =
+            |at| database_named(keyspace, request.argument(at)).is_some_and(|other| other != index);
+        self.crosses_databases |= match command.id {
+            CommandId::Move => is_other(2),
+            CommandId::Copy => (4..request.len())
+                .any(|at| request.argument(at - 1).eq_ignore_ascii_case(b"DB") && is_other(at)),
+            _ => false,
+        };
+        let database = keyspace.database(index);
+        for_each_key(command, request, |key| {
             match database.find(key).map(|found| database.entry(found).expiry_ms()) {
-                Some(expiry_ms) if expiry_ms.is_none_or(|at| at > now.unix_ms()) => here += 1,
-                _ => missing += 1,
+                Some(expiry_ms) if expiry_ms.is_none_or(|at| at > now.unix_ms()) => self.here += 1,
+                _ => self.missing += 1,
             }
         });
-        (here, missing)
     }
 }
 
@@ -241,8 +289,12 @@ fn check_route(
     if is_open && command.id == CommandId::Migrate {
         return Ok(());
     }
-    let (here, missing) =
-        if is_open { keys.count(base.dataset.keys().database(0), now, session) } else { (0, 0) };
+    let Presence { here, missing, selects, crosses_databases } =
+        if is_open { keys.presence(base.dataset.keys(), now, session) } else { Presence::default() };
+    let is_asked = is_importing && (session.is_asking || command.flags.contains(Flags::ASKING));
+    if crosses_databases && (target.is_some() || is_asked) {
+        return Err(Misroute::HalfMoved);
+    }
     if let Some(target) = target
         && missing > 0
     {
@@ -252,8 +304,9 @@ fn check_route(
             Misroute::Elsewhere { slot, node: target.key, is_ask: true }
         });
     }
-    if is_importing && (session.is_asking || command.flags.contains(Flags::ASKING)) {
-        return if summary.has_several && missing > 0 { Err(Misroute::HalfMoved) } else { Ok(()) };
+    if is_asked {
+        let has_several = summary.has_several || selects && here + missing > 1;
+        return if has_several && missing > 0 { Err(Misroute::HalfMoved) } else { Ok(()) };
     }
     let may_read_here = session.is_readonly || command.has(Properties::SHARD_CHANNELS);
     if route.is_mine || route.is_my_primarys && may_read_here && !keys.writes(session, flags) {
@@ -308,6 +361,15 @@ fn check_view(
         return Err(Misroute::Down);
     }
     if writes { Err(Misroute::DownForWrites) } else { Ok(()) }
+}
+
+/// The database that a request selects, if it is a valid SELECT.
+pub(crate) fn selected_by(keyspace: &Keyspace, command: &Command, request: &Request<'_>) -> Option<usize> {
+    (command.id == CommandId::Select).then(|| database_named(keyspace, request.argument(1)))?
+}
+
+fn database_named(keyspace: &Keyspace, word: &[u8]) -> Option<usize> {
+    usize::try_from(parse_i64(word)?).ok().filter(|&index| index < keyspace.database_count())
 }
 
 /// Visits the keys or the shard channels of a request.

@@ -53,7 +53,7 @@ impl SlotStats {
 }
 
 /// The encoded size of a request in bytes: `*n`, then `$length` and the argument for each argument, all with line ends.
-fn request_bytes(request: &Request<'_>) -> u64 {
+pub(crate) fn request_bytes(request: &Request<'_>) -> u64 {
     let digits = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 1;
     let words: usize = request.iter().map(|word| 1 + digits(word.len()) + 2 + word.len() + 2).sum();
     (1 + digits(request.len()) + 2 + words) as u64

@@ -4,6 +4,7 @@
 //! stream.
 
 use crate::base::{Base, needed_access};
+use crate::cluster::request_bytes;
 use crate::context::{Caller, Source};
 use crate::dataset::Libraries;
 use crate::host::{Crash, Host};
@@ -157,7 +158,7 @@ impl Node {
         request: Request<'_>,
     ) -> RequestStatus {
         let mark = session.output.mark();
-        let size_bytes: usize = request.iter().map(<[u8]>::len).sum();
+        let size_bytes = request_bytes(&request);
         let is_library =
             self.base.core.names.find(&request).is_ok_and(|command| command.id == CommandId::FunctionLoad);
         if is_library
@@ -169,8 +170,9 @@ impl Node {
         if status == RequestStatus::Deferred {
             return status;
         }
+        self.base.stats.slot_import_bytes += size_bytes;
         let Some(facts) = self.cluster.migrations.import_of(handle) else { return status };
-        facts.progress.bytes += size_bytes as u64;
+        facts.progress.bytes += size_bytes;
         let name = facts.name;
         let error = error_in(session.output.written_after(mark));
         if session.last_command.is_none_or(|command| command.id != CommandId::ClusterSyncslots)

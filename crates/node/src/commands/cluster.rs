@@ -1,14 +1,14 @@
 //! CLUSTER: commands that change state go to the cluster state machine. Commands that only read use the view.
 
-use super::migrate::delete_keys;
 use crate::cluster::{client_network, endpoint};
 use crate::context::NodeContext;
+use crate::host::BusTraffic;
 use crate::node::Parts;
 use shoal_cluster::command::{NodeName, SetSlotAction};
-use shoal_cluster::view::NodeFacts;
+use shoal_cluster::view::{NodeFacts, ViewRole};
 use shoal_cluster::{
     ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags,
-    ResetKind, command,
+    ResetKind, SlotSet, command,
 };
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
@@ -34,7 +34,7 @@ fn run(context: &mut NodeContext<'_>, command: ClusterCommand) -> Outcome {
     Ok(())
 }
 
-fn parse_slot(word: &[u8]) -> Result<u16, ErrorReply> {
+pub(super) fn parse_slot(word: &[u8]) -> Result<u16, ErrorReply> {
     parse_i64(word)
         .and_then(|slot| u16::try_from(slot).ok())
         .filter(|&slot| slot < SLOT_COUNT)
@@ -43,6 +43,18 @@ fn parse_slot(word: &[u8]) -> Result<u16, ErrorReply> {
 
 fn node_name(word: &[u8]) -> NodeName {
     Arc::from(word)
+}
+
+/// Parses pairs of first and last slots. No slot may occur twice.
+pub(super) fn distinct_slots(
+    context: &NodeContext<'_>,
+    arguments: &mut Arguments<'_>,
+) -> Result<SlotSet, ErrorReply> {
+    let mut set = SlotSet::empty();
+    match slot_ranges(context, arguments)?.into_iter().find(|&slot| !set.insert(slot)) {
+        Some(slot) => Err(format!("ERR Slot {slot} specified multiple times").into()),
+        None => Ok(set),
+    }
 }
 
 fn slot_list(arguments: &mut Arguments<'_>) -> Result<Vec<u16>, ErrorReply> {
@@ -94,7 +106,7 @@ pub(super) fn delete_slots_range(context: &mut NodeContext<'_>, mut arguments: A
 }
 
 pub(super) fn flush_slots(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let database_is_empty = context.keys().database(0).is_empty();
+    let database_is_empty = context.keys().is_empty();
     run(context, ClusterCommand::FlushSlots { database_is_empty })
 }
 
@@ -102,8 +114,10 @@ pub(super) fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     context.view()?;
     let slot = parse_slot(arguments.take()?)?;
     let word = arguments.take()?;
-    let name = arguments.take_optional().map(node_name);
     let is = |known: &str| word.eq_ignore_ascii_case(known.as_bytes());
+    let is_timeout = |word: &[u8]| word.eq_ignore_ascii_case(b"timeout");
+    let has_name = arguments.peek().is_some_and(|next| !is("stable") || !is_timeout(next));
+    let name = has_name.then(|| arguments.take().map(node_name)).transpose()?;
     let action = match name {
         Some(name) if is("migrating") => SetSlotAction::Migrating(name),
         Some(name) if is("importing") => SetSlotAction::Importing(name),
@@ -111,7 +125,14 @@ pub(super) fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         None if is("stable") => SetSlotAction::Stable,
         _ => return Err(ErrorReply::new(command::INVALID_SETSLOT)),
     };
-    let keys_in_slot = context.keys().database(0).slot_len(slot) as u64;
+    // Valkey limits its wait for the replicas with this time. Shoal does not send SETSLOT to them.
+    while arguments.take_keyword("timeout") {
+        let word = arguments.take_optional().ok_or(ErrorReply::new("ERR Missing timeout value"))?;
+        if parse_i64(word).ok_or(ErrorReply::new("ERR timeout is not an integer or out of range"))? < 0 {
+            return Err(ErrorReply::new("ERR timeout is negative"));
+        }
+    }
+    let keys_in_slot = context.keys().slot_len(slot) as u64;
     run(context, ClusterCommand::SetSlot { slot, action, keys_in_slot })
 }
 
@@ -154,7 +175,18 @@ pub(super) fn forget(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
 
 pub(super) fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let node = node_name(arguments.take()?);
-    let database_is_empty = context.keys().database(0).is_empty();
+    if !arguments.is_empty() {
+        if !node.eq_ignore_ascii_case(b"no") || !arguments.take_keyword("one") || !arguments.is_empty() {
+            return Err(errors::wrong_arity(context.command.name));
+        }
+        let was_replica = context.view()?.role != ViewRole::Primary;
+        run(context, ClusterCommand::LeaveShard)?;
+        if was_replica {
+            context.node.replication.quorum.start_again(context.now.monotonic);
+        }
+        return Ok(());
+    }
+    let database_is_empty = context.keys().is_empty();
     run(context, ClusterCommand::Replicate { node, database_is_empty })
 }
 
@@ -193,7 +225,7 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
         return Err(errors::SYNTAX);
     };
     arguments.finish()?;
-    let database_is_empty = context.keys().database(0).is_empty();
+    let database_is_empty = context.keys().is_empty();
     run(context, ClusterCommand::Reset { kind, database_is_empty })?;
     context.node.replication.quorum.start_again(context.now.monotonic);
     Ok(())
@@ -220,7 +252,21 @@ pub(super) fn nodes(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
 }
 
 pub(super) fn info(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let text = fresh_view(context)?.info_text();
+    let mut text = fresh_view(context)?.info_text();
+    let BusTraffic { sent, received } = context.host.cluster_bus().traffic();
+    let kinds = [
+        ("", sent.all, received.all),
+        ("pubsub_", sent.pubsub, received.pubsub),
+        ("module_", sent.module, received.module),
+    ];
+    for (kind, sent, received) in kinds {
+        text += &format!(
+            "cluster_stats_{kind}bytes_sent:{sent}\r\ncluster_stats_{kind}bytes_received:{received}\r\n"
+        );
+    }
+    for (name, value) in context.node.cluster.migrations.counters(context.keys()) {
+        text += &format!("cluster_slot_migration_{name}:{value}\r\n");
+    }
     context.reply().verbatim("txt", text.as_bytes());
     Ok(())
 }
@@ -265,7 +311,7 @@ pub(super) fn count_keys_in_slot(context: &mut NodeContext<'_>, mut arguments: A
         .ok()
         .filter(|&slot| slot < SLOT_COUNT)
         .ok_or(ErrorReply::new("ERR Invalid slot"))?;
-    let count = context.keys().database(0).slot_len(slot);
+    let count = context.keys().database(context.session.database).slot_len(slot);
     context.reply().integer(count as i64);
     Ok(())
 }
@@ -278,7 +324,10 @@ pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Argumen
     let slot = u16::try_from(slot).ok().filter(|&slot| slot < SLOT_COUNT).ok_or_else(invalid)?;
     let count = usize::try_from(count).map_err(|_| invalid())?;
     let mut keys: Vec<Vec<u8>> = Vec::new();
-    context.keys().database(0).slot_entries(slot, count, |entry| keys.push(entry.key().to_vec()));
+    context
+        .keys()
+        .database(context.session.database)
+        .slot_entries(slot, count, |entry| keys.push(entry.key().to_vec()));
     let mut reply = context.reply();
     reply.array(keys.len());
     for key in keys {
@@ -287,26 +336,15 @@ pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Argumen
     Ok(())
 }
 
-/// CLUSTER FLUSHSLOT of Valkey 9, which deletes the keys of a slot. Replicas receive DEL, because Redis does not know this
-/// command.
-pub(super) fn flush_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    /// The maximum number of keys in one DEL.
-    const KEYS_PER_COMMAND: usize = 64;
-    context.view()?;
-    let slot = parse_slot(arguments.take()?)?;
-    // Both modes free large values on another thread.
-    if !arguments.is_empty() && !arguments.take_keyword("SYNC") && !arguments.take_keyword("ASYNC") {
-        return Err(errors::SYNTAX);
-    }
-    if !arguments.is_empty() {
-        return Err(context.subcommand_syntax(b"flushslot"));
-    }
-    let mut keys: Vec<Vec<u8>> = Vec::new();
-    let database = context.keys().database(0);
-    database.slot_entries(slot, usize::MAX, |entry| keys.push(entry.key().to_vec()));
-    keys.chunks(KEYS_PER_COMMAND).for_each(|keys| delete_keys(context, keys));
-    context.reply().ok();
-    Ok(())
+/// CLUSTERSCAN.
+pub(super) fn scan(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+    /// The number of characters of the run id that a cursor has. Each start has another order of keys.
+    const ORIGIN_LENGTH: usize = 10;
+    let view = context.view()?;
+    let origin: String = context.node.base.core.identity.run_id.chars().take(ORIGIN_LENGTH).collect();
+    let shard = view.my_facts().and_then(|myself| view.node(myself.primary.unwrap_or(myself.key)));
+    let is_served = |slot| shard.is_some_and(|primary| primary.slots.contains(slot));
+    context.with_store(|store| shoal_store::commands::cluster_scan(store, arguments, &origin, is_served))
 }
 
 /// Writes a node for CLUSTER SLOTS: its address, its port, its name, and its alternative addresses. Without alternative
@@ -454,7 +492,7 @@ pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         "CONFIG (SET <directive> <value> ...|GET <pattern> ...|UNSET <directive> ...)",
         "    Set, show or remove the directives that all nodes share.",
         "COUNTKEYSINSLOT <slot>",
-        "    How many keys this node has in a slot.",
+        "    How many keys of the selected database this node has in a slot.",
         "DELSLOTS <slot> [<slot> ...]",
         "    Forget who serves these slots.",
         "DELSLOTSRANGE <first> <last> [<first> <last> ...]",
@@ -468,7 +506,7 @@ pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         "FORGET <node-id>",
         "    Remove a node from the cluster.",
         "GETKEYSINSLOT <slot> <count>",
-        "    Some keys that this node has in a slot.",
+        "    Some keys of the selected database that this node has in a slot.",
         "GETSLOTMIGRATIONS",
         "    Migrations of slots to and from this node, now and in the past.",
         "INFO",
@@ -481,6 +519,8 @@ pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         "    Join this node with another one.",
         "MIGRATESLOTS SLOTSRANGE <first> <last> [<first> <last> ...] NODE <node-id> [SLOTSRANGE ...]",
         "    Give slots of this node with their keys to other primaries.",
+        "MIGRATION (IMPORT <first> <last> [<first> <last> ...]|(CANCEL|STATUS) (ID <task-id>|ALL))",
+        "    Take slots with their keys from another primary, or cancel or show such tasks.",
         "MYID",
         "    The id of this node.",
         "MYSHARDID",
@@ -489,8 +529,8 @@ pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         "    The nodes as this node sees them: one line each.",
         "REPLICAS <node-id>",
         "    The replicas of a node.",
-        "REPLICATE <node-id>",
-        "    Make this node a replica of another one.",
+        "REPLICATE (<node-id>|NO ONE)",
+        "    Make this node a replica of another one, or an empty primary.",
         "RESET [HARD|SOFT]",
         "    Leave the cluster and start as a new node (default: SOFT).",
         "SAVECONFIG",

@@ -6,6 +6,7 @@ use shoal_cluster::command;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
+use shoal_store::Database;
 
 /// The number of keys in a slot that are measured. The estimate assumes that the other keys have the same average size.
 const SAMPLED_KEYS: usize = 4;
@@ -105,8 +106,8 @@ fn figure(context: &NodeContext<'_>, slot: u16, metric: Metric) -> u64 {
         stats.map(|stats| stats.of(slot)).unwrap_or_default()
     };
     match metric {
-        Metric::Keys => context.keys().database(0).slot_len(slot) as u64,
-        Metric::Memory => memory_bytes(context, slot),
+        Metric::Keys => context.keys().slot_len(slot) as u64,
+        Metric::Memory => context.keys().databases().map(|database| memory_bytes(database, slot)).sum(),
         Metric::Cpu => cost().cpu_us,
         Metric::Received => cost().received_bytes,
         Metric::Sent => cost().sent_bytes,
@@ -114,8 +115,7 @@ fn figure(context: &NodeContext<'_>, slot: u16, metric: Metric) -> u64 {
 }
 
 /// The estimated memory of the keys of a slot, based on the first few keys.
-fn memory_bytes(context: &NodeContext<'_>, slot: u16) -> u64 {
-    let database = context.keys().database(0);
+fn memory_bytes(database: &Database, slot: u16) -> u64 {
     let (mut bytes, mut seen) = (0, 0);
     database.slot_entries(slot, SAMPLED_KEYS, |entry| {
         bytes += entry.size_bytes(SAMPLED_ELEMENTS) as u64;

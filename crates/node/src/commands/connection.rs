@@ -11,10 +11,10 @@ pub(super) fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     if i32::try_from(index).is_err() {
         return Err(errors::NOT_AN_INT32);
     }
-    if context.node.base.is_cluster() && index != 0 {
+    let count = context.keys().database_count();
+    if context.node.base.is_cluster() && count == 1 && index != 0 {
         return Err(ErrorReply::new("ERR SELECT is not allowed in cluster mode"));
     }
-    let count = context.keys().database_count();
     context.session.database =
         usize::try_from(index).ok().filter(|&index| index < count).ok_or(errors::DB_OUT_OF_RANGE)?;
     context.reply().ok();

@@ -135,7 +135,9 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
             context.node.cluster.targets.accept(order.target(), version);
         }
     }
-    outcome.map_err(|failed| failed.error)
+    outcome.map_err(|failed| failed.error)?;
+    context.reply().ok();
+    Ok(())
 }
 
 /// The newest RDB versions of the payloads, in the order in which they are tried.
@@ -201,6 +203,13 @@ fn attempt(
         Ok(false) => {}
         Err(_) => return Err(final_error(NOT_CONNECTED)),
     }
+    // After a refused SELECT, the keys behind it would land in another database, and could replace keys there.
+    if order.database != 0
+        && !keys.is_empty()
+        && !context.node.cluster.targets.is_selected(&target, order.database)
+    {
+        attempt(context, order, &[], rdb_version)?;
+    }
     // Connecting may have taken long, and the remaining time to live of the keys is now shorter.
     context.now = context.host.now();
     let selects = !context.node.cluster.targets.is_selected(&target, order.database);
@@ -241,7 +250,6 @@ fn attempt(
     if batch.selects {
         context.node.cluster.targets.select(&target, order.database);
     }
-    context.reply().ok();
     Ok(())
 }
 
@@ -325,7 +333,7 @@ fn put_together(
 }
 
 /// Deletes keys of the selected database. Replicas receive one DEL.
-pub(super) fn delete_keys(context: &mut NodeContext<'_>, keys: &[Vec<u8>]) {
+fn delete_keys(context: &mut NodeContext<'_>, keys: &[Vec<u8>]) {
     if keys.is_empty() {
         return;
     }

@@ -84,6 +84,8 @@ pub(super) fn shutdown(context: &mut NodeContext<'_>, mut arguments: Arguments<'
             b"save" => request.save = true,
             b"now" => request.now = true,
             b"force" => request.force = true,
+            b"safe" => request.safe = true,
+            b"failover" => request.failover = true,
             b"abort" => is_abort = true,
             _ => return Err(errors::SYNTAX),
         }

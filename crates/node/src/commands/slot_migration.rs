@@ -1,12 +1,12 @@
 //! CLUSTER MIGRATESLOTS and similar commands, with the replies of Valkey 9. Also CLUSTER SYNCSLOTS, which the source and the
 //! target of a migration send to each other.
 
-use crate::cluster::{EpochBounds, JobFacts};
+use crate::cluster::EpochBounds;
 use crate::context::NodeContext;
 use crate::node::Parts;
 use shoal_cluster::command::INVALID_SLOT;
 use shoal_cluster::node_id::NODE_ID_LENGTH;
-use shoal_cluster::slot_migration::JobName;
+use shoal_cluster::slot_migration::{JobName, Outcome as JobOutcome};
 use shoal_cluster::view::{NodeKey, ViewRole};
 use shoal_cluster::{ClusterView, NodeFlags, NodeId, SlotRanges, SlotSet};
 use shoal_protocol::number::parse_i64;
@@ -16,6 +16,8 @@ use shoal_server_core::ClientKind;
 
 /// The maximum length of an error message from the primary of a replica.
 const MESSAGE_MAX_BYTES: usize = 4096;
+
+pub(super) const CANCELLED: &str = "Cancelled due to user request";
 
 fn error(text: &str) -> ErrorReply {
     ErrorReply::from(format!("ERR {text}"))
@@ -81,7 +83,35 @@ fn parse_ranges(arguments: &mut Arguments<'_>, view: Option<&ClusterView>) -> Re
     Ok(parsed)
 }
 
-pub(super) fn migrate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+    begin_exports(context, arguments, None)
+}
+
+/// A target asks for an export, or for the result of the export that it has asked for.
+fn export(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+    let name = take_name(&mut arguments)?;
+    match context.node.cluster.migrations.find(context.node.base.dataset.keys(), (name, false)) {
+        None => return begin_exports(context, arguments, Some(name)),
+        Some(facts) if facts.state == JobOutcome::Failed.word() => return Err(error(&facts.message)),
+        Some(facts) if facts.state == JobOutcome::Cancelled.word() => return Err(error(CANCELLED)),
+        Some(_) => context.reply().ok(),
+    }
+    Ok(())
+}
+
+fn take_name(arguments: &mut Arguments<'_>) -> Result<JobName, ErrorReply> {
+    if !arguments.take_keyword("NAME") {
+        return Err(errors::SYNTAX);
+    }
+    JobName::parse(arguments.take()?).ok_or(errors::SYNTAX)
+}
+
+/// Begins the migrations that the arguments of MIGRATESLOTS describe. The first one gets `name`.
+fn begin_exports(
+    context: &mut NodeContext<'_>,
+    mut arguments: Arguments<'_>,
+    mut name: Option<JobName>,
+) -> Outcome {
     let view = context.view()?;
     check_can_start(context, &view)?;
     let mut all = SlotSet::empty();
@@ -114,7 +144,8 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
     }
     let Parts { below, cluster, .. } = &mut context.parts();
     for (slots, target) in wanted {
-        cluster.migrations.begin_export(below, &view, slots, target);
+        let name = name.take().unwrap_or_else(|| JobName::random(&mut below.rng));
+        cluster.migrations.begin_export(below, &view, name, slots, target);
     }
     context.reply().ok();
     Ok(())
@@ -151,8 +182,8 @@ pub(super) fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
 pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.view()?;
 
-    let facts: Vec<JobFacts> =
-        context.node.cluster.migrations.facts(context.node.base.dataset.keys()).cloned().collect();
+    let past_max = context.node.base.core.config.cluster_slot_migration_log_max_len.into();
+    let facts = context.node.cluster.migrations.recent_facts(context.node.base.dataset.keys(), past_max);
     let now = context.now.monotonic;
     let mut reply = context.reply();
     reply.array(facts.len());
@@ -176,7 +207,7 @@ pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
             reply.bulk(name.as_bytes());
             reply.integer(value.cast_signed());
         };
-        number("create_time", facts.created_s);
+        number("create_time", facts.created_ms / 1000);
         number("last_update_time", facts.updated_s);
         number("last_ack_time", facts.acknowledged_s);
         let mut text = |name: &str, value: &str| {
@@ -215,12 +246,11 @@ pub(super) fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     if is_elsewhere {
         return Ok(());
     }
+    if word.eq_ignore_ascii_case(b"EXPORT") {
+        return export(context, arguments);
+    }
     if word.eq_ignore_ascii_case(b"STATUS") {
-        if !arguments.take_keyword("NAME") {
-            return Err(errors::SYNTAX);
-        }
-        let name = JobName::parse(arguments.take()?).ok_or(errors::SYNTAX)?;
-        let status = context.node.cluster.migrations.import_status(name);
+        let status = context.node.cluster.migrations.import_status(take_name(&mut arguments)?);
         context.reply().simple(status);
         return Ok(());
     }
@@ -277,6 +307,10 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         }
     }
     let (Some(name), Some(source), Some(parsed)) = (name, source, slots) else { return Err(errors::SYNTAX) };
+    let known = context.node.cluster.migrations.find(context.node.base.dataset.keys(), (name, true));
+    if known.is_some_and(|facts| facts.ended_ms.is_some()) {
+        return Err(error("The target node has given up this migration"));
+    }
     if parsed.owner == Some(source.key) {
         let Parts { below, cluster, .. } = &mut context.parts();
         cluster.migrations.end_spared(below, &parsed.set);

@@ -47,15 +47,11 @@ pub(crate) struct Dataset {
 
 impl Dataset {
     pub fn new(config: &Config, hasher: Hasher) -> Self {
-        let (layout, databases) = if config.cluster_enabled {
-            (Layout::PerSlot, 1)
-        } else {
-            (Layout::Single, config.databases as usize)
-        };
+        let layout = if config.cluster_enabled { Layout::PerSlot } else { Layout::Single };
         Self {
             scripts: ScriptCache::default(),
             libraries: Libraries::default(),
-            keyspace: Keyspace::new(databases, layout, hasher),
+            keyspace: Keyspace::new(config.database_count() as usize, layout, hasher),
             options: StoreOptions::default(),
             own_keys: OwnKeys::default(),
             unsaved_changes: 0,

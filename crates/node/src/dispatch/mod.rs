@@ -6,7 +6,7 @@ mod run;
 
 use crate::base::{NO_MAJORITY, may_write};
 use crate::clients::end_asking;
-use crate::cluster::{Misroute, RequestKeys};
+use crate::cluster::{Misroute, RequestKeys, selected_by};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
@@ -112,7 +112,8 @@ impl Node {
                 }
             }
             Admission::Queue(flags) => {
-                queue(caller.session, keys.command, flags, &keys.request);
+                let selected = selected_by(self.keyspace(), keys.command, &keys.request);
+                queue(caller.session, keys.command, flags, &keys.request, selected);
                 self.base.core.check_queue(now, host, caller.session);
             }
             // The reader of the primary's stream keeps the request and retries it.
@@ -172,7 +173,13 @@ impl Node {
     }
 }
 
-fn queue(session: &mut Session, command: &'static Command, flags: Flags, request: &Request<'_>) {
+fn queue(
+    session: &mut Session,
+    command: &'static Command,
+    flags: Flags,
+    request: &Request<'_>,
+    selected: Option<usize>,
+) {
     let Some(transaction) = &mut session.transaction else { return };
     // A transaction that can no longer run does not store further commands.
     if !transaction.is_spoilt && !session.is_watch_broken {
@@ -181,6 +188,7 @@ fn queue(session: &mut Session, command: &'static Command, flags: Flags, request
         transaction.has_write |= may_write(command, flags);
         transaction.any_flags.0 |= flags.0;
         transaction.common_flags.0 &= flags.0;
+        transaction.database = selected.or(transaction.database);
         transaction.queue.push((command, owned));
     }
     session.reply().simple("QUEUED");

@@ -7,6 +7,7 @@ pub use action::{Action, NodeLink};
 pub(crate) use cluster_config::{NO_PACKET_FILTER, cluster_config};
 pub use shoal_server_core::{CoreHost, LogLevel};
 
+use shoal_cluster::messages::Body;
 use shoal_cluster::{ClusterCommand, CommandResult, LinkId, MachineMessage, NodeMessage};
 use shoal_config::SnapshotMethod;
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
@@ -178,6 +179,32 @@ pub enum ClusterAnswer {
     /// The node must handle this message first, and then continue to wait.
     First(Box<MachineMessage>),
     Done(CommandResult),
+}
+
+/// The size of the messages on the cluster bus since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BusTraffic {
+    pub sent: BusBytes,
+    pub received: BusBytes,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BusBytes {
+    pub all: u64,
+    pub pubsub: u64,
+    /// Shared settings travel as messages between modules.
+    pub module: u64,
+}
+
+impl BusBytes {
+    pub fn add(&mut self, body: &Body, bytes: usize) {
+        self.all += bytes as u64;
+        match body {
+            Body::Publish(_) | Body::PublishShard(_) => self.pubsub += bytes as u64,
+            Body::Module | Body::Sealed(_) => self.module += bytes as u64,
+            _ => {}
+        }
+    }
 }
 
 /// The data that waits on a link of the cluster bus.
@@ -467,6 +494,10 @@ pub trait ClusterBus {
     /// The data that waits on the links of the cluster bus.
     fn link_buffers(&mut self) -> BTreeMap<LinkId, LinkBuffer> {
         BTreeMap::new()
+    }
+
+    fn traffic(&mut self) -> BusTraffic {
+        BusTraffic::default()
     }
 
     /// Sends a message to the cluster state machine.

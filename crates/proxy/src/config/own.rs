@@ -283,8 +283,8 @@ fn read_pool(name: String, mut keys: Keys) -> Result<PoolConfig, ConfigError> {
         password,
         tls,
         users,
-        database: keys.number("database", 0..=if is_cluster { 0 } else { u32::MAX }, 0)?,
-        databases: if is_cluster { 1 } else { keys.number("databases", 1..=u32::MAX, DATABASES)? },
+        database: keys.number("database", 0..=u32::MAX, 0)?,
+        databases: keys.number("databases", 1..=u32::MAX, if is_cluster { 1 } else { DATABASES })?,
         timeout_ms: Some(u64::from(keys.number("timeout_ms", 0..=u32::MAX, TIMEOUT_MS as u32)?))
             .filter(|&ms| ms > 0),
         connections_per_server: keys.number("connections_per_server", 1..=u32::MAX, 1)?,

@@ -69,7 +69,7 @@ impl Property {
                 Self::Flags(flags.to_vec())
             }
             b"db" => {
-                let databases = core.config.databases;
+                let databases = core.config.databases.max(core.config.database_count());
                 let database = u32::try_from(take_number(arguments, "DB")?).ok();
                 let text = || format!("ERR DB number should be between 0 and {}", databases - 1);
                 let database = database.filter(|database| *database < databases);

@@ -55,6 +55,12 @@ pub(super) fn auth(context: &mut ConnectionContext<'_>, mut arguments: Arguments
             ));
         }
         None => log_in(context, command, b"default", first)?,
+        // No user can have a space in its name.
+        Some(_) if first == b"internal connection" => {
+            return Err(ErrorReply::new(
+                "WRONGPASS Shoal accepts no internal connections of Redis. Move slots with --cluster reshard, not with CLUSTER MIGRATION",
+            ));
+        }
         Some(password) => log_in(context, command, first, password)?,
     }
     context.reply().ok();

@@ -302,15 +302,15 @@ fn take_signals(signals: Signals, options: Arc<Mutex<StopOptions>>) -> TakeSigna
             let options = if is_interrupt { current.on_interrupt } else { current.on_terminate };
             // Ctrl-C and `shoal down` stop the whole cluster, so they need no failover. SIGTERM stops one node, and the other
             // nodes continue.
-            ShutdownRequest { hand_over: !is_interrupt || options.failover, ..request(options) }
+            ShutdownRequest { hand_over: !is_interrupt, ..request(options) }
         });
         SignalRequests { stop, reload: signals.take_hangup() }
     })
 }
 
 fn request(options: ShutdownOptions) -> ShutdownRequest {
-    let ShutdownOptions { save, nosave: no_save, now, force, .. } = options;
-    ShutdownRequest { save, no_save, now, force, ..ShutdownRequest::default() }
+    let ShutdownOptions { save, nosave: no_save, now, force, safe, failover } = options;
+    ShutdownRequest { save, no_save, now, force, safe, failover, hand_over: false }
 }
 
 /// Returns a function that applies a change of role to the process. It changes the letter in the log and the out-of-memory

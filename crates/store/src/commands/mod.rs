@@ -18,6 +18,8 @@ mod stream;
 mod string;
 pub mod timeout;
 
+pub use generic::cluster_scan::cluster_scan;
+
 use crate::context::{Change, Edited, Editor, KeyContext};
 use crate::database::Found;
 use crate::entry::NewValue;

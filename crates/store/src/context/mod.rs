@@ -768,6 +768,11 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         }
     }
 
+    /// Propagates only the deletions of [`Recorded::propagate_deletion`], not what the client sent.
+    pub fn propagate_only_deletions(&mut self) {
+        self.effects.0.propagation = Propagation::Instead(Vec::new());
+    }
+
     /// Propagates this request instead of what the client sent.
     pub fn propagate_request_instead(&mut self, request: OwnedRequest) {
         match &mut self.effects.0.propagation {

@@ -80,7 +80,7 @@ impl Walk {
             }
             self.cursor = HashedKey { slot, hash: self.start_of(slot) };
             *budget_bytes = budget_bytes.saturating_sub(VISIT_BYTES);
-            let Some(table) = &mut tables[usize::from(slot)] else {
+            let Some(Some(table)) = tables.get_mut(usize::from(slot)) else {
                 self.finish_slot(slot);
                 continue;
             };

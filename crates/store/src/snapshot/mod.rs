@@ -184,8 +184,15 @@ impl<'a> Snapshot<'a> {
     fn write_keys(self, out: &mut impl Encoder) -> Result<(), Stopped> {
         match (self.source, &self.options.only_slots) {
             (Source::Keyspace(keyspace), Some(ranges)) => {
-                for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
-                    keyspace.database(0).slot_entries(slot, usize::MAX, |entry| out.record(entry.into()));
+                let slots = || ranges.iter().flat_map(|&(first, last)| first..=last);
+                for (index, database) in keyspace.databases().enumerate() {
+                    // A target that lacks a database can still take slots without keys in it.
+                    if index > 0 && slots().any(|slot| database.slot_len(slot) > 0) {
+                        out.select(index);
+                    }
+                    for slot in slots() {
+                        database.slot_entries(slot, usize::MAX, |entry| out.record(entry.into()));
+                    }
                 }
             }
             (Source::Keyspace(keyspace), None) => {

@@ -105,11 +105,12 @@ impl Route {
 pub struct Routes(Vec<Option<Route>>);
 
 impl Routes {
-    /// In a cluster, a shard channel belongs to a slot.
+    /// In a cluster, a shard channel belongs to a slot, and so does a cursor of CLUSTERSCAN.
     pub fn new(is_cluster: bool) -> Self {
         let mut routes: Vec<Option<Route>> = COMMANDS.iter().map(Route::of).collect();
         if is_cluster {
             routes[CommandId::Spublish as usize] = Some(Route::Key(1));
+            routes[CommandId::Clusterscan as usize] = Some(Route::Key(1));
             routes[CommandId::PubsubShardchannels as usize] = Some(Route::All(JoinKind::Lists));
             routes[CommandId::PubsubShardnumsub as usize] = Some(Route::All(JoinKind::Counts));
         }

@@ -2,7 +2,7 @@
 
 use super::network::{Actor, Network, Packet, Socket};
 use shoal_protocol::value::{Decoder, Value, encode_request};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The connection has ended, or has carried an invalid reply. Requests without a reply may have run.
 #[derive(Debug)]
@@ -10,7 +10,15 @@ pub(super) struct Broken;
 
 pub(super) struct Caller {
     actor: Actor,
-    connections: BTreeMap<usize, (Socket, Decoder)>,
+    connections: BTreeMap<usize, Connection>,
+}
+
+struct Connection {
+    socket: Socket,
+    decoder: Decoder,
+    database: usize,
+    /// For each request of [`Caller::send`] without a reply, whether [`Caller::select`] has sent it.
+    are_selects: VecDeque<bool>,
 }
 
 impl Caller {
@@ -23,13 +31,16 @@ impl Caller {
         let is_new = self.receive(network, node).is_err();
         if is_new {
             let socket = network.connect(self.actor, Actor::Executor(node));
-            self.connections.insert(node, (socket, Decoder::new()));
+            self.connections.insert(
+                node,
+                Connection { socket, decoder: Decoder::new(), database: 0, are_selects: VecDeque::new() },
+            );
         }
         is_new
     }
 
     pub fn send_bytes(&mut self, network: &mut Network, node: usize, bytes: Vec<u8>) {
-        if let Some((socket, _)) = self.connections.get(&node) {
+        if let Some(Connection { socket, .. }) = self.connections.get(&node) {
             network.send(*socket, bytes);
         }
     }
@@ -39,14 +50,31 @@ impl Caller {
         let mut bytes = Vec::new();
         lines.lines().for_each(|line| encode_request(&line.split(' ').collect::<Vec<_>>(), &mut bytes));
         self.send_bytes(network, node, bytes);
+        if let Some(connection) = self.connections.get_mut(&node) {
+            connection.are_selects.extend(lines.lines().map(|line| line.starts_with("SELECT ")));
+        }
+    }
+
+    /// Lets the next requests on an open connection use a database. A refusal breaks the connection.
+    pub fn select(&mut self, network: &mut Network, node: usize, database: usize) {
+        let connection = self.connections.get_mut(&node);
+        if connection
+            .is_some_and(|connection| std::mem::replace(&mut connection.database, database) != database)
+        {
+            self.send(network, node, &format!("SELECT {database}"));
+        }
     }
 
     /// Returns the next reply of a node, if it has arrived.
     pub fn receive(&mut self, network: &mut Network, node: usize) -> Result<Option<Value>, Broken> {
-        let (socket, decoder) = self.connections.get_mut(&node).ok_or(Broken)?;
+        let Connection { socket, decoder, are_selects, .. } =
+            self.connections.get_mut(&node).ok_or(Broken)?;
         while let Ok(value) = decoder.next_value() {
-            if value.is_some() {
-                return Ok(value);
+            match value {
+                Some(reply) if are_selects.pop_front() != Some(true) => return Ok(Some(reply)),
+                Some(reply) if reply.is_error() => break,
+                Some(_) => continue,
+                None => {}
             }
             match network.receive(*socket) {
                 None => return Ok(None),
@@ -60,7 +88,7 @@ impl Caller {
     }
 
     pub fn close(&mut self, network: &mut Network, node: usize) {
-        if let Some((socket, _)) = self.connections.remove(&node) {
+        if let Some(Connection { socket, .. }) = self.connections.remove(&node) {
             network.close(socket);
         }
     }

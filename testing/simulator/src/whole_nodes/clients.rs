@@ -63,6 +63,7 @@ struct Client {
     routes: BTreeMap<u16, usize>,
     is_loyal: bool,
     has_sentinels: bool,
+    databases: usize,
     request: Option<Request>,
     /// The end of the pause, or the time limit of the request.
     due_us: u64,
@@ -115,13 +116,17 @@ impl Clients {
             routes: BTreeMap::new(),
             is_loyal: settings.has_varied_clients() && index < LOYAL_CLIENTS,
             has_sentinels: !settings.sentinels().is_empty(),
+            databases: settings.databases(),
             request: None,
             due_us: 0,
         };
         Self {
             history: History::default(),
             clients: (0..Self::COUNT).map(client).collect(),
-            pipelines: PIPELINES.filter(|_| settings.forwards()).map(Pipeline::new).collect(),
+            pipelines: PIPELINES
+                .filter(|_| settings.forwards())
+                .map(|index| Pipeline::new(index, settings.databases()))
+                .collect(),
             keys: Key::all(settings.shards),
             nodes: settings.nodes(),
             replicas: settings.replicas,
@@ -373,6 +378,7 @@ impl Client {
 
     fn send(&mut self, network: &mut Network, request: &mut Request, is_asking: bool) {
         self.caller.open(network, request.node);
+        self.caller.select(network, request.node, request.key.database(self.databases));
         if is_asking {
             self.caller.send(network, request.node, "ASKING");
             request.awaited.push_back(Awaited::Accepted);

@@ -32,6 +32,11 @@ impl Key {
         Self { slot, tag, is_list: false }
     }
 
+    /// With several databases, the lists are in the last one.
+    pub fn database(self, databases: usize) -> usize {
+        if self.is_list { databases - 1 } else { 0 }
+    }
+
     pub fn write(self, number: u64) -> String {
         format!("{} {self} {number:0DIGITS$}", self.command())
     }

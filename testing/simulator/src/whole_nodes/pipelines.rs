@@ -23,6 +23,7 @@ const TIMEOUT_US: u64 = 4_000_000;
 
 pub(super) struct Pipeline {
     index: usize,
+    databases: usize,
     caller: Caller,
     /// The node, and a number that only this connection has.
     connection: Option<(usize, u64)>,
@@ -51,9 +52,10 @@ enum Asked {
 }
 
 impl Pipeline {
-    pub fn new(index: usize) -> Self {
+    pub fn new(index: usize, databases: usize) -> Self {
         Self {
             index,
+            databases,
             caller: Caller::new(Actor::Client(index)),
             connection: None,
             open: VecDeque::new(),
@@ -116,6 +118,7 @@ impl Pipeline {
             load.keys.iter().copied().filter(|key| !is_focused || key.slot == load.focus).collect();
         let (key, other) =
             (keys[network.rng.index(keys.len())], load.keys[network.rng.index(load.keys.len())]);
+        self.caller.select(network, node, key.database(self.databases));
         let mut write = || history.begin_ordered_write(key, now_us, connection);
         match network.rng.index(40) {
             0..10 => lines.push((Asked::Read(key), key.read_last())),

@@ -75,10 +75,16 @@ impl World {
         let keys: String = Key::all(shards).iter().map(|key| format!(" {key}")).collect();
         for &node in self.layout.shards.iter().flatten() {
             for line in ["DBSIZE".to_owned(), format!("EXISTS{keys}")] {
-                let reply = operator
-                    .insist(&mut self.cluster, |operator, cluster| operator.order(cluster, node, &line))?;
-                if reply.as_integer() != Some(count as i64) {
-                    return Err(format!("n{node} {line}: {reply:?} instead of {count}"));
+                let mut found = 0;
+                for database in 0..self.plan.settings.databases() {
+                    operator.database = database;
+                    let reply = operator.insist(&mut self.cluster, |operator, cluster| {
+                        operator.order(cluster, node, &line)
+                    })?;
+                    found += reply.as_integer().ok_or_else(|| format!("n{node} {line}: {reply:?}"))?;
+                }
+                if found != count as i64 {
+                    return Err(format!("n{node} {line}: {found} instead of {count}"));
                 }
             }
         }
@@ -92,6 +98,7 @@ impl World {
         for key in Key::all(layout.shards.len()).into_iter().step_by(2) {
             let node = layout.primary(layout.owners[&key.slot]);
             let number = cluster.clients.history.begin_write(key, cluster.network.now_us());
+            operator.database = key.database(cluster.settings.databases());
             operator.order(cluster, node, &key.write(number))?;
             let end_us = cluster.network.now_us();
             *cluster.clients.history.outcome_mut(number) =
@@ -188,6 +195,7 @@ impl World {
         let mut counts = vec![0; self.layout.shards.len()];
         for key in Key::all(counts.len()) {
             let shard = self.layout.owners[&key.slot];
+            self.operator.database = key.database(self.plan.settings.databases());
             let reply =
                 self.operator.order(&mut self.cluster, self.layout.primary(shard), &key.read_all())?;
             let numbers = numbers_in(&reply).ok_or_else(|| format!("{key} holds {reply:?}"))?;

@@ -59,6 +59,11 @@ impl ClusterMachine {
             ClusterCommand::Replicate { node, database_is_empty } => {
                 self.replicate(&node, database_is_empty)?;
             }
+            ClusterCommand::LeaveShard => {
+                self.leave_shard();
+                self.state.health_changed();
+                self.state.when_safe(Action::BroadcastPong);
+            }
             ClusterCommand::Forget { node } => self.forget(&node)?,
             ClusterCommand::Reset { kind, database_is_empty } => self.reset(kind, database_is_empty)?,
             ClusterCommand::Failover { kind } => self.failover(kind)?,
@@ -144,13 +149,9 @@ impl ClusterMachine {
         Ok(())
     }
 
-    fn reset(&mut self, kind: ResetKind, database_is_empty: bool) -> Outcome {
-        let was_replica = self.state.me().is_replica();
-        refuse_if(
-            !was_replica && !database_is_empty,
-            "ERR CLUSTER RESET can't be called with master nodes containing keys",
-        )?;
-        if was_replica {
+    /// Makes a replica the empty primary of a new shard. A primary stays as it is.
+    fn leave_shard(&mut self) {
+        if self.state.me().is_replica() {
             let myself = self.state.myself();
             set_as_primary(&mut self.state, myself);
             self.election.record_promotion(None);
@@ -158,6 +159,14 @@ impl ClusterMachine {
             let shard_id = NodeId::random(&mut self.rng);
             self.state.me_mut().shard_id = shard_id;
         }
+    }
+
+    fn reset(&mut self, kind: ResetKind, database_is_empty: bool) -> Outcome {
+        refuse_if(
+            !self.state.me().is_replica() && !database_is_empty,
+            "ERR CLUSTER RESET can't be called with master nodes containing keys",
+        )?;
+        self.leave_shard();
         self.hand_over.end_pause(&mut self.state);
         self.state.change_slots(SlotTable::reset);
         for key in self.state.nodes().keys() {

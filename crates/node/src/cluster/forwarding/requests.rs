@@ -124,7 +124,10 @@ impl Forwarding {
             reply.recycle();
             self.spare_output = reply;
         }
-        if command.id == CommandId::Hello {
+        if let (CommandId::Hello | CommandId::Select, Some(session)) =
+            (command.id, below.core.clients.session(client))
+        {
+            self.upstream.select(client, session.database as u32);
             self.upstream.follow_session(&mut below.base.core, below.now, client);
         }
         self.settle(below);

@@ -9,11 +9,11 @@ use crate::base::{Base, Below, Hold};
 use crate::change_log::encoded;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use shoal_cluster::slot_migration::{
-    Export, ExportInput, ExportOutput, ExportState, JobName, LinkMessage, SlotsOf,
+    Export, ExportInput, ExportOutput, ExportState, JobName, LinkMessage, PauseLimits, SlotsOf,
 };
 use shoal_cluster::view::{NodeFacts, NodeKey, ViewRole};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
-use shoal_config::Durability;
+use shoal_config::{Config, Durability};
 use shoal_protocol::value::{Decoder, Value};
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Monotonic;
@@ -46,6 +46,8 @@ pub(super) struct ExportJob {
     /// Changes that wait for the end of the snapshot.
     changes: VecDeque<Vec<u8>>,
     changes_bytes: u64,
+    /// The database that the link has selected for the next change. `None` if the snapshot may have selected any.
+    database: Option<usize>,
     /// Too many changes wait.
     is_over_limit: bool,
     /// The current child writes the keys for this job.
@@ -62,12 +64,24 @@ pub(super) struct ExportJob {
 }
 
 impl ExportJob {
-    pub fn begin(below: &mut Below<'_>, view: &ClusterView, slots: SlotRanges, target: NodeId) -> Self {
-        let mut facts = JobFacts::new(below.now, JobName::random(&mut below.rng), slots, false);
-        let mut outputs = Vec::new();
+    pub fn begin(
+        below: &mut Below<'_>,
+        view: &ClusterView,
+        name: JobName,
+        slots: SlotRanges,
+        target: NodeId,
+    ) -> Self {
+        let mut facts = JobFacts::new(below.now, name, slots, false);
+        let (mut outputs, config) = (Vec::new(), &below.core.config);
+        let of_valkey = u64::try_from(config.slot_migration_max_failover_repl_bytes).unwrap_or(u64::MAX);
+        let pause = PauseLimits {
+            unsent_bytes: config.cluster_slot_migration_handoff_max_lag_bytes.max(of_valkey),
+            timeout_ms: config.cluster_slot_migration_write_pause_timeout_ms,
+        };
         let machine = Export::new(
             below.now.monotonic,
-            u64::from(below.core.config.repl_timeout_seconds) * 1000,
+            u64::from(config.repl_timeout_seconds) * 1000,
+            pause,
             &mut outputs,
         );
         (facts.source, facts.target, facts.state) =
@@ -85,6 +99,7 @@ impl ExportJob {
             decoder: Decoder::new(),
             changes: VecDeque::new(),
             changes_bytes: 0,
+            database: (below.dataset.keys().database_count() == 1).then_some(0),
             is_over_limit: false,
             has_child: false,
             slowed_until: None,
@@ -122,8 +137,8 @@ impl ExportJob {
         self.ticket == ticket
     }
 
-    pub fn waits_for_output_of(&self, handle: Handle) -> bool {
-        self.has_link(handle) && self.machine.state() == ExportState::WaitingToPause
+    pub fn waits_for_output(&self) -> bool {
+        self.machine.state() == ExportState::WaitingToPause
     }
 
     pub fn takes_changes(&self) -> bool {
@@ -202,6 +217,16 @@ impl ExportJob {
         self.input(below, input);
     }
 
+    /// The size of the keys and changes that wait to be sent.
+    pub fn buffered_bytes(&self, base: &Base) -> u64 {
+        self.changes_bytes + self.waiting_bytes(base).unwrap_or(0) as u64
+    }
+
+    /// Whether a cancellation would end the export.
+    pub fn can_be_cancelled(&self) -> bool {
+        !matches!(self.machine.state(), ExportState::Granted { .. } | ExportState::Ended(_))
+    }
+
     /// Whether the job can take more bytes of the keys.
     pub fn wants_bytes(&self, base: &Base) -> bool {
         self.slowed_until.is_none() && self.waiting_bytes(base).unwrap_or(0) < SNAPSHOT_AHEAD_BYTES
@@ -243,7 +268,10 @@ impl ExportJob {
     }
 
     /// Sends a change, or keeps it until the end of the snapshot. Returns false if too many changes wait.
-    pub fn send_change(&mut self, base: &mut Base, bytes: &[u8]) -> bool {
+    pub fn send_change(&mut self, base: &mut Base, database: usize, bytes: &[u8]) -> bool {
+        if self.database.replace(database) != Some(database) {
+            self.send_change(base, database, &encoded(&["SELECT", &database.to_string()]));
+        }
         self.facts.progress.bytes += bytes.len() as u64;
         if let Some(handle) = self.handle.filter(|_| self.machine.state() != ExportState::Snapshotting) {
             base.write_to(handle, &mut None, bytes);
@@ -264,11 +292,8 @@ impl ExportJob {
             match output {
                 ExportOutput::Connect => self.connect(below),
                 ExportOutput::SendAuth => {
-                    let (user, password) =
-                        (below.core.config.primary_user.clone(), below.core.config.primary_auth.clone());
-                    let words =
-                        [Some(b"AUTH".to_vec()), Some(user).filter(|user| !user.is_empty()), Some(password)];
-                    self.send(below, &words.into_iter().flatten().collect::<Vec<_>>());
+                    let words = login(&below.core.config);
+                    self.send(below, &words);
                 }
                 ExportOutput::SendEstablish => {
                     let source = self.facts.source.map(|id| id.to_string()).unwrap_or_default();
@@ -292,7 +317,9 @@ impl ExportJob {
                     below.cancel_snapshot();
                 }
                 ExportOutput::CancelSnapshot => {}
-                ExportOutput::PauseWrites => self.hold = Some(Hold::Writes),
+                ExportOutput::PauseWrites => {
+                    (self.hold, self.facts.paused_ms) = (Some(Hold::Writes), Some(below.now.unix_ms()))
+                }
                 ExportOutput::PauseAll => (self.hold, self.wants_grant) = (Some(Hold::All), true),
                 ExportOutput::Release => {
                     self.reclaim(below, None);
@@ -326,13 +353,8 @@ impl ExportJob {
 
     fn connect(&mut self, below: &mut Below<'_>) {
         (self.ticket, self.decoder) = (below.new_ticket(), Decoder::new());
-        let node = below
-            .view()
-            .and_then(|view| view.node_by_name(self.target.as_bytes()))
-            .filter(|node| !node.host.is_empty());
-        match node.map(|node| (node.host.to_string(), node.client_port(false))) {
-            Some((host, port)) => below.ask(Action::ConnectTarget { ticket: self.ticket, host, port }),
-            None => self.input(below, ExportInput::Unreachable("target node not found".to_owned())),
+        if !connect(below, self.ticket, self.target) {
+            self.input(below, ExportInput::Unreachable("target node not found".to_owned()));
         }
     }
 
@@ -391,8 +413,8 @@ impl ExportJob {
             return;
         }
 
-        let database = below.dataset.keys().database(0);
-        let keys_total = self.facts.slots.iter().map(|slot| database.slot_len(slot) as u64).sum();
+        let keys = below.dataset.keys();
+        let keys_total = self.facts.slots.iter().map(|slot| keys.slot_len(slot) as u64).sum();
         self.facts.progress.keys_total = keys_total;
         self.facts.progress.began = Some(below.now.monotonic);
         self.has_child = true;
@@ -406,6 +428,24 @@ impl ExportJob {
             Err(reason) => self.input(below, ExportInput::SnapshotFailed(reason)),
         }
     }
+}
+
+/// Asks for a connection to the client port of a node. Returns false if its address is unknown.
+pub(super) fn connect(below: &mut Below<'_>, ticket: u64, node: NodeId) -> bool {
+    let node =
+        below.view().and_then(|view| view.node_by_name(node.as_bytes())).filter(|node| !node.host.is_empty());
+    let action = node.map(|node| Action::ConnectTarget {
+        ticket,
+        host: node.host.to_string(),
+        port: node.client_port(false),
+    });
+    action.map(|action| below.ask(action)).is_some()
+}
+
+/// The request with which this node logs in at another one.
+pub(super) fn login(config: &Config) -> Vec<Vec<u8>> {
+    let user = Some(config.primary_user.clone()).filter(|user| !user.is_empty());
+    [Some(b"AUTH".to_vec()), user, Some(config.primary_auth.clone())].into_iter().flatten().collect()
 }
 
 /// Converts the answer of the cluster state machine to a grant.

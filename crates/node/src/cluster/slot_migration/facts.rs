@@ -18,7 +18,10 @@ pub(crate) struct JobFacts {
     /// The source node. `None` for an import that runs on another node.
     pub source: Option<NodeId>,
     pub target: Option<NodeId>,
-    pub created_s: u64,
+    /// The times of the start, of the pause of writes, and of the end, in milliseconds since 1970.
+    pub created_ms: u64,
+    pub paused_ms: Option<u64>,
+    pub ended_ms: Option<u64>,
     pub updated_s: u64,
     pub acknowledged_s: u64,
     pub state: &'static str,
@@ -75,7 +78,9 @@ impl JobFacts {
             set,
             source: None,
             target: None,
-            created_s: now.unix_s(),
+            created_ms: now.unix_ms(),
+            paused_ms: None,
+            ended_ms: None,
             updated_s: now.unix_s(),
             acknowledged_s: now.unix_s(),
             state: "",
@@ -136,6 +141,6 @@ impl JobFacts {
         if outcome == Outcome::Success {
             self.progress.complete();
         }
-        self.message = message;
+        (self.message, self.ended_ms) = (message, Some(below.now.unix_ms()));
     }
 }

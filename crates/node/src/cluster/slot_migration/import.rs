@@ -11,7 +11,7 @@ use crate::change_log::encoded;
 use crate::clients::Own;
 use shoal_cluster::command::NOT_SAVED;
 use shoal_cluster::slot_migration::{
-    EPOCH_IS_OLD, Import, ImportInput, ImportOutput, ImportState, JobName, LinkMessage,
+    EPOCH_IS_OLD, Import, ImportInput, ImportOutput, ImportState, JobName, LinkMessage, Outcome,
 };
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeId, NodeMessage, SlotRanges};
@@ -102,6 +102,13 @@ impl ImportJob {
         self.machine.state() == ImportState::OccurringOnPrimary
     }
 
+    /// Whether [`ImportInput::Cancel`] would end the import.
+    pub fn can_be_cancelled(&self) -> bool {
+        self.machine.is_in_progress()
+            && !self.is_elsewhere()
+            && self.machine.state() != ImportState::FailoverGranted
+    }
+
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -149,8 +156,7 @@ impl ImportJob {
     /// Updates the number of keys that have arrived.
     pub fn count_keys(&mut self, keys: &Keyspace) {
         if !self.facts.progress.is_complete {
-            self.facts.progress.keys =
-                self.facts.slots.iter().map(|slot| keys.database(0).slot_len(slot) as u64).sum();
+            self.facts.progress.keys = self.facts.slots.iter().map(|slot| keys.slot_len(slot) as u64).sum();
         }
     }
 
@@ -285,7 +291,7 @@ impl ImportJob {
                         "SYNCSLOTS",
                         "FINISH",
                         "STATE",
-                        outcome.word(),
+                        if outcome == Outcome::Success { "success" } else { "failed" },
                         "NAME",
                         self.facts.name.as_str(),
                     ];

@@ -5,6 +5,7 @@
 use crate::base::{Base, Below, Cause};
 use shoal_cluster::{SlotRanges, SlotSet};
 use shoal_protocol::OwnedRequest;
+use shoal_store::KeyContext;
 
 /// The maximum number of keys that are deleted in one turn of the event loop. This takes a fraction of a millisecond.
 const KEYS_PER_TURN: usize = 256;
@@ -18,6 +19,17 @@ pub(super) struct Drops {
     slots: Option<Box<SlotSet>>,
     /// Slots whose keys are hidden, but not deleted yet. A replica may still win an election and claim these slots.
     kept: SlotSet,
+    pub counters: DropCounters,
+}
+
+/// A run lasts as long as slots wait for their deletion.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DropCounters {
+    pub begun_runs: u64,
+    pub completed_runs: u64,
+    pub cancelled_runs: u64,
+    /// The keys that the present run has deleted.
+    pub keys: u64,
 }
 
 impl Drops {
@@ -29,11 +41,19 @@ impl Drops {
         if slots.is_empty() {
             return;
         }
+        self.counters.begun_runs += u64::from(self.is_empty());
         let set = self.slots.get_or_insert_default();
         for slot in slots.iter() {
             set.insert(slot);
             self.kept.remove(slot);
         }
+    }
+
+    /// Neither deletes nor hides any keys from now on.
+    pub fn forget(&mut self) {
+        let cancelled_runs = self.counters.cancelled_runs + u64::from(!self.is_empty());
+        *self =
+            Self { counters: DropCounters { cancelled_runs, keys: 0, ..self.counters }, ..Self::default() };
     }
 
     pub fn keep(&mut self, slots: &SlotRanges) {
@@ -62,8 +82,10 @@ impl Drops {
         let (mut left, mut has_emptied) = (KEYS_PER_TURN, false);
         while left > 0 {
             let Some(slot) = self.slots().next() else { break };
-            left -= delete_keys(below, slot, left).min(left);
-            if below.dataset.keys().database(0).slot_len(slot) == 0 {
+            let count = delete_keys(below, slot, left);
+            left -= count.min(left);
+            self.counters.keys += count as u64;
+            if below.dataset.keys().slot_len(slot) == 0 {
                 self.remove(slot);
                 has_emptied = true;
             }
@@ -84,7 +106,8 @@ impl Drops {
         if let Some(set) = &mut self.slots {
             set.remove(slot);
             if set.is_empty() {
-                self.slots = None;
+                (self.slots, self.counters.keys) = (None, 0);
+                self.counters.completed_runs += 1;
             }
         }
     }
@@ -100,12 +123,25 @@ pub(super) fn invalidate_slots(base: &mut Base, slots: &SlotRanges) {
 fn delete_keys(below: &mut Below<'_>, slot: u16, limit: usize) -> usize {
     invalidate_slots(below, &[slot].into_iter().collect());
     below.base.change(below.now, Cause::LostSlot, None, |context| {
-        let keys = context.remove_slot(slot, limit);
-        let is_logged = !context.effects.skip_propagation;
-        for part in keys.chunks(KEYS_PER_COMMAND).filter(|_| is_logged) {
-            let words = std::iter::once(b"DEL".as_slice()).chain(part.iter().map(Vec::as_slice));
-            context.effects.propagate_deletion(0, OwnedRequest::new(words));
+        let mut count = 0;
+        for database in 0..context.keyspace.database_count() {
+            if count < limit && context.keyspace.database(database).slot_len(slot) > 0 {
+                context.database_index = database;
+                let keys = context.remove_slot(slot, limit - count);
+                propagate_deletions(context, &keys);
+                count += keys.len();
+            }
         }
-        keys.len()
+        count
     })
+}
+
+/// Passes the deletion of keys of one slot in the selected database to the change log.
+pub(crate) fn propagate_deletions(context: &mut KeyContext<'_, '_>, keys: &[Vec<u8>]) {
+    if !context.effects.skip_propagation {
+        for part in keys.chunks(KEYS_PER_COMMAND) {
+            let words = std::iter::once(b"DEL".as_slice()).chain(part.iter().map(Vec::as_slice));
+            context.effects.propagate_deletion(context.database_index, OwnedRequest::new(words));
+        }
+    }
 }

@@ -4,6 +4,7 @@
 //! ```text
 //!  export.rs        a child writes the keys of the slots ─▶ pipe ─▶ link     changes wait meanwhile, then follow
 //!  import.rs        commands of the link run as those of a primary; the keys are hidden until this node owns the slots
+//!  invitations.rs   a target asks the owner of slots to begin an export
 //!  key_deletion.rs  the keys of lost slots and of failed imports are deleted piece by piece
 //! ```
 //!
@@ -21,6 +22,7 @@
 mod export;
 mod facts;
 mod import;
+mod invitations;
 mod key_deletion;
 mod spared;
 #[cfg(test)]
@@ -28,12 +30,14 @@ mod tests;
 
 pub(crate) use facts::JobFacts;
 pub(crate) use import::EpochBounds;
+pub(crate) use key_deletion::propagate_deletions;
 
 use crate::base::{Base, Below, Hold};
 use crate::dataset::ImportMark;
 use crate::host::SnapshotReport;
 use export::{ExportJob, input_after_grant};
 use import::ImportJob;
+use invitations::Invitations;
 use key_deletion::{Drops, invalidate_slots};
 use shoal_cluster::slot_migration::{ExportInput, ImportInput, JobName, Outcome};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeId, SlotRanges, SlotSet};
@@ -55,6 +59,7 @@ pub(crate) type JobKey = (JobName, bool);
 pub(crate) struct Migrations {
     exports: Vec<ExportJob>,
     imports: Vec<ImportJob>,
+    invitations: Invitations,
     /// The finished migrations, the newest first.
     past: VecDeque<JobFacts>,
     /// Slots that were granted, but stay with this node. They are not served until the cluster state machine has claimed them
@@ -69,14 +74,45 @@ pub(crate) struct Migrations {
 impl Migrations {
     /// All migrations. The order is running exports, running imports, and finished migrations. The newest ones come first in
     /// each group.
-    pub fn facts(&mut self, keys: &Keyspace) -> impl Iterator<Item = &JobFacts> {
+    fn facts(&mut self, keys: &Keyspace) -> impl Iterator<Item = &JobFacts> {
         self.imports.iter_mut().for_each(|job| job.count_keys(keys));
         self.exports
             .iter()
             .rev()
             .map(ExportJob::facts)
             .chain(self.imports.iter().rev().map(ImportJob::facts))
+            .chain(self.invitations.facts().rev())
             .chain(&self.past)
+    }
+
+    /// Like [`Migrations::facts`], with at most `past_max` finished migrations.
+    pub fn recent_facts(&mut self, keys: &Keyspace, past_max: u64) -> Vec<JobFacts> {
+        let count = self.running_count().saturating_add(usize::try_from(past_max).unwrap_or(usize::MAX));
+        self.facts(keys).take(count).cloned().collect()
+    }
+
+    /// The figures of CLUSTER INFO, with the names of Redis. It calls the deletion of the keys of lost slots a trim.
+    pub fn counters(&self, keys: &Keyspace) -> [(&'static str, u64); 7] {
+        let (drops, left) = (self.drops.counters, self.drops.slots().map(|slot| keys.slot_len(slot) as u64));
+        [
+            ("active_tasks", self.running_count() as u64),
+            ("active_trim_running", self.has_keys_to_drop().into()),
+            ("active_trim_current_job_keys", drops.keys + left.sum::<u64>()),
+            ("active_trim_current_job_trimmed", drops.keys),
+            ("stats_active_trim_started", drops.begun_runs),
+            ("stats_active_trim_completed", drops.completed_runs),
+            ("stats_active_trim_cancelled", drops.cancelled_runs),
+        ]
+    }
+
+    /// The size of the keys and changes that wait to be sent to targets.
+    pub fn export_bytes(&self, base: &Base) -> u64 {
+        self.exports.iter().map(|job| job.buffered_bytes(base)).sum()
+    }
+
+    /// The newest migration with this name and direction.
+    pub fn find(&mut self, keys: &Keyspace, (name, is_import): JobKey) -> Option<&JobFacts> {
+        self.facts(keys).find(|facts| facts.name == name && facts.is_import == is_import)
     }
 
     pub fn is_exporting(&self, slot: u16) -> bool {
@@ -87,9 +123,41 @@ impl Migrations {
         self.imports.iter().any(|job| job.facts().set.contains(slot))
     }
 
+    /// Whether the hidden keys of a foreign slot can still become this node's.
+    pub fn may_get(&self, slot: u16) -> bool {
+        self.is_importing(slot) || self.spared.slots().contains(slot)
+    }
+
     /// Whether `count` more migrations can begin.
     pub fn has_room(&self, count: usize) -> bool {
         self.exports.len() + self.imports.len() + count <= JOBS_MAX
+    }
+
+    /// A running import or invitation for any of these slots.
+    pub fn overlapping_import(&self, slots: &SlotSet) -> Option<&JobFacts> {
+        let mut running = self.imports.iter().map(ImportJob::facts).chain(self.invitations.facts());
+        running.find(|facts| facts.slots.iter().any(|slot| slots.contains(slot)))
+    }
+
+    pub fn has_room_to_invite(&self) -> bool {
+        self.running_count() < JOBS_MAX
+    }
+
+    /// Asks the owner of slots to move them to this node. The caller has checked the arguments.
+    pub fn invite(&mut self, below: &mut Below<'_>, name: JobName, slots: SlotRanges, source: NodeId) {
+        self.with_invitations(below, |invitations, below| invitations.begin(below, name, slots, source));
+    }
+
+    /// Cancels the migration with this name, or all, unless their slots are granted. Returns their number.
+    pub fn cancel(&mut self, below: &mut Below<'_>, name: Option<&[u8]>) -> usize {
+        let is_meant = |facts: &JobFacts| name.is_none_or(|name| facts.name.as_bytes() == name);
+        let is_export = |job: &ExportJob| is_meant(job.facts()) && job.can_be_cancelled();
+        let is_import = |job: &ImportJob| is_meant(job.facts()) && job.can_be_cancelled();
+        let count = self.exports.iter().filter(|job| is_export(job)).count()
+            + self.imports.iter().filter(|job| is_import(job)).count();
+        self.export_input(below, is_export, &ExportInput::Cancel);
+        self.import_input(below, is_import, &ImportInput::Cancel);
+        count + self.with_invitations(below, |invitations, below| invitations.cancel(below, is_meant))
     }
 
     /// The time at which [`Migrations::tick`] must run next.
@@ -115,6 +183,7 @@ impl Migrations {
     pub fn tick(&mut self, below: &mut Below<'_>, has_acknowledged: impl Fn(u64) -> bool) {
         self.is_urgent = false;
         self.decide_spared(below);
+        self.with_invitations(below, Invitations::tick);
         self.each_export(below, |_| true, ExportJob::tick);
         self.each_import(below, |_| true, |job, below, drops| job.tick(below, drops, &has_acknowledged));
     }
@@ -126,8 +195,11 @@ impl Migrations {
 
     /// Records that data was sent to a client. An export may have waited for this.
     #[inline]
-    pub fn record_sent(&mut self, handle: Handle) {
-        self.is_urgent |= self.exports.iter().any(|job| job.waits_for_output_of(handle));
+    pub fn record_sent(&mut self, base: &mut Base, handle: Handle, bytes: usize) {
+        if let Some(job) = self.exports.iter().find(|job| job.has_link(handle)) {
+            base.stats.slot_export_bytes += bytes as u64;
+            self.is_urgent |= job.waits_for_output();
+        }
     }
 
     /// Aborts all migrations, because all keys were deleted.
@@ -141,6 +213,7 @@ impl Migrations {
     pub fn link_lost(&mut self, below: &mut Below<'_>, handle: Handle) {
         self.each_export(below, |job| job.has_link(handle), ExportJob::link_lost);
         self.each_import(below, |job| job.has_link(handle), ImportJob::link_lost);
+        self.with_invitations(below, |invitations, below| invitations.link_lost(below, handle));
     }
 
     /// Begins to move slots to another primary. The caller has checked the arguments.
@@ -148,10 +221,11 @@ impl Migrations {
         &mut self,
         below: &mut Below<'_>,
         view: &ClusterView,
+        name: JobName,
         slots: SlotRanges,
         target: NodeId,
     ) {
-        self.exports.push(ExportJob::begin(below, view, slots, target));
+        self.exports.push(ExportJob::begin(below, view, name, slots, target));
         self.refresh(below);
     }
 
@@ -170,7 +244,9 @@ impl Migrations {
         let mut session = below.base.core.new_session(below.now, identity);
         (session.kind, session.is_authenticated, session.no_evict) = (ClientKind::Export, true, true);
         let handle = below.core.clients.insert(session);
-        if !self.each_export(below, |job| job.has_ticket(ticket), |job, below| job.connected(below, handle)) {
+        if !self.each_export(below, |job| job.has_ticket(ticket), |job, below| job.connected(below, handle))
+            && !self.invitations.connected(below, ticket, handle)
+        {
             below.core.close(handle, Close::Now);
         }
         handle
@@ -179,12 +255,14 @@ impl Migrations {
     /// Handles a failed connection that [`Action::ConnectTarget`] asked for. `reason` is the error text of the system.
     pub fn target_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
         self.export_input(below, |job| job.has_ticket(ticket), &ExportInput::Unreachable(reason.to_owned()));
+        self.with_invitations(below, |invitations, below| invitations.unreachable(below, ticket, reason));
     }
 
     /// Handles bytes from the target of a migration. The target sends replies and commands.
     pub fn target_input(&mut self, below: &mut Below<'_>, handle: Handle, bytes: &[u8]) {
         self.is_urgent |=
             self.each_export(below, |job| job.has_link(handle), |job, below| job.receive(below, bytes));
+        self.with_invitations(below, |invitations, below| invitations.receive(below, handle, bytes));
     }
 
     /// Whether the node can take more bytes of the keys.
@@ -214,7 +292,11 @@ impl Migrations {
         // Existing keys in these slots are left over from earlier.
         self.drop_at_once(below, &slots);
         (session.kind, session.no_evict) = (ClientKind::Import, true);
-        self.imports.push(ImportJob::begin(below, name, slots, Some((source, handle))));
+        let mut job = ImportJob::begin(below, name, slots, Some((source, handle)));
+        if let Some(invited) = self.invitations.accept(below, name) {
+            job.facts_mut().created_ms = invited.created_ms;
+        }
+        self.imports.push(job);
         self.hide_slots(below);
     }
 
@@ -370,7 +452,8 @@ impl Migrations {
 
     /// Discards the list of slots, because this node is a replica now. Its primary deletes the keys.
     pub(super) fn forget_drops(&mut self, base: &mut Base) {
-        (self.drops, self.spared) = Default::default();
+        self.drops.forget();
+        self.spared = Spared::default();
         self.hide_slots(base);
     }
 
@@ -389,12 +472,7 @@ impl Migrations {
         let is_successors = |slot| {
             view.and_then(|view| view.route(slot).owner).is_some_and(|owner| Some(owner.shard_id) == shard)
         };
-        let slots = slots
-            .iter()
-            .filter(|&slot| {
-                !self.is_importing(slot) && !self.spared.slots().contains(slot) && !is_successors(slot)
-            })
-            .collect();
+        let slots = slots.iter().filter(|&slot| !self.may_get(slot) && !is_successors(slot)).collect();
         invalidate_slots(base, &slots);
         self.drops.add(&slots);
         self.hide_slots(base);
@@ -408,14 +486,14 @@ impl Migrations {
             view.owners.get(*slot).is_some_and(|owner| owner != view.myself)
                 && !view.importing.contains_key(slot)
         };
-        let slots = (0..SLOT_COUNT).filter(|&slot| base.dataset.keys().database(0).slot_len(slot) > 0);
+        let slots = (0..SLOT_COUNT).filter(|&slot| base.dataset.keys().slot_len(slot) > 0);
         self.drop_slots(base, &slots.filter(is_anothers).collect());
     }
 
     /// Hides the keys of foreign slots after the shard has elected this node, and deletes them when their owner is certain.
     pub(super) fn spare_keys_of_others(&mut self, below: &mut Below<'_>) {
         let Some(view) = below.view() else { return };
-        let has_keys = |slot| below.dataset.keys().database(0).slot_len(slot) > 0 || self.is_importing(slot);
+        let has_keys = |slot| below.dataset.keys().slot_len(slot) > 0 || self.is_importing(slot);
         let slots = (0..SLOT_COUNT)
             .filter(|&slot| !view.owns(slot) && !view.importing.contains_key(&slot) && has_keys(slot));
         let slots = slots.filter(|slot| {
@@ -500,13 +578,29 @@ impl Migrations {
 
     #[inline(never)]
     fn pass_on_changes(&mut self, base: &mut Base) {
-        for (slot, bytes) in base.changes.exported.take() {
-            if let Some(job) =
-                self.exports.iter_mut().find(|job| job.takes_changes() && job.facts().set.contains(slot))
+        for change in base.changes.exported.take() {
+            if let Some(job) = self
+                .exports
+                .iter_mut()
+                .find(|job| job.takes_changes() && job.facts().set.contains(change.slot))
             {
-                self.is_urgent |= !job.send_change(base, &bytes);
+                self.is_urgent |= !job.send_change(base, change.database, &change.bytes);
             }
         }
+    }
+
+    fn running_count(&self) -> usize {
+        self.exports.len() + self.imports.len() + self.invitations.facts().count()
+    }
+
+    fn with_invitations<R>(
+        &mut self,
+        below: &mut Below<'_>,
+        act: impl FnOnce(&mut Invitations, &mut Below<'_>) -> R,
+    ) -> R {
+        let result = act(&mut self.invitations, below);
+        self.invitations.take_ended().iter().for_each(|facts| self.remember(below, facts));
+        result
     }
 
     fn export_input(
@@ -601,7 +695,11 @@ impl Migrations {
 
     fn remember(&mut self, base: &Base, facts: &JobFacts) {
         self.past.push_front(facts.clone());
-        self.past.truncate(base.core.config.cluster_slot_migration_log_max_len as usize);
+        let config = &base.core.config;
+        let count = config
+            .cluster_slot_migration_max_archived_tasks
+            .max(config.cluster_slot_migration_log_max_len.into());
+        self.past.truncate(count as usize);
     }
 
     /// Hides the keys of slots that do not belong to this node yet, or not any more. Lists the imports for snapshots.
@@ -613,7 +711,7 @@ impl Migrations {
             let ranges: Vec<_> = imported
                 .chain(self.drops.hidden().chain(self.spared.slots().iter()).map(|slot| (slot, slot)))
                 .collect();
-            base.dataset.keys_mut().database_mut(0).hide_slots(&ranges);
+            base.dataset.keys_mut().hide_slots(&ranges);
         }
     }
 }

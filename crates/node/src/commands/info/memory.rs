@@ -5,7 +5,7 @@ use crate::dataset::Dataset;
 use crate::host::{Host, ProcessStats};
 use crate::node::Node;
 use shoal_server_core::info::{Human, Hundredths, Lines, percent};
-use shoal_server_core::{ClientType, Session, held_bytes};
+use shoal_server_core::{ClientKind, ClientType, Session, held_bytes};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryUse {
@@ -28,6 +28,9 @@ pub(crate) struct MemoryUse {
     pub uncounted_bytes: u64,
     /// The data that waits to be written to the append-only file.
     pub aof_bytes: u64,
+    /// The buffers of slot migrations from and to this node.
+    pub export_bytes: u64,
+    pub import_bytes: u64,
     pub script_bytes: u64,
     /// The code of function libraries.
     pub function_bytes: u64,
@@ -61,6 +64,7 @@ fn divide_memory(node: &mut Node, process: ProcessStats, table_bytes: u64, own: 
         replica_client_bytes: replica_output_bytes,
         uncounted_bytes: base.unevictable_bytes(),
         aof_bytes: base.changes.aof.waiting_bytes(),
+        export_bytes: node.cluster.migrations.export_bytes(base),
         script_bytes: base.dataset.scripts.bytes() as u64,
         function_bytes: base.dataset.libraries.bytes() as u64,
         process,
@@ -70,6 +74,9 @@ fn divide_memory(node: &mut Node, process: ProcessStats, table_bytes: u64, own: 
         // The output for replicas is a part of the replication stream, and counts there.
         if ClientType::of(session) != ClientType::Replica {
             found.normal_client_bytes += held_bytes(session) as u64;
+        }
+        if session.kind == ClientKind::Import {
+            found.import_bytes += held_bytes(session) as u64;
         }
     }
     found.overhead_bytes = found.startup_bytes
@@ -127,6 +134,9 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_clients_slaves", found.replica_client_bytes);
     lines.field("mem_clients_normal", found.normal_client_bytes);
     lines.field("mem_cluster_links", process.cluster_link_bytes);
+    lines.field("mem_cluster_slot_import", found.import_bytes);
+    lines.field("mem_cluster_slot_export", found.export_bytes);
+    lines.field("mem_cluster_slot_migration_output_buffer", found.export_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
     lines.field("mem_allocator", &process.allocator);
     lines.field("active_defrag_running", node.defragmentation.state(now.monotonic).0);

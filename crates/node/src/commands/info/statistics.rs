@@ -1,6 +1,7 @@
 //! The sections Persistence and Stats.
 
 use super::Facts;
+use crate::host::SnapshotTarget;
 use crate::persistence::StartupLoad;
 use crate::replication::LoadKind;
 use shoal_server_core::Channel;
@@ -12,6 +13,10 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("loading", u8::from(node.base.dataset.is_loading() || load_kind == LoadKind::Blocking));
     lines.field("async_loading", u8::from(load_kind == LoadKind::Async));
     node.persistence.info(&mut node.base.below(*now, *host), lines);
+    lines.field(
+        "slot_migration_fork_in_progress",
+        u8::from(node.base.snapshots.is_writing(SnapshotTarget::Slots)),
+    );
     let at_start = node.persistence.startup_load().as_ref().map(StartupLoad::progress);
     if let Some(progress) = at_start.or_else(|| node.replication.upstream()?.load_progress()) {
         lines.field("loading_start_time", progress.began_unix_s);
@@ -37,6 +42,8 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
         output_rate: stats.replication_output_rate,
     };
     node.base.core.traffic_info(&peers, lines);
+    lines.field("total_net_cluster_slot_import_bytes", stats.slot_import_bytes);
+    lines.field("total_net_cluster_slot_export_bytes", stats.slot_export_bytes);
     lines.field("rejected_connections", clients.rejected_connections);
     lines.field("sync_full", stats.full_syncs);
     lines.field("sync_partial_ok", stats.partial_syncs);

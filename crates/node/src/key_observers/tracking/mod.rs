@@ -298,14 +298,16 @@ impl Tracking {
         if self.is_empty() {
             return;
         }
-        let database = audience.keys.database(0);
-        let slots: Vec<u16> = slots.iter().filter(|&slot| !database.is_hidden(slot)).collect();
-        if slots.iter().map(|&slot| database.slot_len(slot)).sum::<usize>() > WAITING_KEYS_MAX {
+        let keyspace = &*audience.keys;
+        let slots: Vec<u16> = slots.iter().filter(|&slot| !keyspace.database(0).is_hidden(slot)).collect();
+        if slots.iter().map(|&slot| keyspace.slot_len(slot)).sum::<usize>() > WAITING_KEYS_MAX {
             return self.invalidate_all(audience);
         }
         let mut keys = Vec::new();
         for slot in slots {
-            database.slot_entries(slot, usize::MAX, |entry| keys.push(entry.key().to_vec()));
+            for database in keyspace.databases() {
+                database.slot_entries(slot, usize::MAX, |entry| keys.push(entry.key().to_vec()));
+            }
         }
         for key in &keys {
             self.invalidate(audience, key, None);

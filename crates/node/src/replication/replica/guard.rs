@@ -99,7 +99,7 @@ impl Guard {
     pub fn has_keys_of_shard(&self, base: &Base, standing: Option<Standing>) -> bool {
         let (keys, config) = (base.dataset.keys(), &base.core.config);
         let primary = base.view().and_then(|view| view.node(view.node(view.myself)?.primary?));
-        let has_keys = |slot| keys.database(0).slot_len(slot) > 0;
+        let has_keys = |slot| keys.slot_len(slot) > 0;
         // A node without persistence can have loaded the snapshot of a full synchronisation of any age.
         let is_left_over = !config.appendonly
             && config.save.0.is_empty()

@@ -1,5 +1,6 @@
 //! Commands for keys of any type, and for whole databases.
 
+pub(super) mod cluster_scan;
 pub(super) mod dump;
 pub(super) mod expire;
 pub(super) mod keys;
@@ -24,7 +25,7 @@ fn check_database(context: &KeyContext<'_, '_>, number: i32) -> Result<usize, Er
     index.ok_or(errors::DB_OUT_OF_RANGE)
 }
 
-/// Whether keys have hash slots. There is only one database then.
+/// Whether keys have hash slots.
 fn is_clustered(context: &KeyContext<'_, '_>) -> bool {
     context.database().layout() == Layout::PerSlot
 }

@@ -5,8 +5,6 @@ use crate::commands::reply_zero;
 use crate::context::{Change, EventClass, KeyContext};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
-const COPY_IN_CLUSTER: ErrorReply =
-    ErrorReply::new("ERR Copying to another database is not allowed in cluster mode");
 const MOVE_IN_CLUSTER: ErrorReply = ErrorReply::new("ERR MOVE is not allowed in cluster mode");
 
 pub(crate) fn rename(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
@@ -54,9 +52,6 @@ pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
             return Err(errors::SYNTAX);
         }
     }
-    if is_clustered(context) && target != 0 {
-        return Err(COPY_IN_CLUSTER);
-    }
     if target == context.database_index && from == to {
         return Err(errors::SAME_OBJECT);
     }
@@ -75,7 +70,7 @@ pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 }
 
 pub(crate) fn move_key(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    if is_clustered(context) {
+    if is_clustered(context) && context.keyspace.database_count() == 1 {
         return Err(MOVE_IN_CLUSTER);
     }
     let key = arguments.take()?;

@@ -2,6 +2,7 @@
 
 use crate::commands::reply_null;
 use crate::context::KeyContext;
+use crate::database::Database;
 use crate::entry::Entry;
 use crate::table::Item;
 use shoal_formats::listpack::Element;
@@ -80,31 +81,42 @@ pub(in crate::commands) struct ScanOptions<'q> {
 }
 
 impl<'q> ScanOptions<'q> {
+    pub const DEFAULT: Self =
+        Self { only_names: false, count: DEFAULT_COUNT, pattern: None, type_name: None };
+
     pub fn parse(arguments: &mut Arguments<'q>, scanned: Scanned) -> Result<Self, ErrorReply> {
-        let mut options = Self { only_names: false, count: DEFAULT_COUNT, pattern: None, type_name: None };
+        let mut options = Self::DEFAULT;
         while !arguments.is_empty() {
-            let is_without_values = arguments.take_keyword("NOVALUES");
-            if is_without_values || arguments.take_keyword("NOSCORES") {
-                match (is_without_values, scanned) {
-                    (true, Scanned::Fields) | (false, Scanned::ScoredMembers) => options.only_names = true,
-                    (true, _) => return Err(NO_VALUES),
-                    (false, _) => return Err(NO_SCORES),
-                }
-                continue;
-            }
-            if arguments.take_option("COUNT") {
-                let count = arguments.take_i64()?;
-                options.count =
-                    usize::try_from(count).ok().filter(|count| *count > 0).ok_or(errors::SYNTAX)?;
-            } else if arguments.take_option("MATCH") {
-                options.pattern = Some(Pattern(arguments.take()?));
-            } else if scanned == Scanned::Keys && arguments.take_option("TYPE") {
-                options.type_name = Some(arguments.take()?);
-            } else {
-                return Err(errors::SYNTAX);
-            }
+            options.take_one(arguments, scanned)?;
         }
         Ok(options)
+    }
+
+    /// Reads the next option.
+    pub fn take_one(&mut self, arguments: &mut Arguments<'q>, scanned: Scanned) -> Outcome {
+        let is_without_values = arguments.take_keyword("NOVALUES");
+        if is_without_values || arguments.take_keyword("NOSCORES") {
+            match (is_without_values, scanned) {
+                (true, Scanned::Fields) | (false, Scanned::ScoredMembers) => self.only_names = true,
+                (true, _) => return Err(NO_VALUES),
+                (false, _) => return Err(NO_SCORES),
+            }
+        } else if arguments.take_option("COUNT") {
+            let count = arguments.take_i64()?;
+            self.count = usize::try_from(count).ok().filter(|count| *count > 0).ok_or(errors::SYNTAX)?;
+        } else if arguments.take_option("MATCH") {
+            self.pattern = Some(Pattern(arguments.take()?));
+        } else if scanned == Scanned::Keys && arguments.take_option("TYPE") {
+            self.type_name = Some(arguments.take()?);
+        } else {
+            return Err(errors::SYNTAX);
+        }
+        Ok(())
+    }
+
+    /// The slot of all keys that match the pattern, if they have only one.
+    pub fn only_slot(&self) -> Option<u16> {
+        self.pattern?.literal_hash_tag().map(key_slot)
     }
 
     /// Whether a key, member or field matches the pattern.
@@ -120,10 +132,22 @@ impl<'q> ScanOptions<'q> {
 pub(crate) fn scan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let cursor = take_cursor(&mut arguments)?;
     let options = ScanOptions::parse(&mut arguments, Scanned::Keys)?;
+    let (next, keys) =
+        find_keys(context, &options, |database, visit| database.scan(cursor, options.count, visit));
+    reply_with_page(context, next, &keys);
+    Ok(())
+}
+
+/// Lets `scan` visit keys. Returns its result and the keys that the options accept. Deletes those that have expired.
+pub(super) fn find_keys<R>(
+    context: &mut KeyContext<'_, '_>,
+    options: &ScanOptions<'_>,
+    scan: impl FnOnce(&Database, &mut dyn FnMut(&Entry)) -> R,
+) -> (R, Texts) {
     let mut accepted = Texts::default();
     let mut expired = Texts::default();
     let database = context.keyspace.database(context.database_index);
-    let next = database.scan(cursor, options.count, |entry| {
+    let next = scan(database, &mut |entry| {
         if options.matches(entry.key()) {
             match context.is_expired(entry.expiry_ms()) {
                 true => expired.push(entry.key()),
@@ -135,14 +159,17 @@ pub(crate) fn scan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     for key in expired.iter() {
         context.find(key);
     }
-    reply_with_page(context, next, &accepted);
-    Ok(())
+    (next, accepted)
 }
 
 /// Writes the reply of a command of the SCAN family. It has the next cursor and the elements found.
 pub(in crate::commands) fn reply_with_page(context: &mut KeyContext<'_, '_>, next: u64, found: &Texts) {
+    reply_with_cursor(context, itoa::Buffer::new().format(next), found);
+}
+
+pub(super) fn reply_with_cursor(context: &mut KeyContext<'_, '_>, next: &str, found: &Texts) {
     context.reply.array(2);
-    context.reply.bulk(itoa::Buffer::new().format(next).as_bytes());
+    context.reply.bulk(next.as_bytes());
     context.reply.array(found.ends.len());
     found.iter().for_each(|text| context.reply.bulk(text));
 }

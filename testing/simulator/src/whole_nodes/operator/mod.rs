@@ -60,6 +60,8 @@ pub(super) enum Strays {
 
 pub(super) struct Operator {
     caller: Caller,
+    /// The database of the next commands.
+    pub database: usize,
     shards: usize,
     keys: Vec<Key>,
     /// The spare nodes that do not follow their primary yet.
@@ -72,6 +74,7 @@ impl Operator {
     pub fn new(shards: usize) -> Self {
         Self {
             caller: Caller::new(Actor::Operator),
+            database: 0,
             shards,
             keys: Key::all(shards),
             joining: Vec::new(),
@@ -87,6 +90,7 @@ impl Operator {
     /// Sends a command, and waits for its reply. An error reply is an error.
     pub fn ask(&mut self, cluster: &mut Cluster, node: usize, line: &str) -> Result<Value, String> {
         self.caller.open(&mut cluster.network, node);
+        self.caller.select(&mut cluster.network, node, self.database);
         self.caller.send(&mut cluster.network, node, line);
         let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
         match cluster
@@ -152,14 +156,21 @@ impl Operator {
         self.insist(cluster, |operator, cluster| {
             operator.order(cluster, target, &set("IMPORTING", source))?;
             operator.order(cluster, source, &set("MIGRATING", target))?;
-            loop {
-                let keys = operator.ask(cluster, source, &format!("CLUSTER GETKEYSINSLOT {slot} 1"))?;
-                let Some(key) = keys.as_elements().and_then(<[Value]>::first).and_then(Value::as_text) else {
-                    return Ok(());
-                };
-                let line = format!("MIGRATE {} {PORT} {key} 0 {MIGRATE_TIMEOUT_MS} REPLACE", address(target));
-                operator.order(cluster, source, &line)?;
-            }
+            (0..cluster.settings.databases()).try_for_each(|database| {
+                loop {
+                    operator.database = database;
+                    let keys = operator.ask(cluster, source, &format!("CLUSTER GETKEYSINSLOT {slot} 1"))?;
+                    let Some(key) = keys.as_elements().and_then(<[Value]>::first).and_then(Value::as_text)
+                    else {
+                        return Ok(());
+                    };
+                    let line = format!(
+                        "MIGRATE {} {PORT} {key} {database} {MIGRATE_TIMEOUT_MS} REPLACE",
+                        address(target)
+                    );
+                    operator.order(cluster, source, &line)?;
+                }
+            })
         })?;
         for node in [target, source] {
             self.insist(cluster, |operator, cluster| operator.order(cluster, node, &set("NODE", target)))?;

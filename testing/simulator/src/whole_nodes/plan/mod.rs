@@ -31,6 +31,8 @@ const CHOICES: [(&str, &[&str]); 7] = [
     ("cluster-fast-failure-detection", &["yes", "yes", "no"]),
 ];
 
+const TWO_DATABASES: (&str, &str) = ("cluster-databases", "2");
+
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub settings: Settings,
@@ -166,6 +168,9 @@ impl Plan {
         };
         // A base of commands has no replication offset. After a power cut, a primary may then be unable to compare its data.
         settings.directives.retain(|&(name, _)| name != "aof-use-rdb-preamble" || storage == Storage::Always);
+        if topology == Topology::Cluster && seed % 2 == 1 {
+            settings.directives.push(TWO_DATABASES);
+        }
         if topology == Topology::Sentinels || promise == Promise::Linearizable {
             return Self::varied(settings, promise, rng);
         }
@@ -184,6 +189,11 @@ impl Settings {
     pub fn sentinels(&self) -> Range<usize> {
         let first = self.nodes() + EPISODES * self.shards;
         first..first + if self.topology == Topology::Sentinels { SENTINELS } else { 0 }
+    }
+
+    /// The number of databases with keys.
+    pub fn databases(&self) -> usize {
+        1 + usize::from(self.directives.contains(&TWO_DATABASES))
     }
 
     pub fn forwards(&self) -> bool {

@@ -1,0 +1,73 @@
+//! CLUSTERSCAN of Valkey 9.1, which goes through the slots of a cluster in ascending order.
+//!
+//! A cursor is `0` or `origin-{tag}-position`. Its hash tag leads it to the owner of the next slot, like a key. The position is valid
+//! only on the server that `origin` names. Another server begins the slot again.
+
+use super::scan::{ScanOptions, Scanned, Texts, find_keys, reply_with_cursor};
+use crate::context::KeyContext;
+use shoal_protocol::number::parse_i64;
+use shoal_protocol::slot::{SLOT_COUNT, key_slot, tag_of_slot};
+use shoal_protocol::{Arguments, ErrorReply, Outcome};
+
+const INVALID_CURSOR: ErrorReply = ErrorReply::new("ERR Invalid cursor");
+const INVALID_SLOT: ErrorReply = ErrorReply::new("ERR Invalid or out of range slot");
+const SLOT_TWICE: ErrorReply = ErrorReply::new("ERR SLOT option can only be specified once");
+const OTHER_SLOT: ErrorReply = ErrorReply::new("ERR Cursor slot mismatch with SLOT argument");
+
+/// Runs CLUSTERSCAN. `origin` identifies this server's order of keys. `is_served` tells whether it has the keys of a slot.
+///
+/// # Errors
+/// The cursor or an option is invalid.
+pub fn cluster_scan(
+    context: &mut KeyContext<'_, '_>,
+    mut arguments: Arguments<'_>,
+    origin: &str,
+    is_served: impl Fn(u16) -> bool,
+) -> Outcome {
+    let cursor = arguments.take()?;
+    let (options, named) = parse_options(arguments)?;
+    let only = named.or_else(|| options.only_slot());
+    let cursor_at = |(slot, position): (u16, u64)| {
+        let origin = if position == 0 { "0" } else { origin };
+        format!("{origin}-{{{}}}-{position}", tag_of_slot(slot).escape_ascii())
+    };
+    let (next, keys) = if cursor == b"0" {
+        (Some((only.unwrap_or(0), 0)), Texts::default())
+    } else {
+        let (first, position) = (key_slot(cursor), position_in(cursor, origin).ok_or(INVALID_CURSOR)?);
+        if named.is_some_and(|slot| slot != first) {
+            return Err(OTHER_SLOT);
+        }
+        let served = (first + 1..SLOT_COUNT).take_while(|&slot| only.is_none() && is_served(slot));
+        let last = served.last().unwrap_or(first);
+        let (next, keys) = find_keys(context, &options, |database, visit| {
+            database.scan_slots((first, position), last, options.count, visit)
+        });
+        (next.or((only.is_none() && last + 1 < SLOT_COUNT).then_some((last + 1, 0))), keys)
+    };
+    reply_with_cursor(context, &next.map_or_else(|| "0".to_owned(), cursor_at), &keys);
+    Ok(())
+}
+
+/// Returns the options of SCAN, and the value of SLOT.
+fn parse_options(mut arguments: Arguments<'_>) -> Result<(ScanOptions<'_>, Option<u16>), ErrorReply> {
+    let (mut options, mut named) = (ScanOptions::DEFAULT, None);
+    while !arguments.is_empty() {
+        if arguments.take_option("SLOT") {
+            let slot = parse_i64(arguments.take()?).and_then(|slot| u16::try_from(slot).ok());
+            if named.replace(slot.filter(|&slot| slot < SLOT_COUNT).ok_or(INVALID_SLOT)?).is_some() {
+                return Err(SLOT_TWICE);
+            }
+        } else {
+            options.take_one(&mut arguments, Scanned::Keys)?;
+        }
+    }
+    Ok((options, named))
+}
+
+/// The position at which a cursor continues on this server. `None` if the cursor is invalid.
+fn position_in(cursor: &[u8], origin: &str) -> Option<u64> {
+    let (its_origin, rest) = str::from_utf8(cursor).ok()?.split_once('-')?;
+    let position = rest.rsplit_once('-')?.1.parse().ok()?;
+    Some(if its_origin == origin { position } else { 0 })
+}
