@@ -139,6 +139,18 @@ mod tests {
     use crate::machine::fixture::*;
 
     #[test]
+    fn a_pause_lasts_as_long_as_the_directive_says() {
+        let (mut state, mut hand_over) = (state(0), HandOver::default());
+        state.replace_config(crate::ClusterConfig { manual_failover_timeout_ms: 9000, ..config() }.into());
+        hand_over.on_request(&mut state, NodeKey(3));
+        for (after_ms, is_pausing) in [(9000, true), (1, false)] {
+            pass(&mut state, after_ms);
+            hand_over.cron(&mut state);
+            assert_eq!(hand_over.is_pausing(), is_pausing);
+        }
+    }
+
+    #[test]
     fn only_the_last_pause_for_an_own_replica_counts() {
         let (mut state, mut hand_over) = (state(0), HandOver::default());
         [3, 3, 4].into_iter().for_each(|replica| hand_over.on_request(&mut state, NodeKey(replica)));

@@ -3,8 +3,10 @@
 mod basics;
 mod bus;
 mod create;
+mod databases;
 mod failover;
 mod forwarding;
+mod newer_commands;
 mod newer_servers;
 mod resharding;
 mod restarts;

@@ -3,7 +3,7 @@
 mod encryption;
 mod operation;
 mod placement;
-mod pool;
+pub mod pool;
 mod predixy;
 mod predixy_sessions;
 mod program;

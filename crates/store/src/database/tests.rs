@@ -111,3 +111,11 @@ fn expiries_and_slots_are_counted() {
     assert_eq!(database.clear().cost(), 100 - in_slot);
     assert!(database.random(&mut rng, false).is_none());
 }
+
+#[test]
+fn an_empty_database_of_a_cluster_has_no_tables() {
+    let mut database = filled(Layout::PerSlot, 10);
+    assert!(database.table_bytes() > 0);
+    drop(database.clear());
+    assert_eq!((database.table_bytes(), database.scan(0, 10, |_| panic!("a key"))), (0, 0));
+}

@@ -1,5 +1,5 @@
 //! Simulates whole nodes with real keys and clients, in a cluster or under Sentinels. A seed decides the [`plan::Plan`] and all
-//! delays.
+//! delays. With an odd seed, a cluster has two databases.
 //!
 //! ```text
 //!  World ── Operator: failovers, moving slots, the look at the settled cluster

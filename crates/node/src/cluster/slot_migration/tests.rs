@@ -10,7 +10,7 @@ use shoal_cluster::{
     ClusterCommand, ClusterView, CommandReply, MachineMessage, NodeId, NodeMessage, NodeOrder, SlotRanges,
 };
 use shoal_protocol::request::{Limits, OwnedRequest, RequestReader};
-use shoal_protocol::slot::key_slot;
+use shoal_protocol::slot::{key_slot, tag_of_slot};
 use shoal_server_core::{Handle, Identity};
 use std::sync::Arc;
 
@@ -46,9 +46,17 @@ struct Pair {
 
 impl Pair {
     fn new() -> Self {
+        Self::with_databases("1")
+    }
+
+    fn with_databases(count: &str) -> Self {
         assert_eq!(key_slot(b"a"), SLOT);
         let node = |myself| {
-            let directives = [("cluster-enabled", "yes"), ("cluster-node-timeout", "3600000")];
+            let directives = [
+                ("cluster-enabled", "yes"),
+                ("cluster-node-timeout", "3600000"),
+                ("cluster-databases", count),
+            ];
             let mut fixture = Fixture::with_configuration(&directives);
             show(&mut fixture, view(myself, SOURCE), Vec::new());
             fixture.host.cluster_result = Ok(CommandReply::Text("0".to_owned()));
@@ -652,4 +660,60 @@ fn the_progress_of_an_import_follows_its_keys() {
     pair.snapshot();
     pair.forth();
     check(&mut pair.target, 2, 100);
+}
+
+#[test]
+fn changes_arrive_in_their_databases() {
+    let mut pair = Pair::with_databases("3");
+    pair.source.check_all(&[("SET a 0", "+OK"), ("SELECT 2", "+OK"), ("SET a 2", "+OK")]);
+    pair.begin();
+    pair.run();
+    pair.source.check_all(&[("SELECT 0", "+OK"), ("APPEND a x", ":2"), ("SELECT 2", "+OK")]);
+    pair.snapshot();
+    pair.source.check_all(&[("MOVE a 1", ":1"), ("SET a new", "+OK")]);
+    pair.forth();
+    pair.target.check_all(&[("SELECT 1", "+OK"), ("DBSIZE", ":0"), ("CLUSTER COUNTKEYSINSLOT 15495", ":1")]);
+    pair.expect_claim();
+    pair.run();
+    assert_eq!(state(&mut pair.target), "success");
+    for (database, value) in ["\"0x\"", "\"2\"", "\"new\""].into_iter().enumerate() {
+        pair.target.check_all(&[(&format!("SELECT {database}"), "+OK"), ("GET a", value)]);
+    }
+}
+
+#[test]
+fn an_open_slot_looks_for_keys_in_their_databases() {
+    const TRY_AGAIN: &str = "-TRYAGAIN Multiple keys request during rehashing of slot";
+    const ASK: &str = "-ASK 15495 127.0.0.1:7001";
+    let mut node = Pair::with_databases("3").source;
+    node.check_all(&[("SELECT 1", "+OK"), ("SET a 1", "+OK"), ("MULTI", "+OK"), ("GET a", "+QUEUED")]);
+    node.check_all(&[("SELECT 2", "+QUEUED"), ("GET a", "+QUEUED")]);
+    let mut open = view(SOURCE, SOURCE);
+    open.migrating = Arc::new([(SLOT, TARGET)].into());
+    show(&mut node, open, Vec::new());
+    node.check_all(&[
+        ("EXEC", TRY_AGAIN),
+        ("GET a", "\"1\""),
+        ("MOVE a 2", TRY_AGAIN),
+        ("COPY a a DB 0", TRY_AGAIN),
+    ]);
+    node.check_all(&[("SELECT 0", "+OK"), ("GET a", ASK), ("MULTI", "+OK"), ("SELECT 1", "+QUEUED")]);
+    node.check_all(&[("GET a", "+QUEUED"), ("EXEC", "[+OK, \"1\"]")]);
+    node.check("CLUSTERSCAN 0-{a}-0 SLOT 15495", "[\"0\", [\"a\"]]");
+}
+
+#[test]
+fn cursors_lead_through_the_slots() {
+    Pair::new().source.check_all(&[
+        ("SET b 1", "+OK"),
+        ("SET a 1", "+OK"),
+        ("CLUSTERSCAN 0-{b}-0", &format!("[\"0-{{{}}}-0\", [\"b\"]]", tag_of_slot(3301).escape_ascii())),
+        ("CLUSTERSCAN other-{b}-999999 MATCH {b}*", "[\"0\", []]"),
+        ("CLUSTERSCAN other-{b}-999999 SLOT 3300", "[\"0\", [\"b\"]]"),
+        ("CLUSTERSCAN 0-{c}-0", "-MOVED 7365 127.0.0.1:7001"),
+        ("CLUSTERSCAN 0-{b}-0 SLOT 1", "-ERR Cursor slot mismatch with SLOT argument"),
+        ("CLUSTERSCAN 0-{b}-x", "-ERR Invalid cursor"),
+        ("TRIMSLOTS RANGES 1 3000 4000", "-ERR the slot 3300 is served by this node"),
+        ("TRIMSLOTS RANGES 9223372036854775807 1 1", "-ERR invalid number of ranges"),
+    ]);
 }
