@@ -28,6 +28,8 @@ pub(super) struct Member {
     login: Login,
     /// The selected database.
     database: u64,
+    /// Whether the node is known to have only database 0. `None` until it is asked.
+    has_one_database: Option<bool>,
 }
 
 /// All reachable nodes of a cluster. The first one is the node that the user named.
@@ -77,7 +79,8 @@ impl Member {
         let connection = Client::connect(&address, timeouts)
             .or_fail(format_args!("Could not connect to Redis at {address}"))?;
         let limits = (reply_limit(None, options), reply_limit(Some(b"MIGRATE"), options));
-        let mut member = Self { node, connection, limits, is_late: false, login, database: 0 };
+        let mut member =
+            Self { node, connection, limits, is_late: false, login, database: 0, has_one_database: None };
         member.limit_waiting(limits.0);
         if let Some(words) = options.server.login().request() {
             member.call_or_complain(&words)?;
@@ -180,6 +183,17 @@ impl Member {
 
     pub(super) fn size_in_info(&mut self) -> Step<i64> {
         Ok(sizes_in(&self.text(&["INFO", "keyspace"])?).map(|(_, keys)| keys).sum())
+    }
+
+    /// Whether this node of a cluster is known to have only database 0. Redis lacks the directive.
+    pub(super) fn has_one_database(&mut self) -> bool {
+        let known = self.has_one_database.unwrap_or_else(|| {
+            let reply = self.call(&["CONFIG", "GET", "cluster-databases"]);
+            reply.is_ok_and(|reply| {
+                reply.field("cluster-databases").is_none_or(|count| count.as_bytes() == Some(b"1"))
+            })
+        });
+        *self.has_one_database.insert(known)
     }
 
     pub(super) fn database(&self) -> u64 {

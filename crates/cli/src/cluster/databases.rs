@@ -13,8 +13,11 @@ pub(super) fn sizes_in(info: &str) -> impl Iterator<Item = (u64, i64)> {
     })
 }
 
-/// Database 0, and the others that have keys.
+/// Database 0 of a cluster node, and the others that have keys.
 pub(super) fn used(member: &mut Member) -> Step<Vec<u64>> {
+    if member.has_one_database() {
+        return Ok(vec![0]);
+    }
     let info = member.text(&["INFO", "keyspace"])?;
     Ok([0]
         .into_iter()

@@ -83,8 +83,9 @@ pub(super) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfe
 fn show(cluster: &mut Cluster, transfers: &[Transfer], source: usize, options: &Options) -> Step {
     let mut keys = Vec::new();
     for transfer in transfers {
-        let counts = transfer.slots.iter().map(|&slot| cluster.count_keys(source, slot));
-        keys.push(counts.sum::<Step<i64>>()?);
+        keys.push(
+            super::costs::count_keys(&mut cluster.members[source], &transfer.slots)?.iter().sum::<u64>(),
+        );
     }
     if super::wants_json(options) {
         let mut shown = described(cluster, transfers);

@@ -138,7 +138,7 @@ fn bad_lines_are_refused_with_their_number() {
         (
             "shutdown-on-sigint",
             1,
-            "argument(s) must be one of the following: default, save, nosave, now, force, failover",
+            "argument(s) must be one of the following: default, save, nosave, now, force, safe, failover",
         ),
     ];
     for (text, number, message) in cases {

@@ -35,6 +35,7 @@ pub(super) fn routes() -> Routes {
             // They would show only a part of the data.
             Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
             Id::Pfdebug => Some(Route::Keys),
+            Id::Clusterscan => continue,
             Id::FunctionRestore => Some(Route::All(JoinKind::Status)),
             _ if Route::of(command).is_none() => Some(Route::Here),
             _ => continue,
@@ -247,7 +248,8 @@ impl Forwarding {
 
 fn is_for_clusters(command: &Command) -> bool {
     use CommandId as Id;
-    command.parent == Some(Id::Cluster) || matches!(command.id, Id::Asking | Id::Readonly | Id::Readwrite)
+    command.parent == Some(Id::Cluster)
+        || matches!(command.id, Id::Asking | Id::Readonly | Id::Readwrite | Id::Trimslots)
 }
 
 fn unavailable(command: &Command) -> ErrorReply {

@@ -161,6 +161,24 @@ mod tests {
             .unwrap()
             .1
             .extend(["started_empty", "durability", "durability_holds"].map(str::to_owned));
+        let of_slot_migration = [
+            (
+                "mem_cluster_links",
+                "mem_cluster_slot_import mem_cluster_slot_export mem_cluster_slot_migration_output_buffer",
+            ),
+            (
+                "instantaneous_output_repl_kbps",
+                "total_net_cluster_slot_import_bytes total_net_cluster_slot_export_bytes",
+            ),
+            ("module_fork_last_cow_size", "slot_migration_fork_in_progress"),
+        ];
+        for (_, fields) in &mut expected {
+            for (before, added) in of_slot_migration {
+                if let Some(at) = fields.iter().position(|name| name == before) {
+                    fields.splice(at + 1..at + 1, added.split(' ').map(String::from));
+                }
+            }
+        }
         assert_eq!(shown.len(), expected.len());
         for ((title, fields), (expected_title, expected_fields)) in shown.iter().zip(&expected) {
             assert_eq!(title, expected_title);

@@ -111,7 +111,9 @@ impl Rest<'_> {
 
     fn cluster(self, section: &Entry) -> Result<Layout, ConfigError> {
         if let Some(line) = self.databases.filter(|line| line.value != "1") {
-            return Err(line.error("must be 1, because only proxy.toml allows more in a cluster"));
+            return Err(
+                line.error("must be 1, because a cluster has one database here. proxy.toml allows more")
+            );
         }
         if self.servers.is_empty() {
             return Err(section.error("needs a section Servers"));

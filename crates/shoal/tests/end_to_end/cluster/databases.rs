@@ -121,6 +121,10 @@ fn a_node_with_fewer_databases_gets_no_such_slot() {
         let words = ["MIGRATE", "127.0.0.1", &target.port().to_string(), "b", database, "10000", "REPLACE"];
         assert!(select(source.connect(), database).text(&words).starts_with(reply));
     }
+    manage_well(source, "fix", &[]);
+    wait_for_keys(source, &["b", "c"]);
+    cluster.wait_until_settled();
+    open_slot(&cluster, "3300", 0, 1);
     let (text, is_ok) = manage(source, "fix", &[]);
     assert!(!is_ok && text.contains("Slot 3300 stays at this node"), "{text}");
     wait_for_keys(source, &["b", "c"]);

@@ -62,7 +62,10 @@ pub(crate) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     if ttl < 0 {
         return Err(INVALID_TTL);
     }
-    let reader = dump_payload::read(payload, !context.options.skip_checksum).map_err(|_| WRONG_PAYLOAD)?;
+    // A primary of Redis 8 sends the keys of migrating slots with a checksum of zero.
+    let is_unsummed =
+        context.options.skip_checksum || context.access.from_primary && payload.ends_with(&[0; 8]);
+    let reader = dump_payload::read(payload, !is_unsummed).map_err(|_| WRONG_PAYLOAD)?;
     // Clients can send any bytes, so RESTORE always makes all checks.
     let hasher = context.keyspace.hasher();
     let build = BuildOptions { check_duplicates: true, ..BuildOptions::new(context.options, hasher) };
