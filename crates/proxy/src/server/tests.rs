@@ -474,8 +474,7 @@ fn databases_and_protocols_have_their_own_connections() {
         assert_eq!(fixture.received(7001), setup);
         fixture.answer(7001, &"+OK\r\n".repeat(setup.len()));
         assert_eq!(fixture.received(7001), ["GET k1"]);
-        assert_eq!(fixture.ask(client, "SELECT 4"), RequestStatus::Done);
-        assert_eq!(fixture.ask(client, "GET k1"), RequestStatus::Deferred, "requests stay in order");
+        assert_eq!(fixture.ask(client, "SELECT 4"), RequestStatus::Deferred, "requests stay in order");
         fixture.answer(7001, "$-1\r\n");
         fixture.ask(client, "SELECT 3");
         fixture.output(client);

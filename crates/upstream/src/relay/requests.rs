@@ -56,8 +56,10 @@ impl RelayContext<'_> {
         let changes_link = transaction.map_or(route.needs_own_link(), |own| !own.is_collecting());
         // A redirected request would run after the one for all servers.
         let is_for_all = matches!(route, Route::All(_) | Route::Scan) && self.upstream.pool().is_cluster();
+        // It would also get the new database or protocol.
+        let changes_session = matches!(call.id(), Some(CommandId::Select | CommandId::Hello));
         self.upstream
-            .must_wait(client, changes_link || is_for_all)
+            .must_wait(client, changes_link || is_for_all || changes_session)
             .then(|| self.pause(client, PauseCause::Replies))
     }
 

@@ -41,6 +41,15 @@ fn a_moved_slot_is_followed_in_order() {
 }
 
 #[test]
+fn a_redirected_request_keeps_its_database() {
+    let (mut fixture, client) = cluster("databases = 2");
+    fixture.ask(client, "SET k1 a");
+    assert_eq!(fixture.ask(client, "SELECT 1"), RequestStatus::Deferred);
+    fixture.answer(7002, &format!("-MOVED {SLOT} 127.0.0.1:7003\r\n"));
+    assert_eq!(fixture.received(7003), ["SET k1 a"]);
+}
+
+#[test]
 fn a_key_on_its_way_is_asked_for() {
     let (mut fixture, client) = cluster("");
     fixture.ask(client, "GET k1");

@@ -162,8 +162,7 @@ fn renaming_copying_and_moving() {
     clustered.check_all(&[
         ("SET {t}a 1", "+OK"),
         ("COPY {t}a {t}b", ":1"),
-        ("COPY {t}a {t}a DB 1", ":1"),
-        ("MOVE {t}b 1", ":1"),
+        ("MOVE {t}a 1", "-ERR MOVE is not allowed in cluster mode"),
         ("SWAPDB 0 1", "-ERR SWAPDB is not allowed in cluster mode"),
         ("RENAME {t}a {t}c", "+OK"),
     ]);
