@@ -361,10 +361,13 @@ fn commands_for_all_servers() {
     assert_eq!(fixture.output(client), "*2\r\n$1\r\n1\r\n*0\r\n");
     fixture.ask(client, "SCAN 7169");
     assert_eq!(fixture.received(7002), ["SCAN 7"]);
-    for request in ["SUNION k1 hello", "SCAN 2", "SAVE", "SELECT 16", "HELLO 4"] {
+    for request in ["SUNION k1 hello", "SCAN 2", "SAVE"] {
         fixture.ask(client, request);
     }
     fixture.answer(7002, "*2\r\n$1\r\n0\r\n*0\r\n");
+    for request in ["SELECT 16", "HELLO 4"] {
+        fixture.ask(client, request);
+    }
     let output = fixture.output(client);
     let errors: Vec<&str> = output.lines().filter(|line| line.starts_with('-')).collect();
     let expected = [
