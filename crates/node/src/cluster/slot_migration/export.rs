@@ -318,7 +318,7 @@ impl ExportJob {
                 }
                 ExportOutput::CancelSnapshot => {}
                 ExportOutput::PauseWrites => {
-                    (self.hold, self.facts.paused_ms) = (Some(Hold::Writes), Some(below.now.unix_ms()))
+                    (self.hold, self.facts.paused_ms) = (Some(Hold::Writes), Some(below.now.unix_ms()));
                 }
                 ExportOutput::PauseAll => (self.hold, self.wants_grant) = (Some(Hold::All), true),
                 ExportOutput::Release => {
