@@ -125,3 +125,19 @@ fn a_value_beyond_the_limit_is_an_error() {
     let (status, result) = Console::ready(&server.address(), &[], 1).try_call("value", &json!({"id": "61"}));
     assert!(status == 422 && contains(&result["error"], "the reply has more than"), "{result}");
 }
+
+#[test]
+fn the_databases_of_a_cluster_are_apart() {
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("cluster-databases 3"); 2]);
+    cluster.join(2);
+    for (database, key) in [("0", "c"), ("2", "a"), ("2", "b")] {
+        assert_eq!(cluster.nodes[0].cli(&["-c", "-n", database, "SET", key, "value"]), "OK");
+    }
+    let console = Console::ready(&cluster.nodes[0].address(), &[], 2);
+    assert_eq!(names(&console, json!({})), ["c"]);
+    assert_eq!(
+        names(&console, json!({"database": 2})).into_iter().collect::<BTreeSet<_>>(),
+        ["a", "b"].map(String::from).into()
+    );
+    assert!(value_pages(&console, "a")[0].to_string().contains("value"));
+}
