@@ -31,7 +31,8 @@ const REMOVED_DIRECTORY: &str = "shoal.removed";
 const MANAGER_LOG: &str = "shoal.manager.log";
 pub(super) const SECRET_FILE: &str = "shoal.secret";
 /// The directives that a new node copies from an existing one, so that its keys are as safe as the others.
-const PERSISTENCE_DIRECTIVES: [&str; 3] = ["appendonly", "appendfsync", "save"];
+/// Without `cluster-databases`, the node could not hold all keys.
+const STORAGE_DIRECTIVES: [&str; 4] = ["cluster-databases", "appendonly", "appendfsync", "save"];
 /// The beginning of every configuration file that this launcher writes.
 const MARK: &str = "# Written by `shoal up`.";
 /// The node timeout. It allows a failover within a few seconds, but is long enough for a busy machine.
@@ -281,7 +282,7 @@ impl DataDirectory {
                 self.option()
             ));
         }
-        let level = promise::config_line(plan, &files) + &persistence_lines(plan, &files);
+        let level = promise::config_line(plan, &files) + &storage_lines(plan, &files);
         missing.into_iter().try_for_each(|port| self.prepare_node(plan, port, role(port), &level))?;
         plan.ports().try_for_each(|port| self.relocate(port))
     }
@@ -452,11 +453,11 @@ impl DataDirectory {
     }
 }
 
-/// The lines about persistence in the first configuration of a server among `files`.
-fn persistence_lines(plan: &Plan, files: &[(u16, String)]) -> String {
+/// The lines about storage in the first configuration of a server among `files`.
+fn storage_lines(plan: &Plan, files: &[(u16, String)]) -> String {
     let is_copied = |line: &&str| {
         let name = line.split_whitespace().next().unwrap_or_default();
-        PERSISTENCE_DIRECTIVES.iter().any(|directive| name.eq_ignore_ascii_case(directive))
+        STORAGE_DIRECTIVES.iter().any(|directive| name.eq_ignore_ascii_case(directive))
     };
     let first = files.iter().find(|(port, _)| !plan.is_sentinel(*port));
     first.iter().flat_map(|(_, text)| text.lines()).filter(is_copied).flat_map(|line| [line, "\n"]).collect()
