@@ -7,7 +7,6 @@ const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
 const ARRAYS: &str = "Shoal has no arrays.";
 const IDEMPOTENCE: &str = "`XADD` has no option `IDMP`.";
-const MIGRATION: &str = "Shoal has no `CLUSTER MIGRATION`.";
 const TESTS: &str = "The directive exists for tests of Redis.";
 
 /// The names of the directives, and the reasons.
@@ -16,20 +15,12 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("array-slice-size", ARRAYS),
     ("array-sparse-kmax", ARRAYS),
     ("array-sparse-kmin", ARRAYS),
-    ("cluster-blacklist-ttl", "A forgotten node cannot return for 60 seconds."),
     ("cluster-compatibility-sample-ratio", TESTS),
     ("cluster-config-save-behavior", "A node always saves the state before it announces it."),
-    ("cluster-manual-failover-timeout", "The time limit is 5 seconds."),
-    ("cluster-slot-migration-handoff-max-lag-bytes", MIGRATION),
-    ("cluster-slot-migration-max-archived-tasks", MIGRATION),
-    ("cluster-slot-migration-sync-buffer-drain-timeout", MIGRATION),
-    ("cluster-slot-migration-write-pause-timeout", MIGRATION),
+    ("cluster-slot-migration-sync-buffer-drain-timeout", "The target applies each change as it arrives."),
     ("crash-memcheck-enabled", "A crash report does not test the memory."),
     ("dynamic-hz", "Periodic work does not depend on the number of clients."),
-    (
-        "extended-redis-compatibility",
-        "Shoal always reports a version of Redis. See `reported-redis-version`.",
-    ),
+    ("extended-redis-compatibility", "See `reported-redis-version`."),
     ("ignore-warnings", "No warning stops the start."),
     ("io-threads-do-reads", "The threads always do both."),
     ("jemalloc-bg-thread", "Shoal has its own thread that frees large values and returns unused memory."),
@@ -47,7 +38,6 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("repl-mptcp", MULTIPATH),
     ("replica-full-sync-buffer-limit", "`client-output-buffer-limit` applies."),
     ("replica-lazy-flush", "Another thread always frees the old data."),
-    ("slot-migration-max-failover-repl-bytes", "The server chooses the end of a slot migration."),
     ("stream-idmp-duration", IDEMPOTENCE),
     ("stream-idmp-maxsize", IDEMPOTENCE),
     ("tls-dh-params-file", "Key exchange always uses elliptic curves or ML-KEM."),

@@ -86,14 +86,14 @@ pub struct Transaction {
     pub is_spoilt: bool,
     /// The memory of the queue, in bytes.
     pub size_bytes: usize,
-    /// The database that the last queued SELECT names.
-    pub database: Option<usize>,
     /// At least one queued command can write.
     pub has_write: bool,
     /// The flags that at least one queued command has.
     pub any_flags: Flags,
     /// The flags that all queued commands have.
     pub common_flags: Flags,
+    /// The database of the next queued command, if an earlier one selects it.
+    pub database: Option<usize>,
     pub restriction: Option<Arc<Restriction>>,
 }
 
@@ -103,8 +103,8 @@ impl Default for Transaction {
             queue: Vec::new(),
             is_spoilt: false,
             size_bytes: 0,
-            database: None,
             has_write: false,
+            database: None,
             any_flags: Flags(0),
             common_flags: Flags(u32::MAX),
             restriction: None,

@@ -6,12 +6,11 @@ mod run;
 
 use crate::base::{NO_MAJORITY, may_write};
 use crate::clients::end_asking;
-use crate::cluster::{Misroute, RequestKeys};
+use crate::cluster::{Misroute, RequestKeys, selected_by};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
 use shoal_protocol::command::Flags;
-use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
 use shoal_server_core::{ClientKind, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
 use shoal_state_machine::Now;
@@ -119,7 +118,8 @@ impl Node {
                 }
             }
             Admission::Queue(flags) => {
-                queue(caller.session, keys.command, flags, &keys.request);
+                let selected = selected_by(self.keyspace(), keys.command, &keys.request);
+                queue(caller.session, keys.command, flags, &keys.request, selected);
                 self.base.core.check_queue(now, host, caller.session);
             }
             // The reader of the primary's stream keeps the request and retries it.
@@ -180,11 +180,15 @@ impl Node {
     }
 }
 
-fn queue(session: &mut Session, command: &'static Command, flags: Flags, request: &Request<'_>) {
+fn queue(
+    session: &mut Session,
+    command: &'static Command,
+    flags: Flags,
+    request: &Request<'_>,
+    selected: Option<usize>,
+) {
     let Some(transaction) = &mut session.transaction else { return };
-    if command.id == CommandId::Select {
-        transaction.database = parse_i64(request.argument(1)).and_then(|number| usize::try_from(number).ok());
-    }
+    transaction.database = selected.or(transaction.database);
     // A transaction that can no longer run does not store further commands.
     if !transaction.is_spoilt && !session.is_watch_broken {
         let owned = OwnedRequest::copy(request);

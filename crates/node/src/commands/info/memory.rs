@@ -6,7 +6,7 @@ use crate::host::{Host, ProcessStats};
 use crate::node::Node;
 use crate::replication::Upstream;
 use shoal_server_core::info::{Human, Hundredths, Lines, percent};
-use shoal_server_core::{ClientType, Session, held_bytes};
+use shoal_server_core::{ClientKind, ClientType, Session, held_bytes};
 use shoal_state_machine::Now;
 
 #[derive(Clone, Debug, Default)]
@@ -32,6 +32,9 @@ pub(crate) struct MemoryUse {
     pub uncounted_bytes: u64,
     /// The data that waits to be written to the append-only file.
     pub aof_bytes: u64,
+    /// The buffers of slot migrations from and to this node.
+    pub export_bytes: u64,
+    pub import_bytes: u64,
     pub script_bytes: u64,
     /// The code of function libraries.
     pub function_bytes: u64,
@@ -71,6 +74,7 @@ fn divide_memory(
         replica_client_bytes: replica_output_bytes,
         uncounted_bytes: base.unevictable_bytes(),
         aof_bytes: base.changes.aof.waiting_bytes(),
+        export_bytes: node.cluster.migrations.export_bytes(base),
         script_bytes: base.dataset.scripts.bytes() as u64,
         function_bytes: base.dataset.libraries.bytes() as u64,
         process,
@@ -81,6 +85,9 @@ fn divide_memory(
         if ClientType::of(session) != ClientType::Replica {
             found.normal_client_bytes += held_bytes(session) as u64;
             found.shared_reply_bytes += session.output.shared_bytes() as u64;
+        }
+        if session.kind == ClientKind::Import {
+            found.import_bytes += held_bytes(session) as u64;
         }
     }
     found.overhead_bytes = found.startup_bytes
@@ -148,6 +155,9 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
         found.normal_client_bytes.saturating_sub(found.shared_reply_bytes),
     );
     lines.field("mem_cluster_links", process.cluster_link_bytes);
+    lines.field("mem_cluster_slot_import", found.import_bytes);
+    lines.field("mem_cluster_slot_export", found.export_bytes);
+    lines.field("mem_cluster_slot_migration_output_buffer", found.export_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
     lines.field("mem_allocator", &process.allocator);
     // Tables grow without a second table.
