@@ -57,7 +57,12 @@ fn uses_all_databases(command: &Command) -> bool {
     use CommandId as Id;
     matches!(
         command.id,
-        Id::Flushall | Id::Trimslots | Id::ClusterMigration | Id::ClusterFlushslot | Id::ClusterMigrateslots | Id::ClusterCancelslotmigrations
+        Id::Flushall
+            | Id::Trimslots
+            | Id::ClusterMigration
+            | Id::ClusterFlushslot
+            | Id::ClusterMigrateslots
+            | Id::ClusterCancelslotmigrations
     )
 }
 

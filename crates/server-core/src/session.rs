@@ -162,6 +162,8 @@ pub struct Session {
     /// `CLIENT SETINFO lib-ver`.
     pub library_version: Vec<u8>,
     pub database: usize,
+    /// The client has sent SELECT, or asked for `cluster-databases`.
+    pub knows_databases: bool,
     /// The client speaks RESP3.
     pub is_resp3: bool,
     pub is_authenticated: bool,
@@ -246,6 +248,7 @@ impl Session {
             library_name: Vec::new(),
             library_version: Vec::new(),
             database: 0,
+            knows_databases: false,
             is_resp3: false,
             is_authenticated: false,
             is_in_reserve: false,
@@ -316,7 +319,7 @@ impl Session {
             library_version: _, database: _, is_resp3: _, output: _, has_pending_output: _, is_in_exec: _,
             killed_at: _, no_evict: _, no_touch: _, is_readonly: _, is_blocked: _, is_deferred: _, last_command: _,
             input_bytes: _, input_free_bytes: _, leaving_bytes: _, over_soft_limit_since: _, last_write_offset: _,
-            last_aof_position: _, counted_bytes: _, traffic: _,
+            last_aof_position: _, counted_bytes: _, traffic: _, knows_databases: _,
             // The node checks these beside its role and its configuration.
             follows_redirects: _, is_import_source: _,
         } = self;

@@ -167,10 +167,12 @@ impl Cluster {
         moving: MoveOptions,
         options: &Options,
     ) -> Step {
-        let outcome = databases::used(&mut self.members[source])?.into_iter().try_for_each(|database| {
-            self.members[source].select(database)?;
-            self.migrate_selected(slot, source, target, moving, options)
-        });
+        // A node refuses to list an empty database 0 for a client that seems to forget the others.
+        let outcome =
+            databases::used(&mut self.members[source])?.into_iter().rev().try_for_each(|database| {
+                self.members[source].select(database)?;
+                self.migrate_selected(slot, source, target, moving, options)
+            });
         outcome.and(self.members[source].select(0)).and(self.members[target].select(0))
     }
 

@@ -328,6 +328,19 @@ pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Argumen
         .keys()
         .database(context.session.database)
         .slot_entries(slot, count, |entry| keys.push(entry.key().to_vec()));
+    // redis-cli would take an empty list for the end of the move, and the keys of the other databases would be lost.
+    let is_moving = context.view()?.migrating.contains_key(&slot);
+    if is_moving
+        && !context.session.knows_databases
+        && keys.is_empty()
+        && count > 0
+        && context.keys().slot_len(slot) > 0
+    {
+        let text = format!(
+            "ERR Slot {slot} has keys in other databases. Finish its move with shoal cli --cluster fix"
+        );
+        return Err(text.into());
+    }
     let mut reply = context.reply();
     reply.array(keys.len());
     for key in keys {

@@ -17,6 +17,7 @@ pub(super) fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     }
     context.session.database =
         usize::try_from(index).ok().filter(|&index| index < count).ok_or(errors::DB_OUT_OF_RANGE)?;
+    context.session.knows_databases = true;
     context.reply().ok();
     Ok(())
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 use crate::proxy::pool::{Program, Proxy};
 use crate::support::connection::words;
 use crate::support::{Cluster, Connection, Kind, LATER, Port, SHOAL, Server, Setup, wait_for};
+use shoal_protocol::slot::key_slot;
 
 /// With two primaries, the first one has the slots of `b` (3300) and `c`, and the second one that of `a` (15495).
 const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -129,6 +130,39 @@ fn a_node_with_fewer_databases_gets_no_such_slot() {
     assert!(!is_ok && text.contains("Slot 3300 stays at this node"), "{text}");
     wait_for_keys(source, &["b", "c"]);
     assert!(manage_well(source, "check", &[]).contains("cluster-databases"));
+}
+
+#[test]
+#[ignore = "needs Redis and Valkey"]
+fn only_tools_that_know_databases_can_move_their_slots() {
+    let cluster = filled(vec![setup(Kind::Shoal); 2]);
+    let reshard = |program: &std::path::Path| {
+        let (from, to) = (cluster.id(1), cluster.id(0));
+        let options = ["--cluster-from", &from, "--cluster-to", &to, "--cluster-slots", "1", "--cluster-yes"];
+        let mut command = Command::new("timeout");
+        command
+            .arg("100")
+            .arg(program)
+            .args(["--cluster", "reshard", &cluster.nodes[0].address()])
+            .args(options);
+        command.output().unwrap()
+    };
+    // These keys are in the first two slots of the second node.
+    let keys = [8192, 8193].map(|slot| {
+        (0..).map(|number| format!("k{number}")).find(|key| key_slot(key.as_bytes()) == slot).unwrap()
+    });
+    for key in &keys {
+        assert_eq!(cluster.nodes[1].cli(&["-n", "3", "SET", key, "kept"]), "OK");
+    }
+    let moved = reshard(&Kind::Valkey.peer_program().unwrap().with_file_name("valkey-cli"));
+    assert!(moved.status.success(), "{moved:?}");
+    cluster.wait_until_settled();
+    let stopped = reshard("redis-cli".as_ref());
+    assert!(String::from_utf8_lossy(&stopped.stdout).contains("has keys in other databases"), "{stopped:?}");
+    manage_well(&cluster.nodes[0], "fix", &[]);
+    for key in &keys {
+        assert_eq!(cluster.nodes[0].cli(&["-n", "3", "GET", key]), "kept");
+    }
 }
 
 #[test]

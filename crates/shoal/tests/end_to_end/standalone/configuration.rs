@@ -78,7 +78,7 @@ fn missing_protection_stops_the_start() {
             &["--tls-port", "1", "--tls-cert-file", "none", "--tls-key-file", "none"],
             "Either tls-ca-cert-file or",
         ),
-        (&["--import-mode", "yes"], "import-mode yes is refused"),
+        (&["--unixsocketgroup", "wheel"], "unixsocketgroup wheel is refused"),
     ] {
         let output = Command::new(SHOAL).arg("server").args(options).stdin(Stdio::null()).output().unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
