@@ -285,7 +285,7 @@ directives! {
     rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Kind::Choice(RdbVersionCheck::WORDS), [HIDDEN];
     /// The newest RDB version of data that the server writes or sends. Redis 7.0 can read 10. 12 and 80 select the format of expiring
     /// hash fields, of Redis 7.4 or of Valkey 9. With 11, the fields keep the format of the server that they came from, and new data
-    /// get that of Valkey. Only Shoal has this directive.
+    /// get that of Valkey. Data that only Redis 8.8 can hold, such as arrays, always get 14. Only Shoal has this directive.
     rdb_version_compat: u16 = 11, "rdb-version-compat", integer(10, 80), [NEWER];
     /// Whether snapshots end with a checksum. Without it, damage is found only where it breaks the structure.
     rdbchecksum: bool = true, "rdbchecksum", Kind::Bool, [IMMUTABLE];

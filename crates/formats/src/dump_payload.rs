@@ -5,8 +5,8 @@ use crate::crc64::crc64;
 use crate::lzf::Compressor;
 use crate::rdb::length::write_length;
 use crate::rdb::{
-    RdbElement, RdbValue, ValueLayout, ValueReader, is_readable, timed_hash_layout, version_to_write,
-    write_element, write_timed_hash_head, write_value,
+    FormatNeed, RdbElement, RdbValue, ValueLayout, ValueReader, is_readable, timed_hash_layout,
+    version_to_write, write_element, write_timed_hash_head, write_value,
 };
 use std::fmt;
 
@@ -31,7 +31,7 @@ impl std::error::Error for WrongPayload {}
 pub struct PayloadWriter {
     payload: Vec<u8>,
     compressor: Option<Compressor>,
-    /// The newest version that the payload may have.
+    /// The newest version that the receiver reads.
     newest: u16,
     version: u16,
     layout: ValueLayout,
@@ -40,10 +40,10 @@ pub struct PayloadWriter {
 }
 
 impl PayloadWriter {
-    /// Creates a writer for a payload that has at most the version `newest`. With `compress`, long strings are compressed.
+    /// Creates a writer for a receiver of version `newest`, see [`version_to_write`]. With `compress`, long strings are compressed.
     pub fn new(newest: u16, compress: bool) -> Self {
         let compressor = compress.then(Compressor::new);
-        let version = version_to_write(newest, false);
+        let version = version_to_write(newest, FormatNeed::Nothing);
         let payload = Vec::with_capacity(FIRST_BYTES);
         Self { payload, compressor, newest, version, layout: ValueLayout::String, base_ms: 0 }
     }
@@ -56,6 +56,9 @@ impl PayloadWriter {
 
     /// Begins a value of `count` parts. The caller writes the parts next.
     pub fn open(&mut self, layout: ValueLayout, count: u64) {
+        if layout.needs_redis_8_8() {
+            self.version = version_to_write(self.newest, FormatNeed::Redis88);
+        }
         self.payload.push(layout.byte());
         write_length(count, &mut self.payload);
         self.layout = layout;
@@ -63,7 +66,7 @@ impl PayloadWriter {
 
     /// Begins a hash of `count` fields, whose earliest expiry is `base_ms`. The caller writes the fields next.
     pub fn open_timed_hash(&mut self, base_ms: u64, count: u64) {
-        self.version = version_to_write(self.newest, true);
+        self.version = version_to_write(self.newest, FormatNeed::TimedHashes);
         self.layout = timed_hash_layout(self.version);
         self.base_ms = base_ms;
         self.payload.push(self.layout.byte());
@@ -172,6 +175,16 @@ mod tests {
                 let field = RdbElement::TimedField { name: name.as_bytes(), value: b"v", expiry_ms };
                 assert_eq!(reader.next(), Ok(Some(ValueEvent::Element(field))), "{newest}");
             }
+        }
+    }
+
+    #[test]
+    fn values_of_redis_8_8_get_its_version_for_every_receiver() {
+        for newest in [10, 11, 12, 80] {
+            let mut writer = PayloadWriter::new(newest, false);
+            writer.open(ValueLayout::Stream5, 0);
+            let payload = writer.finish();
+            assert_eq!(payload[payload.len() - 10..][..2], [14, 0], "{newest}");
         }
     }
 

@@ -16,6 +16,7 @@ use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
 use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
 use crate::types::Hash;
+use shoal_formats::rdb::FormatNeed;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
 use walk::Walk;
@@ -66,6 +67,8 @@ pub struct Database {
     expire_hash: u64,
     /// The keys of hashes with expiring fields.
     field_expiry: FieldExpiry,
+    /// The number of values that only the RDB version of Redis 8.8 can hold.
+    newest_values: usize,
     recent: Recent,
     known: KnownKeys,
     /// The running snapshot. Each method that changes an entry lets it save the entry first.
@@ -94,6 +97,7 @@ impl Database {
             expire_slot: 0,
             expire_hash: 0,
             field_expiry: FieldExpiry::default(),
+            newest_values: 0,
             recent: Recent::default(),
             known: KnownKeys::default(),
             walk: None,
@@ -151,6 +155,21 @@ impl Database {
     /// The number of hashes with expiring fields.
     pub fn timed_hashes_len(&self) -> usize {
         self.field_expiry.len()
+    }
+
+    /// The newest feature of the RDB format that the values use.
+    pub fn format_need(&self) -> FormatNeed {
+        match (self.newest_values, self.timed_hashes_len()) {
+            (0, 0) => FormatNeed::Nothing,
+            (0, _) => FormatNeed::TimedHashes,
+            _ => FormatNeed::Redis88,
+        }
+    }
+
+    /// Records whether a value needed the format of Redis 8.8 before and after a change.
+    #[inline]
+    pub(crate) fn record_need(&mut self, before: bool, after: bool) {
+        self.newest_values = self.newest_values + usize::from(after) - usize::from(before);
     }
 
     /// Bytes held by the tables, without the entries.
@@ -402,6 +421,7 @@ impl Database {
         let hasher = self.hasher;
         self.recent = Recent::default();
         self.length += 1;
+        self.record_need(false, entry.value().needs_redis_8_8());
         self.expiring += usize::from(expiry_ms.is_some());
         if let Some(at) = first_field_expiry_ms(&entry) {
             self.field_expiry.record(place.slot, entry.key(), Some(at), hasher);
@@ -424,7 +444,9 @@ impl Database {
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
             self.field_expiry.record(found.slot(), entry.key(), first_field_ms, self.hasher);
         }
+        let needs = entry.value().needs_redis_8_8();
         let before = self.table_mut(found.slot()).replace(found.position(), entry);
+        self.record_need(before.value().needs_redis_8_8(), needs);
         self.mark(found, before.expiry_ms().is_some(), expiry_ms);
         before
     }
@@ -446,6 +468,7 @@ impl Database {
             self.walk.iter_mut().for_each(|walk| walk.finish_slot(found.slot()));
         }
         self.length -= 1;
+        self.record_need(entry.value().needs_redis_8_8(), false);
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
             self.field_expiry.record(found.slot(), entry.key(), None, hasher);
@@ -493,6 +516,7 @@ impl Database {
         self.recent = Recent::default();
         self.length = 0;
         self.expiring = 0;
+        self.newest_values = 0;
         self.expire_slot = 0;
         self.expire_hash = 0;
         self.occupied = vec![0; count.div_ceil(64)];
@@ -509,6 +533,9 @@ impl Database {
         self.recent = Recent::default();
         self.length -= table.len();
         self.expiring -= table.marked_len();
+        if self.newest_values > 0 {
+            table.for_each(|entry| self.record_need(entry.value().needs_redis_8_8(), false));
+        }
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));
         Garbage::Tables(
             self.unless_needed(slot, table).into_iter().collect(),

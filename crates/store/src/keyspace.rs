@@ -7,6 +7,7 @@ use crate::eviction::Adaptive;
 use crate::hasher::Hasher;
 use crate::table::{ItemMut, ItemRef};
 use crate::types::Collection;
+use shoal_formats::rdb::FormatNeed;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 
@@ -15,7 +16,7 @@ use std::ops::{Deref, DerefMut};
 pub struct Census {
     /// For each database, the number of keys in the snapshot, and of all its keys with an expiry.
     pub databases: Vec<(usize, usize)>,
-    pub has_timed_hashes: bool,
+    pub need: FormatNeed,
 }
 
 impl Census {
@@ -103,14 +104,14 @@ impl Keyspace {
         self.databases.iter()
     }
 
-    /// Whether any hash has fields that expire.
-    pub fn has_timed_hashes(&self) -> bool {
-        self.databases.iter().any(|database| database.timed_hashes_len() > 0)
+    /// The newest feature of the RDB format that the values use.
+    pub fn format_need(&self) -> FormatNeed {
+        self.databases().map(Database::format_need).fold(FormatNeed::Nothing, Ord::max)
     }
 
     pub fn census(&self) -> Census {
         let databases = self.databases().map(|database| (database.len(), database.expiring_len())).collect();
-        Census { databases, has_timed_hashes: self.has_timed_hashes() }
+        Census { databases, need: self.format_need() }
     }
 
     /// Begins a snapshot of this moment, of all keys or of those in some slots. An earlier one is abandoned.

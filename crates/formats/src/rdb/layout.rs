@@ -166,6 +166,11 @@ impl ValueLayout {
         matches!(self, L::Stream | L::Stream2 | L::Stream3 | L::Stream4 | L::Stream5)
     }
 
+    /// Whether only Redis 8.8 and later read the layout.
+    pub const fn needs_redis_8_8(self) -> bool {
+        matches!(self, L::Stream5)
+    }
+
     /// Whether the value is a collection that the file stores as a single string.
     pub const fn is_packed(self) -> bool {
         matches!(

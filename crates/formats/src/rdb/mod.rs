@@ -44,16 +44,18 @@ pub(crate) use writer::write_value;
 use std::fmt;
 
 /// The newest version of Redis that is read.
-const VERSION_MAX: u16 = 14;
+const VERSION_MAX: u16 = VERSION_OF_REDIS_8_8;
 /// The first version number of Valkey's own format. There, types from 22 on differ from those of Redis. Files of this format
 /// begin with `VALKEY` instead of `REDIS`.
 pub const VALKEY_VERSION_MIN: u16 = 80;
-/// The version that is written, unless an older one is asked for or hash fields expire.
+/// The version that is written, unless an older one is asked for or the data need a newer one.
 pub const VERSION: u16 = 11;
 /// The newest version that Redis 7.0 reads.
 pub const VERSION_OF_REDIS_7_0: u16 = 10;
 /// The version of Redis 7.4, the first with expiring hash fields.
 pub const VERSION_OF_REDIS_7_4: u16 = 12;
+/// The version of Redis 8.8, the first with arrays and with entries that XNACK has released.
+pub const VERSION_OF_REDIS_8_8: u16 = 14;
 /// The first bytes of a snapshot. The version follows. Valkey writes its own signature since version 9.
 pub(crate) const SIGNATURES: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
 /// The maximum length of a string. Greater lengths are treated as damage.
@@ -76,14 +78,25 @@ pub fn is_snapshot(start: &[u8]) -> Option<bool> {
     if is_short { None } else { Some(SIGNATURES.iter().any(|signature| start.starts_with(signature))) }
 }
 
-/// The version of a file or payload that may have at most version `newest`. The version is only as high as the data requires,
-/// so that older servers can read the data.
-pub fn version_to_write(newest: u16, has_timed_hashes: bool) -> u16 {
-    match newest {
-        ..VERSION => newest,
-        _ if !has_timed_hashes => VERSION,
-        VALKEY_VERSION_MIN.. => VALKEY_VERSION_MIN,
-        _ => VERSION_OF_REDIS_7_4,
+/// The newest feature that the data of a file or payload use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FormatNeed {
+    /// All versions can hold the data.
+    Nothing,
+    TimedHashes,
+    /// Values that only the format of Redis 8.8 can hold.
+    Redis88,
+}
+
+/// The version of a file or payload for a reader of version `newest`. The version is only as high as the data requires, so that
+/// older servers can read the data. Values of Redis 8.8 have no older form. They get its version, even if the reader must refuse it.
+pub fn version_to_write(newest: u16, need: FormatNeed) -> u16 {
+    match (need, newest) {
+        (FormatNeed::Redis88, _) => VERSION_OF_REDIS_8_8,
+        (_, ..VERSION) => newest,
+        (FormatNeed::Nothing, _) => VERSION,
+        (FormatNeed::TimedHashes, VALKEY_VERSION_MIN..) => VALKEY_VERSION_MIN,
+        (FormatNeed::TimedHashes, _) => VERSION_OF_REDIS_7_4,
     }
 }
 

@@ -7,10 +7,13 @@ pub(crate) use walk::Step;
 
 use crate::host::{Host, SLICE_BYTES, SnapshotContext, SnapshotStart, SnapshotTarget};
 use shoal_config::{LogLevel, SnapshotMethod};
-use shoal_formats::rdb::version_to_write;
+use shoal_formats::rdb::{VERSION, version_to_write};
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
 use walk::Walk;
+
+/// The reason for RDB version 14, for the log.
+pub(crate) const NEEDS_REDIS_8_8: &str = "The data have arrays, or streams that use IDMP, XCFGSET or XNACK. Only Shoal and Redis 8.8 or later can load them.";
 
 /// A snapshot that is being written.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +71,14 @@ impl Snapshots {
             self.walk.insert(Walk::new(now, target, context)).step(now, host, keys);
             start
         };
-        let rdb_version = version_to_write(context.options.store.rdb_version, keys.has_timed_hashes());
+        let wanted = context.options.store.rdb_version;
+        let rdb_version = version_to_write(wanted, keys.format_need());
+        if wanted < VERSION && rdb_version > wanted && !context.options.as_commands {
+            host.log(
+                LogLevel::Warning,
+                &format!("The snapshot has RDB version {rdb_version} instead of {wanted}. {NEEDS_REDIS_8_8}"),
+            );
+        }
         self.running =
             Some(RunningSnapshot { target, keys: keys.len() as u64, rdb_version, is_cancelled: false });
         Ok(start)

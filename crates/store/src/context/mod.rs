@@ -440,9 +440,14 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         let editor = Editor { settings: self.settings(), reply: self.reply, rng: self.rng };
         let mut entry = self.keyspace.0.collection_mut::<T>(self.database_index, found);
         let collection: &mut T = &mut entry;
+        let needed = collection.needs_redis_8_8();
         let edited = edit(collection, editor);
+        let needs = collection.needs_redis_8_8();
         let is_empty = T::TYPE != Type::Stream && collection.is_empty();
         drop(entry);
+        if needed != needs {
+            self.database_mut().record_need(needed, needs);
+        }
         self.record(key, edited?);
         if is_empty {
             self.remove_empty(found, key);
@@ -645,8 +650,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         }
         let before = entry.expiry_ms();
         let after = expiry.unwrap_or(before);
-        // Replace the entry of a hash completely. The database may list it as a hash with expiring fields.
-        let is_plain = !Keyspace::is_slow_to_free(&entry) && entry.kind() != Type::Hash;
+        // Replace the entry of a collection completely, because the database lists or counts some collections.
+        let is_plain = entry.kind() == Type::String && !Keyspace::is_slow_to_free(&entry);
         if before.is_some() == after.is_some() && is_plain {
             entry.set_value(value);
             drop(entry);

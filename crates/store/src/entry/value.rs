@@ -71,6 +71,15 @@ impl Value<'_> {
         }
     }
 
+    /// See [`Collection::needs_redis_8_8`].
+    #[inline]
+    pub fn needs_redis_8_8(self) -> bool {
+        match self {
+            Self::Stream(stream) => stream.needs_redis_8_8(),
+            _ => false,
+        }
+    }
+
     /// A copy of a collection.
     pub(crate) fn to_object(self) -> Object {
         match self {

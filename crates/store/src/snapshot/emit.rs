@@ -4,7 +4,7 @@ use super::{hash, list, set, sorted_set, stream};
 use crate::context::StoreOptions;
 use crate::entry::{Text, Value};
 use shoal_formats::dump_payload::PayloadWriter;
-use shoal_formats::rdb::{RdbElement, RdbString, RdbValue, ValueLayout};
+use shoal_formats::rdb::{RdbElement, RdbString, RdbValue, VERSION_OF_REDIS_8_8, ValueLayout};
 
 /// The destination of a value. A value comes either complete, or as an opening call followed by its parts.
 pub trait ValueSink {
@@ -55,6 +55,7 @@ pub fn emit(value: Value<'_>, rdb_version: u16, sink: &mut impl ValueSink) {
 
 pub fn dump(value: Value<'_>, options: &StoreOptions) -> Vec<u8> {
     let mut writer = PayloadWriter::new(options.rdb_version, options.compress);
-    emit(value, options.rdb_version, &mut writer);
+    let version = if value.needs_redis_8_8() { VERSION_OF_REDIS_8_8 } else { options.rdb_version };
+    emit(value, version, &mut writer);
     writer.finish()
 }

@@ -163,14 +163,14 @@ impl<'a> Snapshot<'a> {
         if options.as_commands {
             return self.write_commands(sink);
         }
-        let version = version_to_write(options.store.rdb_version, self.census.has_timed_hashes);
+        let version = version_to_write(options.store.rdb_version, self.census.need);
         let mut writer = RdbWriter::new(version, options.store.compress, options.checksum);
         self.write_aux(&mut writer);
         for code in &options.functions {
             writer.function(code);
         }
         let sizes = self.census.databases.iter().copied().map(Some).collect();
-        let mut out = EntrySink { writer, sink, options, sizes, keys: 0, stopped: false };
+        let mut out = EntrySink { writer, version, sink, options, sizes, keys: 0, stopped: false };
         self.write_keys(&mut out)?;
         out.writer.end();
         out.drain();
@@ -307,6 +307,7 @@ fn parse_import(text: &[u8]) -> Option<(String, Vec<(u16, u16)>)> {
 /// Writes the entries of a keyspace and passes complete chunks to `sink`.
 struct EntrySink<'a> {
     writer: RdbWriter,
+    version: u16,
     sink: &'a mut dyn FnMut(Chunk<'_>) -> bool,
     options: &'a SnapshotOptions,
     /// The sizes of the databases that the file has not stated yet.
@@ -336,7 +337,7 @@ impl Encoder for EntrySink<'_> {
             frequency: (options.access == AccessNotes::Frequency).then(frequency),
         };
         self.keys += 1;
-        emit(value, options.store.rdb_version, &mut OneEntry { out: self, key, notes });
+        emit(value, self.version, &mut OneEntry { out: self, key, notes });
         self.drain_if_full();
     }
 

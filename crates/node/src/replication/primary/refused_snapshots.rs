@@ -3,7 +3,8 @@
 
 use super::replicas::{Replica, Stage};
 use crate::base::Below;
-use shoal_formats::rdb::VERSION;
+use crate::snapshots::NEEDS_REDIS_8_8;
+use shoal_formats::rdb::{FormatNeed, VERSION};
 use shoal_server_core::{Close, Session};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;
@@ -36,12 +37,17 @@ impl RefusedSnapshots {
     pub fn record(&mut self, below: &mut Below<'_>, session: &Session, replica: &Replica, name: &str) {
         let was_sent = replica.sent.0 > 0
             && matches!(replica.stage, Stage::InSnapshot { .. } | Stage::SendFile | Stage::AwaitAck);
-        let is_known = replica.valkey_version.is_some() || replica.is_snapshot_only;
-        if !was_sent
-            || is_known
-            || session.close != Close::No
-            || below.core.config.rdb_version_compat < VERSION
-        {
+        if !was_sent || replica.is_snapshot_only || session.close != Close::No {
+            return;
+        }
+        let need = below.dataset.keys().format_need();
+        if need == FormatNeed::Redis88 {
+            self.last = Some(below.now.monotonic);
+            return below.warn(&format!(
+                "Replica {name} disconnected before it had loaded the snapshot. {NEEDS_REDIS_8_8}"
+            ));
+        }
+        if replica.valkey_version.is_some() || below.core.config.rdb_version_compat < VERSION {
             return;
         }
 
@@ -50,7 +56,7 @@ impl RefusedSnapshots {
         if self.names.remove(name) {
             return;
         }
-        let text = if below.dataset.keys().has_timed_hashes() {
+        let text = if need == FormatNeed::TimedHashes {
             format!(
                 "Replica {name} disconnected before it had loaded the snapshot. If it runs Redis 7.0, set 'rdb-version-compat \
                  10' on this server. The replica then has no expiries of hash fields."

@@ -49,7 +49,7 @@ pub(super) fn rdb_version_for(replicas: &ReplicaTable, base: &Base, replica: &Re
         Some(FIRST_VALKEY_WITH_OWN_FORMAT..) => VALKEY_VERSION_MIN,
         _ => VERSION_OF_REDIS_7_4,
     };
-    version_to_write(newest, base.dataset.keys().has_timed_hashes())
+    version_to_write(newest, base.dataset.keys().format_need())
 }
 
 /// Returns the number of working replicas that this node has according to the cluster. Returns `None` outside a cluster.

@@ -115,6 +115,10 @@ impl Collection for Stream {
         "stream"
     }
 
+    fn needs_redis_8_8(&self) -> bool {
+        false
+    }
+
     fn size_bytes(&self, samples: usize) -> usize {
         let groups = self.groups().map(|(name, group)| name.len() + size_of::<Group>() + group.size_bytes());
         size_of::<Parts>() + self.log().size_bytes(samples) + groups.sum::<usize>()
