@@ -278,6 +278,8 @@ impl KeyspaceEvents {
     pub const EVICTED: u16 = 1 << 9;
     /// `t`: streams.
     pub const STREAM: u16 = 1 << 10;
+    /// `a`: arrays.
+    pub const ARRAY: u16 = 1 << 14;
     /// `m`: a client accessed a key that does not exist.
     pub const KEY_MISS: u16 = 1 << 11;
     /// `d`: modules.
@@ -294,10 +296,11 @@ impl KeyspaceEvents {
         | Self::EXPIRED
         | Self::EVICTED
         | Self::STREAM
+        | Self::ARRAY
         | Self::MODULE;
 
     /// The letters in the order in which CONFIG GET prints them, with those of [`Self::ALL`] first.
-    const LETTERS: [(u8, u16); 14] = [
+    const LETTERS: [(u8, u16); 15] = [
         (b'g', Self::GENERIC),
         (b'$', Self::STRING),
         (b'l', Self::LIST),
@@ -308,6 +311,7 @@ impl KeyspaceEvents {
         (b'e', Self::EVICTED),
         (b't', Self::STREAM),
         (b'd', Self::MODULE),
+        (b'a', Self::ARRAY),
         (b'K', Self::KEYSPACE),
         (b'E', Self::KEYEVENT),
         (b'm', Self::KEY_MISS),

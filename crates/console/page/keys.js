@@ -10,7 +10,7 @@ import * as value from './value.js';
 const PAGE_KEYS = 50;
 /** The list drops its oldest keys beyond this number. */
 const KEYS_MAX = 2000;
-const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream'];
+const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream', 'array'];
 
 const task = new Task();
 const query = { pattern: '', type: '', database: 0 };

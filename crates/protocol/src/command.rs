@@ -91,19 +91,20 @@ bit_set!(Categories {
     LIST = 5, "@list";
     HASH = 6, "@hash";
     STRING = 7, "@string";
-    BITMAP = 8, "@bitmap";
-    HYPERLOGLOG = 9, "@hyperloglog";
-    GEO = 10, "@geo";
-    STREAM = 11, "@stream";
-    PUBSUB = 12, "@pubsub";
-    ADMIN = 13, "@admin";
-    FAST = 14, "@fast";
-    SLOW = 15, "@slow";
-    BLOCKING = 16, "@blocking";
-    DANGEROUS = 17, "@dangerous";
-    CONNECTION = 18, "@connection";
-    TRANSACTION = 19, "@transaction";
-    SCRIPTING = 20, "@scripting";
+    ARRAY = 8, "@array";
+    BITMAP = 9, "@bitmap";
+    HYPERLOGLOG = 10, "@hyperloglog";
+    GEO = 11, "@geo";
+    STREAM = 12, "@stream";
+    PUBSUB = 13, "@pubsub";
+    ADMIN = 14, "@admin";
+    FAST = 15, "@fast";
+    SLOW = 16, "@slow";
+    BLOCKING = 17, "@blocking";
+    DANGEROUS = 18, "@dangerous";
+    CONNECTION = 19, "@connection";
+    TRANSACTION = 20, "@transaction";
+    SCRIPTING = 21, "@scripting";
 });
 
 bit_set!(KeyFlags {

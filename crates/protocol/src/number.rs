@@ -291,6 +291,14 @@ impl DoubleText {
         text
     }
 
+    /// Like [`DoubleText::with_fewest_digits`], with at most 19 given digits. The last digit has the value `10^last_power`.
+    pub fn of_digits(is_negative: bool, digits: u64, last_power: i32) -> Self {
+        let mut text = Self { bytes: [0; Self::MAX_BYTES], length: 0 };
+        text.push(if is_negative { b"-" } else { b"" });
+        text.push_digits(itoa::Buffer::new().format(digits).as_bytes(), last_power);
+        text
+    }
+
     /// A double as `printf` prints it for `%.17g`.
     pub fn with_17_digits(value: f64) -> Self {
         Self::with_digits(value, SIGNIFICANT_MAX)

@@ -93,6 +93,7 @@ fn move_value(
             ValueMut::Set(set) => set.move_blocks(part, at, mover),
             ValueMut::Hash(hash) => hash.move_blocks(part, at, mover),
             ValueMut::SortedSet(set) => set.move_blocks(part, at, mover),
+            ValueMut::Array(array) => array.move_blocks(part, at, mover),
             ValueMut::Stream(stream) => stream.move_blocks(part, at, mover),
         };
         cursor = match next {

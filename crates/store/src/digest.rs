@@ -21,6 +21,7 @@ const fn type_number(kind: Type) -> u32 {
         Type::SortedSet => 3,
         Type::Hash => 4,
         Type::Stream => 6,
+        Type::Array => 7,
     }
 }
 
@@ -83,6 +84,7 @@ fn mix_value(digest: &mut Digest, entry: &Entry) {
         Value::Set(set) => set.mix_into(digest),
         Value::Hash(hash) => hash.mix_into(digest),
         Value::SortedSet(set) => set.mix_into(digest),
+        Value::Array(array) => array.mix_into(digest),
         Value::Stream(stream) => stream.mix_into(digest),
     }
     if entry.expiry_ms().is_some() {

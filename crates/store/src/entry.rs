@@ -59,6 +59,7 @@ const KIND_SORTED_SET: u8 = 7;
 const KIND_STREAM: u8 = 8;
 /// A collection that a snapshot reads, or has read.
 const KIND_LENT: u8 = 9;
+const KIND_ARRAY: u8 = 10;
 
 const HAS_EXPIRY: u8 = 1;
 const LONG_KEY: u8 = 2;
@@ -165,6 +166,7 @@ impl Word {
             Self::Object(Object::Set(_)) => KIND_SET,
             Self::Object(Object::Hash(_)) => KIND_HASH,
             Self::Object(Object::SortedSet(_)) => KIND_SORTED_SET,
+            Self::Object(Object::Array(_)) => KIND_ARRAY,
             Self::Object(Object::Stream(_)) => KIND_STREAM,
             Self::Lent(_) => KIND_LENT,
         }
@@ -186,6 +188,7 @@ impl Word {
                 Self::Object(Object::Set(set)) => at.cast().write(set),
                 Self::Object(Object::Hash(hash)) => at.cast().write(hash),
                 Self::Object(Object::SortedSet(set)) => at.cast().write(set),
+                Self::Object(Object::Array(array)) => at.cast().write(array),
                 Self::Object(Object::Stream(stream)) => at.cast().write(stream),
                 Self::Lent(lent) => at.cast().write(lent),
             }
@@ -213,6 +216,7 @@ impl Word {
                 KIND_SET => Self::Object(Object::Set(at.cast().read())),
                 KIND_HASH => Self::Object(Object::Hash(at.cast().read())),
                 KIND_SORTED_SET => Self::Object(Object::SortedSet(at.cast().read())),
+                KIND_ARRAY => Self::Object(Object::Array(at.cast().read())),
                 KIND_LENT => Self::Lent(at.cast().read()),
                 _ => Self::Object(Object::Stream(at.cast().read())),
             }
@@ -342,6 +346,7 @@ impl Entry {
             Value::Set(set) => set.size_bytes(samples),
             Value::Hash(hash) => hash.size_bytes(samples),
             Value::SortedSet(set) => set.size_bytes(samples),
+            Value::Array(array) => array.size_bytes(samples),
             Value::Stream(stream) => stream.size_bytes(samples),
         };
         layout_for(self.block_length()).size() + outside
@@ -355,6 +360,7 @@ impl Entry {
             Value::Set(set) => set.free_effort(),
             Value::Hash(hash) => hash.free_effort(),
             Value::SortedSet(set) => set.free_effort(),
+            Value::Array(array) => array.free_effort(),
             Value::Stream(stream) => stream.free_effort(),
         }
     }
@@ -374,6 +380,7 @@ impl Entry {
                 KIND_SET => Value::Set(word.cast().as_ref()),
                 KIND_HASH => Value::Hash(word.cast().as_ref()),
                 KIND_SORTED_SET => Value::SortedSet(word.cast().as_ref()),
+                KIND_ARRAY => Value::Array(word.cast().as_ref()),
                 KIND_LENT => word.cast::<Lent>().as_ref().value(),
                 _ => Value::Stream(word.cast().as_ref()),
             }
@@ -462,6 +469,7 @@ impl Entry {
                 KIND_SET => ValueMut::Set(word.cast().as_mut()),
                 KIND_HASH => ValueMut::Hash(word.cast().as_mut()),
                 KIND_SORTED_SET => ValueMut::SortedSet(word.cast().as_mut()),
+                KIND_ARRAY => ValueMut::Array(word.cast().as_mut()),
                 _ => ValueMut::Stream(word.cast().as_mut()),
             }
         }
@@ -624,6 +632,7 @@ impl Entry {
             KIND_SET => Type::Set,
             KIND_HASH => Type::Hash,
             KIND_SORTED_SET => Type::SortedSet,
+            KIND_ARRAY => Type::Array,
             _ => self.value().kind(),
         }
     }
@@ -654,6 +663,7 @@ impl Entry {
             Value::Set(set) => set.encoding(),
             Value::Hash(hash) => hash.encoding(),
             Value::SortedSet(set) => set.encoding(),
+            Value::Array(array) => array.encoding(),
             Value::Stream(stream) => stream.encoding(),
         }
     }

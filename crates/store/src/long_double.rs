@@ -1,9 +1,11 @@
-//! The arithmetic of INCRBYFLOAT. It uses the 80-bit floating point numbers of Redis on x86-64 (`long double`).
+//! The arithmetic of INCRBYFLOAT and AROP. It uses the 80-bit floating point numbers of Redis on x86-64 (`long double`).
 //!
 //! A number has a sign, 64 bits of mantissa and 15 bits of exponent. Results are rounded to nearest, ties to even. Texts are
 //! parsed like `strtold` and printed like `printf("%.17Lf")`. Both are exact, so that replies match those of Redis on every
 //! machine. Usual numbers need only integers of 128 bits (`small`). The others use integers of any size.
 
+pub mod general;
+pub mod grisu;
 mod small;
 
 use num_bigint::{BigInt, BigUint, Sign};

@@ -35,6 +35,7 @@ pub fn small_digest(keyspace: &Keyspace) -> Option<Digest> {
                 StoredValue::Set(set) => set.len(),
                 StoredValue::Hash(hash) => hash.len(),
                 StoredValue::SortedSet(set) => set.len(),
+                StoredValue::Array(array) => array.end().min(DIGEST_ELEMENTS_MAX as u64 + 1) as usize,
                 StoredValue::Stream(stream) => stream.len(),
             };
         });

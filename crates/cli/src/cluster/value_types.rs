@@ -11,7 +11,7 @@ use shoal_protocol::value::Value;
 use std::collections::BTreeSet;
 
 /// The replies to TYPE that do not prevent a move.
-const HELD_TYPES: [&[u8]; 6] = [b"none", b"string", b"list", b"set", b"zset", b"hash"];
+const HELD_TYPES: [&[u8]; 7] = [b"none", b"string", b"list", b"set", b"zset", b"hash", b"array"];
 /// The number of keys that a refusal names.
 const NAMED_MAX: usize = 10;
 /// The first version of Redis that can have further types without modules.

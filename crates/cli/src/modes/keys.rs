@@ -28,6 +28,9 @@ const TYPES: &[(&str, &str, &str)] = &[
     ("stream", "XLEN", "entries"),
 ];
 
+/// A type that only newer servers have. The summary names it only if it has keys.
+const ARRAY: (&str, &str, &str) = ("array", "ARCOUNT", "elements");
+
 /// The figures of one type.
 #[derive(Default)]
 struct Found {
@@ -108,7 +111,12 @@ fn types_of(session: &mut Session, keys: &[Vec<u8>], found: &mut Vec<Found>) -> 
             Some(index) => Some(index),
             None if name == "none" => None,
             None => {
-                found.push(Found::new(&name, None, "?"));
+                let is_array = name == ARRAY.0;
+                found.push(Found::new(
+                    &name,
+                    is_array.then_some(ARRAY.1),
+                    if is_array { ARRAY.2 } else { "?" },
+                ));
                 Some(found.len() - 1)
             }
         });

@@ -14,13 +14,14 @@ const PAGE_ELEMENTS: u64 = 100;
 const PAGE_BYTES: u64 = 64 * 1024;
 
 /// The commands that return the length of a value, by its type.
-const LENGTHS: [(&str, &str); 6] = [
+const LENGTHS: [(&str, &str); 7] = [
     ("string", "STRLEN"),
     ("list", "LLEN"),
     ("set", "SCARD"),
     ("zset", "ZCARD"),
     ("hash", "HLEN"),
     ("stream", "XLEN"),
+    ("array", "ARCOUNT"),
 ];
 
 /// Describes the key with this `id` at `node`, with the part of its value that begins at `from`. The result has `text` or
@@ -65,6 +66,7 @@ impl Reader<'_> {
             "set" => self.scan("SSCAN", &["Member"])?,
             "hash" => self.scan("HSCAN", &["Field", "Value"])?,
             "stream" => self.stream()?,
+            "array" => self.array()?,
             "ReJSON-RL" => json!({"text": escape(bytes_of(&self.run("JSON.GET", &[])?), true)}),
             _ => Json::Null,
         };
@@ -124,6 +126,19 @@ impl Reader<'_> {
         )
     }
 
+    /// Like [`Reader::stream`], for the indexes that have elements.
+    fn array(&mut self) -> Result<Json, ClientError> {
+        let (last, limit) = ((u64::MAX - 1).to_string(), (PAGE_ELEMENTS + 1).to_string());
+        let reply = self.run("ARSCAN", &[self.from.unwrap_or("0"), &last, "LIMIT", &limit])?;
+        let row = |pair: &Value| {
+            let [index, element] = elements(pair) else { return None };
+            // An index of 64 bits comes as text.
+            let index = index.as_integer().map_or_else(|| shown(bytes_of(index)), |index| index.to_string());
+            Some([index, shown(bytes_of(element))])
+        };
+        Ok(page(["Index", "Element"], elements(&reply).iter().filter_map(row)))
+    }
+
     /// Reads one entry more than it shows, and the next page begins there.
     fn stream(&mut self) -> Result<Json, ClientError> {
         let reply =
@@ -133,10 +148,14 @@ impl Reader<'_> {
             let lines: Vec<String> = elements(fields).chunks(2).map(|pair| texts(pair).join(": ")).collect();
             Some([shown(bytes_of(id)), lines.join("\n")])
         };
-        let mut rows = elements(&reply).iter().filter_map(row);
-        let page: Vec<_> = rows.by_ref().take(PAGE_ELEMENTS as usize).collect();
-        Ok(json!({"columns": ["ID", "Fields"], "rows": page, "next": rows.next().map(|[id, _]| id)}))
+        Ok(page(["ID", "Fields"], elements(&reply).iter().filter_map(row)))
     }
+}
+
+/// A page of rows. The first cell of the row after them says where the next page begins.
+fn page(columns: [&str; 2], mut rows: impl Iterator<Item = [String; 2]>) -> Json {
+    let page: Vec<_> = rows.by_ref().take(PAGE_ELEMENTS as usize).collect();
+    json!({"columns": columns, "rows": page, "next": rows.next().map(|[first, _]| first)})
 }
 
 fn texts(cells: &[Value]) -> Vec<String> {

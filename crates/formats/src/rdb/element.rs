@@ -9,6 +9,7 @@
 //!                         0 or 1 + expiry - first expiry, name, value
 //! its preview         count, for each field:    0 or expiry, name, value
 //! sorted set          count, for each member:   member, score (eight bytes, or text after its length in one byte)
+//! array               see `array`
 //! quicklist           count, for each node:     ziplist
 //! quicklist 2         count, for each node:     1 and a string, or 2 and a listpack
 //! stream              count, for each node:     id in a string, listpack
@@ -20,6 +21,7 @@
 //!                     since layout 4: two settings, count, the producers, two counters
 //! ```
 
+use super::array::{self, ArrayValue};
 use super::cursor::{Cursor, Stop};
 use super::length::{read_length, write_length};
 use super::string::{RawString, RdbString, read_string, write_string};
@@ -75,6 +77,13 @@ pub enum Element<T> {
         member: T,
         /// The score. Files may hold any eight bytes here, including NaN.
         score: f64,
+    },
+    /// The index for the next insertion into an array. It comes before the elements, and does not count as one.
+    ArrayCursor(u64),
+    /// An element of an array.
+    Indexed {
+        index: u64,
+        value: ArrayValue<T>,
     },
     Node {
         /// True if the bytes are a single element. Otherwise they are a listpack, or a ziplist in the older layout.
@@ -137,6 +146,8 @@ impl<T> Element<T> {
                 Element::TimedField { name: map(name), value: map(value), expiry_ms }
             }
             Self::Scored { member, score } => Element::Scored { member: map(member), score },
+            Self::ArrayCursor(next) => Element::ArrayCursor(next),
+            Self::Indexed { index, value } => Element::Indexed { index, value: value.map(map) },
             Self::Node { plain, bytes } => Element::Node { plain, bytes: map(bytes) },
             Self::StreamNode { id, listpack } => Element::StreamNode { id, listpack: map(listpack) },
             Self::StreamMeta(meta) => Element::StreamMeta(meta),
@@ -158,6 +169,7 @@ impl<T> Element<T> {
 /// The kind of the next part, and the number of parts left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
+    ArrayCursor { left: u64 },
     Parts { left: u64 },
     StreamNodes { left: u64 },
     Groups { left: u64 },
@@ -208,6 +220,7 @@ impl ElementReader {
     pub(crate) const fn new(layout: ValueLayout, opening: Opening) -> Self {
         let Opening { base_ms, count } = opening;
         let phase = match layout {
+            ValueLayout::Array => Phase::ArrayCursor { left: count },
             _ if layout.is_stream() => Phase::StreamNodes { left: count },
             _ => Phase::Parts { left: count },
         };
@@ -221,6 +234,9 @@ impl ElementReader {
         scratch: &mut [Vec<u8>; 2],
     ) -> Result<Option<Element<Place>>, Stop> {
         let (element, phase) = match self.phase {
+            Phase::ArrayCursor { left } => {
+                (Element::ArrayCursor(array::read_cursor(cursor)?), Phase::Parts { left })
+            }
             Phase::Parts { left: 0 } => return Ok(None),
             Phase::Groups { left: 0 } => return read_stream_end(self.layout, cursor).map(|()| None),
             Phase::Parts { left } => {
@@ -342,6 +358,9 @@ fn read_part(layout: ValueLayout, base_ms: u64, cursor: &mut Cursor<'_>) -> Resu
         }
         ValueLayout::SortedSetText => {
             Element::Scored { member: read_span(cursor)?, score: read_text_score(cursor)? }
+        }
+        ValueLayout::Array => {
+            Element::Indexed { index: read_length(cursor)?, value: array::read_value(cursor, read_span)? }
         }
         ValueLayout::Quicklist => Element::Node { plain: false, bytes: read_span(cursor)? },
         ValueLayout::Quicklist2 => {
@@ -474,6 +493,11 @@ pub(crate) fn write_element(
         Element::Scored { member, score } => {
             text(member, output);
             output.extend_from_slice(&score.to_le_bytes());
+        }
+        Element::ArrayCursor(next) => array::write_cursor(next, output),
+        Element::Indexed { index, value } => {
+            write_length(index, output);
+            array::write_value(value, text, output);
         }
         Element::Node { plain, bytes } => {
             if layout == ValueLayout::Quicklist2 {

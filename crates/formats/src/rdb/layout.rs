@@ -53,11 +53,13 @@ pub enum ValueLayout {
     TimedHashListpack,
     /// A hash, field by field, each with its value and its expiry. Written since Valkey 9.
     ValkeyTimedHash,
+    /// An array, element by element. Written since Redis 8.8.
+    Array,
 }
 
 use ValueLayout as L;
 
-const BYTES: [(u8, ValueLayout); 25] = [
+const BYTES: [(u8, ValueLayout); 26] = [
     (0, L::String),
     (1, L::List),
     (2, L::Set),
@@ -83,6 +85,7 @@ const BYTES: [(u8, ValueLayout); 25] = [
     (25, L::TimedHashListpack),
     (26, L::Stream4),
     (27, L::Stream5),
+    (28, L::Array),
 ];
 
 impl ValueLayout {
@@ -107,7 +110,6 @@ impl ValueLayout {
         let known = BYTES.iter().find(|(known, _)| *known == byte);
         known.map(|(_, layout)| *layout).ok_or(match byte {
             6 | 7 => RdbProblem::UnsupportedType("module"),
-            28 => RdbProblem::UnsupportedType("array"),
             _ => RdbProblem::UnknownType(byte),
         })
     }
@@ -140,12 +142,14 @@ impl ValueLayout {
             L::TimedHashListpack => 25,
             L::Stream4 => 26,
             L::Stream5 => 27,
+            L::Array => 28,
         }
     }
 
     pub const fn type_name(self) -> &'static str {
         match self {
             L::String => "string",
+            L::Array => "array",
             L::List | L::ListZiplist | L::Quicklist | L::Quicklist2 => "list",
             L::Set | L::SetIntset | L::SetListpack => "set",
             L::SortedSetText | L::SortedSet | L::SortedSetZiplist | L::SortedSetListpack => "zset",
@@ -168,7 +172,7 @@ impl ValueLayout {
 
     /// Whether only Redis 8.8 and later read the layout.
     pub const fn needs_redis_8_8(self) -> bool {
-        matches!(self, L::Stream5)
+        matches!(self, L::Stream5 | L::Array)
     }
 
     /// Whether the value is a collection that the file stores as a single string.
@@ -198,7 +202,7 @@ mod tests {
         for byte in 0..=255 {
             match ValueLayout::from_byte(byte) {
                 Ok(layout) => assert_eq!(layout.byte(), byte),
-                Err(RdbProblem::UnsupportedType(_)) => assert!(matches!(byte, 6 | 7 | 28)),
+                Err(RdbProblem::UnsupportedType(_)) => assert!(matches!(byte, 6 | 7)),
                 Err(problem) => assert_eq!(problem, RdbProblem::UnknownType(byte)),
             }
         }

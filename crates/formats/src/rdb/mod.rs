@@ -15,6 +15,7 @@
 //!
 //! Source of the format: files of versions 10 to 14, written by Redis 7.0 to 8.8, and of version 80, written by Valkey 9.
 
+mod array;
 mod cursor;
 mod element;
 mod fuzz;
@@ -27,6 +28,7 @@ pub mod string;
 mod value_reader;
 mod writer;
 
+pub use array::ArrayValue;
 pub use element::{Element, RdbElement, StreamHistory, StreamMeta};
 pub use fuzz::fuzz_rdb;
 pub use layout::ValueLayout;
@@ -181,6 +183,8 @@ pub enum RdbProblem {
     MalformedNode,
     /// An id of a stream that is not 16 bytes long.
     MalformedStreamId,
+    /// The cursor or an element of an array has an unknown form.
+    MalformedArray,
     /// Module data that violates the format.
     MalformedModuleData,
     /// A wrong checksum at the end of the file.
@@ -218,6 +222,7 @@ impl fmt::Display for RdbProblem {
             Self::MalformedScore => formatter.write_str("malformed score"),
             Self::MalformedNode => formatter.write_str("malformed node of a list"),
             Self::MalformedStreamId => formatter.write_str("malformed stream id"),
+            Self::MalformedArray => formatter.write_str("malformed array"),
             Self::MalformedModuleData => formatter.write_str("malformed module data"),
             Self::WrongChecksum { stored, computed } => {
                 write!(

@@ -35,6 +35,7 @@ const fn class_bit(class: EventClass) -> u16 {
         EventClass::SortedSet => KeyspaceEvents::SORTED_SET,
         EventClass::Expired => KeyspaceEvents::EXPIRED,
         EventClass::Evicted => KeyspaceEvents::EVICTED,
+        EventClass::Array => KeyspaceEvents::ARRAY,
         EventClass::Stream => KeyspaceEvents::STREAM,
         EventClass::KeyMiss => KeyspaceEvents::KEY_MISS,
         EventClass::New => KeyspaceEvents::NEW,

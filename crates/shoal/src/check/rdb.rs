@@ -275,6 +275,7 @@ const fn layout_name(layout: ValueLayout) -> &'static str {
         ValueLayout::TimedHashListpackPreview => "hash-listpack-md-pre-release",
         ValueLayout::TimedHash => "hash-hashtable-md",
         ValueLayout::TimedHashListpack => "hash-listpack-md",
+        ValueLayout::Array => "array",
         ValueLayout::ValkeyTimedHash => "hash-volatile-items",
     }
 }

@@ -1,5 +1,6 @@
 //! The handlers of data commands, with one file or folder per family.
 
+mod array;
 mod bitmap;
 #[cfg(test)]
 mod cursor_tests;

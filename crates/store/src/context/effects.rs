@@ -54,6 +54,7 @@ pub enum EventClass {
     SortedSet,
     Expired,
     Evicted,
+    Array,
     Stream,
     KeyMiss,
     New,

@@ -1,6 +1,6 @@
 //! The forms in which commands read, change and store the value of a key.
 
-use crate::types::{Collection, Hash, List, Object, Set, SortedSet, Stream, Type};
+use crate::types::{Array, Collection, Hash, List, Object, Set, SortedSet, Stream, Type};
 use shoal_protocol::{Reply, SharedBytes};
 
 /// A string as readers see it.
@@ -56,6 +56,7 @@ pub enum Value<'a> {
     Set(&'a Set),
     Hash(&'a Hash),
     SortedSet(&'a SortedSet),
+    Array(&'a Array),
     Stream(&'a Stream),
 }
 
@@ -67,6 +68,7 @@ impl Value<'_> {
             Self::Set(_) => Type::Set,
             Self::Hash(_) => Type::Hash,
             Self::SortedSet(_) => Type::SortedSet,
+            Self::Array(_) => Type::Array,
             Self::Stream(_) => Type::Stream,
         }
     }
@@ -75,6 +77,7 @@ impl Value<'_> {
     #[inline]
     pub fn needs_redis_8_8(self) -> bool {
         match self {
+            Self::Array(array) => array.needs_redis_8_8(),
             Self::Stream(stream) => stream.needs_redis_8_8(),
             _ => false,
         }
@@ -88,6 +91,7 @@ impl Value<'_> {
             Self::Set(set) => set.clone().into(),
             Self::Hash(hash) => hash.clone().into(),
             Self::SortedSet(set) => set.clone().into(),
+            Self::Array(array) => array.clone().into(),
             Self::Stream(stream) => stream.clone().into(),
         }
     }
@@ -100,6 +104,7 @@ impl Object {
             Self::Set(set) => Value::Set(set),
             Self::Hash(hash) => Value::Hash(hash),
             Self::SortedSet(set) => Value::SortedSet(set),
+            Self::Array(array) => Value::Array(array),
             Self::Stream(stream) => Value::Stream(stream),
         }
     }
@@ -116,6 +121,7 @@ pub enum ValueMut<'a> {
     Set(&'a mut Set),
     Hash(&'a mut Hash),
     SortedSet(&'a mut SortedSet),
+    Array(&'a mut Array),
     Stream(&'a mut Stream),
 }
 

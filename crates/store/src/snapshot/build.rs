@@ -3,11 +3,11 @@
 //! The input is not trusted. The structure of every part is checked, so that no command can fail later. Listpacks are
 //! searched for duplicate members only on request.
 
-use super::{hash, list, set, sorted_set, stream};
+use super::{array, hash, list, set, sorted_set, stream};
 use crate::context::{EncodingLimits, StoreOptions};
 use crate::entry::NewValue;
 use crate::hasher::Hasher;
-use crate::types::{Object, Settings};
+use crate::types::{Array, Collection, Object, Settings};
 use shoal_formats::rdb::{RdbElement, RdbProblem, RdbString, RdbValue, ValueEvent, ValueLayout, ValueReader};
 use std::fmt;
 
@@ -74,6 +74,7 @@ enum Parts {
     Set(set::Builder),
     Hash(hash::Builder),
     SortedSet(sorted_set::Builder),
+    Array(Array),
     Stream(Box<stream::Builder>),
 }
 
@@ -90,6 +91,7 @@ impl Builder {
             ValueLayout::SortedSet | ValueLayout::SortedSetText => {
                 Parts::SortedSet(sorted_set::Builder::new(count, options))
             }
+            ValueLayout::Array => Parts::Array(Array::default()),
             _ if layout.is_stream() => Parts::Stream(Box::default()),
             _ => Parts::List(list::Builder::new(layout, options)),
         })
@@ -106,6 +108,7 @@ impl Builder {
             Parts::Set(builder) => builder.element(element),
             Parts::Hash(builder) => builder.element(element),
             Parts::SortedSet(builder) => builder.element(element),
+            Parts::Array(array) => array::add(array, element),
             Parts::Stream(builder) => builder.element(element),
         }
     }
@@ -120,6 +123,8 @@ impl Builder {
             Parts::Set(builder) => builder.finish().map(Object::Set),
             Parts::Hash(builder) => builder.finish().map(Object::Hash),
             Parts::SortedSet(builder) => builder.finish().map(Object::SortedSet),
+            Parts::Array(array) if array.is_empty() => Err(BadValue::Empty),
+            Parts::Array(array) => Ok(array.into()),
             Parts::Stream(builder) => builder.finish().map(Object::Stream),
         }
     }

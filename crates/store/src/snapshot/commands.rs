@@ -9,7 +9,7 @@ use crate::batch::Record;
 use crate::entry::{Text, Value};
 use crate::types::list::End;
 use crate::types::stream::StreamId;
-use crate::types::{Collection, Hash, List, Set, SortedSet, Stream};
+use crate::types::{Array, Collection, Hash, List, Set, SortedSet, Stream};
 use shoal_protocol::number::DoubleText;
 
 /// The maximum number of elements that one command adds.
@@ -64,6 +64,7 @@ impl Encoder for Commands<'_> {
                 self.field_expiries(key, hash);
             }
             Value::SortedSet(set) => self.sorted_set(key, set),
+            Value::Array(array) => self.array(key, array),
             Value::Stream(stream) => self.stream(key, stream),
         }
         if let Some(at_ms) = expiry_ms {
@@ -168,6 +169,15 @@ impl Commands<'_> {
                     self.word(b"FIELDS").word(b"1").word(name);
                 }
             });
+        }
+    }
+
+    fn array(&mut self, key: &[u8], array: &Array) {
+        self.groups((b"ARMSET", key), (array.len(), 2), array.iter(), |out, (index, cell)| {
+            cell.with_bytes(|bytes| out.number(index).word(bytes));
+        });
+        if array.cursor() > 0 {
+            self.command(3).word(b"ARSEEK").word(key).number(array.cursor());
         }
     }
 

@@ -1,6 +1,6 @@
 //! Writes values in the format of files and payloads.
 
-use super::{hash, list, set, sorted_set, stream};
+use super::{array, hash, list, set, sorted_set, stream};
 use crate::context::StoreOptions;
 use crate::entry::{Text, Value};
 use shoal_formats::dump_payload::PayloadWriter;
@@ -49,6 +49,7 @@ pub fn emit(value: Value<'_>, rdb_version: u16, sink: &mut impl ValueSink) {
         Value::Set(set) => set::emit(set, rdb_version, sink),
         Value::Hash(hash) => hash::emit(hash, rdb_version, sink),
         Value::SortedSet(set) => sorted_set::emit(set, sink),
+        Value::Array(array) => array::emit(array, sink),
         Value::Stream(stream) => stream::emit(stream, rdb_version, sink),
     }
 }

@@ -3,6 +3,7 @@
 //! Writing produces chunks and does not change the keyspace. So a forked child or a thread can stream the chunks to a file or a pipe.
 //! Reading accepts chunks as they arrive. So a node can load from a replication stream and do other work in between.
 
+mod array;
 mod build;
 mod commands;
 mod emit;

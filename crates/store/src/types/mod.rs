@@ -1,8 +1,9 @@
-//! Collections: lists, sets, hashes, sorted sets and streams.
+//! Collections: lists, sets, hashes, sorted sets, arrays and streams.
 //!
 //! A collection takes two words in its entry: its encoding and a pointer. Small collections are listpacks or intsets, in the
 //! same format as in files. Large collections have their own structures.
 
+pub mod array;
 mod block;
 pub mod draft;
 pub mod hash;
@@ -11,6 +12,7 @@ pub mod set;
 pub mod sorted_set;
 pub mod stream;
 
+pub use array::Array;
 pub use hash::Hash;
 pub use list::List;
 pub use set::Set;
@@ -36,6 +38,7 @@ pub enum Type {
     Set,
     Hash,
     SortedSet,
+    Array,
     Stream,
 }
 
@@ -47,6 +50,7 @@ impl Type {
             Self::Set => "set",
             Self::Hash => "hash",
             Self::SortedSet => "zset",
+            Self::Array => "array",
             Self::Stream => "stream",
         }
     }
@@ -143,6 +147,7 @@ pub enum Object {
     Set(Set),
     Hash(Hash),
     SortedSet(SortedSet),
+    Array(Array),
     Stream(Stream),
 }
 
@@ -160,7 +165,7 @@ macro_rules! collections {
     };
 }
 
-collections!(List, Set, Hash, SortedSet, Stream);
+collections!(List, Set, Hash, SortedSet, Array, Stream);
 
 /// The conversions from a value to one type of collection, for its `impl Collection`.
 macro_rules! collection_of {
