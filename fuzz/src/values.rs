@@ -90,6 +90,23 @@ const COMMANDS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "array",
+        &[
+            "ARSCAN k 18446744073709551614 0",
+            "ARGETRANGE k 0 20",
+            "ARLASTITEMS k 9",
+            "ARINFO k FULL",
+            "AROP k 0 9999 SUM",
+            "AROP k 0 9999 XOR",
+            "ARGREP k - + RE a.*1",
+            "ARINSERT k a 1.5",
+            "ARSET k 4095 a b",
+            "ARDEL k 0",
+            "ARRING k 3 a",
+            "ARDELRANGE k 1 5000",
+        ],
+    ),
+    (
         "stream",
         &[
             "XRANGE k - +",
@@ -114,6 +131,17 @@ const COMMANDS: &[(&str, &[&str])] = &[
         ],
     ),
 ];
+
+/// Uses `data` as a regular expression of ARGREP, and as an element.
+pub fn array_search(data: &[u8]) {
+    let mut fixture = Fixture::default();
+    fixture.run_words(&[&b"ARSET"[..], b"k", b"0", data, b"a text 12"]);
+    let found = fixture.run_words(&[&b"ARGREP"[..], b"k", b"0", b"0", b"EXACT", data]);
+    assert_eq!(show_bytes(&found), "[:0]");
+    fixture.run_words(&[&b"ARGREP"[..], b"k", b"-", b"+", b"RE", data]);
+    fixture.run("AROP k 0 1 SUM");
+    travel(&mut fixture);
+}
 
 /// The number of layouts that [`packed`] creates. They are the layouts of small collections, list nodes and stream nodes.
 const LAYOUTS: u8 = 12;

@@ -95,6 +95,25 @@ const CASES: &[Case] = &[
     },
 ];
 
+/// Of the peers, only Redis 8.8 has arrays.
+const ARRAY_CASES: &[Case] = &[
+    array("array element, an integer", 1, |number| words(&["ARINSERT", "array", &number.to_string()])),
+    array("array element, a fraction", 1, |number| words(&["ARINSERT", "array", &format!("{number}.37")])),
+    array("array element of 32 bytes", 1, |number| {
+        words(&["ARINSERT", "array", &format!("element:{number:024}")])
+    }),
+    array("array element at every 1000th index", 1, |number| {
+        words(&["ARSET", "array", &(number * 1000).to_string(), "short"])
+    }),
+    array("element in rings of 10", 2, |number| {
+        words(&["ARRING", &format!("ring:{:011}", number / 10), "10", "short"])
+    }),
+];
+
+const fn array(name: &'static str, divisor: u64, request: fn(u64) -> Vec<String>) -> Case {
+    Case { name, unit: "bytes/element", limit: None, divisor, request }
+}
+
 /// Measures all kinds of elements.
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let row = |case: &Case| {
@@ -104,7 +123,14 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         let name = format!("resident, {}, {:.1} M", case.name, count as f64 / 1e6);
         Ok(Row::below_both(name, case.unit, ours, theirs, case.limit))
     };
-    CASES.iter().map(row).collect()
+    let array_row = |case: &Case| {
+        let count = size.elements / case.divisor;
+        let [ours, theirs] =
+            [Kind::Shoal, Kind::Redis8].map(|kind| bytes_per_element(kind, binary, case, count));
+        let name = format!("resident, {}, {:.1} M", case.name, count as f64 / 1e6);
+        Ok(Row::against(name, case.unit, ours?, (Kind::Redis8, theirs?), 1.0))
+    };
+    CASES.iter().map(row).chain(ARRAY_CASES.iter().map(array_row)).collect()
 }
 
 fn bytes_per_element(kind: Kind, binary: &str, case: &Case, count: u64) -> Outcome<f64> {

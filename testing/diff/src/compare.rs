@@ -58,6 +58,8 @@ pub const RULES: &[Rule] = &[
         commands: &["ttl", "pttl", "expiretime", "pexpiretime", "time", "lastsave"],
         accepts: close_times,
     },
+    Rule { name: "array-shape", peers: ALL, commands: &["arinfo"], accepts: same_array_facts },
+    Rule { name: "policies", peers: &[Reference::Redis8], commands: &["config"], accepts: more_policies },
     Rule { name: "memory", peers: ALL, commands: &["memory", "object"], accepts: both_positive },
     Rule { name: "identity", peers: ALL, commands: &["client"], accepts: same_kind },
     Rule { name: "client-filters", peers: ALL, commands: &["client"], accepts: several_filters },
@@ -392,6 +394,26 @@ fn close_times(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
         return true;
     }
     *ours >= 0 && *theirs >= 0 && ours.abs_diff(*theirs) <= CLOCK_SLACK_MS.unsigned_abs()
+}
+
+/// Accepts replies of ARINFO that differ only after `count`, `len`, `next-insert-index` and `slices`.
+fn same_array_facts(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
+    match (ours, theirs) {
+        (Value::Map(ours), Value::Map(theirs)) => {
+            ours.len() == theirs.len() && ours.get(..4) == theirs.get(..4)
+        }
+        (Value::Array(ours), Value::Array(theirs)) => {
+            ours.len() == theirs.len() && ours.get(..8) == theirs.get(..8)
+        }
+        _ => false,
+    }
+}
+
+/// Accepts an error that also lists the LRM policies.
+fn more_policies(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
+    let shortened =
+        theirs.as_error().map(|text| text.replace("volatile-lrm, ", "").replace("allkeys-lrm, ", ""));
+    ours.is_error() && ours.as_error().as_deref() == shortened.as_deref()
 }
 
 /// Accepts different sizes and idle times, because they depend on the memory of the server.

@@ -7,7 +7,7 @@
 use super::general::split;
 use super::{Kind, LongDouble};
 use arrayvec::ArrayVec;
-use shoal_protocol::number::{DoubleText, whole};
+use shoal_protocol::number::{DoubleText, parse_f64, whole};
 use std::sync::LazyLock;
 
 /// The table has every eighth power of ten from this one on.
@@ -26,6 +26,13 @@ static POWERS: LazyLock<Vec<(u64, i64)>> = LazyLock::new(|| {
     };
     powers.filter_map(|text| LongDouble::parse(text.as_bytes()).and_then(parts)).collect()
 });
+
+/// The double as which Redis stores a string, if it does. Redis needs the two lowest bits of the double for itself.
+pub fn stored_double(string: &[u8]) -> Option<f64> {
+    let double =
+        parse_f64(string).filter(|double| double.to_bits().is_multiple_of(4) && string.contains(&b'.'))?;
+    (text(double).as_slice() == string).then_some(double)
+}
 
 /// The string that Redis stores as this double.
 pub fn text(value: f64) -> ArrayVec<u8, 48> {
@@ -101,9 +108,18 @@ mod tests {
 
     #[test]
     fn texts_are_those_of_redis() {
-        for expected in
-            ["0.0", "-0.0", "100.0", "-2.5", "1e+20", "9223372036854776000.0", "9.5367431640625e-7", "inf"]
-        {
+        for expected in [
+            "0.0",
+            "-0.0",
+            "100.0",
+            "-2.5",
+            "1e+20",
+            "9223372036854776000.0",
+            "9.5367431640625e-7",
+            "inf",
+            "24990142431418.937",
+            "-2.5695481692586083e+5",
+        ] {
             assert_eq!(text(expected.parse().unwrap()).as_slice(), expected.as_bytes());
         }
     }

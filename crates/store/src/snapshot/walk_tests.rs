@@ -40,6 +40,8 @@ const COMMANDS: &[&str] = &[
     "ZPOPMIN K",
     "XADD K * f V",
     "PFADD K N",
+    "ARSET K N V",
+    "ARRING K 3 N",
 ];
 
 fn run_random(fixture: &mut Fixture, rng: &mut Rng) {

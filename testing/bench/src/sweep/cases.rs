@@ -110,6 +110,9 @@ static FIXTURES: &[Fixture] = &[
     collection("decimal-set", "ZADD {key} 0.{noise} {member}"),
     collection("lexical-set", "ZADD {key} 0 {member}"),
     collection("geo-set", "GEOADD {key} {longitude} {latitude} {member}"),
+    collection("array", "ARSET {key} {n} {member}"),
+    collection("number-array", "ARSET {key} {n} {noise}"),
+    collection("sparse-array", "ARSET {key} {noise} {member}"),
     Fixture { finish: &[XGROUP], ..collection("stream", XADD) },
     Fixture {
         finish: &[XGROUP, "XREADGROUP GROUP group first STREAMS {key} >"],

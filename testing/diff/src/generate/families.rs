@@ -21,6 +21,7 @@ const TABLE_GROUPS: &[(&str, u64)] = &[
     ("hash", 10),
     ("sorted-set", 14),
     ("stream", 12),
+    ("array", 8),
     ("bitmap", 4),
     ("hyperloglog", 4),
     ("geo", 5),
@@ -50,6 +51,8 @@ const FILLING: &[&str] = &[
     "xgroup|create",
     "zincrby",
     "hincrby",
+    "arset",
+    "arring",
 ];
 /// Commands that are drawn less often, because they block or remove data that other commands read.
 const SELDOM: &[&str] =

@@ -5,6 +5,7 @@
 //!   families (which command) -> syntax (which arguments) -> values (which words) -> special (what belongs together)
 //! ```
 
+mod array;
 mod families;
 mod scripts;
 mod special;
@@ -211,7 +212,7 @@ impl Generator {
                 }
                 true
             }
-            _ if self.special(name, &mut words) => true,
+            _ if self.special(name, &mut words) || self.array_write(name, &mut words) => true,
             _ => {
                 self.syntax(name, &mut words);
                 // A fourth word would be an option that 7.0 does not know.
@@ -321,6 +322,7 @@ impl Generator {
         let name = argument.name;
         match argument.kind {
             ArgumentKind::Key => self.key(),
+            _ if self.family == "array" => self.array_value(name, command),
             ArgumentKind::Pattern if command.starts_with("sort") => self.pick(values::SORT_PATTERNS),
             ArgumentKind::Pattern => self.pick(values::PATTERNS),
             _ if name == "numkeys" => {

@@ -354,7 +354,7 @@ fn newer_values_are_read_or_refused_by_name() {
         (stream(27, b"\0\x05@d\0\x09\x01"), None),
         (stream(27, b"\x01"), Some("stream with entries that XNACK has released")),
         (stream(26, b"@d@d\x01"), Some("stream with records of XADD IDMP")),
-        (b"\x1c\x01k".to_vec(), Some("array")),
+        (b"\x1c\x01k\x01\x01\x05\x07\x03\x01x".to_vec(), None),
     ] {
         let mut reader = RdbReader::new(true);
         for byte in [b"REDIS0014", &record[..], b"\xff\0\0\0\0\0\0\0\0"].concat() {

@@ -53,6 +53,29 @@ fn replicas_get_expiring_fields_in_their_own_format() {
 }
 
 #[test]
+fn arrays_need_the_version_of_redis_8_8_while_they_exist() {
+    for (compat, version, without) in
+        [("80", Some("9.1.2"), "VALKEY080"), ("12", None, "REDIS0012"), ("10", None, "REDIS0010")]
+    {
+        let mut fixture = primary(&[("rdb-version-compat", compat)]);
+        fixture.run("HSETEX h EX 1000 FIELDS 1 f v");
+        fixture.run("ARSET r 5 x");
+        fixture.check("SAVE", "+OK");
+        assert_eq!(fixture.host.snapshot_file[..9], *b"REDIS0014");
+        let replica = connect(&mut fixture, version);
+        assert_eq!(format(&mut fixture).as_deref(), Some("REDIS0014"));
+        assert_eq!(fixture.host.has_logged("RDB version 14 instead of 10"), compat == "10");
+        fixture.end_snapshot(Ok(crate::host::SnapshotReport::default()));
+        fixture.node.output_sent(replica, 100);
+        fixture.disconnect(replica);
+        assert!(fixture.host.has_logged("had loaded the snapshot. The data have arrays"));
+        fixture.check("ARDEL r 5", ":1");
+        fixture.check("SAVE", "+OK");
+        assert_eq!(fixture.host.snapshot_file[..9], *without.as_bytes());
+    }
+}
+
+#[test]
 fn both_connections_of_a_replica_have_one_version() {
     let mut fixture = primary(&[("dual-channel-replication-enabled", "yes")]);
     fixture.run("HSET h f v");

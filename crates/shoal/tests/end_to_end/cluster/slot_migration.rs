@@ -89,6 +89,7 @@ fn fill(cluster: &Cluster) {
         run(&["ZADD", &key("sorted"), "1.5", "a", "2", "b"]);
         run(&["XADD", &key("stream"), "1-1", "f", "v"]);
         run(&["XGROUP", "CREATE", &key("stream"), "group", "0"]);
+        run(&["ARMSET", &key("array"), "3", "a", "9000000000", "1.5"]);
         run(&["PFADD", &key("sketch"), "a", "b"]);
         let members: Vec<String> = (0..20_000).map(|number| format!("member:{number}")).collect();
         for part in members.chunks(1000) {

@@ -63,9 +63,10 @@ fn all_types_are_paged(kind: Kind) {
     let text = "€".repeat(30_000);
     let mut requests = vec![words(&["SELECT", "2"]), words(&["SET", "string", &text])];
     for element in (0..COUNT).map(|number| format!("e{number}")) {
-        let starts: [&[&str]; 5] = [
+        let starts: [&[&str]; 6] = [
             &["RPUSH", "list"],
             &["SADD", "set"],
+            &["ARINSERT", "array"],
             &["ZADD", "zset", "1.5"],
             &["HSET", "hash", &element],
             &["XADD", "stream", "*", "f"],
@@ -74,7 +75,8 @@ fn all_types_are_paged(kind: Kind) {
     }
     server.connect().pipeline(&requests);
     let console = Console::ready(&server.address(), &[], 1);
-    for (name, cell) in [("list", "e7"), ("set", "e7"), ("zset", "1.5"), ("hash", "e7"), ("stream", "f: e7")]
+    for (name, cell) in
+        [("list", "e7"), ("set", "e7"), ("array", "e7"), ("zset", "1.5"), ("hash", "e7"), ("stream", "f: e7")]
     {
         let pages = value_pages(&console, name);
         let rows: Vec<&Json> = pages.iter().flat_map(|page| page["rows"].as_array().unwrap()).collect();

@@ -5,7 +5,7 @@ use crate::context::KeyContext;
 use crate::long_double::{LongDouble, general, grisu};
 use crate::types::Array;
 use crate::types::array::{Cell, Content, Fraction};
-use shoal_protocol::number::{parse_f64, whole};
+use shoal_protocol::number::whole;
 use shoal_protocol::{Arguments, Outcome, Reply, errors};
 use std::ops::{ControlFlow, Range};
 
@@ -116,21 +116,13 @@ impl Number {
         }
     }
 
-    /// Redis stores some texts as doubles, and computes with those. The two lowest bits of such a double are zero.
+    /// Redis stores some texts as doubles, and computes with those.
     #[inline(never)]
     fn parse(text: &[u8]) -> Option<Self> {
         if !matches!(text.first()?, b'0'..=b'9' | b'+' | b'-' | b'.' | b'i' | b'I') {
             return None;
         }
-        let is_stored = |double: &f64| {
-            double.to_bits().is_multiple_of(4)
-                && text.contains(&b'.')
-                && grisu::text(*double).as_slice() == text
-        };
-        parse_f64(text)
-            .filter(is_stored)
-            .map(Self::Double)
-            .or_else(|| LongDouble::parse(text).map(Self::Long))
+        grisu::stored_double(text).map(Self::Double).or_else(|| LongDouble::parse(text).map(Self::Long))
     }
 
     fn long(self) -> Option<LongDouble> {

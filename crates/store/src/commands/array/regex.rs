@@ -98,8 +98,11 @@ impl<'p> Translator<'p> {
 
     fn repetition(&mut self, first: u8) -> Outcome {
         if first == b'{' {
-            let bounds = self.until(b"}").ok_or_else(|| invalid("Missing '}'"))?;
-            let (min, max) = parse_bounds(bounds).ok_or_else(|| invalid("Invalid contents of {}"))?;
+            if self.rest.iter().all(|byte| matches!(byte, b'0'..=b'9' | b',')) {
+                return Err(invalid("Missing '}'"));
+            }
+            let (min, max) =
+                self.until(b"}").and_then(parse_bounds).ok_or_else(|| invalid("Invalid contents of {}"))?;
             if max.unwrap_or(min) > REPETITIONS_MAX {
                 return Err(invalid("Maximum repetition in {} larger than 255"));
             }
@@ -170,7 +173,9 @@ impl<'p> Translator<'p> {
     fn escape(&mut self) -> Outcome {
         match self.next().ok_or_else(|| invalid("Trailing backslash"))? {
             b'0'..=b'9' => return Err("ERR regular expression backreferences are not supported".into()),
-            byte if b"dDsSwWbB<>tnrfa".contains(&byte) => self.output.extend(['\\', byte.into()]),
+            byte if b"dDsSwWB<>tnrfa".contains(&byte) => self.output.extend(['\\', byte.into()]),
+            // In Redis, both ends of a text are always borders.
+            b'b' => self.output.push_str("(?:\\b|^|$)"),
             b'e' => self.literal(0x1b),
             b'x' => {
                 let digits = if self.skip(b"{") {
