@@ -50,10 +50,11 @@ macro_rules! choices {
     )+};
 }
 
-/// The error for a word that is not in `words`. The text is that of Redis, so it leaves out the policy that only Shoal has.
+/// The error for a word that is not in `words`. The text is that of Redis 7.2, so it leaves out newer policies.
 pub(crate) fn not_listed(words: &[&str]) -> String {
-    let words: Vec<_> =
-        words.iter().copied().filter(|&word| word != MaxmemoryPolicy::AllkeysAdaptive.name()).collect();
+    use MaxmemoryPolicy::{AllkeysAdaptive, AllkeysLrm, VolatileLrm};
+    let newer = [AllkeysAdaptive, AllkeysLrm, VolatileLrm].map(MaxmemoryPolicy::name);
+    let words: Vec<_> = words.iter().copied().filter(|word| !newer.contains(word)).collect();
     format!("argument(s) must be one of the following: {}", words.join(", "))
 }
 
@@ -68,12 +69,16 @@ choices! {
         VolatileRandom = "volatile-random",
         /// The key that expires first.
         VolatileTtl = "volatile-ttl",
+        /// The least recently modified key among those with an expiry.
+        VolatileLrm = "volatile-lrm",
         /// The least recently used key.
         AllkeysLru = "allkeys-lru",
         /// The least frequently used key.
         AllkeysLfu = "allkeys-lfu",
         /// Any key.
         AllkeysRandom = "allkeys-random",
+        /// The least recently modified key.
+        AllkeysLrm = "allkeys-lrm",
         /// No key. The server refuses writes instead.
         NoEviction = "noeviction",
         /// The key that is least likely to be used again, judged by the recent hits of similar keys.

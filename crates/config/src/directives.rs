@@ -442,7 +442,7 @@ directives! {
     maxmemory_bytes: u64 = 0, "maxmemory", memory(0, UNSIGNED_LONG), [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
-    /// The keys to evict when the memory limit is reached. Only Shoal has `allkeys-adaptive`, which resists scans and follows
+    /// The keys to evict when the memory limit is reached. With `lrm`, only changes count as use. Only Shoal has `allkeys-adaptive`, which resists scans and follows
     /// changing popularity. `OBJECT`, `RESTORE` and snapshots treat it as an LFU policy.
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];
     /// How many keys are compared to find one to evict. The server uses 2 to 64.

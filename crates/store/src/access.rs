@@ -1,7 +1,8 @@
-//! The access clocks of entries. LRU policies use seconds, LFU policies use a logarithmic counter. The adaptive
+//! The access clocks of entries. LRU and LRM policies use seconds, LFU policies use a logarithmic counter. The adaptive
 //! policy has [its own clock](crate::eviction::Adaptive), with the counter in the same place.
 
 use crate::context::StoreOptions;
+use crate::database::Database;
 use crate::keyspace::Keyspace;
 use shoal_state_machine::{Now, Rng};
 
@@ -18,6 +19,14 @@ pub fn lru_clock(now: Now) -> u32 {
 /// Seconds since an entry was accessed.
 pub fn lru_idle_s(access: u32, now: Now) -> u64 {
     u64::from(lru_clock(now).wrapping_sub(access)) & CLOCK_MASK
+}
+
+/// Sets the clock of a changed key under an LRM policy, unless the change has deleted the key.
+#[cold]
+pub(crate) fn record_change(database: &mut Database, key: &[u8], now: Now) {
+    if let Some(found) = database.look_up(key) {
+        database.set_access(found, lru_clock(now));
+    }
 }
 
 fn minutes(now: Now) -> u32 {
@@ -76,6 +85,20 @@ mod tests {
         let clock = lru_clock(at_s(0x0100_0005));
         assert_eq!(lru_idle_s(clock, at_s(0x0100_0009)), 4);
         assert_eq!(lru_idle_s(0x00ff_ffff, at_s(0x0200_0001)), 2);
+    }
+
+    #[test]
+    fn only_changes_count_under_lrm() {
+        let reads = ["GET k", "TOUCH k", "SETNX k 2", "SADD s a", "SMEMBERS s", "COPY k other"];
+        let changes = ["SET k 2", "INCR k", "APPEND k x", "EXPIRE k 100", "SADD s b", "RENAME k s"];
+        for (line, idle) in reads.map(|line| (line, ":5")).into_iter().chain(changes.map(|line| (line, ":0")))
+        {
+            let mut fixture = crate::testing::Fixture::after(&["SET k 1", "SADD s a"]);
+            (fixture.options.lrm, fixture.now_ms) = (true, fixture.now_ms + 5000);
+            fixture.run(line);
+            let key = if line.contains(" s") { "s" } else { "k" };
+            assert_eq!(fixture.run(&format!("OBJECT IDLETIME {key}")), idle, "{line}");
+        }
     }
 
     #[test]

@@ -196,11 +196,11 @@ fn wait_for_freeing(below: &mut Below<'_>, began_us: u64, limit_us: u64) -> Pres
 fn policy_of(policy: MaxmemoryPolicy) -> Option<EvictionPolicy> {
     let (ranking, volatile_only) = match policy {
         MaxmemoryPolicy::NoEviction => return None,
-        MaxmemoryPolicy::AllkeysLru => (Ranking::LeastRecentlyUsed, false),
+        MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::AllkeysLrm => (Ranking::LeastRecentlyUsed, false),
         MaxmemoryPolicy::AllkeysLfu => (Ranking::LeastFrequentlyUsed, false),
         MaxmemoryPolicy::AllkeysAdaptive => (Ranking::Adaptive, false),
         MaxmemoryPolicy::AllkeysRandom => (Ranking::Random, false),
-        MaxmemoryPolicy::VolatileLru => (Ranking::LeastRecentlyUsed, true),
+        MaxmemoryPolicy::VolatileLru | MaxmemoryPolicy::VolatileLrm => (Ranking::LeastRecentlyUsed, true),
         MaxmemoryPolicy::VolatileLfu => (Ranking::LeastFrequentlyUsed, true),
         MaxmemoryPolicy::VolatileRandom => (Ranking::Random, true),
         MaxmemoryPolicy::VolatileTtl => (Ranking::EarliestExpiry, true),

@@ -311,6 +311,7 @@ impl Below<'_> {
         options.imports = self.dataset.imports().to_vec();
         options.access = match self.core.config.maxmemory_policy {
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => AccessNotes::Idle,
+            _ if self.dataset.options().lrm => AccessNotes::Idle,
             _ if self.dataset.options().lfu => AccessNotes::Frequency,
             _ => AccessNotes::None,
         };

@@ -220,10 +220,12 @@ impl Dataset {
         let policy = config.maxmemory_policy;
         let is_adaptive = policy == MaxmemoryPolicy::AllkeysAdaptive;
         let lfu = is_adaptive || matches!(policy, MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu);
-        let lru = matches!(policy, MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru);
+        let lrm = matches!(policy, MaxmemoryPolicy::AllkeysLrm | MaxmemoryPolicy::VolatileLrm);
+        let lru = lrm || matches!(policy, MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru);
         self.use_adaptive(is_adaptive);
         self.options = StoreOptions {
             lfu,
+            lrm,
             own_integers: config.maxmemory_bytes > 0 && (lfu || lru),
             lfu_log_factor: config.lfu_log_factor,
             // The clocks of the adaptive policy have no minutes.

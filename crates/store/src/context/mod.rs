@@ -203,7 +203,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         let clock =
             if self.options.lfu { self.count_access(before) } else { crate::access::lru_clock(self.now) };
         // Most reads happen in the same second as the previous read. They do not write to memory.
-        if before != clock {
+        if before != clock && !self.options.lrm {
             self.database_mut().set_access(found, clock);
         }
     }
@@ -745,6 +745,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     #[inline]
     fn record_in(&mut self, database_index: usize, key: &[u8], change: Change) {
         self.effects.0.dirty += change.count;
+        if self.options.lrm && (change.count > 0 || change.is_observed) {
+            crate::access::record_change(self.keyspace.0.database_mut(database_index), key, self.now);
+        }
         if change.is_observed && self.effects.track_changed_keys {
             self.effects.0.add_changed_key(database_index, key);
         }

@@ -5,6 +5,8 @@
 pub struct StoreOptions {
     /// `maxmemory-policy` is an LFU policy or `allkeys-adaptive`. The access clock holds a counter.
     pub lfu: bool,
+    /// `maxmemory-policy` is an LRM policy. The access clock holds the time of the last change.
+    pub lrm: bool,
     /// `maxmemory` is set, with an LRU or LFU policy. Redis does not share integer objects then, because each needs its own
     /// access clock.
     pub own_integers: bool,
@@ -82,6 +84,7 @@ impl Default for StoreOptions {
     fn default() -> Self {
         Self {
             lfu: false,
+            lrm: false,
             own_integers: false,
             lfu_log_factor: 10,
             lfu_decay_minutes: 1,
