@@ -32,28 +32,40 @@ const TYPES: &[(&str, &str, &str)] = &[
 const ARRAY: (&str, &str, &str) = ("array", "ARCOUNT", "elements");
 
 /// The figures of one type.
-#[derive(Default)]
-struct Found {
-    name: String,
+#[derive(Clone, Default)]
+pub(super) struct Found {
+    pub name: String,
     /// The command for the length. Module types have none.
     length_command: Option<&'static str>,
-    unit: &'static str,
-    count: u64,
-    total: u64,
-    biggest: u64,
-    biggest_key: Option<String>,
+    pub unit: &'static str,
+    pub count: u64,
+    pub total: u64,
+    pub biggest: u64,
+    pub biggest_key: Option<String>,
 }
 
 impl Found {
     fn new(name: &str, length_command: Option<&'static str>, unit: &'static str) -> Self {
         Self { name: name.to_owned(), length_command, unit, ..Self::default() }
     }
+
+    /// Counts a key. Returns its quoted name if it is the biggest so far.
+    pub(super) fn add(&mut self, key: &[u8], size: u64) -> Option<String> {
+        (self.count, self.total) = (self.count + 1, self.total + size);
+        (self.biggest < size).then(|| {
+            self.biggest = size;
+            self.biggest_key.insert(quote(key)).clone()
+        })
+    }
+}
+
+pub(super) fn usual_types() -> Vec<Found> {
+    TYPES.iter().map(|(name, command, unit)| Found::new(name, Some(command), unit)).collect()
 }
 
 /// Scans all keys and prints the figures of each type.
 pub(super) fn run(session: &mut Session, measure: Measure) -> Step {
-    let mut found: Vec<_> =
-        TYPES.iter().map(|(name, command, unit)| Found::new(name, Some(command), unit)).collect();
+    let mut found = usual_types();
     let unit = |found: &Found| if measure == Measure::Elements { found.unit } else { "bytes" };
     let mut name_bytes = 0u64;
     let sampled = survey(session, "biggest", |session, keys, progress| {
@@ -62,15 +74,10 @@ pub(super) fn run(session: &mut Session, measure: Measure) -> Step {
         for ((key, index), size) in keys.iter().zip(types).zip(sizes) {
             let Some(index) = index else { continue };
             let entry = &mut found[index];
-            entry.total += size;
-            entry.count += 1;
             name_bytes += key.len() as u64;
-            if entry.biggest < size {
-                let key = quote(key);
+            if let Some(key) = entry.add(key, size) {
                 let (percent, name, unit) = (progress.percent, &entry.name, unit(entry));
                 out!("[{percent:05.2}%] Biggest {name:<6} found so far '{key}' with {size} {unit}\n");
-                entry.biggest = size;
-                entry.biggest_key = Some(key);
             }
             progress.count();
         }
@@ -91,12 +98,16 @@ pub(super) fn run(session: &mut Session, measure: Measure) -> Step {
     Ok(())
 }
 
-fn ratio(part: u64, whole: u64) -> f64 {
+pub(super) fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
 /// The type of each key as an index into `found`, or `None` for a deleted key. Adds new types to `found`.
-fn types_of(session: &mut Session, keys: &[Vec<u8>], found: &mut Vec<Found>) -> Step<Vec<Option<usize>>> {
+pub(super) fn types_of(
+    session: &mut Session,
+    keys: &[Vec<u8>],
+    found: &mut Vec<Found>,
+) -> Step<Vec<Option<usize>>> {
     let connection = connection(session)?;
     keys.iter().for_each(|key| connection.queue(&[b"TYPE".as_slice(), key.as_slice()]));
     let mut types = Vec::with_capacity(keys.len());
@@ -125,7 +136,7 @@ fn types_of(session: &mut Session, keys: &[Vec<u8>], found: &mut Vec<Found>) -> 
 }
 
 /// The size of each key. 0 if the key was deleted or cannot be measured.
-fn sizes_of(
+pub(super) fn sizes_of(
     session: &mut Session,
     keys: &[Vec<u8>],
     types: &[Option<usize>],

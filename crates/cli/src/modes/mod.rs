@@ -2,6 +2,7 @@
 
 mod hot_keys;
 mod intrinsic_latency;
+mod key_statistics;
 mod keys;
 mod latency;
 mod latency_distribution;
@@ -53,6 +54,7 @@ fn run_connected(mode: Mode, session: &mut Session) -> Step {
             let samples = session.options.memory_samples;
             keys::run(session, keys::Measure::Memory { samples })
         }
+        Mode::KeyStatistics => key_statistics::run(session),
         Mode::HotKeys => hot_keys::run(session),
         Mode::Statistics => statistics::run(session),
         Mode::Scan => scan::run(session),

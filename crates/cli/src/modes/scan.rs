@@ -86,6 +86,11 @@ impl Scan {
         Ok(Some(keys.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect()))
     }
 
+    /// The cursor at which the scan of the current node would continue.
+    pub(super) fn unfinished_cursor(&self) -> Option<String> {
+        (!self.finished && self.rounds > 0).then(|| crate::text::lossy(&self.cursor).into_owned())
+    }
+
     /// Sleeps for the interval of `-i` after every hundredth SCAN.
     pub(super) fn pause(&self, session: &Session) {
         if self.rounds.is_multiple_of(100) {
@@ -148,7 +153,7 @@ pub(super) fn survey(
 }
 
 /// The number of keys, with `-c` those of the whole cluster.
-fn total_size(session: &mut Session) -> Step<i64> {
+pub(super) fn total_size(session: &mut Session) -> Step<i64> {
     if !session.options.cluster_mode {
         return database_size(session);
     }

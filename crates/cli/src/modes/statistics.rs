@@ -72,7 +72,7 @@ fn line(info: &str, requests_before: i64) -> String {
 }
 
 /// Formats a number of bytes with a unit, such as `512B` or `1.50M`.
-fn human_bytes(bytes: i64) -> String {
+pub(super) fn human_bytes(bytes: i64) -> String {
     let mut amount = bytes as f64;
     if amount < 1024.0 {
         return format!("{bytes}B");

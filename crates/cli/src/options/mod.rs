@@ -57,6 +57,7 @@ pub(crate) enum Mode {
     Pipe,
     BigKeys,
     MemoryKeys,
+    KeyStatistics,
     HotKeys,
     Statistics,
     Scan,
@@ -74,6 +75,7 @@ impl Mode {
             Self::Pipe => "--pipe",
             Self::BigKeys => "--bigkeys",
             Self::MemoryKeys => "--memkeys",
+            Self::KeyStatistics => "--keystats",
             Self::HotKeys => "--hotkeys",
             Self::Statistics => "--stat",
             Self::Scan => "--scan",
@@ -213,6 +215,8 @@ pub(crate) struct Options {
     pub connect_timeout: Option<Duration>,
     /// The argument `SAMPLES` of MEMORY USAGE. With 0 the server decides.
     pub memory_samples: i64,
+    /// The number of keys that `--keystats` lists.
+    pub top_keys: usize,
     pub rdb_file: Option<PathBuf>,
     pub functions_only: bool,
     pub pipe_timeout_s: i64,
@@ -230,6 +234,7 @@ impl Options {
             format: if terminal { OutputFormat::Tty } else { OutputFormat::Raw },
             show_pushes: terminal,
             hot_keys: 16,
+            top_keys: 10,
             pipe_timeout_s: PIPE_TIMEOUT_S_DEFAULT,
             cluster: ClusterOptions::new(),
             ..Self::default()

@@ -149,7 +149,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row(
         "-i <interval>",
-        "Seconds to wait between runs of -r, e.g. 0.1; also per cycle\nof --scan and --stat, and per 100 cycles of --bigkeys,\n--memkeys and --hotkeys.",
+        "Seconds to wait between runs of -r, e.g. 0.1; also per cycle\nof --scan and --stat, and per 100 cycles of --bigkeys,\n--memkeys, --keystats and --hotkeys.",
         Number(|options, number| options.interval = seconds(number)),
     ),
     row("-n <db>", "Number of the database.", Connection(Setting::Database)),
@@ -173,7 +173,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row(
         "-c",
-        "Cluster mode: follow -MOVED and -ASK. --pipe, --scan, --bigkeys,\n--memkeys, --hotkeys and --rdb use all primaries.",
+        "Cluster mode: follow -MOVED and -ASK. --pipe, --scan, --bigkeys,\n--memkeys, --keystats, --hotkeys and --rdb use all primaries.",
         Flag(|options| options.cluster_mode = true),
     ),
     row("-e", "End with code 1 when a command fails.", Flag(|options| options.error_code = true)),
@@ -256,6 +256,20 @@ pub(crate) const ROWS: &[Row] = &[
             options.modes.push(Mode::MemoryKeys);
             options.memory_samples = number;
         }),
+    ),
+    row("--keystats", "Show the distribution of memory and lengths of keys.", Choose(Mode::KeyStatistics)),
+    row(
+        "--keystats-samples <n>",
+        "The same, with this number of sampled elements per key.",
+        Integer(|options, number| {
+            options.modes.push(Mode::KeyStatistics);
+            options.memory_samples = number;
+        }),
+    ),
+    row(
+        "--top <n>",
+        "With --keystats: list this number of keys (default: 10).",
+        Integer(|options, number| options.top_keys = number.clamp(0, HOT_KEYS_MAX) as usize),
     ),
     row("--hotkeys", "Look for keys in frequent use (needs maxmemory-policy *lfu).", Choose(Mode::HotKeys)),
     row(
