@@ -33,6 +33,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "restore", run: payload },
     Target { name: "value", run: crate::values::value },
     Target { name: "packed", run: crate::values::packed },
+    Target { name: "array_search", run: crate::values::array_search },
     Target { name: "listpack", run: listpack::fuzz_listpack },
     Target { name: "intset", run: intsets },
     Target { name: "ziplist", run: ziplists },

@@ -128,7 +128,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         let [ours, theirs] =
             [Kind::Shoal, Kind::Redis8].map(|kind| bytes_per_element(kind, binary, case, count));
         let name = format!("resident, {}, {:.1} M", case.name, count as f64 / 1e6);
-        Ok(Row::against(name, case.unit, ours?, (Kind::Redis8, theirs?), 1.0))
+        Ok(Row::against(name, case.unit, ours?, [None, None, Some(theirs?)], 1.0))
     };
     CASES.iter().map(row).chain(ARRAY_CASES.iter().map(array_row)).collect()
 }

@@ -116,7 +116,7 @@ impl Chunk {
             return Err((cell, boundary));
         }
         if self.is_dense() {
-            self.extend_to(index, cell);
+            self.add_dense(index, cell);
         } else {
             let position = self.rank(index);
             self.slices += usize::from(!self.has_slice_beside(position, index));
@@ -156,15 +156,17 @@ impl Chunk {
         Ok(())
     }
 
-    /// Adds an element before or after the cells of a dense chunk.
+    /// Adds an element to a dense chunk.
     #[inline]
-    fn extend_to(&mut self, index: u64, cell: Cell) {
+    fn add_dense(&mut self, index: u64, cell: Cell) {
         if index < self.base {
             let missing = (self.base - index) as usize;
             self.reserve(self.cells.len() + missing);
             (1..missing).for_each(|_| self.cells.push_front(Cell::default()));
             self.cells.push_front(cell);
             self.base = index;
+        } else if let Some(gap) = self.cells.get_mut((index - self.base) as usize) {
+            *gap = cell;
         } else {
             let position = (index - self.base) as usize;
             self.reserve(position + 1);
@@ -202,7 +204,7 @@ impl Chunk {
         let Self { base, cells, lows, count, slices } = std::mem::take(self);
         (self.base, self.count, self.slices) = (first, count, slices);
         self.reserve((last - first + 1) as usize);
-        lows.into_iter().zip(cells).for_each(|(low, cell)| self.extend_to(base + u64::from(low), cell));
+        lows.into_iter().zip(cells).for_each(|(low, cell)| self.add_dense(base + u64::from(low), cell));
     }
 
     /// Moves the elements from `boundary` on into a new chunk. It is the first index of a slice. Either part can be empty.
