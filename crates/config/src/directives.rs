@@ -608,7 +608,7 @@ directives! {
     commandlog_reply_larger_than_bytes: i64 = 1048576, "commandlog-reply-larger-than", integer(-1, LONG), [HIDDEN];
     /// Bytes from which the command log records a request. -1 disables it.
     commandlog_request_larger_than_bytes: i64 = 1048576, "commandlog-request-larger-than", integer(-1, LONG), [HIDDEN];
-    /// Whether INFO shows the distribution of key sizes (Redis 8).
+    /// Whether `INFO keysizes` also counts collections by their estimated memory (Redis 8). Turning it on visits all keys once.
     key_memory_histograms: bool = false, "key-memory-histograms", Kind::Bool, [HIDDEN];
     /// Milliseconds from which LATENCY records an event. 0 disables it.
     latency_monitor_threshold_ms: u64 = 0, "latency-monitor-threshold", integer(0, LONG), [];

@@ -42,7 +42,6 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("ignore-warnings", "No warning stops the start."),
     ("io-threads-do-reads", "The threads always do both."),
     ("jemalloc-bg-thread", "Shoal has its own thread that frees large values and returns unused memory."),
-    ("key-memory-histograms", "Use `shoal cli --memkeys`."),
     ("locale-collate", "`SORT` with `ALPHA` compares bytes."),
     ("log-format", LOG),
     ("log-timestamp-format", LOG),

@@ -2,11 +2,15 @@
 
 mod found;
 mod sample;
+mod tally;
 mod visit;
 mod walk;
 
 pub use found::{Found, HashedKey};
 pub(crate) use sample::{Sample, Sweep};
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use tally::assert_tally;
+pub use tally::{Histogram, Tally};
 
 use crate::batch::{Batch, SAMPLES, Weight};
 use crate::entry::{Entry, Value};
@@ -15,10 +19,11 @@ use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
 use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
-use crate::types::Hash;
+use crate::types::{Collection, Hash};
 use shoal_formats::rdb::FormatNeed;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
+use tally::Measure;
 use walk::Walk;
 
 /// The distribution of keys over tables.
@@ -67,8 +72,7 @@ pub struct Database {
     expire_hash: u64,
     /// The keys of hashes with expiring fields.
     field_expiry: FieldExpiry,
-    /// The number of values that only the RDB version of Redis 8.8 can hold.
-    newest_values: usize,
+    tally: Tally,
     recent: Recent,
     known: KnownKeys,
     /// The running snapshot. Each method that changes an entry lets it save the entry first.
@@ -97,7 +101,7 @@ impl Database {
             expire_slot: 0,
             expire_hash: 0,
             field_expiry: FieldExpiry::default(),
-            newest_values: 0,
+            tally: Tally::default(),
             recent: Recent::default(),
             known: KnownKeys::default(),
             walk: None,
@@ -159,17 +163,32 @@ impl Database {
 
     /// The newest feature of the RDB format that the values use.
     pub fn format_need(&self) -> FormatNeed {
-        match (self.newest_values, self.timed_hashes_len()) {
-            (0, 0) => FormatNeed::Nothing,
-            (0, _) => FormatNeed::TimedHashes,
+        match (self.tally.needs_redis_8_8(), self.timed_hashes_len()) {
+            (false, 0) => FormatNeed::Nothing,
+            (false, _) => FormatNeed::TimedHashes,
             _ => FormatNeed::Redis88,
         }
     }
 
-    /// Records whether a value needed the format of Redis 8.8 before and after a change.
-    #[inline]
-    pub(crate) fn record_need(&mut self, before: bool, after: bool) {
-        self.newest_values = self.newest_values + usize::from(after) - usize::from(before);
+    pub fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    /// Begins or ends the count of memory in the tally. The beginning visits all keys.
+    pub(crate) fn count_memory(&mut self, is_counted: bool) {
+        if is_counted != self.tally.memory().is_some() {
+            self.tally.reset_memory(is_counted);
+            for table in self.tables.iter_mut().flatten().filter(|table| is_counted && !table.is_empty()) {
+                let mut next = Some(0);
+                while let Some(hash) = next {
+                    table.visit_segment(hash, |entry| {
+                        self.tally.add_memory(entry);
+                        true
+                    });
+                    next = table.segment_end(hash);
+                }
+            }
+        }
     }
 
     /// Bytes held by the tables, without the entries.
@@ -299,11 +318,36 @@ impl Database {
         self.table(found.slot()).expect("found in this table").item(found.position())
     }
 
-    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry.
+    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry. The tally is right only if
+    /// [`Database::record_length`] follows.
     #[inline]
     pub fn entry_mut(&mut self, found: Found) -> ItemMut<'_, Entry> {
         self.save_before_change(found);
         self.table_mut(found.slot()).item_mut(found.position())
+    }
+
+    /// Records that a string has changed its length in place.
+    #[inline]
+    pub(crate) fn record_length(&mut self, before: usize, after: usize) {
+        if before != after {
+            self.tally.change(Measure::of_string(before), Measure::of_string(after));
+        }
+    }
+
+    /// Changes a collection. The caller has checked the type.
+    #[inline]
+    pub(crate) fn edit<T: Collection, R>(&mut self, found: Found, edit: impl FnOnce(&mut T) -> R) -> R {
+        self.save_before_change(found);
+        let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
+        let mut entry = table.item_mut(found.position());
+        let collection = T::of_mut(entry.value_mut()).expect("callers have looked at the type");
+        let (before, result) = (Measure::of_collection(collection), edit(collection));
+        self.tally.change(before, Measure::of_collection(collection));
+        if self.tally.memory().is_some() {
+            self.tally.remove_memory(&entry);
+            self.tally.add_memory(&mut entry);
+        }
+        result
     }
 
     /// Sets the access clock. A running snapshot may get the new one.
@@ -421,7 +465,7 @@ impl Database {
         let hasher = self.hasher;
         self.recent = Recent::default();
         self.length += 1;
-        self.record_need(false, entry.value().needs_redis_8_8());
+        self.tally.add(&mut entry);
         self.expiring += usize::from(expiry_ms.is_some());
         if let Some(at) = first_field_expiry_ms(&entry) {
             self.field_expiry.record(place.slot, entry.key(), Some(at), hasher);
@@ -444,9 +488,9 @@ impl Database {
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
             self.field_expiry.record(found.slot(), entry.key(), first_field_ms, self.hasher);
         }
-        let needs = entry.value().needs_redis_8_8();
+        self.tally.add(&mut entry);
         let before = self.table_mut(found.slot()).replace(found.position(), entry);
-        self.record_need(before.value().needs_redis_8_8(), needs);
+        self.tally.remove(&before);
         self.mark(found, before.expiry_ms().is_some(), expiry_ms);
         before
     }
@@ -468,7 +512,7 @@ impl Database {
             self.walk.iter_mut().for_each(|walk| walk.finish_slot(found.slot()));
         }
         self.length -= 1;
-        self.record_need(entry.value().needs_redis_8_8(), false);
+        self.tally.remove(&entry);
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
             self.field_expiry.record(found.slot(), entry.key(), None, hasher);
@@ -516,7 +560,7 @@ impl Database {
         self.recent = Recent::default();
         self.length = 0;
         self.expiring = 0;
-        self.newest_values = 0;
+        self.tally.clear();
         self.expire_slot = 0;
         self.expire_hash = 0;
         self.occupied = vec![0; count.div_ceil(64)];
@@ -533,9 +577,7 @@ impl Database {
         self.recent = Recent::default();
         self.length -= table.len();
         self.expiring -= table.marked_len();
-        if self.newest_values > 0 {
-            table.for_each(|entry| self.record_need(entry.value().needs_redis_8_8(), false));
-        }
+        table.for_each(|entry| self.tally.remove(&entry));
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));
         Garbage::Tables(
             self.unless_needed(slot, table).into_iter().collect(),

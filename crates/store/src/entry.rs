@@ -75,7 +75,7 @@ struct Header {
     kind_and_flags: u8,
     access: [u8; 3],
     key_length: u16,
-    /// The length of a string that is inline or apart.
+    /// The length of a string that is inline or apart, or the memory class of a collection.
     string_length: u16,
 }
 
@@ -396,6 +396,27 @@ impl Entry {
         }
     }
 
+    /// The length of the value, if it is a string.
+    #[inline(always)]
+    pub(crate) fn string_length(&self) -> Option<usize> {
+        match self.header().kind() {
+            KIND_INLINE | KIND_APART => Some(self.header().string_length.into()),
+            _ => self.text().map(Text::len),
+        }
+    }
+
+    /// The class in which the database counts the memory of a collection.
+    pub(crate) fn memory_class(&self) -> u16 {
+        self.header().string_length
+    }
+
+    /// Does nothing for a string.
+    pub(crate) fn set_memory_class(&mut self, class: u16) {
+        if self.header().kind() >= KIND_LIST {
+            self.header_mut().string_length = class;
+        }
+    }
+
     /// Shares a collection. The next change takes it back, or copies it if it is still shared.
     pub(crate) fn lend(&mut self) -> Lent {
         let lent = match self.swap_word(Word::Object(Object::Set(Set::default()))) {
@@ -581,6 +602,7 @@ impl Entry {
             word => Self::build(key, flags, expiry_ms, word, &[]),
         };
         replacement.header_mut().access = header.access;
+        replacement.set_memory_class(header.string_length);
         let old = std::mem::replace(&mut self.block, replacement.block);
         std::mem::forget(replacement);
         // SAFETY: the block was allocated with this layout, and no reference to it remains.

@@ -5,11 +5,14 @@ use crate::database::{Database, Found, Garbage, Layout};
 use crate::entry::{Entry, Text};
 use crate::eviction::Adaptive;
 use crate::hasher::Hasher;
-use crate::table::{ItemMut, ItemRef};
+use crate::table::ItemRef;
 use crate::types::Collection;
 use shoal_formats::rdb::FormatNeed;
 use std::marker::PhantomData;
-use std::ops::{Deref, DerefMut};
+use std::ops::Deref;
+
+/// A string of more bytes is freed in the background.
+pub(crate) const LAZY_FREE_BYTES: usize = 64 * 1024;
 
 /// The numbers that a snapshot states before its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +61,18 @@ impl Keyspace {
     /// An empty keyspace with the same databases. It can be loaded while this one is in use.
     pub fn empty_like(&self) -> Self {
         let adaptive = self.adaptive.is_some().then(Box::default);
-        Self { adaptive, ..Self::new(self.databases.len(), self.layout, self.hasher) }
+        let mut empty = Self { adaptive, ..Self::new(self.databases.len(), self.layout, self.hasher) };
+        empty.count_memory(self.counts_memory());
+        empty
+    }
+
+    /// Whether the tallies count the memory of collections.
+    pub fn counts_memory(&self) -> bool {
+        self.database(0).tally().memory().is_some()
+    }
+
+    pub fn count_memory(&mut self, is_counted: bool) {
+        self.databases.iter_mut().for_each(|database| database.count_memory(is_counted));
     }
 
     /// Whether tables keep their size when items are removed.
@@ -93,11 +107,6 @@ impl Keyspace {
     /// The collection of a key. The caller has checked the type (see [`crate::KeyContext::find_collection`]).
     pub fn collection<T: Collection>(&self, index: usize, found: Found) -> CollectionRef<'_, T> {
         CollectionRef { entry: self.database(index).entry(found), kind: PhantomData }
-    }
-
-    /// Like [`Keyspace::collection`], but to be changed.
-    pub fn collection_mut<T: Collection>(&mut self, index: usize, found: Found) -> CollectionMut<'_, T> {
-        CollectionMut { entry: self.database_mut(index).entry_mut(found), kind: PhantomData }
     }
 
     pub fn databases(&self) -> impl Iterator<Item = &Database> {
@@ -183,9 +192,7 @@ impl Keyspace {
     }
 
     /// Whether an entry takes long to free.
-    pub(crate) fn is_slow_to_free(entry: &Entry) -> bool {
-        /// A string of more bytes is freed in the background.
-        const LAZY_FREE_BYTES: usize = 64 * 1024;
+    fn is_slow_to_free(entry: &Entry) -> bool {
         /// A collection of more allocations is freed in the background.
         const LAZY_FREE_EFFORT: usize = 64;
         match entry.text() {
@@ -236,28 +243,5 @@ impl<T: Collection> Deref for CollectionRef<'_, T> {
     #[inline]
     fn deref(&self) -> &T {
         T::of(self.entry.value()).expect("callers have looked at the type")
-    }
-}
-
-/// A mutably borrowed collection.
-#[derive(Debug)]
-pub struct CollectionMut<'a, T> {
-    entry: ItemMut<'a, Entry>,
-    kind: PhantomData<T>,
-}
-
-impl<T: Collection> Deref for CollectionMut<'_, T> {
-    type Target = T;
-
-    #[inline]
-    fn deref(&self) -> &T {
-        T::of(self.entry.value()).expect("callers have looked at the type")
-    }
-}
-
-impl<T: Collection> DerefMut for CollectionMut<'_, T> {
-    #[inline]
-    fn deref_mut(&mut self) -> &mut T {
-        T::of_mut(self.entry.value_mut()).expect("callers have looked at the type")
     }
 }

@@ -107,10 +107,13 @@ impl Fixture {
     /// Runs a request. Returns the reply's bytes.
     ///
     /// # Panics
-    /// The command changes data without recording a change.
+    /// The command changes data without recording a change, or the tally of a database is wrong.
     pub fn run_request(&mut self, request: &OwnedRequest) -> Vec<u8> {
         let before = small_digest(&self.keyspace);
         let reply = self.run_unchecked(request);
+        if before.is_some() {
+            self.keyspace.databases().for_each(crate::database::assert_tally);
+        }
         let is_recorded = self.effects.dirty > 0 || !self.effects.expired_deletions.is_empty();
         if before.is_some() && !is_recorded {
             let after = small_digest(&self.keyspace);

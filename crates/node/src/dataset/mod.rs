@@ -120,6 +120,7 @@ impl Dataset {
         self.keyspace.forbids_shrinking = old.forbids_shrinking;
         // The policy may have changed while the new keys were loaded.
         self.use_adaptive(old.adaptive.is_some());
+        self.keyspace.count_memory(old.counts_memory());
         self.own_keys = OwnKeys::default();
         self.unsaved_changes += 1;
         old
@@ -223,6 +224,7 @@ impl Dataset {
         let lrm = matches!(policy, MaxmemoryPolicy::AllkeysLrm | MaxmemoryPolicy::VolatileLrm);
         let lru = lrm || matches!(policy, MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru);
         self.use_adaptive(is_adaptive);
+        self.keyspace.count_memory(config.key_memory_histograms);
         self.options = StoreOptions {
             lfu,
             lrm,

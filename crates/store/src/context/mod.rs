@@ -8,7 +8,7 @@ pub use options::{EncodingLimits, StoreOptions};
 
 use crate::database::{Database, Found};
 use crate::entry::{Entry, INLINE_MAX_BYTES, NewValue};
-use crate::keyspace::{Keyspace, StringRef};
+use crate::keyspace::{Keyspace, LAZY_FREE_BYTES, StringRef};
 use crate::table::Item;
 use crate::types::hash::Live;
 use crate::types::{Collection, Hash, Settings, Type};
@@ -338,11 +338,11 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         let is_due = |name: &&[u8]| hash.expiry_ms(name).is_some_and(|at| at <= now_ms);
         let due: Vec<Vec<u8>> = fields.filter(is_due).map(<[u8]>::to_vec).collect();
         let settings = self.settings();
-        let mut hash = self.keyspace.0.collection_mut::<Hash>(self.database_index, found);
-        for name in &due {
-            hash.remove(name, settings);
-        }
-        drop(hash);
+        self.database_mut().edit(found, |hash: &mut Hash| {
+            for name in &due {
+                hash.remove(name, settings);
+            }
+        });
         Ok(Some(found).filter(|_| due.is_empty() || self.fields_expired(found, key, &due)))
     }
 
@@ -390,8 +390,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     fn remove_due_fields(&mut self, found: Found, limit: usize) -> Vec<Vec<u8>> {
         let (now_ms, settings, mut gone) = (self.fields_now_ms(), self.settings(), Vec::new());
-        let mut hash = self.keyspace.0.collection_mut::<Hash>(self.database_index, found);
-        hash.remove_due(now_ms, limit, settings, |name| gone.push(name.to_vec()));
+        let remove =
+            |hash: &mut Hash| hash.remove_due(now_ms, limit, settings, |name| gone.push(name.to_vec()));
+        self.database_mut().edit(found, remove);
         gone
     }
 
@@ -438,16 +439,10 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     ) -> Outcome {
         debug_assert_eq!(self.database().entry(found).key(), key);
         let editor = Editor { settings: self.settings(), reply: self.reply, rng: self.rng };
-        let mut entry = self.keyspace.0.collection_mut::<T>(self.database_index, found);
-        let collection: &mut T = &mut entry;
-        let needed = collection.needs_redis_8_8();
-        let edited = edit(collection, editor);
-        let needs = collection.needs_redis_8_8();
-        let is_empty = T::TYPE != Type::Stream && collection.is_empty();
-        drop(entry);
-        if needed != needs {
-            self.database_mut().record_need(needed, needs);
-        }
+        let (edited, is_empty) =
+            self.keyspace.0.database_mut(self.database_index).edit(found, |collection: &mut T| {
+                (edit(collection, editor), T::TYPE != Type::Stream && collection.is_empty())
+            });
         self.record(key, edited?);
         if is_empty {
             self.remove_empty(found, key);
@@ -506,9 +501,10 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         if let Some(found) = found {
             let mut entry = self.database_mut().entry_mut(found);
             if let Some(shared) = entry.shared_mut() {
-                let change = edit(Arc::make_mut(shared))?;
+                let (before, edited, after) = (shared.len(), edit(Arc::make_mut(shared)), shared.len());
                 drop(entry);
-                self.record(key, change);
+                self.database_mut().record_length(before, after);
+                self.record(key, edited?);
                 return Ok(());
             }
             drop(entry);
@@ -651,10 +647,14 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         let before = entry.expiry_ms();
         let after = expiry.unwrap_or(before);
         // Replace the entry of a collection completely, because the database lists or counts some collections.
-        let is_plain = entry.kind() == Type::String && !Keyspace::is_slow_to_free(&entry);
-        if before.is_some() == after.is_some() && is_plain {
+        if let Some(length @ ..=LAZY_FREE_BYTES) = entry.string_length()
+            && before.is_some() == after.is_some()
+            && !matches!(value, NewValue::Object(_))
+        {
             entry.set_value(value);
+            let new_length = entry.string_length().unwrap_or(0);
             drop(entry);
+            database.record_length(length, new_length);
             if before != after {
                 database.set_expiry(found, after);
             }

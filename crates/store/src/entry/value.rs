@@ -34,8 +34,15 @@ impl Text<'_> {
     }
 
     /// The number of bytes.
+    #[inline]
     pub fn len(self) -> usize {
-        self.with_bytes(<[u8]>::len)
+        match self {
+            Self::Integer(integer) => {
+                usize::from(integer < 0) + integer.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1
+            }
+            Self::Bytes(bytes) => bytes.len(),
+            Self::Shared(bytes) => bytes.len(),
+        }
     }
 
     pub fn is_empty(self) -> bool {

@@ -143,3 +143,28 @@ fn a_large_collection_delays_changes_until_it_is_written() {
     assert_eq!(costs(&mut fixture), [ChangeCost::Nothing; 2]);
     fixture.check("RPUSH large w", ":2");
 }
+
+#[test]
+fn tallies_equal_a_full_count() {
+    for (seed, layout) in (0..).zip([Layout::Single, Layout::PerSlot]) {
+        println!("seed {seed}");
+        let rng = &mut Rng::new(seed);
+        let mut fixture = filled(layout, rng);
+        for round in 0..24 {
+            let census = fixture.keyspace.begin_walk(None);
+            let mut batches = Vec::new();
+            (0..150).for_each(|_| run_random(&mut fixture, rng));
+            fixture.keyspace.continue_walk(u64::MAX, &mut |batch| batches.push(batch));
+            match round % 8 {
+                0 | 6 => fixture.keyspace.count_memory(round % 8 == 0),
+                1 => drop(fixture.keyspace.database_mut(0).clear_slot(key_slot(b"0"))),
+                2 => drop(fixture.run("SWAPDB 0 1")),
+                3 => fixture.keyspace = load(&fixture, census, batches).unwrap(),
+                4 => fixture.now_ms += 1000,
+                5 => drop(fixture.run("FLUSHDB")),
+                _ => {}
+            }
+            fixture.keyspace.databases().for_each(crate::database::assert_tally);
+        }
+    }
+}

@@ -76,7 +76,7 @@ pub trait Collection: Default + Clone + fmt::Debug + Into<Object> {
     fn encoding(&self) -> &'static str;
 
     /// Whether only the RDB version of Redis 8.8 can hold the value. The database counts such values, so
-    /// [`crate::KeyContext::edit`] asks before and after each change. The answer must be fast, and only an edit may change it.
+    /// it asks before and after each change. The answer must be fast, and only an edit may change it.
     #[inline]
     fn needs_redis_8_8(&self) -> bool {
         false

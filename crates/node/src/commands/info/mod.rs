@@ -1,5 +1,6 @@
 //! INFO: its sections, in the order of Redis 7.2.
 
+mod key_sizes;
 mod memory;
 mod server;
 mod statistics;
@@ -55,6 +56,7 @@ const SECTIONS: &[Section] = &[
     },
     Section { name: "cluster", title: "Cluster", is_default: true, write: server::cluster },
     Section { name: "keyspace", title: "Keyspace", is_default: true, write: server::keyspace },
+    Section { name: "keysizes", title: "Keysizes", is_default: true, write: key_sizes::key_sizes },
 ];
 
 struct Facts<'a> {
@@ -161,6 +163,7 @@ mod tests {
             .unwrap()
             .1
             .extend(["started_empty", "durability", "durability_holds"].map(str::to_owned));
+        expected.push(("Keysizes".to_owned(), Vec::new()));
         assert_eq!(shown.len(), expected.len());
         for ((title, fields), (expected_title, expected_fields)) in shown.iter().zip(&expected) {
             assert_eq!(title, expected_title);
@@ -179,10 +182,10 @@ mod tests {
         assert_eq!(titles(&mut fixture, "INFO KEYSPACE server"), ["Server", "Keyspace"]);
         assert_eq!(titles(&mut fixture, "INFO nosuch"), [""; 0]);
         let standard = titles(&mut fixture, "INFO");
-        assert_eq!(standard.len(), 11);
+        assert_eq!(standard.len(), 12);
         assert_eq!(titles(&mut fixture, "INFO default"), standard);
-        assert_eq!(titles(&mut fixture, "INFO default commandstats").len(), 12);
-        assert_eq!(titles(&mut fixture, "INFO all").len(), 13);
+        assert_eq!(titles(&mut fixture, "INFO default commandstats").len(), 13);
+        assert_eq!(titles(&mut fixture, "INFO all").len(), 14);
     }
 
     #[test]

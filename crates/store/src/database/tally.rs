@@ -1,0 +1,183 @@
+//! The numbers of values in a database, by type and size. Each change of a value updates them.
+
+use crate::entry::{Entry, Value};
+use crate::types::{Collection, Type};
+
+/// The number of elements from which the memory of a collection is estimated, as for MEMORY USAGE.
+const MEMORY_SAMPLES: usize = 5;
+/// More than the number of types.
+const TYPES_MAX: usize = 8;
+
+/// The properties of a value that are counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Measure {
+    kind: Type,
+    /// The bytes of a string, or the elements of a collection.
+    length: usize,
+    needs_redis_8_8: bool,
+}
+
+impl Measure {
+    #[inline]
+    pub fn of_string(length: usize) -> Self {
+        Self { kind: Type::String, length, needs_redis_8_8: false }
+    }
+
+    #[inline]
+    pub fn of_collection<T: Collection>(collection: &T) -> Self {
+        Self { kind: T::TYPE, length: collection.len(), needs_redis_8_8: collection.needs_redis_8_8() }
+    }
+
+    #[inline]
+    fn of(entry: &Entry) -> Self {
+        entry.string_length().map_or_else(|| Self::of_value(entry.value()), Self::of_string)
+    }
+
+    #[inline(never)]
+    fn of_value(value: Value<'_>) -> Self {
+        match value {
+            Value::String(text) => Self::of_string(text.len()),
+            Value::List(list) => Self::of_collection(list),
+            Value::Set(set) => Self::of_collection(set),
+            Value::Hash(hash) => Self::of_collection(hash),
+            Value::SortedSet(set) => Self::of_collection(set),
+            Value::Array(array) => Self::of_collection(array),
+            Value::Stream(stream) => Self::of_collection(stream),
+        }
+    }
+}
+
+/// The number of binary digits of a size.
+#[inline]
+fn class_of(size: usize) -> usize {
+    (usize::BITS - size.leading_zeros()) as usize
+}
+
+/// Counts for each type and each power of two.
+#[derive(Clone, Debug, Default)]
+pub struct Histogram(Vec<[i64; TYPES_MAX]>);
+
+impl Histogram {
+    /// The lowest size of each class that has values of this type, and their number.
+    pub fn classes(&self, kind: Type) -> impl Iterator<Item = (u64, i64)> {
+        let lowest = |class: u32| class.checked_sub(1).map_or(0, |power| 1 << power);
+        let counts = (0..).zip(&self.0).map(move |(class, counts)| (lowest(class), counts[kind as usize]));
+        counts.filter(|(_, count)| *count != 0)
+    }
+
+    #[inline]
+    fn add(&mut self, kind: Type, class: usize, count: i64) {
+        if class >= self.0.len() {
+            self.grow(class);
+        }
+        self.0[class][kind as usize] += count;
+    }
+
+    #[cold]
+    fn grow(&mut self, class: usize) {
+        self.0.resize(class + 1, [0; TYPES_MAX]);
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Tally {
+    lengths: Histogram,
+    /// The memory of collections, if it is counted. An estimate can change without a change of the value. So each entry has the
+    /// class in which it is counted.
+    memory: Option<Histogram>,
+    newest_values: i64,
+}
+
+impl Tally {
+    pub fn lengths(&self) -> &Histogram {
+        &self.lengths
+    }
+
+    #[inline]
+    pub fn memory(&self) -> Option<&Histogram> {
+        self.memory.as_ref()
+    }
+
+    /// Whether any value needs the RDB version of Redis 8.8.
+    pub fn needs_redis_8_8(&self) -> bool {
+        self.newest_values != 0
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self { memory: self.memory.as_ref().map(|_| Histogram::default()), ..Self::default() };
+    }
+
+    /// Ends the count of memory, or begins it with no entries.
+    pub(super) fn reset_memory(&mut self, is_counted: bool) {
+        self.memory = is_counted.then(Histogram::default);
+    }
+
+    #[inline]
+    pub(super) fn add(&mut self, entry: &mut Entry) {
+        self.count(Measure::of(entry), 1);
+        self.add_memory(entry);
+    }
+
+    #[inline]
+    pub(super) fn remove(&mut self, entry: &Entry) {
+        self.count(Measure::of(entry), -1);
+        self.remove_memory(entry);
+    }
+
+    #[inline]
+    pub(super) fn change(&mut self, before: Measure, after: Measure) {
+        if class_of(before.length) != class_of(after.length)
+            || before.needs_redis_8_8 != after.needs_redis_8_8
+        {
+            self.count(before, -1);
+            self.count(after, 1);
+        }
+    }
+
+    #[inline]
+    fn count(&mut self, measure: Measure, count: i64) {
+        self.lengths.add(measure.kind, class_of(measure.length), count);
+        if measure.needs_redis_8_8 {
+            self.newest_values += count;
+        }
+    }
+
+    #[inline]
+    pub(super) fn add_memory(&mut self, entry: &mut Entry) {
+        if let Some(memory) = &mut self.memory
+            && entry.kind() != Type::String
+        {
+            let class = class_of(entry.size_bytes(MEMORY_SAMPLES));
+            entry.set_memory_class(class as u16);
+            memory.add(entry.kind(), class, 1);
+        }
+    }
+
+    #[inline]
+    pub(super) fn remove_memory(&mut self, entry: &Entry) {
+        if let Some(memory) = &mut self.memory
+            && entry.kind() != Type::String
+        {
+            memory.add(entry.kind(), entry.memory_class().into(), -1);
+        }
+    }
+}
+
+/// Compares the tally of a database with a full count.
+#[cfg(any(test, feature = "testing"))]
+pub(crate) fn assert_tally(database: &super::Database) {
+    let (kept, mut counted, mut memory) = (database.tally(), Tally::default(), Histogram::default());
+    database.for_each(|entry| {
+        counted.count(Measure::of_value(entry.value()), 1);
+        if kept.memory.is_some() && entry.kind() != Type::String {
+            assert!(entry.memory_class().abs_diff(class_of(entry.size_bytes(MEMORY_SAMPLES)) as u16) <= 1);
+            memory.add(entry.kind(), entry.memory_class().into(), 1);
+        }
+    });
+    let filled = |histogram: &Histogram| -> Vec<_> {
+        histogram.0.iter().copied().enumerate().filter(|(_, counts)| *counts != [0; TYPES_MAX]).collect()
+    };
+    assert_eq!(filled(&kept.lengths), filled(&counted.lengths), "lengths");
+    assert_eq!(kept.memory().map(filled).unwrap_or_default(), filled(&memory), "memory");
+    assert_eq!(kept.newest_values, counted.newest_values, "values of Redis 8.8");
+}
