@@ -6,7 +6,24 @@ use num_bigint::BigUint;
 /// The significant digits of a text.
 const DIGITS: i64 = 17;
 
+/// The nearest number to `digits / 10^decimals`. `None` for more than 19 decimals.
+#[inline]
+pub fn of_decimal(negative: bool, digits: u64, decimals: usize) -> Option<LongDouble> {
+    small::decimal(digits.into(), decimals).map(|kind| LongDouble { negative, kind })
+}
+
+/// Whether the double that is nearest to the value has zeros as its two lowest bits. In doubt, the answer is true.
+#[inline]
+pub fn may_round_to_even_bits(value: &LongDouble) -> bool {
+    /// The bits that a double lacks.
+    const EXTRA_BITS: u32 = 11;
+    let Kind::Finite { mantissa, .. } = value.kind else { return true };
+    let mantissa = mantissa << mantissa.leading_zeros().min(63);
+    mantissa.wrapping_add(1 << (EXTRA_BITS - 1)) % (4 << EXTRA_BITS) <= 1 << EXTRA_BITS
+}
+
 /// Converts a double that is a number. The result is always exact.
+#[inline]
 pub fn of_double(value: f64) -> LongDouble {
     let (mantissa, exponent) = split(value);
     let (mantissa, exponent) = small::round(mantissa.into(), exponent);
@@ -22,6 +39,7 @@ pub(super) fn split(value: f64) -> (u64, i64) {
 }
 
 /// A number that orders as the value does.
+#[inline]
 pub fn rank(value: &LongDouble) -> i128 {
     let size = match value.kind {
         Kind::Infinite => i128::MAX,

@@ -42,7 +42,7 @@ pub fn text(value: f64) -> ArrayVec<u8, 48> {
         let (digits, last_power) = digits(value);
         DoubleText::of_digits(value < 0.0, digits, last_power as i32)
     };
-    let mut text: ArrayVec<u8, 48> = plain.as_bytes().iter().copied().collect();
+    let mut text = ArrayVec::try_from(plain.as_bytes()).unwrap_or_default();
     if text.iter().all(|byte| matches!(byte, b'-' | b'0'..=b'9')) {
         text.extend(*b".0");
     }
@@ -72,19 +72,22 @@ fn digits(value: f64) -> (u64, i64) {
     let (mut width, mut distance) = (rest - scale(lower) - 1, rest - scale(middle));
 
     // Take digits of the upper border, until the number is between the borders.
-    let (mut digits, mut power, mut unit) = (0, 9, 1_000_000_000_u128 << bits);
-    loop {
-        (digits, rest) = (digits * 10 + (rest / unit) as u64, rest % unit);
+    let mut power = i64::from(((rest >> bits) as u64).checked_ilog10().unwrap_or(0));
+    let (mut digits, mut step_size) = (0, 10_u64.pow(power as u32));
+    let unit = loop {
+        let (whole, unit) = ((rest >> bits) as u64, u128::from(step_size) << bits);
+        let digit = if power > 0 { whole / step_size } else { whole };
+        (digits, rest) = (digits * 10 + digit, rest - u128::from(digit) * unit);
         if rest < width || rest == width && power >= 0 {
-            break;
+            break unit;
         }
         if power > 0 {
-            unit /= 10;
+            step_size /= 10;
         } else {
             (rest, width, distance) = (rest * 10, width * 10, distance * 10);
         }
         power -= 1;
-    }
+    };
     // Lower the last digit while that brings the number nearer to the value.
     while rest < distance && width - rest >= unit && 2 * rest + unit < 2 * distance {
         (digits, rest) = (digits - 1, rest + unit);

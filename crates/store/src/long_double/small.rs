@@ -17,11 +17,17 @@ pub(super) fn parse_decimal(text: &[u8]) -> Option<Kind> {
     }
     let add = |number: u128, byte: &u8| byte.is_ascii_digit().then(|| number * 10 + u128::from(byte - b'0'));
     let number = whole.iter().chain(fraction).try_fold(0, add)?;
-    if number == 0 || fraction.is_empty() {
+    decimal(number, fraction.len())
+}
+
+/// The nearest number to `number / 10^decimals`.
+#[inline]
+pub(super) fn decimal(number: u128, decimals: usize) -> Option<Kind> {
+    if number == 0 || decimals == 0 {
         return Some(finite(number, 0));
     }
     // Two divisions give more than 65 bits. A last bit for the remainder then decides a tie correctly.
-    let (power, first) = (u128::from(10_u64.pow(fraction.len() as u32)), number.leading_zeros());
+    let (power, first) = (u128::from(10_u64.checked_pow(decimals as u32)?), number.leading_zeros());
     let (upper, rest) = ((number << first) / power, (number << first) % power);
     let second = upper.leading_zeros().min(63);
     let quotient =

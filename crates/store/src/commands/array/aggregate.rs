@@ -46,14 +46,14 @@ pub(crate) fn arop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     };
     context.read(key, |array: Option<&Array>, reply| {
         let cells = Cells { array, range };
-        let add = |count, one| count + one;
+        let add = |count: &mut i64, one| *count += one;
         match operation {
-            Operation::Sum => reply.or_null(cells.reduce(Number::of, Number::plus), Number::write),
+            Operation::Sum => reply.or_null(cells.reduce(Number::of, Number::add), Number::write),
             Operation::Min => reply.or_null(cells.reduce(Number::of, Number::min), Number::write),
             Operation::Max => reply.or_null(cells.reduce(Number::of, Number::max), Number::write),
-            Operation::And => reply.or_null(cells.reduce(integer_of, |all, one| all & one), Reply::integer),
-            Operation::Or => reply.or_null(cells.reduce(integer_of, |all, one| all | one), Reply::integer),
-            Operation::Xor => reply.or_null(cells.reduce(integer_of, |all, one| all ^ one), Reply::integer),
+            Operation::And => reply.or_null(cells.reduce(integer_of, |all, one| *all &= one), Reply::integer),
+            Operation::Or => reply.or_null(cells.reduce(integer_of, |all, one| *all |= one), Reply::integer),
+            Operation::Xor => reply.or_null(cells.reduce(integer_of, |all, one| *all ^= one), Reply::integer),
             Operation::Match => {
                 reply.integer(cells.reduce(|cell| Some(i64::from(*cell == wanted)), add).unwrap_or(0))
             }
@@ -69,14 +69,13 @@ struct Cells<'a> {
 
 impl Cells<'_> {
     /// Combines the values in ascending order, which decides how a sum is rounded.
-    fn reduce<T>(self, value_of: impl Fn(&Cell) -> Option<T>, combine: impl Fn(T, T) -> T) -> Option<T> {
+    fn reduce<T>(self, value_of: impl Fn(&Cell) -> Option<T>, combine: impl Fn(&mut T, T)) -> Option<T> {
         let mut result = None;
         self.array?.walk(self.range, false, |_, cell| {
-            if let Some(value) = value_of(cell) {
-                result = Some(match result.take() {
-                    Some(earlier) => combine(earlier, value),
-                    None => value,
-                });
+            match (&mut result, value_of(cell)) {
+                (Some(earlier), Some(value)) => combine(earlier, value),
+                (None, value) => result = value,
+                (_, None) => {}
             }
             ControlFlow::Continue(())
         });
@@ -93,7 +92,6 @@ fn integer_of(cell: &Cell) -> Option<i64> {
 }
 
 /// A `long double`, with which Redis computes. It is a double while that is exact, because doubles are faster.
-#[derive(Clone)]
 enum Number {
     Double(f64),
     Long(LongDouble),
@@ -110,7 +108,7 @@ impl Number {
             }
             Content::Integer(integer) => Some(Self::Long(LongDouble::from_i64(integer))),
             Content::Fraction(fraction) => {
-                exactly(fraction).map(Self::Double).or_else(|| cell.with_bytes(Self::parse))
+                exactly(fraction).map(Self::Double).or_else(|| Self::rounded(cell, fraction))
             }
             Content::Bytes(bytes) => Self::parse(bytes),
         }
@@ -125,31 +123,41 @@ impl Number {
         grisu::stored_double(text).map(Self::Double).or_else(|| LongDouble::parse(text).map(Self::Long))
     }
 
-    fn long(self) -> Option<LongDouble> {
+    /// Like [`Number::parse`], but most fractions need no text.
+    #[inline(never)]
+    fn rounded(cell: &Cell, Fraction { is_negative, digits, decimals }: Fraction) -> Option<Self> {
+        let Some(long) = general::of_decimal(is_negative, digits, decimals) else {
+            return cell.with_bytes(Self::parse);
+        };
+        let stored = general::may_round_to_even_bits(&long).then(|| cell.with_bytes(grisu::stored_double));
+        Some(stored.flatten().map_or(Self::Long(long), Self::Double))
+    }
+
+    #[inline]
+    fn long(&self) -> Option<LongDouble> {
         match self {
-            Self::Double(double) => Some(general::of_double(double)),
-            Self::Long(long) => Some(long),
+            Self::Double(double) => Some(general::of_double(*double)),
+            Self::Long(long) => Some(long.clone()),
             Self::Undefined => None,
         }
     }
 
     #[inline]
-    fn plus(self, other: Self) -> Self {
-        if let (Self::Double(left), Self::Double(right)) = (&self, &other) {
-            let sum = left + right;
-            if sum - left == *right && sum - right == *left {
-                return Self::Double(sum);
+    fn add(&mut self, other: Self) {
+        if let (Self::Double(left), Self::Double(right)) = (&mut *self, &other) {
+            let sum = *left + right;
+            if sum - *left == *right && sum - right == *left {
+                *left = sum;
+                return;
             }
         }
-        self.long()
-            .zip(other.long())
-            .and_then(|(left, right)| left.plus(&right))
-            .map_or(Self::Undefined, Self::Long)
+        let sum = self.long().zip(other.long()).and_then(|(left, right)| left.plus(&right));
+        *self = sum.map_or(Self::Undefined, Self::Long);
     }
 
-    #[inline]
+    #[inline(always)]
     fn is_below(&self, other: &Self) -> bool {
-        let rank = |number: &Self| number.clone().long().as_ref().map(general::rank);
+        let rank = |number: &Self| number.long().as_ref().map(general::rank);
         match (self, other) {
             (Self::Double(left), Self::Double(right)) => left < right,
             _ => rank(self) < rank(other),
@@ -157,13 +165,17 @@ impl Number {
     }
 
     #[inline]
-    fn min(self, other: Self) -> Self {
-        if other.is_below(&self) { other } else { self }
+    fn min(&mut self, other: Self) {
+        if other.is_below(self) {
+            *self = other;
+        }
     }
 
     #[inline]
-    fn max(self, other: Self) -> Self {
-        if self.is_below(&other) { other } else { self }
+    fn max(&mut self, other: Self) {
+        if self.is_below(&other) {
+            *self = other;
+        }
     }
 
     fn write(reply: &mut Reply<'_>, number: Self) {

@@ -62,7 +62,7 @@ enum Predicate<'q> {
     /// If the search ignores case, the needle has lower case.
     Match(Box<Finder<'q>>),
     Glob(&'q [u8]),
-    Regex(regex::Regex),
+    Regex(Box<regex::Regex>),
 }
 
 impl<'q> Predicate<'q> {
@@ -74,12 +74,12 @@ impl<'q> Predicate<'q> {
             }
             Kind::Match => Self::Match(Box::new(Finder::new(text))),
             Kind::Glob => Self::Glob(text),
-            Kind::Regex => Self::Regex(regex::compile(text, ignores_case)?),
+            Kind::Regex => Self::Regex(Box::new(regex::Regex::new(text, ignores_case)?)),
         })
     }
 
     #[inline]
-    fn accepts(&self, text: &[u8], ignores_case: bool, scratch: &mut Vec<u8>) -> bool {
+    fn accepts(&mut self, text: &[u8], ignores_case: bool, scratch: &mut Vec<u8>) -> bool {
         match self {
             Self::Exact(wanted) if ignores_case => text.eq_ignore_ascii_case(wanted),
             Self::Exact(wanted) => text == *wanted,
@@ -111,15 +111,20 @@ pub(crate) fn argrep(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         (arguments.take()?, parse_end(arguments.take()?)?, parse_end(arguments.take()?)?);
     let Search { predicates, needs_all, ignores_case, with_values, limit } = Search::take(&mut arguments)?;
     let predicates = predicates.into_iter().map(|(kind, text)| Predicate::new(kind, text, ignores_case));
-    let predicates: Vec<Predicate<'_>> = predicates.collect::<Result<_, _>>()?;
+    let mut predicates: Vec<Predicate<'_>> = predicates.collect::<Result<_, _>>()?;
     context.read(key, |array: Option<&Array>, reply| {
         let Some(array) = array else { return reply.array(0) };
         let (range, is_reversed) = between(first.unwrap_or(array.end() - 1), last.unwrap_or(array.end() - 1));
         let (length, mut count, mut scratch) = (reply.deferred(), 0, Vec::new());
         array.walk(range, is_reversed, |index, cell| {
             let is_found = cell.with_bytes(|text| {
-                let accepts = |predicate: &Predicate<'_>| predicate.accepts(text, ignores_case, &mut scratch);
-                if needs_all { predicates.iter().all(accepts) } else { predicates.iter().any(accepts) }
+                let accepts =
+                    |predicate: &mut Predicate<'_>| predicate.accepts(text, ignores_case, &mut scratch);
+                if needs_all {
+                    predicates.iter_mut().all(accepts)
+                } else {
+                    predicates.iter_mut().any(accepts)
+                }
             });
             match (is_found, with_values) {
                 (false, _) => return ControlFlow::Continue(()),

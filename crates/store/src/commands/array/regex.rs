@@ -1,10 +1,11 @@
 //! The regular expressions of ARGREP. They are extended POSIX expressions on bytes, with escapes such as `\d` and `\b`.
 //!
-//! This module translates them to the syntax of the crate `regex`, whose searches take linear time.
+//! This module translates them to the syntax of `regex-automata`. Its lazy automaton takes linear time, and is quick to build.
 
-pub(super) use regex::bytes::Regex;
-
-use regex::bytes::RegexBuilder;
+use regex_automata::Input;
+use regex_automata::hybrid::dfa::{Cache, DFA};
+use regex_automata::nfa::thompson::{self, WhichCaptures};
+use regex_automata::util::syntax;
 use shoal_protocol::{ErrorReply, Outcome};
 
 const PATTERN_MAX_BYTES: usize = 2048;
@@ -31,17 +32,40 @@ pub(super) fn check_length(pattern: &[u8]) -> Outcome {
     Ok(())
 }
 
-pub(super) fn compile(pattern: &[u8], ignores_case: bool) -> Result<Regex, ErrorReply> {
-    if pattern.is_empty() {
-        return Err("ERR regular expression is empty".into());
+pub(super) struct Regex {
+    automaton: DFA,
+    cache: Cache,
+}
+
+impl Regex {
+    pub fn new(pattern: &[u8], ignores_case: bool) -> Result<Self, ErrorReply> {
+        if pattern.is_empty() {
+            return Err("ERR regular expression is empty".into());
+        }
+        let pattern =
+            Translator { rest: pattern, output: String::with_capacity(2 * pattern.len()) }.translate()?;
+        let syntax = syntax::Config::new().unicode(false).utf8(false).dot_matches_new_line(true);
+        let syntax = syntax.case_insensitive(ignores_case).nest_limit(NESTING_MAX);
+        let tree = syntax::parse_with(&pattern, &syntax).map_err(|_| invalid("Invalid regexp"))?;
+        let limits = thompson::Config::new()
+            .utf8(false)
+            .which_captures(WhichCaptures::None)
+            .nfa_size_limit(Some(AUTOMATON_MAX_BYTES));
+        let states = thompson::Compiler::new().configure(limits).build_from_hir(&tree).ok();
+        let cache_limit = DFA::config().cache_capacity(AUTOMATON_MAX_BYTES);
+        let automaton =
+            states.and_then(|states| DFA::builder().configure(cache_limit).build_from_nfa(states).ok());
+        let automaton = automaton.ok_or_else(|| invalid("Too many states; use fewer repetitions"))?;
+        Ok(Self { cache: automaton.create_cache(), automaton })
     }
-    let mut builder = RegexBuilder::new(&Translator { rest: pattern, output: String::new() }.translate()?);
-    builder.unicode(false).dot_matches_new_line(true).case_insensitive(ignores_case).nest_limit(NESTING_MAX);
-    builder.size_limit(AUTOMATON_MAX_BYTES).dfa_size_limit(AUTOMATON_MAX_BYTES);
-    builder.build().map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => invalid("Too many states; use fewer repetitions"),
-        _ => invalid("Invalid regexp"),
-    })
+
+    /// A search cannot fail, because the automaton accepts all bytes and empties a full cache as often as necessary.
+    pub fn is_match(&mut self, text: &[u8]) -> bool {
+        matches!(
+            self.automaton.try_search_fwd(&mut self.cache, &Input::new(text).earliest(true)),
+            Ok(Some(_))
+        )
+    }
 }
 
 struct Translator<'p> {

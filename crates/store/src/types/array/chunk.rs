@@ -29,9 +29,9 @@ pub struct Chunk {
     /// The lower 32 bits of the index of each cell, in ascending order. Empty in a dense chunk.
     lows: Vec<u32>,
     /// The number of cells that are not gaps.
-    count: usize,
+    count: u32,
     /// The number of slices that have elements.
-    slices: usize,
+    slices: u32,
 }
 
 /// The first index of the slice of `index`.
@@ -40,17 +40,17 @@ const fn slice_of(index: u64) -> u64 {
 }
 
 /// The number of slices of these sorted indexes.
-fn slices_in(lows: &[u32]) -> usize {
-    lows.chunk_by(|one, other| slice_of((*one).into()) == slice_of((*other).into())).count()
+fn slices_in(lows: &[u32]) -> u32 {
+    lows.chunk_by(|one, other| slice_of((*one).into()) == slice_of((*other).into())).count() as u32
 }
 
 impl Chunk {
     pub fn count(&self) -> usize {
-        self.count
+        self.count as usize
     }
 
     pub fn slice_count(&self) -> usize {
-        self.slices
+        self.slices as usize
     }
 
     /// The number of cells, with the gaps.
@@ -107,7 +107,7 @@ impl Chunk {
         let position = self.rank(index);
         if position < self.cells.len() && self.index_at(position) == index {
             let is_new = std::mem::replace(&mut self.cells[position], cell).is_gap();
-            self.count += usize::from(is_new);
+            self.count += u32::from(is_new);
             return Ok(is_new);
         }
         if self.count == 0 {
@@ -119,8 +119,8 @@ impl Chunk {
             self.add_dense(index, cell);
         } else {
             let position = self.rank(index);
-            self.slices += usize::from(!self.has_slice_beside(position, index));
-            self.reserve(self.count + 1);
+            self.slices += u32::from(!self.has_slice_beside(position, index));
+            self.reserve(self.count() + 1);
             self.cells.insert(position, cell);
             self.lows.insert(position, index as u32);
         }
@@ -141,14 +141,14 @@ impl Chunk {
         if slice_of(first) == slice_of(last) {
             let cells = (last - first + 1) as usize;
             // A sparse element needs 12 bytes, and a dense cell 8. The different limits prevent frequent changes.
-            if self.is_dense() && self.count < DENSE_MIN && cells > 2 * (self.count + 1) {
+            if self.is_dense() && self.count() < DENSE_MIN && cells > 2 * (self.count() + 1) {
                 self.make_sparse();
-            } else if !self.is_dense() && (self.count >= SPARSE_MAX || 2 * cells <= 3 * self.count) {
+            } else if !self.is_dense() && (self.count() >= SPARSE_MAX || 2 * cells <= 3 * self.count()) {
                 self.make_dense();
             }
         } else if first & !LOW_MASK != last & !LOW_MASK {
             return Err(last & !LOW_MASK);
-        } else if self.count >= if self.is_dense() { DENSE_MIN } else { SPARSE_MAX } {
+        } else if self.count() >= if self.is_dense() { DENSE_MIN } else { SPARSE_MAX } {
             return Err(slice_of(self.index_at(self.cells.len() / 2)).max(slice_of(first) + SLICE_LEN));
         } else if self.is_dense() {
             self.make_sparse();
@@ -190,11 +190,11 @@ impl Chunk {
 
     #[cold]
     fn make_sparse(&mut self) {
-        self.lows = Vec::with_capacity(self.count + 1);
+        self.lows = Vec::with_capacity(self.count() + 1);
         let indexes = self.cells.iter().enumerate().filter(|(_, cell)| !cell.is_gap());
         self.lows.extend(indexes.map(|(position, _)| (self.base + position as u64) as u32));
         self.cells.retain(|cell| !cell.is_gap());
-        self.cells.shrink_to(self.count + 1);
+        self.cells.shrink_to(self.count() + 1);
         self.base &= !LOW_MASK;
     }
 
@@ -215,9 +215,9 @@ impl Chunk {
             kept => {
                 let (cells, lows) = (self.cells.split_off(kept), self.lows.split_off(kept));
                 let slices = slices_in(&lows);
-                (self.count, self.slices) = (kept, self.slices - slices);
+                (self.count, self.slices) = (kept as u32, self.slices - slices);
                 self.shrink();
-                Self { base: self.base, count: cells.len(), slices, cells, lows }
+                Self { base: self.base, count: cells.len() as u32, slices, cells, lows }
             }
         }
     }
@@ -229,19 +229,19 @@ impl Chunk {
             self.cells.range_mut(positions).map(std::mem::take).filter(|cell| !cell.is_gap()).count()
         } else {
             // Only the direct neighbours can share a slice with the removed elements.
-            let around = positions.start.saturating_sub(1)..self.count.min(positions.end + 1);
+            let around = positions.start.saturating_sub(1)..self.count().min(positions.end + 1);
             self.slices -= slices_in(&self.lows[around.clone()]);
             self.lows.drain(positions.clone());
             self.slices += slices_in(&self.lows[around.start..around.end - positions.len()]);
             self.cells.drain(positions).len()
         };
-        self.count -= removed;
+        self.count -= removed as u32;
         self.slices = self.slices.min(self.count);
         while self.cells.pop_back_if(|cell| cell.is_gap()).is_some() {}
         while self.cells.pop_front_if(|cell| cell.is_gap()).is_some() {
             self.base += 1;
         }
-        if self.count < DENSE_MIN / 2 && self.cells.len() > 4 * self.count {
+        if self.count() < DENSE_MIN / 2 && self.cells.len() > 4 * self.count() {
             self.make_sparse();
         } else if self.cells.capacity() > 4 * self.cells.len() {
             self.shrink();
