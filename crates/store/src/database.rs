@@ -22,7 +22,6 @@ use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADL
 use crate::types::{Collection, Hash};
 use shoal_formats::rdb::FormatNeed;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_state_machine::Rng;
 use tally::Measure;
 use walk::Walk;
 
@@ -47,9 +46,6 @@ pub enum ChangeCost {
 
 /// The size from which copying a collection counts as a delay.
 const DELAYING_BYTES: usize = 256 * 1024;
-
-/// The number of random tables to try for a fair choice. After that any table is taken.
-const FAIR_TRIES: usize = 32;
 
 /// Bits of a cursor of [`Database::scan`] that name the slot.
 const SLOT_BITS: u32 = 14;
@@ -651,42 +647,6 @@ impl Database {
             }
             slot = next + 1;
         }
-    }
-
-    /// A random entry. With `expiring_only`, only entries with an expiry are candidates.
-    pub fn random(&self, rng: &mut Rng, expiring_only: bool) -> Option<ItemRef<'_, Entry>> {
-        let wanted = if expiring_only { self.expiring } else { self.length };
-        if wanted == 0 {
-            return None;
-        }
-        if self.layout == Layout::Single {
-            return self.table(0)?.random(expiring_only, || rng.next_u64());
-        }
-        // Choose slots in proportion to their size. Accept a random slot if a random number below the largest size so far is
-        // below the size of the slot.
-        let mut largest = 1;
-        let mut candidate = None;
-        for _ in 0..FAIR_TRIES {
-            let start = rng.index(usize::from(SLOT_COUNT));
-            let Some(slot) = self.next_visible(start).or_else(|| self.next_visible(0)) else { break };
-            let Some(table) = self.table(slot as u16) else { continue };
-            let size = if expiring_only { table.marked_len() } else { table.len() };
-            largest = largest.max(size);
-            if size > 0 {
-                candidate = Some(table);
-                if rng.index(largest) < size {
-                    break;
-                }
-            }
-        }
-        let candidate = candidate.or_else(|| {
-            let all = self.tables.iter().enumerate();
-            let visible = all.filter(|(slot, _)| !self.is_hidden(*slot as u16));
-            visible
-                .filter_map(|(_, table)| table.as_deref())
-                .find(|table| if expiring_only { table.marked_len() > 0 } else { !table.is_empty() })
-        })?;
-        candidate.random(expiring_only, || rng.next_u64())
     }
 
     /// Searches the next `segment_budget` segments for expired keys and passes each to `visit`. Ends earlier after

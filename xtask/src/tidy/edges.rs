@@ -206,6 +206,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "num-bigint",
     "saphyr-parser",
     "sha1",
+    "regex-automata",
     "sha1_smol",
     "sha2",
     "siphasher",

@@ -26,10 +26,11 @@ use crate::clients::{Own, session_of};
 use crate::dataset::Dataset;
 use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
 use crate::key_observers::{Audience, KeyObservers};
-use crate::snapshots::{RunningSnapshot, Snapshots, Step};
+use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots, Step};
 use pause::Pauses;
 use shoal_cluster::ClusterView;
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
+use shoal_formats::rdb::{FormatNeed, VERSION};
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::ReplicationId;
 use shoal_server_core::{ClientCore, Close, Handle};
@@ -303,6 +304,11 @@ impl Below<'_> {
 
     /// The settings of a snapshot that starts now, including the data of its header.
     pub fn snapshot_context(&mut self) -> SnapshotContext {
+        if self.dataset.options().rdb_version < VERSION
+            && self.dataset.keys().format_need() == FormatNeed::Redis88
+        {
+            self.warn(&format!("Snapshots have RDB version 14 instead of 10. {NEEDS_REDIS_8_8}"));
+        }
         let mut options = SnapshotOptions::new(self.now, *self.dataset.options());
         options.checksum = self.core.config.rdbchecksum;
         options.used_memory_bytes = self.host.process().stats().used_memory_bytes;

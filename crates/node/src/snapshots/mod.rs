@@ -7,7 +7,7 @@ pub(crate) use walk::Step;
 
 use crate::host::{Host, SLICE_BYTES, SnapshotContext, SnapshotStart, SnapshotTarget};
 use shoal_config::{LogLevel, SnapshotMethod};
-use shoal_formats::rdb::{VERSION, version_to_write};
+use shoal_formats::rdb::version_to_write;
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
 use walk::Walk;
@@ -71,14 +71,7 @@ impl Snapshots {
             self.walk.insert(Walk::new(now, target, context)).step(now, host, keys);
             start
         };
-        let wanted = context.options.store.rdb_version;
-        let rdb_version = version_to_write(wanted, keys.format_need());
-        if wanted < VERSION && rdb_version > wanted && !context.options.as_commands {
-            host.log(
-                LogLevel::Warning,
-                &format!("The snapshot has RDB version {rdb_version} instead of {wanted}. {NEEDS_REDIS_8_8}"),
-            );
-        }
+        let rdb_version = version_to_write(context.options.store.rdb_version, keys.format_need());
         self.running =
             Some(RunningSnapshot { target, keys: keys.len() as u64, rdb_version, is_cancelled: false });
         Ok(start)

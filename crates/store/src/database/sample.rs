@@ -1,14 +1,19 @@
-//! Samples the keys of a database for eviction. A sweep visits each key about once per round.
+//! Samples the keys of a database, at random or with a sweep for eviction. A sweep visits each key about once per round.
 //!
 //! The keys of one slot can be alike, because clients choose slots with hash tags. So a sample mixes several tables. A large
 //! table keeps its hand, and has about the share of each sample that it has in the database.
 
-use super::Database;
+use super::{Database, Layout};
 use crate::entry::Entry;
 use crate::table::{Hand, ItemRef, Spot, Table};
+use shoal_protocol::slot::SLOT_COUNT;
+use shoal_state_machine::Rng;
 
 /// The number of tables that a sweep is in at the same time.
 const HANDS: usize = 8;
+
+/// The number of random tables to try for a fair choice. After that any table is taken.
+const FAIR_TRIES: usize = 32;
 
 /// The progress of sampling in one database.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +35,42 @@ pub(crate) struct Sample<'a> {
 }
 
 impl Database {
+    /// A random entry. With `expiring_only`, only entries with an expiry are candidates.
+    pub fn random(&self, rng: &mut Rng, expiring_only: bool) -> Option<ItemRef<'_, Entry>> {
+        let wanted = if expiring_only { self.expiring } else { self.length };
+        if wanted == 0 {
+            return None;
+        }
+        if self.layout == Layout::Single {
+            return self.table(0)?.random(expiring_only, || rng.next_u64());
+        }
+        // Choose slots in proportion to their size. Accept a random slot if a random number below the largest size so far is
+        // below the size of the slot.
+        let mut largest = 1;
+        let mut candidate = None;
+        for _ in 0..FAIR_TRIES {
+            let start = rng.index(usize::from(SLOT_COUNT));
+            let Some(slot) = self.next_visible(start).or_else(|| self.next_visible(0)) else { break };
+            let Some(table) = self.table(slot as u16) else { continue };
+            let size = if expiring_only { table.marked_len() } else { table.len() };
+            largest = largest.max(size);
+            if size > 0 {
+                candidate = Some(table);
+                if rng.index(largest) < size {
+                    break;
+                }
+            }
+        }
+        let candidate = candidate.or_else(|| {
+            let all = self.tables.iter().enumerate();
+            let visible = all.filter(|(slot, _)| !self.is_hidden(*slot as u16));
+            visible
+                .filter_map(|(_, table)| table.as_deref())
+                .find(|table| if expiring_only { table.marked_len() > 0 } else { !table.is_empty() })
+        })?;
+        candidate.random(expiring_only, || rng.next_u64())
+    }
+
     /// Adds about `count` visible entries to the empty list `samples`, or all if there are fewer. With `expiring_only`, only
     /// entries with an expiry count. Adds nothing only if no such entry exists.
     pub(crate) fn sample<'a>(

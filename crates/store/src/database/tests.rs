@@ -106,7 +106,7 @@ fn expiries_and_slots_are_counted() {
     assert_eq!(database.clear_slot(slot).cost(), in_slot);
     assert!(database.find(b"key:2").is_none());
     assert_eq!(database.len(), 100 - in_slot);
-    let mut rng = Rng::new(1);
+    let mut rng = shoal_state_machine::Rng::new(1);
     assert!((0..100).all(|_| database.random(&mut rng, true).unwrap().expiry_ms().is_some()));
     assert_eq!(database.clear().cost(), 100 - in_slot);
     assert!(database.random(&mut rng, false).is_none());

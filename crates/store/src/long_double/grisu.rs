@@ -10,6 +10,8 @@ use arrayvec::ArrayVec;
 use shoal_protocol::number::{DoubleText, parse_f64, whole};
 use std::sync::LazyLock;
 
+/// The longest [`DoubleText`], with a point and a zero.
+const TEXT_MAX_BYTES: usize = 42;
 /// The table has every eighth power of ten from this one on.
 const FIRST_POWER: i64 = -348;
 const POWER_STEP: i64 = 8;
@@ -29,13 +31,16 @@ static POWERS: LazyLock<Vec<(u64, i64)>> = LazyLock::new(|| {
 
 /// The double as which Redis stores a string, if it does. Redis needs the two lowest bits of the double for itself.
 pub fn stored_double(string: &[u8]) -> Option<f64> {
+    if string.len() > TEXT_MAX_BYTES || !matches!(string, [b'0'..=b'9' | b'-', ..]) {
+        return None;
+    }
     let double =
         parse_f64(string).filter(|double| double.to_bits().is_multiple_of(4) && string.contains(&b'.'))?;
     (text(double).as_slice() == string).then_some(double)
 }
 
 /// The string that Redis stores as this double.
-pub fn text(value: f64) -> ArrayVec<u8, 48> {
+pub fn text(value: f64) -> ArrayVec<u8, TEXT_MAX_BYTES> {
     let plain = if !value.is_finite() || whole(value).is_some() {
         DoubleText::shortest(value)
     } else {

@@ -17,10 +17,9 @@ pub(super) fn emit(array: &Array, sink: &mut impl ValueSink) {
         match cell.content() {
             Content::Integer(integer) => write(ArrayValue::Integer(integer)),
             // Redis keeps the form of the file. As strings, its doubles would need more memory, and AROP would round them differently.
-            Content::Fraction(_) => cell.with_bytes(|bytes| {
+            _ => cell.with_bytes(|bytes| {
                 write(grisu::stored_double(bytes).map_or(ArrayValue::Text(bytes), ArrayValue::Double))
             }),
-            Content::Bytes(bytes) => write(ArrayValue::Text(bytes)),
         }
     }
 }

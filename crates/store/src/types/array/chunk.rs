@@ -1,7 +1,7 @@
 //! Elements with neighbouring indexes.
 //!
 //! ```text
-//! dense    base 8200           cells  a b · c d        one cell for each index from `base` on; the ends are no gaps
+//! dense    base 8200           cells  a b · c d        one cell for each index from `base` on; both ends have elements
 //! sparse   lows 7 900 70000    cells  a b c            `base` has the upper 32 bits of all indexes
 //! ```
 //!

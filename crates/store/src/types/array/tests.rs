@@ -1,3 +1,5 @@
+//! Tests for arrays, against a map as their model.
+
 use super::*;
 use proptest::prelude::*;
 
