@@ -18,7 +18,7 @@ pub(super) fn emit(array: &Array, sink: &mut impl ValueSink) {
             Content::Integer(integer) => write(ArrayValue::Integer(integer)),
             // Redis keeps the form of the file. As strings, its doubles would need more memory, and AROP would round them differently.
             _ => cell.with_bytes(|bytes| {
-                write(grisu::stored_double(bytes).map_or(ArrayValue::Text(bytes), ArrayValue::Double))
+                write(grisu::stored_double(bytes).map_or(ArrayValue::Text(bytes), ArrayValue::Double));
             }),
         }
     }

@@ -55,7 +55,7 @@ pub(crate) fn arop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
             Operation::Or => reply.or_null(cells.reduce(integer_of, |all, one| *all |= one), Reply::integer),
             Operation::Xor => reply.or_null(cells.reduce(integer_of, |all, one| *all ^= one), Reply::integer),
             Operation::Match => {
-                reply.integer(cells.reduce(|cell| Some(i64::from(*cell == wanted)), add).unwrap_or(0))
+                reply.integer(cells.reduce(|cell| Some(i64::from(*cell == wanted)), add).unwrap_or(0));
             }
             Operation::Used => reply.integer(cells.reduce(|_| Some(1), add).unwrap_or(0)),
         }

@@ -72,7 +72,7 @@ impl Fraction {
             match byte {
                 b'0'..=b'9' if digits < DIGITS_END / 10 => digits = digits * 10 + u64::from(byte - b'0'),
                 b'.' if at > 0 && decimals == 0 && at + 1 < unsigned.len() => {
-                    decimals = unsigned.len() - 1 - at
+                    decimals = unsigned.len() - 1 - at;
                 }
                 _ => return None,
             }
