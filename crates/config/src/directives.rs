@@ -289,7 +289,7 @@ directives! {
     rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Kind::Choice(RdbVersionCheck::WORDS), [HIDDEN];
     /// The newest RDB version of data that the server writes or sends. Redis 7.0 can read 10. 12 and 80 select the format of expiring
     /// hash fields, of Redis 7.4 or of Valkey 9. With 11, the fields keep the format of the server that they came from, and new data
-    /// get that of Valkey. Only Shoal has this directive.
+    /// get that of Valkey. Data that only Redis 8.8 can hold, such as arrays, always get 14. Only Shoal has this directive.
     rdb_version_compat: u16 = 11, "rdb-version-compat", integer(10, 80), [NEWER];
     /// Whether snapshots end with a checksum. Without it, damage is found only where it breaks the structure.
     rdbchecksum: bool = true, "rdbchecksum", Kind::Bool, [IMMUTABLE];
@@ -447,7 +447,7 @@ directives! {
     maxmemory_bytes: u64 = 0, "maxmemory", memory(0, UNSIGNED_LONG), [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
-    /// The keys to evict when the memory limit is reached. Only Shoal has `allkeys-adaptive`, which resists scans and follows
+    /// The keys to evict when the memory limit is reached. With `lrm`, only changes count as use. Only Shoal has `allkeys-adaptive`, which resists scans and follows
     /// changing popularity. `OBJECT`, `RESTORE` and snapshots treat it as an LFU policy.
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];
     /// How many keys are compared to find one to evict. The server uses 2 to 64.
@@ -612,8 +612,8 @@ directives! {
     /// Bytes from which the command log records a reply. -1 disables it.
     commandlog_reply_larger_than_bytes: i64 = 1048576, "commandlog-reply-larger-than", integer(-1, LONG), [NEWER];
     /// Bytes from which the command log records a request. -1 disables it.
+    /// Whether `INFO keysizes` also counts collections by their estimated memory (Redis 8). Turning it on visits all keys once.
     commandlog_request_larger_than_bytes: i64 = 1048576, "commandlog-request-larger-than", integer(-1, LONG), [NEWER];
-    /// Whether INFO shows the distribution of key sizes (Redis 8).
     key_memory_histograms: bool = false, "key-memory-histograms", Kind::Bool, [HIDDEN];
     /// Milliseconds from which LATENCY records an event. 0 disables it.
     latency_monitor_threshold_ms: u64 = 0, "latency-monitor-threshold", integer(0, LONG), [];

@@ -5,7 +5,7 @@
 
 const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
-const ARRAYS: &str = "Shoal has no arrays.";
+const ARRAYS: &str = "Slices have 4096 indexes, and choose their form by their density.";
 const IDEMPOTENCE: &str = "`XADD` has no option `IDMP`.";
 const TESTS: &str = "The directive exists for tests of Redis.";
 
@@ -24,7 +24,6 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("ignore-warnings", "No warning stops the start."),
     ("io-threads-do-reads", "The threads always do both."),
     ("jemalloc-bg-thread", "Shoal has its own thread that frees large values and returns unused memory."),
-    ("key-memory-histograms", "Use `shoal cli --memkeys`."),
     ("locale-collate", "`SORT` with `ALPHA` compares bytes."),
     ("lookahead", "The server chooses the number."),
     ("lua-enable-deprecated-api", "These functions weaken the sandbox."),

@@ -2,11 +2,15 @@
 
 mod found;
 mod sample;
+mod tally;
 mod visit;
 mod walk;
 
 pub use found::{Found, HashedKey};
 pub(crate) use sample::{Sample, Sweep};
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use tally::assert_tally;
+pub use tally::{Histogram, Tally};
 
 use crate::batch::{Batch, SAMPLES, Weight};
 use crate::entry::{Entry, Value};
@@ -15,9 +19,10 @@ use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
 use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
-use crate::types::Hash;
+use crate::types::{Collection, Hash};
+use shoal_formats::rdb::FormatNeed;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_state_machine::Rng;
+use tally::Measure;
 use std::sync::Arc;
 use walk::Walk;
 
@@ -43,9 +48,6 @@ pub enum ChangeCost {
 /// The size from which copying a collection counts as a delay.
 const DELAYING_BYTES: usize = 256 * 1024;
 
-/// The number of random tables to try for a fair choice. After that any table is taken.
-const FAIR_TRIES: usize = 32;
-
 /// Bits of a cursor of [`Database::scan`] that name the slot.
 const SLOT_BITS: u32 = 14;
 
@@ -68,6 +70,7 @@ pub struct Database {
     expire_hash: u64,
     /// The keys of hashes with expiring fields.
     field_expiry: FieldExpiry,
+    tally: Tally,
     recent: Recent,
     known: KnownKeys,
     /// The running snapshot. Each method that changes an entry lets it save the entry first.
@@ -96,6 +99,7 @@ impl Database {
             expire_slot: 0,
             expire_hash: 0,
             field_expiry: FieldExpiry::default(),
+            tally: Tally::default(),
             recent: Recent::default(),
             known: KnownKeys::default(),
             walk: None,
@@ -152,6 +156,36 @@ impl Database {
     /// The number of hashes with expiring fields.
     pub fn timed_hashes_len(&self) -> usize {
         self.field_expiry.len()
+    }
+
+    /// The newest feature of the RDB format that the values use.
+    pub fn format_need(&self) -> FormatNeed {
+        match (self.tally.needs_redis_8_8(), self.timed_hashes_len()) {
+            (false, 0) => FormatNeed::Nothing,
+            (false, _) => FormatNeed::TimedHashes,
+            _ => FormatNeed::Redis88,
+        }
+    }
+
+    pub fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    /// Begins or ends the count of memory in the tally. The beginning visits all keys.
+    pub(crate) fn count_memory(&mut self, is_counted: bool) {
+        if is_counted != self.tally.memory().is_some() {
+            self.tally.reset_memory(is_counted);
+            for table in self.tables.iter_mut().flatten().filter(|table| is_counted && !table.is_empty()) {
+                let mut next = Some(0);
+                while let Some(hash) = next {
+                    table.visit_segment(hash, |entry| {
+                        self.tally.add_memory(entry);
+                        true
+                    });
+                    next = table.segment_end(hash);
+                }
+            }
+        }
     }
 
     /// Bytes held by the tables, without the entries.
@@ -281,11 +315,36 @@ impl Database {
         self.table(found.slot()).expect("found in this table").item(found.position())
     }
 
-    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry.
+    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry. The tally is right only if
+    /// [`Database::record_length`] follows.
     #[inline]
     pub fn entry_mut(&mut self, found: Found) -> ItemMut<'_, Entry> {
         self.save_before_change(found);
         self.table_mut(found.slot()).item_mut(found.position())
+    }
+
+    /// Records that a string has changed its length in place.
+    #[inline]
+    pub(crate) fn record_length(&mut self, before: usize, after: usize) {
+        if before != after {
+            self.tally.change(Measure::of_string(before), Measure::of_string(after));
+        }
+    }
+
+    /// Changes a collection. The caller has checked the type.
+    #[inline]
+    pub(crate) fn edit<T: Collection, R>(&mut self, found: Found, edit: impl FnOnce(&mut T) -> R) -> R {
+        self.save_before_change(found);
+        let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
+        let mut entry = table.item_mut(found.position());
+        let collection = T::of_mut(entry.value_mut()).expect("callers have looked at the type");
+        let (before, result) = (Measure::of_collection(collection), edit(collection));
+        self.tally.change(before, Measure::of_collection(collection));
+        if self.tally.memory().is_some() {
+            self.tally.remove_memory(&entry);
+            self.tally.add_memory(&mut entry);
+        }
+        result
     }
 
     /// Sets the access clock. A running snapshot may get the new one.
@@ -406,6 +465,7 @@ impl Database {
         let hasher = self.hasher;
         self.recent = Recent::default();
         self.length += 1;
+        self.tally.add(&mut entry);
         self.expiring += usize::from(expiry_ms.is_some());
         if let Some(at) = first_field_expiry_ms(&entry) {
             self.field_expiry.record(place.slot, entry.key(), Some(at), hasher);
@@ -428,7 +488,9 @@ impl Database {
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
             self.field_expiry.record(found.slot(), entry.key(), first_field_ms, self.hasher);
         }
+        self.tally.add(&mut entry);
         let before = self.table_mut(found.slot()).replace(found.position(), entry);
+        self.tally.remove(&before);
         self.mark(found, before.expiry_ms().is_some(), expiry_ms);
         before
     }
@@ -450,6 +512,7 @@ impl Database {
             self.walk.iter_mut().for_each(|walk| walk.finish_slot(found.slot()));
         }
         self.length -= 1;
+        self.tally.remove(&entry);
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
             self.field_expiry.record(found.slot(), entry.key(), None, hasher);
@@ -496,6 +559,7 @@ impl Database {
         self.recent = Recent::default();
         self.length = 0;
         self.expiring = 0;
+        self.tally.clear();
         self.expire_slot = 0;
         self.expire_hash = 0;
         let tables = (0..).zip(std::mem::take(&mut self.tables));
@@ -517,6 +581,7 @@ impl Database {
         self.recent = Recent::default();
         self.length -= table.len();
         self.expiring -= table.marked_len();
+        table.for_each(|entry| self.tally.remove(&entry));
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));
         Garbage::Tables(
             self.unless_needed(slot, table).into_iter().collect(),
@@ -602,42 +667,6 @@ impl Database {
             }
             slot = next + 1;
         }
-    }
-
-    /// A random entry. With `expiring_only`, only entries with an expiry are candidates.
-    pub fn random(&self, rng: &mut Rng, expiring_only: bool) -> Option<ItemRef<'_, Entry>> {
-        let wanted = if expiring_only { self.expiring } else { self.length };
-        if wanted == 0 {
-            return None;
-        }
-        if self.layout == Layout::Single {
-            return self.table(0)?.random(expiring_only, || rng.next_u64());
-        }
-        // Choose slots in proportion to their size. Accept a random slot if a random number below the largest size so far is
-        // below the size of the slot.
-        let mut largest = 1;
-        let mut candidate = None;
-        for _ in 0..FAIR_TRIES {
-            let start = rng.index(usize::from(SLOT_COUNT));
-            let Some(slot) = self.next_visible(start).or_else(|| self.next_visible(0)) else { break };
-            let Some(table) = self.table(slot as u16) else { continue };
-            let size = if expiring_only { table.marked_len() } else { table.len() };
-            largest = largest.max(size);
-            if size > 0 {
-                candidate = Some(table);
-                if rng.index(largest) < size {
-                    break;
-                }
-            }
-        }
-        let candidate = candidate.or_else(|| {
-            let all = self.tables.iter().enumerate();
-            let visible = all.filter(|(slot, _)| !self.is_hidden(*slot as u16));
-            visible
-                .filter_map(|(_, table)| table.as_deref())
-                .find(|table| if expiring_only { table.marked_len() > 0 } else { !table.is_empty() })
-        })?;
-        candidate.random(expiring_only, || rng.next_u64())
     }
 
     /// Searches the next `segment_budget` segments for expired keys and passes each to `visit`. Ends earlier after

@@ -5,10 +5,14 @@ use crate::database::{Database, Found, Garbage, Layout, slot_bits};
 use crate::entry::{Entry, Text};
 use crate::eviction::Adaptive;
 use crate::hasher::Hasher;
-use crate::table::{ItemMut, ItemRef};
+use crate::table::ItemRef;
 use crate::types::Collection;
+use shoal_formats::rdb::FormatNeed;
 use std::marker::PhantomData;
-use std::ops::{Deref, DerefMut};
+use std::ops::Deref;
+
+/// A string of more bytes is freed in the background.
+pub(crate) const LAZY_FREE_BYTES: usize = 64 * 1024;
 use std::sync::Arc;
 
 /// The numbers that a snapshot states before its keys.
@@ -16,7 +20,7 @@ use std::sync::Arc;
 pub struct Census {
     /// For each database, the number of keys in the snapshot, and of all its keys with an expiry.
     pub databases: Vec<(usize, usize)>,
-    pub has_timed_hashes: bool,
+    pub need: FormatNeed,
 }
 
 impl Census {
@@ -58,7 +62,18 @@ impl Keyspace {
     /// An empty keyspace with the same databases. It can be loaded while this one is in use.
     pub fn empty_like(&self) -> Self {
         let adaptive = self.adaptive.is_some().then(Box::default);
-        Self { adaptive, ..Self::new(self.databases.len(), self.layout, self.hasher) }
+        let mut empty = Self { adaptive, ..Self::new(self.databases.len(), self.layout, self.hasher) };
+        empty.count_memory(self.counts_memory());
+        empty
+    }
+
+    /// Whether the tallies count the memory of collections.
+    pub fn counts_memory(&self) -> bool {
+        self.database(0).tally().memory().is_some()
+    }
+
+    pub fn count_memory(&mut self, is_counted: bool) {
+        self.databases.iter_mut().for_each(|database| database.count_memory(is_counted));
     }
 
     /// Whether tables keep their size when items are removed.
@@ -95,23 +110,18 @@ impl Keyspace {
         CollectionRef { entry: self.database(index).entry(found), kind: PhantomData }
     }
 
-    /// Like [`Keyspace::collection`], but to be changed.
-    pub fn collection_mut<T: Collection>(&mut self, index: usize, found: Found) -> CollectionMut<'_, T> {
-        CollectionMut { entry: self.database_mut(index).entry_mut(found), kind: PhantomData }
-    }
-
     pub fn databases(&self) -> impl Iterator<Item = &Database> {
         self.databases.iter()
     }
 
-    /// Whether any hash has fields that expire.
-    pub fn has_timed_hashes(&self) -> bool {
-        self.databases.iter().any(|database| database.timed_hashes_len() > 0)
+    /// The newest feature of the RDB format that the values use.
+    pub fn format_need(&self) -> FormatNeed {
+        self.databases().map(Database::format_need).fold(FormatNeed::Nothing, Ord::max)
     }
 
     pub fn census(&self) -> Census {
         let databases = self.databases().map(|database| (database.len(), database.expiring_len())).collect();
-        Census { databases, has_timed_hashes: self.has_timed_hashes() }
+        Census { databases, need: self.format_need() }
     }
 
     /// Begins a snapshot of this moment, of all keys or of those in some slots. An earlier one is abandoned.
@@ -195,9 +205,7 @@ impl Keyspace {
     }
 
     /// Whether an entry takes long to free.
-    pub(crate) fn is_slow_to_free(entry: &Entry) -> bool {
-        /// A string of more bytes is freed in the background.
-        const LAZY_FREE_BYTES: usize = 64 * 1024;
+    fn is_slow_to_free(entry: &Entry) -> bool {
         /// A collection of more allocations is freed in the background.
         const LAZY_FREE_EFFORT: usize = 64;
         match entry.text() {
@@ -248,28 +256,5 @@ impl<T: Collection> Deref for CollectionRef<'_, T> {
     #[inline]
     fn deref(&self) -> &T {
         T::of(self.entry.value()).expect("callers have looked at the type")
-    }
-}
-
-/// A mutably borrowed collection.
-#[derive(Debug)]
-pub struct CollectionMut<'a, T> {
-    entry: ItemMut<'a, Entry>,
-    kind: PhantomData<T>,
-}
-
-impl<T: Collection> Deref for CollectionMut<'_, T> {
-    type Target = T;
-
-    #[inline]
-    fn deref(&self) -> &T {
-        T::of(self.entry.value()).expect("callers have looked at the type")
-    }
-}
-
-impl<T: Collection> DerefMut for CollectionMut<'_, T> {
-    #[inline]
-    fn deref_mut(&mut self) -> &mut T {
-        T::of_mut(self.entry.value_mut()).expect("callers have looked at the type")
     }
 }

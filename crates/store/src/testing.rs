@@ -35,6 +35,7 @@ pub fn small_digest(keyspace: &Keyspace) -> Option<Digest> {
                 StoredValue::Set(set) => set.len(),
                 StoredValue::Hash(hash) => hash.len(),
                 StoredValue::SortedSet(set) => set.len(),
+                StoredValue::Array(array) => array.end().min(DIGEST_ELEMENTS_MAX as u64 + 1) as usize,
                 StoredValue::Stream(stream) => stream.len(),
             };
         });
@@ -106,10 +107,13 @@ impl Fixture {
     /// Runs a request. Returns the reply's bytes.
     ///
     /// # Panics
-    /// The command changes data without recording a change.
+    /// The command changes data without recording a change, or the tally of a database is wrong.
     pub fn run_request(&mut self, request: &OwnedRequest) -> Vec<u8> {
         let before = small_digest(&self.keyspace);
         let reply = self.run_unchecked(request);
+        if before.is_some() {
+            self.keyspace.databases().for_each(crate::database::assert_tally);
+        }
         let is_recorded = self.effects.dirty > 0 || !self.effects.expired_deletions.is_empty();
         if before.is_some() && !is_recorded {
             let after = small_digest(&self.keyspace);

@@ -15,6 +15,7 @@
 //!
 //! Source of the format: files of versions 10 to 14, written by Redis 7.0 to 8.8, and of version 80, written by Valkey 9.
 
+mod array;
 mod cursor;
 mod element;
 mod fuzz;
@@ -27,6 +28,7 @@ pub mod string;
 mod value_reader;
 mod writer;
 
+pub use array::ArrayValue;
 pub use element::{Element, RdbElement, StreamHistory, StreamMeta};
 pub use fuzz::fuzz_rdb;
 pub use layout::ValueLayout;
@@ -44,16 +46,18 @@ pub(crate) use writer::write_value;
 use std::fmt;
 
 /// The newest version of Redis that is read.
-const VERSION_MAX: u16 = 14;
+const VERSION_MAX: u16 = VERSION_OF_REDIS_8_8;
 /// The first version number of Valkey's own format. There, types from 22 on differ from those of Redis. Files of this format
 /// begin with `VALKEY` instead of `REDIS`.
 pub const VALKEY_VERSION_MIN: u16 = 80;
-/// The version that is written, unless an older one is asked for or hash fields expire.
+/// The version that is written, unless an older one is asked for or the data need a newer one.
 pub const VERSION: u16 = 11;
 /// The newest version that Redis 7.0 reads.
 pub const VERSION_OF_REDIS_7_0: u16 = 10;
 /// The version of Redis 7.4, the first with expiring hash fields.
 pub const VERSION_OF_REDIS_7_4: u16 = 12;
+/// The version of Redis 8.8, the first with arrays and with entries that XNACK has released.
+pub const VERSION_OF_REDIS_8_8: u16 = 14;
 /// The first bytes of a snapshot. The version follows. Valkey writes its own signature since version 9.
 pub(crate) const SIGNATURES: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
 /// The maximum length of a string. Greater lengths are treated as damage.
@@ -76,14 +80,25 @@ pub fn is_snapshot(start: &[u8]) -> Option<bool> {
     if is_short { None } else { Some(SIGNATURES.iter().any(|signature| start.starts_with(signature))) }
 }
 
-/// The version of a file or payload that may have at most version `newest`. The version is only as high as the data requires,
-/// so that older servers can read the data.
-pub fn version_to_write(newest: u16, has_timed_hashes: bool) -> u16 {
-    match newest {
-        ..VERSION => newest,
-        _ if !has_timed_hashes => VERSION,
-        VALKEY_VERSION_MIN.. => VALKEY_VERSION_MIN,
-        _ => VERSION_OF_REDIS_7_4,
+/// The newest feature that the data of a file or payload use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FormatNeed {
+    /// All versions can hold the data.
+    Nothing,
+    TimedHashes,
+    /// Values that only the format of Redis 8.8 can hold.
+    Redis88,
+}
+
+/// The version of a file or payload for a reader of version `newest`. The version is only as high as the data requires, so that
+/// older servers can read the data. Values of Redis 8.8 have no older form. They get its version, even if the reader must refuse it.
+pub fn version_to_write(newest: u16, need: FormatNeed) -> u16 {
+    match (need, newest) {
+        (FormatNeed::Redis88, _) => VERSION_OF_REDIS_8_8,
+        (_, ..VERSION) => newest,
+        (FormatNeed::Nothing, _) => VERSION,
+        (FormatNeed::TimedHashes, VALKEY_VERSION_MIN..) => VALKEY_VERSION_MIN,
+        (FormatNeed::TimedHashes, _) => VERSION_OF_REDIS_7_4,
     }
 }
 
@@ -168,6 +183,8 @@ pub enum RdbProblem {
     MalformedNode,
     /// An id of a stream that is not 16 bytes long.
     MalformedStreamId,
+    /// The cursor or an element of an array has an unknown form.
+    MalformedArray,
     /// Module data that violates the format.
     MalformedModuleData,
     /// A wrong checksum at the end of the file.
@@ -207,6 +224,7 @@ impl fmt::Display for RdbProblem {
             Self::MalformedScore => formatter.write_str("malformed score"),
             Self::MalformedNode => formatter.write_str("malformed node of a list"),
             Self::MalformedStreamId => formatter.write_str("malformed stream id"),
+            Self::MalformedArray => formatter.write_str("malformed array"),
             Self::MalformedModuleData => formatter.write_str("malformed module data"),
             Self::WrongChecksum { stored, computed } => {
                 write!(

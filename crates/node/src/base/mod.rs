@@ -27,10 +27,11 @@ use crate::dataset::Dataset;
 use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
 use crate::hot_keys::{HotKeys, Reading};
 use crate::key_observers::{Audience, KeyObservers};
-use crate::snapshots::{RunningSnapshot, Snapshots, Step};
+use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots, Step};
 use pause::Pauses;
 use shoal_cluster::ClusterView;
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
+use shoal_formats::rdb::{FormatNeed, VERSION};
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::ReplicationId;
 use shoal_server_core::{ClientCore, Close, Handle};
@@ -324,6 +325,11 @@ impl Below<'_> {
 
     /// The settings of a snapshot that starts now, including the data of its header.
     pub fn snapshot_context(&mut self) -> SnapshotContext {
+        if self.dataset.options().rdb_version < VERSION
+            && self.dataset.keys().format_need() == FormatNeed::Redis88
+        {
+            self.warn(&format!("Snapshots have RDB version 14 instead of 10. {NEEDS_REDIS_8_8}"));
+        }
         let mut options = SnapshotOptions::new(self.now, *self.dataset.options());
         options.checksum = self.core.config.rdbchecksum;
         options.used_memory_bytes = self.host.process().stats().used_memory_bytes;
@@ -332,6 +338,7 @@ impl Below<'_> {
         options.imports = self.dataset.imports().to_vec();
         options.access = match self.core.config.maxmemory_policy {
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => AccessNotes::Idle,
+            _ if self.dataset.options().lrm => AccessNotes::Idle,
             _ if self.dataset.options().lfu => AccessNotes::Frequency,
             _ => AccessNotes::None,
         };

@@ -12,6 +12,9 @@ use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
 use walk::Walk;
 
+/// The reason for RDB version 14, for the log.
+pub(crate) const NEEDS_REDIS_8_8: &str = "The data have arrays, or streams that use IDMP, XCFGSET or XNACK. Only Shoal and Redis 8.8 or later can load them.";
+
 /// A snapshot that is being written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunningSnapshot {
@@ -68,7 +71,7 @@ impl Snapshots {
             self.walk.insert(Walk::new(now, target, context)).step(now, host, keys);
             start
         };
-        let rdb_version = version_to_write(context.options.store.rdb_version, keys.has_timed_hashes());
+        let rdb_version = version_to_write(context.options.store.rdb_version, keys.format_need());
         self.running =
             Some(RunningSnapshot { target, keys: keys.len() as u64, rdb_version, is_cancelled: false });
         Ok(start)

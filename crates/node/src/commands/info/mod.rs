@@ -1,5 +1,6 @@
 //! INFO: its sections, in the order of Redis.
 
+mod key_sizes;
 mod memory;
 mod server;
 mod statistics;
@@ -68,6 +69,7 @@ const SECTIONS: &[Section] = &[
     },
     Section { name: "cluster", title: "Cluster", is_default: true, write: server::cluster },
     Section { name: "keyspace", title: "Keyspace", is_default: true, write: server::keyspace },
+    Section { name: "keysizes", title: "Keysizes", is_default: true, write: key_sizes::key_sizes },
 ];
 
 struct Facts<'a> {
@@ -218,10 +220,10 @@ mod tests {
         assert_eq!(titles(&mut fixture, "INFO KEYSPACE server"), ["Server", "Keyspace"]);
         assert_eq!(titles(&mut fixture, "INFO nosuch"), [""; 0]);
         let standard = titles(&mut fixture, "INFO");
-        assert_eq!(standard.len(), 13);
+        assert_eq!(standard.len(), 14);
         assert_eq!(titles(&mut fixture, "INFO default"), standard);
-        assert_eq!(titles(&mut fixture, "INFO default commandstats").len(), 14);
-        assert_eq!(titles(&mut fixture, "INFO all").len(), 16);
+        assert_eq!(titles(&mut fixture, "INFO default commandstats").len(), 15);
+        assert_eq!(titles(&mut fixture, "INFO all").len(), 17);
     }
 
     #[test]
