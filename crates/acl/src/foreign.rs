@@ -9,8 +9,8 @@ use crate::commands::find_command;
 const NAMES: &str = "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring arscan \
     arseek arset client|capa client|import-source cluster|migration clusterscan commandlog commandlog|get commandlog|help \
-    commandlog|len commandlog|reset delex digest hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop increx \
-    trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
+    commandlog|len commandlog|reset hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop \
+    trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
 
 /// The commands of a module begin with one of these words and a dot.
 const MODULES: [&str; 11] =

@@ -268,7 +268,7 @@ mod tests {
             (&["notify-keyspace-events", "Elg"], "notify-keyspace-events glE"),
             (
                 &["notify-keyspace-events", "q"],
-                "'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
+                "'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdnocSTIV'.",
             ),
             (
                 &["latency-tracking-info-percentiles", "50 99.123456789 0"],

@@ -253,39 +253,54 @@ fn join(base: &str, path: &str) -> String {
 
 /// The directive `notify-keyspace-events`, which is a set of event classes with one bit per letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct KeyspaceEvents(pub u16);
+pub struct KeyspaceEvents(pub u32);
 
 impl KeyspaceEvents {
     /// `K`: events on the channel `__keyspace@N__:key`.
-    pub const KEYSPACE: u16 = 1;
+    pub const KEYSPACE: u32 = 1;
     /// `E`: events on the channel `__keyevent@N__:event`.
-    pub const KEYEVENT: u16 = 1 << 1;
+    pub const KEYEVENT: u32 = 1 << 1;
     /// `g`: commands for all types, such as DEL and EXPIRE.
-    pub const GENERIC: u16 = 1 << 2;
+    pub const GENERIC: u32 = 1 << 2;
     /// `$`: strings.
-    pub const STRING: u16 = 1 << 3;
+    pub const STRING: u32 = 1 << 3;
     /// `l`: lists.
-    pub const LIST: u16 = 1 << 4;
+    pub const LIST: u32 = 1 << 4;
     /// `s`: sets.
-    pub const SET: u16 = 1 << 5;
+    pub const SET: u32 = 1 << 5;
     /// `h`: hashes.
-    pub const HASH: u16 = 1 << 6;
+    pub const HASH: u32 = 1 << 6;
     /// `z`: sorted sets.
-    pub const SORTED_SET: u16 = 1 << 7;
+    pub const SORTED_SET: u32 = 1 << 7;
     /// `x`: a key expired.
-    pub const EXPIRED: u16 = 1 << 8;
+    pub const EXPIRED: u32 = 1 << 8;
     /// `e`: a key was evicted.
-    pub const EVICTED: u16 = 1 << 9;
+    pub const EVICTED: u32 = 1 << 9;
     /// `t`: streams.
-    pub const STREAM: u16 = 1 << 10;
+    pub const STREAM: u32 = 1 << 10;
     /// `m`: a client accessed a key that does not exist.
-    pub const KEY_MISS: u16 = 1 << 11;
+    pub const KEY_MISS: u32 = 1 << 11;
     /// `d`: modules.
-    pub const MODULE: u16 = 1 << 12;
+    pub const MODULE: u32 = 1 << 12;
     /// `n`: a key was created.
-    pub const NEW: u16 = 1 << 13;
-    /// `A`: all classes except `m` and `n`.
-    pub const ALL: u16 = Self::GENERIC
+    pub const NEW: u32 = 1 << 13;
+    /// `o`: the whole value of a key was replaced.
+    pub const OVERWRITTEN: u32 = 1 << 16;
+    /// `c`: a key got a value of another type.
+    pub const TYPE_CHANGED: u32 = 1 << 17;
+    /// `S`: events with their fields on the channel `__subkeyspace@N__:key`.
+    pub const SUBKEYSPACE: u32 = 1 << 18;
+    /// `T`: the same on `__subkeyevent@N__:event`.
+    pub const SUBKEYEVENT: u32 = 1 << 19;
+    /// `I`: the same on `__subkeyspaceitem@N__:key\nfield`.
+    pub const SUBKEYSPACE_ITEM: u32 = 1 << 20;
+    /// `V`: the same on `__subkeyspaceevent@N__:event|key`.
+    pub const SUBKEYSPACE_EVENT: u32 = 1 << 21;
+    /// All channels that name fields.
+    pub const SUBKEY_CHANNELS: u32 =
+        Self::SUBKEYSPACE | Self::SUBKEYEVENT | Self::SUBKEYSPACE_ITEM | Self::SUBKEYSPACE_EVENT;
+    /// `A`: all classes except `m`, `n`, `o` and `c`.
+    pub const ALL: u32 = Self::GENERIC
         | Self::STRING
         | Self::LIST
         | Self::SET
@@ -297,7 +312,7 @@ impl KeyspaceEvents {
         | Self::MODULE;
 
     /// The letters in the order in which CONFIG GET prints them, with those of [`Self::ALL`] first.
-    const LETTERS: [(u8, u16); 14] = [
+    const LETTERS: [(u8, u32); 20] = [
         (b'g', Self::GENERIC),
         (b'$', Self::STRING),
         (b'l', Self::LIST),
@@ -308,14 +323,20 @@ impl KeyspaceEvents {
         (b'e', Self::EVICTED),
         (b't', Self::STREAM),
         (b'd', Self::MODULE),
+        (b'o', Self::OVERWRITTEN),
+        (b'c', Self::TYPE_CHANGED),
         (b'K', Self::KEYSPACE),
         (b'E', Self::KEYEVENT),
         (b'm', Self::KEY_MISS),
         (b'n', Self::NEW),
+        (b'S', Self::SUBKEYSPACE),
+        (b'T', Self::SUBKEYEVENT),
+        (b'I', Self::SUBKEYSPACE_ITEM),
+        (b'V', Self::SUBKEYSPACE_EVENT),
     ];
 
     /// Whether events of this class are enabled.
-    pub const fn contains(self, class: u16) -> bool {
+    pub const fn contains(self, class: u32) -> bool {
         self.0 & class != 0
     }
 }
@@ -327,7 +348,7 @@ impl Value for KeyspaceEvents {
             let known = Self::LETTERS.iter().find(|(known, _)| known == letter).map(|(_, class)| *class);
             classes |= match letter {
                 b'A' => Self::ALL,
-                _ => known.ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?,
+                _ => known.ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdnocSTIV'.")?,
             };
         }
         self.0 = classes;

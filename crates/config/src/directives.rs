@@ -617,7 +617,7 @@ directives! {
     /// The percentiles that INFO shows.
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Kind::Special("numbers from 0 to 100"), [MULTIPLE];
     /// The classes of key changes that the server publishes.
-    notify_keyspace_events: KeyspaceEvents = KeyspaceEvents(0), "notify-keyspace-events", Kind::Special("letters of Ag$lshzxeKEtmdn"), [];
+    notify_keyspace_events: KeyspaceEvents = KeyspaceEvents(0), "notify-keyspace-events", Kind::Special("letters of Ag$lshzxeKEtmdnocSTIV"), [];
     /// The most arguments in an entry of the slow log (Redis 8).
     slowlog_entry_max_argc: u64 = 32, "slowlog-entry-max-argc", integer(2, INT), [HIDDEN];
     /// The longest argument in the slow log (Redis 8).
@@ -649,10 +649,10 @@ directives! {
     set_max_listpack_entries: u64 = 128, "set-max-listpack-entries", integer(0, LONG), [];
     /// The longest member of a set in a listpack.
     set_max_listpack_value_bytes: u64 = 64, "set-max-listpack-value", memory(0, LONG), [];
-    /// Seconds for which a stream recognises a repeated message (Redis 8).
-    stream_idmp_duration_seconds: u64 = 100, "stream-idmp-duration", integer(1, 86400), [HIDDEN];
-    /// The number of such messages for each producer (Redis 8).
-    stream_idmp_maxsize: u64 = 100, "stream-idmp-maxsize", integer(1, 10000), [HIDDEN];
+    /// Seconds for which a stream recognises a message that `XADD IDMP` repeats. A stream keeps the value from its first such message.
+    stream_idmp_duration_seconds: u64 = 100, "stream-idmp-duration", integer(1, 86400), [NEWER];
+    /// The number of such messages that a stream recognises for each producer.
+    stream_idmp_maxsize: u64 = 100, "stream-idmp-maxsize", integer(1, 10000), [NEWER];
     /// The maximum size of a stream node. 0 means no limit.
     stream_node_max_bytes: u64 = 4096, "stream-node-max-bytes", memory(0, LONG), [];
     /// The maximum number of entries in a stream node. 0 means no limit.

@@ -9,7 +9,7 @@ const WORDS: [(&str, &str, &str); 5] = [
     ("shutdown-on-sigterm", "safe", "default"),
 ];
 /// The classes of events that only Redis 8 publishes.
-const EVENT_LETTERS: &str = "ocaSTIV";
+const EVENT_LETTERS: &str = "a";
 /// Redis 8 can choose among these statistics of slots.
 const SLOT_STATISTICS: [&str; 3] = ["cpu", "net", "mem"];
 

@@ -112,7 +112,7 @@ mod tests {
             ("log-format", "json", "json"),
             ("masteruser", "a", "a"),
             ("maxmemory-policy", "volatile-LRM", "volatile-lru"),
-            ("notify-keyspace-events", "KEocaSTIVx", "xKE"),
+            ("notify-keyspace-events", "KEax", "xKE"),
             ("repl-diskless-load", "flushdb", "disabled"),
             ("shutdown-on-sigterm", "safe save", "save"),
         ] {

@@ -8,7 +8,6 @@ const PROCESSORS: &str = "The system chooses the processors. Use `taskset`.";
 const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
 const ARRAYS: &str = "Shoal has no arrays.";
-const IDEMPOTENCE: &str = "`XADD` has no option `IDMP`.";
 const MIGRATION: &str = "Shoal has no `CLUSTER MIGRATION`.";
 const LOG: &str = "The log has the format of Redis.";
 const TESTS: &str = "The directive exists for tests of Redis.";
@@ -65,8 +64,6 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("slowlog-entry-max-argc", "The limit is 32."),
     ("slowlog-entry-max-string-len", "The limit is 128 bytes."),
     ("socket-mark-id", "Sockets have no mark."),
-    ("stream-idmp-duration", IDEMPOTENCE),
-    ("stream-idmp-maxsize", IDEMPOTENCE),
     ("tls-dh-params-file", "Key exchange always uses elliptic curves or ML-KEM."),
     ("tls-session-cache-size", "Clients keep their sessions themselves, in tickets."),
     ("vset-force-single-threaded-execution", "Shoal has no vector sets."),

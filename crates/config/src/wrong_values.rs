@@ -45,7 +45,7 @@ const FORMS: &[&str] = &[
     "Hostnames may only contain",
     "Invalid IPv4 address",
     "Invalid IPv6 address",
-    "Use 'Ag$lshzxeKEtmdn'",
+    "Use 'Ag$lshzxeKEtmdn",
     "can't be used simultaneously",
 ];
 

@@ -538,6 +538,7 @@ impl Node {
             while let Some(handle) = below.observers.blocking.first_expired(now.monotonic) {
                 end_blocking(below, handle, refusal.clone());
             }
+            below.observers.blocking.record_due_retries(now.monotonic);
         });
         let (observers, mut audience) = self.base.observers(None);
         observers.tracking.apply_limit(&mut audience);

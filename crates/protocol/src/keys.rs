@@ -22,7 +22,7 @@ pub fn find(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPos
         CommandId::Georadius | CommandId::Georadiusbymember => {
             return find_store(command, request, positions);
         }
-        CommandId::Set | CommandId::Bitfield => {
+        CommandId::Set | CommandId::Bitfield | CommandId::Delex => {
             positions.push(KeyPosition { index: 1, flags: flags_by_options(command, request) });
             return true;
         }
@@ -38,7 +38,7 @@ pub fn only_key(command: &Command, request: &Request<'_>) -> Option<KeyPosition>
     let is_first =
         matches!((spec.begin, spec.find), (BeginSearch::Index(1), FindKeys::Range { last_key: 0, .. }));
     (is_first && request.len() > 1 && !spec.flags.contains(KeyFlags::NOT_KEY)).then(|| {
-        let has_options = matches!(command.id, CommandId::Set | CommandId::Bitfield);
+        let has_options = matches!(command.id, CommandId::Set | CommandId::Bitfield | CommandId::Delex);
         KeyPosition {
             index: 1,
             flags: if has_options { flags_by_options(command, request) } else { spec.flags },
@@ -139,11 +139,17 @@ fn flags_of(command: &Command, spec: usize) -> KeyFlags {
     command.key_specs.get(spec).map_or(KeyFlags::default(), |spec| spec.flags)
 }
 
-/// The options of SET and BITFIELD decide how the command accesses its key.
+/// The options of SET, DELEX and BITFIELD decide how the command accesses its key.
 fn flags_by_options(command: &Command, request: &Request<'_>) -> KeyFlags {
     let (read, change) = match command.id {
         CommandId::Set => {
             ((3..request.len()).any(|index| request.argument(index).eq_ignore_ascii_case(b"get")), true)
+        }
+        CommandId::Delex => {
+            let has_condition = request.len() > 2;
+            return KeyFlags(
+                if has_condition { KeyFlags::RW.0 } else { KeyFlags::RM.0 } | KeyFlags::DELETE.0,
+            );
         }
         _ => (true, bitfield_writes(request)),
     };
@@ -328,6 +334,8 @@ mod tests {
         for (line, expected) in [
             ("SET a 1", vec!["OW", "update"]),
             ("SET a 1 EX 5 GET", vec!["RW", "access", "update"]),
+            ("DELEX a", vec!["RM", "delete"]),
+            ("DELEX a IFEQ b", vec!["RW", "delete"]),
             ("BITFIELD a GET u8 0", vec!["RO", "access"]),
             ("BITFIELD a GET u8 0 SET u8 0 1", vec!["RW", "access", "update"]),
             ("BITFIELD a OVERFLOW wrap GET u8 0", vec!["RO", "access"]),

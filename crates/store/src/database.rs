@@ -67,6 +67,8 @@ pub struct Database {
     expire_hash: u64,
     /// The keys of hashes with expiring fields.
     field_expiry: FieldExpiry,
+    /// The keys of streams with records of idempotent XADD.
+    stream_expiry: FieldExpiry,
     /// The number of values that only the RDB version of Redis 8.8 can hold.
     newest_values: usize,
     recent: Recent,
@@ -97,6 +99,7 @@ impl Database {
             expire_slot: 0,
             expire_hash: 0,
             field_expiry: FieldExpiry::default(),
+            stream_expiry: FieldExpiry::default(),
             newest_values: 0,
             recent: Recent::default(),
             known: KnownKeys::default(),
@@ -426,6 +429,9 @@ impl Database {
         if let Some(at) = first_field_expiry_ms(&entry) {
             self.field_expiry.record(place.slot, entry.key(), Some(at), hasher);
         }
+        if has_records(&entry) {
+            self.stream_expiry.record(place.slot, entry.key(), Some(0), hasher);
+        }
         self.occupied[usize::from(place.slot) / 64] |= 1 << (place.slot % 64);
         let table = self.table_mut(place.slot);
         let position = table.insert(&hasher, place.hash, entry);
@@ -443,6 +449,9 @@ impl Database {
         let first_field_ms = first_field_expiry_ms(&entry);
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
             self.field_expiry.record(found.slot(), entry.key(), first_field_ms, self.hasher);
+        }
+        if has_records(&entry) || has_records(&self.entry(found)) {
+            self.stream_expiry.record(found.slot(), entry.key(), Some(0), self.hasher);
         }
         let needs = entry.value().needs_redis_8_8();
         let before = self.table_mut(found.slot()).replace(found.position(), entry);
@@ -472,6 +481,8 @@ impl Database {
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
             self.field_expiry.record(found.slot(), entry.key(), None, hasher);
+        } else if has_records(&entry) {
+            self.stream_expiry.record(found.slot(), entry.key(), None, hasher);
         }
         entry
     }
@@ -492,6 +503,15 @@ impl Database {
     /// Returns true at the end of a round.
     pub fn find_due_hashes(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
         self.field_expiry.find_due(now_ms, limit, visit)
+    }
+
+    /// Like [`Database::find_due_hashes`], for streams that may have expired records.
+    pub fn find_due_streams(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
+        self.stream_expiry.find_due(now_ms, limit, visit)
+    }
+
+    pub(crate) fn schedule_stream(&mut self, key: &[u8], at_ms: Option<u64>) {
+        self.stream_expiry.record(self.hashed(key).slot, key, at_ms, self.hasher);
     }
 
     /// Sets or removes an expiry, in milliseconds since 1970.
@@ -523,12 +543,12 @@ impl Database {
         let fresh = (0..count).map(|_| None).collect();
         let tables = (0..).zip(std::mem::replace(&mut self.tables, fresh));
         let tables = tables.filter_map(|(slot, table)| self.unless_needed(slot, table?)).collect();
-        Garbage::Tables(tables, std::mem::take(&mut self.field_expiry))
+        Garbage::Tables(tables, [&mut self.field_expiry, &mut self.stream_expiry].map(std::mem::take))
     }
 
     pub fn clear_slot(&mut self, slot: u16) -> Garbage {
         let Some(table) = self.tables.get_mut(usize::from(slot)).and_then(Option::take) else {
-            return Garbage::Tables(Vec::new(), FieldExpiry::default());
+            return Garbage::Tables(Vec::new(), Default::default());
         };
         self.recent = Recent::default();
         self.length -= table.len();
@@ -539,7 +559,7 @@ impl Database {
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));
         Garbage::Tables(
             self.unless_needed(slot, table).into_iter().collect(),
-            self.field_expiry.take_slot(slot),
+            [self.field_expiry.take_slot(slot), self.stream_expiry.take_slot(slot)],
         )
     }
 
@@ -730,6 +750,10 @@ fn is_timed_hash(entry: &Entry) -> bool {
     matches!(entry.value(), Value::Hash(Hash::Timed(_)))
 }
 
+fn has_records(entry: &Entry) -> bool {
+    matches!(entry.value(), Value::Stream(stream) if stream.idempotence().is_some())
+}
+
 fn first_field_expiry_ms(entry: &Entry) -> Option<u64> {
     match entry.value() {
         Value::Hash(hash) => hash.first_expiry_ms(),
@@ -740,8 +764,8 @@ fn first_field_expiry_ms(entry: &Entry) -> Option<u64> {
 /// Unused memory that may take long to free. The shell can free it on another thread.
 #[derive(Debug)]
 pub enum Garbage {
-    /// Complete tables, and the list of their hashes with expiring fields.
-    Tables(Vec<Box<Table<Entry>>>, FieldExpiry),
+    /// Complete tables, and the lists of their hashes and streams with expiring parts.
+    Tables(Vec<Box<Table<Entry>>>, [FieldExpiry; 2]),
     Entry(Entry),
 }
 

@@ -3,6 +3,8 @@
 //! Few keys have such hashes, so they have a separate list per slot. Dropping a slot also drops its list. The listed time is
 //! never later than the true earliest expiry. It can be earlier after a field was deleted or got a new expiry. The search
 //! then finds no expired field and records the key again.
+//!
+//! A second such list has the streams with records of idempotent XADD.
 
 use crate::context::EncodingLimits;
 use crate::hasher::Hasher;

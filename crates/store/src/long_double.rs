@@ -33,6 +33,10 @@ enum Kind {
 }
 
 impl LongDouble {
+    /// The greatest finite number.
+    pub const MAX: Self =
+        Self { negative: false, kind: Kind::Finite { mantissa: u64::MAX, exponent: EXPONENT_MAX } };
+
     /// Converts an integer. The result is always exact.
     pub fn from_i64(integer: i64) -> Self {
         let kind = Kind::Finite { mantissa: integer.unsigned_abs(), exponent: 0 };
@@ -63,6 +67,28 @@ impl LongDouble {
 
     pub fn is_finite(&self) -> bool {
         self.kind != Kind::Infinite
+    }
+
+    pub fn negated(&self) -> Self {
+        Self { negative: !self.negative, kind: self.kind.clone() }
+    }
+
+    pub fn is_less_than(&self, other: &Self) -> bool {
+        self.rank() < other.rank()
+    }
+
+    /// An integer that has the order of the numbers. Both zeros have the same rank.
+    fn rank(&self) -> i128 {
+        let magnitude = match self.kind {
+            Kind::Infinite => i128::MAX,
+            Kind::Finite { mantissa: 0, .. } => 0,
+            Kind::Finite { mantissa, exponent } => {
+                let zeros = mantissa.leading_zeros();
+                let first_bit = exponent - EXPONENT_MIN + i64::from(u64::BITS - zeros);
+                i128::from(first_bit) << u64::BITS | i128::from(mantissa << zeros)
+            }
+        };
+        if self.negative { -magnitude } else { magnitude }
     }
 
     /// The sum, rounded once. `None` if the result is not a number.
@@ -249,6 +275,30 @@ mod tests {
             ("1e-4000", Some(1)),
         ] {
             assert_eq!(LongDouble::parse(text.as_bytes()).unwrap().thousandfold(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn numbers_are_ordered() {
+        let numbers = [
+            "-inf",
+            "-1e4932",
+            "-2",
+            "-1.5",
+            "-0x1p-16445",
+            "0",
+            "0x1p-16445",
+            "0.1",
+            "1",
+            "3",
+            "1e4932",
+            "inf",
+        ]
+        .map(|text| LongDouble::parse(text.as_bytes()).unwrap());
+        for (index, left) in numbers.iter().enumerate() {
+            for (other, right) in numbers.iter().enumerate() {
+                assert_eq!(left.is_less_than(right), index < other, "{left:?} {right:?}");
+            }
         }
     }
 

@@ -210,6 +210,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "sha2",
     "siphasher",
     "toml",
+    "xxhash-rust",
 ];
 
 /// The list of banned functions that all pure crates share.

@@ -11,7 +11,7 @@ use shoal_protocol::value::Value;
 use std::collections::BTreeSet;
 
 /// The replies to TYPE that do not prevent a move.
-const HELD_TYPES: [&[u8]; 6] = [b"none", b"string", b"list", b"set", b"zset", b"hash"];
+const HELD_TYPES: [&[u8]; 7] = [b"none", b"string", b"list", b"set", b"zset", b"hash", b"stream"];
 /// The number of keys that a refusal names.
 const NAMED_MAX: usize = 10;
 /// The first version of Redis that can have further types without modules.
@@ -74,24 +74,13 @@ pub(super) fn require_held(source: &mut Member, slots: &BTreeSet<u16>) -> Step {
 
 /// The keys that Shoal cannot hold, each with the kind of its value.
 fn unheld_among<'a>(source: &mut Member, keys: &[&'a [u8]]) -> Step<Vec<(&'a [u8], String)>> {
-    let (mut unheld, mut streams) = (Vec::new(), Vec::new());
+    let mut unheld = Vec::new();
     for (&key, kind) in keys.iter().zip(ask_each(source, keys, |key| vec![b"TYPE", key])?) {
         match kind {
-            Value::Simple(kind) if kind == b"stream" => streams.push(key),
             Value::Simple(kind) if !HELD_TYPES.contains(&kind.as_slice()) => {
                 unheld.push((key, kind.escape_ascii().to_string()));
             }
             _ => {}
-        }
-    }
-    let replies = ask_each(source, &streams, |key| vec![b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"1"])?;
-    let has = |fields: &Value, name| fields.field(name).and_then(Value::as_integer) > Some(0);
-    for (key, stream) in streams.into_iter().zip(replies) {
-        let groups = stream.field("groups").and_then(Value::as_elements).unwrap_or_default();
-        if has(&stream, "pids-tracked") {
-            unheld.push((key, "stream with IDMP".to_owned()));
-        } else if groups.iter().any(|group| has(group, "nacked-count")) {
-            unheld.push((key, "stream with XNACK".to_owned()));
         }
     }
     Ok(unheld)

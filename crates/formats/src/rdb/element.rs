@@ -17,7 +17,9 @@
 //!                         count, for each consumer:
 //!                             consumer data, count, for each pending entry: id
 //!                         since layout 5: count, for each released entry: id
-//!                     since layout 4: two settings, count, the producers, two counters
+//!                     since layout 4: two settings, count, for each producer:
+//!                         name, count, for each record: message, id
+//!                     two counters
 //! ```
 
 use super::cursor::{Cursor, Stop};
@@ -122,6 +124,37 @@ pub enum Element<T> {
     ConsumerPending {
         id: StreamId,
     },
+    /// The end of the group's consumers, since layout 5.
+    Unowned {
+        /// How many pending entries without a consumer follow.
+        count: u64,
+    },
+    /// A pending entry that XNACK has given back.
+    UnownedPending {
+        id: StreamId,
+    },
+    /// The settings of idempotent XADD after the groups, since layout 4.
+    Idempotence {
+        duration_s: u64,
+        records_max: u64,
+        /// How many producers follow.
+        producers: u64,
+    },
+    Producer {
+        name: T,
+        /// How many records follow.
+        records: u64,
+    },
+    /// A message of the producer, and the id of its entry.
+    ProducerRecord {
+        message: T,
+        id: StreamId,
+    },
+    /// The counters of idempotent XADD after the producers.
+    IdempotenceCounters {
+        added: u64,
+        duplicates: u64,
+    },
 }
 
 /// A part of a value with borrowed strings.
@@ -151,6 +184,16 @@ impl<T> Element<T> {
                 Element::Consumer { name: map(name), seen_ms, active_ms, pending }
             }
             Self::ConsumerPending { id } => Element::ConsumerPending { id },
+            Self::Unowned { count } => Element::Unowned { count },
+            Self::UnownedPending { id } => Element::UnownedPending { id },
+            Self::Idempotence { duration_s, records_max, producers } => {
+                Element::Idempotence { duration_s, records_max, producers }
+            }
+            Self::Producer { name, records } => Element::Producer { name: map(name), records },
+            Self::ProducerRecord { message, id } => Element::ProducerRecord { message: map(message), id },
+            Self::IdempotenceCounters { added, duplicates } => {
+                Element::IdempotenceCounters { added, duplicates }
+            }
         }
     }
 }
@@ -164,6 +207,8 @@ enum Phase {
     GroupPending { left: u64, groups: u64 },
     Consumers { left: u64, groups: u64 },
     ConsumerPending { left: u64, consumers: u64, groups: u64 },
+    Unowned { left: u64, groups: u64 },
+    Records { left: u64, producers: u64 },
 }
 
 /// Reads the parts of a value, one by one.
@@ -222,7 +267,11 @@ impl ElementReader {
     ) -> Result<Option<Element<Place>>, Stop> {
         let (element, phase) = match self.phase {
             Phase::Parts { left: 0 } => return Ok(None),
-            Phase::Groups { left: 0 } => return read_stream_end(self.layout, cursor).map(|()| None),
+            Phase::Groups { left: 0 } | Phase::Unowned { left: 0, groups: 0 } => match self.layout {
+                ValueLayout::Stream4 | ValueLayout::Stream5 => read_idempotence(cursor)?,
+                _ => return Ok(None),
+            },
+            Phase::Records { left, producers } => read_producer_part(left, producers, cursor)?,
             Phase::Parts { left } => {
                 (read_part(self.layout, self.base_ms, cursor)?, Phase::Parts { left: left - 1 })
             }
@@ -231,7 +280,7 @@ impl ElementReader {
                 (Element::StreamMeta(meta), Phase::Groups { left: meta.groups })
             }
             Phase::StreamNodes { left } => (read_stream_node(cursor)?, Phase::StreamNodes { left: left - 1 }),
-            Phase::Groups { left } => {
+            Phase::Groups { left } | Phase::Unowned { left: 0, groups: left } => {
                 let (group, pending) = read_group(self.layout, cursor)?;
                 (group, Phase::GroupPending { left: pending, groups: left - 1 })
             }
@@ -244,13 +293,16 @@ impl ElementReader {
             }
             Phase::Consumers { left: 0, groups }
             | Phase::ConsumerPending { left: 0, consumers: 0, groups } => {
-                if self.layout == ValueLayout::Stream5 && read_length(cursor)? > 0 {
-                    return Err(
-                        RdbProblem::UnsupportedType("stream with entries that XNACK has released").into()
-                    );
+                if self.layout != ValueLayout::Stream5 {
+                    let mut rest = Self { phase: Phase::Groups { left: groups }, ..*self };
+                    return rest.next(cursor, scratch).inspect(|_| *self = rest);
                 }
-                let mut rest = Self { phase: Phase::Groups { left: groups }, ..*self };
-                return rest.next(cursor, scratch).inspect(|_| *self = rest);
+                let count = read_length(cursor)?;
+                (Element::Unowned { count }, Phase::Unowned { left: count, groups })
+            }
+            Phase::Unowned { left, groups } => {
+                let id = StreamId::from_bytes(cursor.array()?);
+                (Element::UnownedPending { id }, Phase::Unowned { left: left - 1, groups })
             }
             Phase::Consumers { left, groups }
             | Phase::ConsumerPending { left: 0, consumers: left, groups } => {
@@ -401,16 +453,28 @@ fn read_meta(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<StreamMeta,
     Ok(StreamMeta { length, last_id, history, groups: read_length(cursor)? })
 }
 
-/// Reads the data of idempotent XADD. Without producers, its settings and counters have no effect.
-fn read_stream_end(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<(), Stop> {
-    if matches!(layout, ValueLayout::Stream4 | ValueLayout::Stream5) {
-        let _settings = (read_length(cursor)?, read_length(cursor)?);
-        if read_length(cursor)? > 0 {
-            return Err(RdbProblem::UnsupportedType("stream with records of XADD IDMP").into());
-        }
-        let _counters = (read_length(cursor)?, read_length(cursor)?);
-    }
-    Ok(())
+fn read_idempotence(cursor: &mut Cursor<'_>) -> Result<(Element<Span>, Phase), Stop> {
+    let (duration_s, records_max, producers) =
+        (read_length(cursor)?, read_length(cursor)?, read_length(cursor)?);
+    Ok((Element::Idempotence { duration_s, records_max, producers }, Phase::Records { left: 0, producers }))
+}
+
+/// Reads the next record of a producer, the next producer, or the counters after the last one.
+fn read_producer_part(
+    records: u64,
+    producers: u64,
+    cursor: &mut Cursor<'_>,
+) -> Result<(Element<Span>, Phase), Stop> {
+    Ok(if records > 0 {
+        let record = Element::ProducerRecord { message: read_span(cursor)?, id: read_id(cursor)? };
+        (record, Phase::Records { left: records - 1, producers })
+    } else if producers > 0 {
+        let (name, records) = (read_span(cursor)?, read_length(cursor)?);
+        (Element::Producer { name, records }, Phase::Records { left: records, producers: producers - 1 })
+    } else {
+        let (added, duplicates) = (read_length(cursor)?, read_length(cursor)?);
+        (Element::IdempotenceCounters { added, duplicates }, Phase::Parts { left: 0 })
+    })
 }
 
 fn read_group(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<(Element<Span>, u64), Stop> {
@@ -500,17 +564,35 @@ pub(crate) fn write_element(
             output.extend_from_slice(&delivered_ms.to_le_bytes());
             write_length(deliveries, output);
         }
-        Element::Consumers { count } => write_length(count, output),
+        Element::Consumers { count } | Element::Unowned { count } => write_length(count, output),
         Element::Consumer { name, seen_ms, active_ms, pending } => {
             text(name, output);
             output.extend_from_slice(&seen_ms.to_le_bytes());
-            if layout == ValueLayout::Stream3 {
+            if !matches!(layout, ValueLayout::Stream | ValueLayout::Stream2) {
                 output.extend_from_slice(&active_ms.unwrap_or(-1).to_le_bytes());
             }
             write_length(pending, output);
         }
-        Element::ConsumerPending { id } => output.extend_from_slice(&id.to_bytes()),
+        Element::ConsumerPending { id } | Element::UnownedPending { id } => {
+            output.extend_from_slice(&id.to_bytes())
+        }
+        Element::Idempotence { duration_s, records_max, producers } => {
+            write_lengths(&[duration_s, records_max, producers], output)
+        }
+        Element::Producer { name, records } => {
+            text(name, output);
+            write_length(records, output);
+        }
+        Element::ProducerRecord { message, id } => {
+            text(message, output);
+            write_id(id, output);
+        }
+        Element::IdempotenceCounters { added, duplicates } => write_lengths(&[added, duplicates], output),
     }
+}
+
+fn write_lengths(lengths: &[u64], output: &mut Vec<u8>) {
+    lengths.iter().for_each(|length| write_length(*length, output));
 }
 
 fn write_id(id: StreamId, output: &mut Vec<u8>) {

@@ -28,6 +28,9 @@ const HASHES_PER_STEP: usize = 16;
 
 const FIELDS_PER_HASH: usize = 64;
 
+/// The number of streams with records of idempotent XADD that one step visits.
+const STREAMS_PER_STEP: usize = 8;
+
 /// The longest slice of expiry in one turn.
 const EXPIRY_SLICE_US: u64 = 500;
 
@@ -93,11 +96,11 @@ impl Expiry {
         if self.is_off || below.pauses.holds_data() || below.dataset.is_loading() {
             return true;
         }
+        let (now_ms, mut is_round_done) = (below.now.unix_ms(), expire_stream_records(below));
         if below.is_replica() {
             expire_own_keys(below);
-            return true;
+            return is_round_done;
         }
-        let (now_ms, mut is_round_done) = (below.now.unix_ms(), true);
         for database in 0..below.dataset.keys().database_count() {
             is_round_done &= expire_fields(below, database);
             let (found, mut keys) = (below.dataset.keys_mut().database_mut(database), Vec::new());
@@ -159,6 +162,23 @@ fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
             context.database_index = database;
             context.expire_fields(key, FIELDS_PER_HASH) < FIELDS_PER_HASH
         });
+    }
+    is_done
+}
+
+/// Removes old records of idempotent XADD from some streams. Returns true if all are removed.
+fn expire_stream_records(below: &mut Below<'_>) -> bool {
+    let (now, mut is_done) = (below.now, true);
+    for database in 0..below.dataset.keys().database_count() {
+        let (keys, mut due) = (below.dataset.keys_mut().database_mut(database), Vec::new());
+        is_done &= keys.find_due_streams(now.unix_ms(), STREAMS_PER_STEP, |key| due.push(key.to_vec()));
+        due.retain(|key| !keys.is_hidden(key_slot(key)));
+        for key in &due {
+            is_done &= below.change(now, Cause::Server, None, |context| {
+                context.database_index = database;
+                shoal_store::commands::expire_records(context, key)
+            });
+        }
     }
     is_done
 }
@@ -267,6 +287,30 @@ mod tests {
         fixture.check("REPLICAOF NO ONE", "+OK");
         expire(&mut fixture);
         assert!(fixture.text("INFO stats").contains("expired_subkeys:1\r\n"));
+    }
+
+    #[test]
+    fn records_of_idempotent_messages_expire_on_primaries_and_replicas() {
+        for role in ["REPLICAOF NO ONE", "REPLICAOF 127.0.0.1 1"] {
+            let mut fixture = Fixture::new();
+            for line in [
+                "CONFIG SET stream-idmp-duration 5",
+                "XADD s IDMP p m * a 1",
+                "COPY s copy",
+                "RENAME s renamed",
+                role,
+            ] {
+                fixture.run(line);
+            }
+            for (wait_ms, producers) in [(4900, 1), (2200, 0)] {
+                fixture.advance_ms(wait_ms);
+                expire(&mut fixture);
+                for key in ["copy", "renamed"] {
+                    let info = fixture.run(&format!("XINFO STREAM {key}"));
+                    assert!(info.contains(&format!("\"pids-tracked\", :{producers}")), "{role}: {info}");
+                }
+            }
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub(crate) use scripts::{
 
 use crate::host::Host;
 use own_keys::OwnKeys;
-use shoal_config::{Config, LogLevel};
+use shoal_config::{Config, KeyspaceEvents, LogLevel};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4, module_name};
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
@@ -18,6 +18,7 @@ use shoal_protocol::{Command, CommandId, Request};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::snapshot::Loaded;
 use shoal_store::snapshot::{BuildOptions, LoadOptions};
+use shoal_store::types::stream::Window;
 use shoal_store::{EncodingLimits, Hasher, Keyspace, Layout, StoreOptions};
 
 /// The name and the slot ranges of a running import.
@@ -237,6 +238,11 @@ impl Dataset {
             lazy_expire: config.lazyfree_lazy_expire,
             lazy_server_del: config.lazyfree_lazy_server_del,
             skip_checksum: self.options.skip_checksum,
+            overwrite_events: config
+                .notify_keyspace_events
+                .contains(KeyspaceEvents::OVERWRITTEN | KeyspaceEvents::TYPE_CHANGED),
+            field_events: config.notify_keyspace_events.contains(KeyspaceEvents::SUBKEY_CHANNELS),
+            newest_stream_fields: false,
             limits: EncodingLimits {
                 list_max_listpack_size: config.list_max_listpack_size,
                 list_compress_depth: config.list_compress_depth,
@@ -249,6 +255,10 @@ impl Dataset {
                 zset_max_listpack_value_bytes: size(config.zset_max_listpack_value_bytes),
                 stream_node_max_bytes: size(config.stream_node_max_bytes),
                 stream_node_max_entries: size(config.stream_node_max_entries),
+                stream_idmp: Window {
+                    duration_s: config.stream_idmp_duration_seconds,
+                    records_max: config.stream_idmp_maxsize,
+                },
                 hll_sparse_max_bytes: size(config.hll_sparse_max_bytes),
                 quicklist_packed_threshold_bytes: self.options.limits.quicklist_packed_threshold_bytes,
             },

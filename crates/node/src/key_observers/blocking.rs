@@ -8,6 +8,8 @@
 //!                            └── CLIENT UNBLOCK, a new role, a slot moved away ──▶ an error
 //! ```
 //!
+//! A command can also ask for a retry after some time. Its first key then counts as changed.
+//!
 //! Keys are processed in the order in which they changed. The clients of a key are served in the order in which they
 //! arrived. A client that finds nothing again keeps its position. A client that was served leaves the queue permanently. So
 //! the work always ends, even if served clients write to keys that other clients wait for. Clients are served between
@@ -33,6 +35,7 @@ pub(crate) struct Waiter {
     kind: Type,
     until_key_goes: bool,
     deadline: Option<Monotonic>,
+    retry_at: Option<Monotonic>,
     pub on_timeout: TimeoutReply,
     pub command: &'static Command,
     pub request: Arc<OwnedRequest>,
@@ -61,6 +64,7 @@ pub(crate) struct Blocking {
     /// The queues by database and key.
     queues: BTreeMap<usize, BTreeMap<Vec<u8>, Queue>>,
     deadlines: BTreeSet<(Monotonic, Handle)>,
+    retries: BTreeSet<(Monotonic, Handle)>,
     /// Changed keys that clients wait for, in the order of processing.
     ready: VecDeque<(usize, Vec<u8>)>,
     next_number: u64,
@@ -84,9 +88,22 @@ impl Blocking {
         self.deadlines.len()
     }
 
-    /// The earliest deadline of a waiting client.
+    /// The earliest deadline or timed retry of a waiting client.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.deadlines.first().map(|&(deadline, _)| deadline)
+        self.deadlines.first().into_iter().chain(self.retries.first()).map(|&(at, _)| at).min()
+    }
+
+    /// Records a change of a key for each client whose timed retry is due.
+    pub fn record_due_retries(&mut self, now: Monotonic) {
+        while let Some(&(_, handle)) = self.retries.first().filter(|(at, _)| *at <= now) {
+            self.retries.pop_first();
+            let waiter = self.waiters.get(&handle);
+            if let Some((database, key)) =
+                waiter.and_then(|waiter| Some((waiter.database, waiter.keys.first()?.clone())))
+            {
+                self.record(database, &key);
+            }
+        }
     }
 
     /// The number of keys that clients wait for. The second number counts only the keys whose deletion also matters to a
@@ -147,13 +164,19 @@ impl Blocking {
         block: Block,
         spent_us: u64,
     ) {
+        let retry_at = block.retry_after_ms.map(|after_ms| now.monotonic.plus_ms(after_ms));
+        if let Some(before) = self.waiters.get(&handle).and_then(|waiter| waiter.retry_at) {
+            self.retries.remove(&(before, handle));
+        }
+        self.retries.extend(retry_at.map(|at| (at, handle)));
         // A client that has retried keeps its position and its deadline.
         if let Some(waiter) = self.waiters.get_mut(&handle) {
+            waiter.retry_at = retry_at;
             waiter.spent_us = spent_us;
             session.is_blocked = true;
             return;
         }
-        let Block { keys, kind, timeout_ms, on_timeout, retry, until_key_goes } = block;
+        let Block { keys, kind, timeout_ms, on_timeout, retry, until_key_goes, .. } = block;
         let mut known = BTreeSet::new();
         let keys: Vec<Vec<u8>> = keys.into_iter().filter(|key| known.insert(key.clone())).collect();
         let number = self.next_number;
@@ -167,6 +190,7 @@ impl Blocking {
             kind,
             until_key_goes,
             deadline: (timeout_ms > 0).then(|| now.monotonic.plus_ms(timeout_ms)),
+            retry_at,
             on_timeout,
             command,
             retry: retry.map_or_else(|| Arc::clone(&request), Arc::new),
@@ -180,6 +204,9 @@ impl Blocking {
         let waiter = self.waiters.remove(&handle)?;
         if let Some(deadline) = waiter.deadline {
             self.deadlines.remove(&(deadline, handle));
+        }
+        if let Some(at) = waiter.retry_at {
+            self.retries.remove(&(at, handle));
         }
         let queues = self.queues.get_mut(&waiter.database)?;
         for key in &waiter.keys {

@@ -287,3 +287,21 @@ fn neither_swapdb_nor_restore_expires_a_key() {
     fixture.check(r#"RESTORE k 0 "\x00\x01v\x0b\x00\xf8\xd7s\xc1\xe4\xa7cG" REPLACE"#, "+OK");
     assert!(fixture.text("INFO stats").contains("\r\nexpired_keys:0\r\n"));
 }
+
+#[test]
+fn claim_wakes_when_an_entry_is_idle_or_given_back() {
+    let mut fixture = Fixture::new();
+    let waiter = fixture.connect();
+    for line in ["XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g a STREAMS s >"] {
+        fixture.run(line);
+    }
+    fixture.run_as(waiter, "XREADGROUP GROUP g b BLOCK 0 CLAIM 1500 STREAMS s >");
+    fixture.advance_ms(1499);
+    assert!(fixture.received(waiter).is_empty());
+    fixture.advance_ms(1);
+    assert_eq!(fixture.received(waiter), [r#"[["s", [["1-0", ["f", "v"], :1500, :1]]]]"#]);
+    fixture.run_as(waiter, "XREADGROUP GROUP g b BLOCK 0 CLAIM 1500 STREAMS s >");
+    fixture.check("XNACK s g FAIL IDS 1 1", ":1");
+    assert_eq!(fixture.received(waiter).len(), 1);
+    assert_eq!(fixture.node.base.observers.blocking.next_deadline(), None);
+}

@@ -11,9 +11,8 @@ pub(crate) fn publish_events(core: &mut ClientCore, own: &mut Own<'_>, events: &
         return;
     }
     let (wanted, mut digits) = (core.config.notify_keyspace_events, itoa::Buffer::new());
-    for KeyEvent { database, key, name, .. } in
-        events.iter().filter(|event| wanted.contains(class_bit(event.class)))
-    {
+    for event in events.iter().filter(|event| wanted.contains(class_bit(event.class))) {
+        let KeyEvent { database, key, name, .. } = event;
         let (database, name) = (digits.format(*database).as_bytes(), name.as_bytes());
         if wanted.contains(KeyspaceEvents::KEYSPACE) {
             core.deliver(&[b"__keyspace@", database, b"__:", key].concat(), name, false, reborrow(own));
@@ -21,11 +20,40 @@ pub(crate) fn publish_events(core: &mut ClientCore, own: &mut Own<'_>, events: &
         if wanted.contains(KeyspaceEvents::KEYEVENT) {
             core.deliver(&[b"__keyevent@", database, b"__:", name].concat(), key, false, reborrow(own));
         }
+        if !event.fields.is_empty() {
+            publish_fields(core, own, database, event);
+        }
+    }
+}
+
+/// Publishes an event on the channels that name its fields.
+fn publish_fields(core: &mut ClientCore, own: &mut Own<'_>, database: &[u8], event: &KeyEvent) {
+    let (wanted, name, key) = (core.config.notify_keyspace_events, event.name.as_bytes(), &event.key[..]);
+    let with_length = |text: &[u8]| [itoa::Buffer::new().format(text.len()).as_bytes(), b":", text].concat();
+    let fields = event.fields.iter().map(|field| with_length(field)).collect::<Vec<_>>().join(&b',');
+    let mut publish = |kind: &[u8], subject: &[u8], message: &[u8]| {
+        core.deliver(&[b"__", kind, b"@", database, b"__:", subject].concat(), message, false, reborrow(own));
+    };
+    if wanted.contains(KeyspaceEvents::SUBKEYSPACE) {
+        publish(b"subkeyspace", key, &[name, b"|", &fields].concat());
+    }
+    if wanted.contains(KeyspaceEvents::SUBKEYEVENT) {
+        publish(b"subkeyevent", name, &[&with_length(key)[..], b"|", &fields].concat());
+    }
+    // A line break in the key would make the channel ambiguous.
+    if wanted.contains(KeyspaceEvents::SUBKEYSPACE_ITEM) && !key.contains(&b'\n') {
+        event
+            .fields
+            .iter()
+            .for_each(|field| publish(b"subkeyspaceitem", &[key, b"\n", field].concat(), name));
+    }
+    if wanted.contains(KeyspaceEvents::SUBKEYSPACE_EVENT) {
+        publish(b"subkeyspaceevent", &[name, b"|", key].concat(), &fields);
     }
 }
 
 /// The bit of `notify-keyspace-events` that chooses a class.
-const fn class_bit(class: EventClass) -> u16 {
+const fn class_bit(class: EventClass) -> u32 {
     match class {
         EventClass::Generic => KeyspaceEvents::GENERIC,
         EventClass::String => KeyspaceEvents::STRING,
@@ -38,6 +66,8 @@ const fn class_bit(class: EventClass) -> u16 {
         EventClass::Stream => KeyspaceEvents::STREAM,
         EventClass::KeyMiss => KeyspaceEvents::KEY_MISS,
         EventClass::New => KeyspaceEvents::NEW,
+        EventClass::Overwritten => KeyspaceEvents::OVERWRITTEN,
+        EventClass::TypeChanged => KeyspaceEvents::TYPE_CHANGED,
     }
 }
 
@@ -130,6 +160,43 @@ mod tests {
             fixture.run(line);
         }
         assert_eq!(fixture.received(listener), ["[\"pmessage\", \"*\", \"__keyspace@0__:k\", \"set\"]"]);
+    }
+
+    #[test]
+    fn four_channels_name_the_fields() {
+        let mut fixture = Fixture::new();
+        let listener = fixture.connect();
+        fixture.run_as(listener, "PSUBSCRIBE *");
+        fixture.run("CONFIG SET notify-keyspace-events VITSh");
+        fixture.check("CONFIG GET notify-keyspace-events", r#"["notify-keyspace-events", "hSTIV"]"#);
+        fixture.run("HSET h a 1 bb 2");
+        let expected = [
+            r#""__subkeyspace@0__:h", "hset|1:a,2:bb""#,
+            r#""__subkeyevent@0__:hset", "1:h|1:a,2:bb""#,
+            r#""__subkeyspaceitem@0__:h\na", "hset""#,
+            r#""__subkeyspaceitem@0__:h\nbb", "hset""#,
+            r#""__subkeyspaceevent@0__:hset|h", "1:a,2:bb""#,
+        ];
+        assert_eq!(fixture.received(listener), expected.map(|end| format!(r#"["pmessage", "*", {end}]"#)));
+    }
+
+    #[test]
+    fn overwritten_keys_have_their_own_letters() {
+        let mut fixture = Fixture::new();
+        let listener = fixture.connect();
+        fixture.run_as(listener, "PSUBSCRIBE *");
+        for (letters, events) in
+            [("KA", ["sadd", "set"].as_slice()), ("Ko", &["overwritten"]), ("Kc", &["type_changed"])]
+        {
+            for line in
+                ["FLUSHALL", &format!("CONFIG SET notify-keyspace-events {letters}"), "SADD k a", "SET k v"]
+            {
+                fixture.run(line);
+            }
+            let expected =
+                events.iter().map(|event| format!(r#"["pmessage", "*", "__keyspace@0__:k", "{event}"]"#));
+            assert_eq!(fixture.received(listener), expected.collect::<Vec<_>>());
+        }
     }
 
     #[test]

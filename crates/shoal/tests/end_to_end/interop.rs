@@ -5,6 +5,7 @@ mod clients;
 mod encrypted;
 mod exchange;
 mod files;
+mod messages;
 mod migrate;
 mod mixed;
 mod moving;

@@ -74,7 +74,7 @@ pub(super) fn is_already_past(context: &KeyContext<'_, '_>, unix_ms: i64) -> boo
 }
 
 /// The conditions for setting the expiry of a key or field.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Conditions {
     /// `NX`, only without an expiry.
     pub none: bool,

@@ -18,6 +18,8 @@ mod stream;
 mod string;
 pub mod timeout;
 
+pub use stream::idempotence::expire_records;
+
 use crate::context::{Change, Edited, Editor, KeyContext};
 use crate::database::Found;
 use crate::entry::NewValue;
@@ -101,10 +103,11 @@ fn edit_existing<'r, T: Collection>(
 }
 
 /// Stores a result under a key, replacing any value, and replies with its length. An empty result deletes the key.
-fn store_result(context: &mut KeyContext<'_, '_>, key: &[u8], result: impl Collection, change: Change) {
+fn store_result<T: Collection>(context: &mut KeyContext<'_, '_>, key: &[u8], result: T, change: Change) {
     let found = context.find_for_write(key);
     context.reply.integer(result.len() as i64);
     if !result.is_empty() {
+        context.announce_overwrite(found, key, T::TYPE);
         context.store(found, key, NewValue::Object(result.into()), Some(None), change);
     } else if let Some(found) = found {
         context.remove(found, key, Change::DELETION);

@@ -42,5 +42,13 @@ pub(super) fn first_found<'q, T: Collection>(
 /// Blocks the client until one of the keys holds this type.
 pub(super) fn wait(context: &mut KeyContext<'_, '_>, kind: Type, keys: &[&[u8]], timeout_ms: u64) {
     let (keys, on_timeout) = (keys.iter().map(|key| key.to_vec()).collect(), TimeoutReply::NullArray);
-    context.block(Block { keys, kind, timeout_ms, on_timeout, retry: None, until_key_goes: false });
+    context.block(Block {
+        keys,
+        kind,
+        timeout_ms,
+        on_timeout,
+        retry: None,
+        until_key_goes: false,
+        retry_after_ms: None,
+    });
 }

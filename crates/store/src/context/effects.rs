@@ -1,5 +1,6 @@
 //! What a command has done, for the node: changes, events, and the form for replicas.
 
+use super::StoreOptions;
 use crate::snapshot::BadValue;
 use crate::types::Type;
 use shoal_protocol::OwnedRequest;
@@ -57,6 +58,8 @@ pub enum EventClass {
     Stream,
     KeyMiss,
     New,
+    Overwritten,
+    TypeChanged,
 }
 
 /// An event on a key, for keyspace notifications.
@@ -67,6 +70,8 @@ pub struct KeyEvent {
     pub name: &'static str,
     pub database: usize,
     pub key: Vec<u8>,
+    /// The fields of a hash that the event is about, if [`StoreOptions::field_events`] is set.
+    pub fields: Vec<Vec<u8>>,
 }
 
 /// The form in which a write command reaches replicas and the append-only file.
@@ -124,6 +129,10 @@ impl Effects {
         let mut copy = std::mem::take(&mut self.spare_key);
         key.clone_into(&mut copy);
         self.changed_keys.push((database, copy));
+    }
+
+    pub(super) fn add_event(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
+        self.events.push(KeyEvent { class, name, database, key: key.to_vec(), fields: Vec::new() });
     }
 
     /// Clears the effects of the last command. Keeps the settings and the allocated memory.
@@ -187,6 +196,34 @@ impl Recorded<'_> {
         self.0.expired_fields += count as u64;
     }
 
+    /// Adds the changed fields to the last event of a hash.
+    #[inline]
+    pub(crate) fn name_fields(
+        &mut self,
+        options: &StoreOptions,
+        fields: impl IntoIterator<Item: AsRef<[u8]>>,
+    ) {
+        if options.field_events
+            && let Some(event) = self.0.events.iter_mut().rfind(|event| event.class == EventClass::Hash)
+        {
+            event.fields.extend(fields.into_iter().map(|field| field.as_ref().to_vec()));
+        }
+    }
+
+    /// Records the events for a replaced value. `kinds` has the old and the new type, or is `None` for a new key.
+    pub(super) fn overwrite(
+        &mut self,
+        options: &StoreOptions,
+        (database, key): (usize, &[u8]),
+        kinds: Option<(Type, Type)>,
+    ) {
+        let Some((old, new)) = kinds.filter(|_| options.overwrite_events) else { return };
+        self.0.add_event(database, EventClass::Overwritten, "overwritten", key);
+        if old != new {
+            self.0.add_event(database, EventClass::TypeChanged, "type_changed", key);
+        }
+    }
+
     pub(crate) fn refuse_payload(&mut self, problem: BadValue) {
         self.0.refusal = Some(problem);
     }
@@ -223,6 +260,8 @@ pub struct Block {
     pub retry: Option<OwnedRequest>,
     /// A retry also happens when a key is deleted or gets another type (XREADGROUP).
     pub until_key_goes: bool,
+    /// A retry also happens after this time, even if no key changes.
+    pub retry_after_ms: Option<u64>,
 }
 
 /// The reply when a blocking command times out.

@@ -1,10 +1,14 @@
 //! The context in which the handler of a data command runs. It is the only way for a handler to change keys, and records each change.
 
+mod access;
 mod effects;
 mod options;
+mod views;
 
+pub use access::Access;
 pub use effects::{Block, Change, Effects, EventClass, KeyEvent, Propagation, Recorded, TimeoutReply};
 pub use options::{EncodingLimits, StoreOptions};
+pub use views::{Edited, Editor, Keys};
 
 use crate::database::{Database, Found};
 use crate::entry::{Entry, INLINE_MAX_BYTES, NewValue};
@@ -15,64 +19,6 @@ use crate::types::{Collection, Hash, Settings, Type};
 use shoal_protocol::{ErrorReply, Outcome, OwnedRequest, Reply, errors};
 use shoal_state_machine::{Now, Rng};
 use std::sync::Arc;
-
-/// The result of a function that edits a value. With an error, the value must be unchanged.
-pub type Edited = Result<Change, ErrorReply>;
-
-/// The keys, as a handler sees them: it can only read.
-#[derive(Debug)]
-pub struct Keys<'a>(&'a mut Keyspace);
-
-impl<'a> From<&'a mut Keyspace> for Keys<'a> {
-    fn from(keyspace: &'a mut Keyspace) -> Self {
-        Self(keyspace)
-    }
-}
-
-impl std::ops::Deref for Keys<'_> {
-    type Target = Keyspace;
-
-    #[inline]
-    fn deref(&self) -> &Keyspace {
-        self.0
-    }
-}
-
-/// The parts of the context that a handler can use while it edits a collection.
-#[derive(Debug)]
-pub struct Editor<'a, 'r> {
-    pub reply: &'a mut Reply<'r>,
-    pub rng: &'a mut Rng,
-    pub settings: Settings<'a>,
-}
-
-/// The properties of the client that change the visible data or the reply.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Access {
-    /// This node is a replica. It hides expired keys and deletes them when the primary does.
-    pub on_replica: bool,
-    /// The command comes from the primary or from a file. Expired keys are visible to it.
-    pub from_primary: bool,
-    /// Reads do not change the access clock (`CLIENT NO-TOUCH`, or a snapshot shares the pages).
-    pub no_touch: bool,
-    /// Blocking is not allowed: the command runs in a transaction, in a script, or in the stream of the primary. A blocking
-    /// command then replies at once, as after a timeout.
-    pub deny_blocking: bool,
-    /// The command runs in a script. Replies in table order are sorted.
-    pub in_script: bool,
-    /// The user of the client has no right to read all keys. So SORT must not read keys that only its patterns name.
-    pub denies_other_keys: bool,
-    /// The limit for pending reply bytes, or 0 for no limit. The server disconnects a client above the limit, so commands with
-    /// huge replies can stop early.
-    pub reply_max_bytes: usize,
-}
-
-impl Access {
-    /// Whether the pending reply exceeds the limit. The client then receives nothing more.
-    pub fn gives_up(&self, reply: &Reply<'_>) -> bool {
-        self.reply_max_bytes > 0 && reply.waiting_bytes() > self.reply_max_bytes
-    }
-}
 
 /// The context of one running command.
 #[derive(Debug)]
@@ -405,6 +351,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
             }
         }
         self.record(key, Change::new(EventClass::Hash, "hexpired").counted_as(0));
+        self.effects.name_fields(self.options, fields);
         if self.keyspace.collection::<Hash>(self.database_index, found).is_empty() {
             self.remove_empty(found, key);
             return false;
@@ -457,6 +404,11 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     fn remove_empty(&mut self, found: Found, key: &[u8]) {
         self.remove(found, key, Change::DELETION.counted_as(0).unobserved());
+    }
+
+    /// Tells the search for old records of idempotent XADD when to visit a stream again. `None` ends the visits.
+    pub fn schedule_stream(&mut self, key: &[u8], at_ms: Option<u64>) {
+        self.database_mut().schedule_stream(key, at_ms);
     }
 
     /// Tells the search for expired fields that the expiries in a hash have changed.
@@ -588,9 +540,10 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         entry: Entry,
         change: Change,
     ) {
-        taken.into_iter().for_each(|taken| self.remove_from(database_index, taken));
+        let kinds = taken.map(|taken| (self.remove_from(database_index, taken), entry.kind()));
         self.insert_entry(database_index, key, entry);
         self.record_in(database_index, key, change);
+        self.effects.overwrite(self.options, (database_index, key), kinds);
     }
 
     /// Gives a key another name or database, and overwrites `taken` there. `events` are those of the old and the new key.
@@ -601,12 +554,23 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         taken: Option<Found>,
         events: [&'static str; 2],
     ) {
-        taken.into_iter().for_each(|taken| self.remove_from(database_index, taken));
+        let overwritten = taken.map(|taken| self.remove_from(database_index, taken));
         let Some(found) = self.database().find(key) else { return };
         let entry = self.take(self.database_index, found);
+        let kinds = overwritten.zip(Some(entry.kind()));
         self.insert_entry(database_index, name, if name == key { entry } else { entry.renamed(name) });
         self.record(key, Change::new(EventClass::Generic, events[0]));
         self.record_in(database_index, name, Change::new(EventClass::Generic, events[1]).counted_as(0));
+        self.effects.overwrite(self.options, (database_index, name), kinds);
+    }
+
+    /// Records the events for a key whose whole value is about to be replaced by one of this type.
+    #[inline]
+    pub fn announce_overwrite(&mut self, found: Option<Found>, key: &[u8], kind: Type) {
+        if self.options.overwrite_events {
+            let kinds = found.map(|found| (self.database().entry(found).kind(), kind));
+            self.effects.overwrite(self.options, (self.database_index, key), kinds);
+        }
     }
 
     /// Replaces the value of a key. The key loses its expiry and its access clock.
@@ -727,9 +691,12 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.effects.0.dirty += 1;
     }
 
-    fn remove_from(&mut self, database_index: usize, found: Found) {
+    /// Deletes an entry, and returns its type.
+    fn remove_from(&mut self, database_index: usize, found: Found) -> Type {
         let entry = self.take(database_index, found);
+        let kind = entry.kind();
         self.discard(entry);
+        kind
     }
 
     fn take(&mut self, database_index: usize, found: Found) -> Entry {
@@ -762,7 +729,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     #[inline]
     fn event_in(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
         if self.effects.track_events {
-            self.effects.0.events.push(KeyEvent { class, name, database, key: key.to_vec() });
+            self.effects.0.add_event(database, class, name, key);
         }
     }
 

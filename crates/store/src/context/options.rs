@@ -1,5 +1,7 @@
 //! The settings of the store.
 
+use crate::types::stream::Window;
+
 /// Settings of the store that commands need.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreOptions {
@@ -30,6 +32,12 @@ pub struct StoreOptions {
     pub lazy_expire: bool,
     /// RESTORE does not check the checksum. This is for debugging.
     pub skip_checksum: bool,
+    /// `notify-keyspace-events` has `o` or `c`.
+    pub overwrite_events: bool,
+    /// `notify-keyspace-events` chooses a channel that names the fields of hashes.
+    pub field_events: bool,
+    /// `XINFO STREAM` has the fields of Redis 8.8 for all streams, not only for those that use its features.
+    pub newest_stream_fields: bool,
     /// The limits at which collections change their encoding.
     pub limits: EncodingLimits,
 }
@@ -53,6 +61,8 @@ pub struct EncodingLimits {
     pub zset_max_listpack_value_bytes: usize,
     pub stream_node_max_bytes: usize,
     pub stream_node_max_entries: usize,
+    /// `stream-idmp-duration` and `stream-idmp-maxsize`.
+    pub stream_idmp: Window,
     pub hll_sparse_max_bytes: usize,
     /// List elements above this size have their own node. 0 uses the size limit of nodes. This is for debugging.
     pub quicklist_packed_threshold_bytes: usize,
@@ -72,6 +82,7 @@ impl Default for EncodingLimits {
             zset_max_listpack_value_bytes: 64,
             stream_node_max_bytes: 4096,
             stream_node_max_entries: 100,
+            stream_idmp: Window::DEFAULT,
             hll_sparse_max_bytes: 3000,
             quicklist_packed_threshold_bytes: 0,
         }
@@ -94,6 +105,9 @@ impl Default for StoreOptions {
             lazy_user_flush: false,
             lazy_expire: false,
             skip_checksum: false,
+            overwrite_events: false,
+            field_events: false,
+            newest_stream_fields: false,
             limits: EncodingLimits::default(),
         }
     }

@@ -90,7 +90,7 @@ impl Builder {
             ValueLayout::SortedSet | ValueLayout::SortedSetText => {
                 Parts::SortedSet(sorted_set::Builder::new(count, options))
             }
-            _ if layout.is_stream() => Parts::Stream(Box::default()),
+            _ if layout.is_stream() => Parts::Stream(Box::new(stream::Builder::new(options))),
             _ => Parts::List(list::Builder::new(layout, options)),
         })
     }

@@ -2,13 +2,14 @@
 //! `aof-use-rdb-preamble no`.
 //!
 //! Collections are written in groups of elements, so that neither writing nor loading holds a large value twice. Some data
-//! fits only into the snapshot format: idle times, and the times when consumers were seen. Like Redis, the output omits it.
+//! fits only into the snapshot format: idle times, the times when consumers were seen, and the counters of idempotent XADD.
+//! Like Redis, the output omits it.
 
 use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, Stopped, Summary};
 use crate::batch::Record;
 use crate::entry::{Text, Value};
 use crate::types::list::End;
-use crate::types::stream::StreamId;
+use crate::types::stream::{Idempotence, Pending, StreamId};
 use crate::types::{Collection, Hash, List, Set, SortedSet, Stream};
 use shoal_protocol::number::DoubleText;
 
@@ -203,11 +204,33 @@ impl Commands<'_> {
                 self.word(consumer.name());
             }
             for (id, pending) in group.pending_from(StreamId::MIN) {
-                let consumer = group.consumer(pending.consumer);
+                let Some(consumer) = pending.consumer.map(|id| group.consumer(id)) else { continue };
                 self.command(12).word(b"XCLAIM").word(key).word(name).word(consumer.name()).word(b"0");
                 self.number(id).word(b"TIME").number(pending.delivered_ms);
                 self.word(b"RETRYCOUNT").number(pending.deliveries);
                 self.word(b"JUSTID").word(b"FORCE");
+            }
+            for (id, pending) in group.unowned() {
+                self.command(10)
+                    .word(b"XNACK")
+                    .word(key)
+                    .word(name)
+                    .word(b"FAIL")
+                    .word(b"IDS")
+                    .word(b"1")
+                    .number(id);
+                self.word(b"RETRYCOUNT").number(pending.deliveries.min(Pending::FATAL)).word(b"FORCE");
+            }
+        }
+        stream.idempotence().into_iter().for_each(|records| self.idempotence(key, records));
+    }
+
+    fn idempotence(&mut self, key: &[u8], records: &Idempotence) {
+        self.command(6).word(b"XCFGSET").word(key).word(b"IDMP-DURATION").number(records.window().duration_s);
+        self.word(b"IDMP-MAXSIZE").number(records.window().records_max);
+        for (producer, records) in records.producers() {
+            for (message, id) in records {
+                self.command(5).word(b"XIDMPRECORD").word(key).word(producer).word(message).number(id);
             }
         }
     }

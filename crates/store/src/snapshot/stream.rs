@@ -1,9 +1,11 @@
-//! Streams in files: first the nodes, then the groups with their pending entries and consumers.
+//! Streams in files: first the nodes, then the groups with their pending entries and consumers, then the records of
+//! idempotent XADD.
 
-use super::build::{BadValue, WRONG_PART};
+use super::build::{BadValue, BuildOptions, WRONG_PART};
 use super::emit::ValueSink;
-use crate::types::Stream;
-use crate::types::stream::{Consumer, ConsumerId, Group, Log, Pending, StreamId};
+use crate::hasher::Hasher;
+use crate::types::stream::{Consumer, ConsumerId, Group, Idempotence, Log, Pending, StreamId, Window};
+use crate::types::{Collection, Stream};
 use shoal_formats::listpack::{Listpack, Malformed};
 use shoal_formats::rdb::{Element, RdbElement, StreamMeta, ValueLayout};
 use std::collections::BTreeMap;
@@ -15,6 +17,9 @@ const DUPLICATE_CONSUMER: BadValue = BadValue::Malformed("Duplicate stream consu
 const DUPLICATE_PENDING: BadValue = BadValue::Malformed("a pending entry of a group is there twice");
 const NOT_PENDING: BadValue = BadValue::Malformed("a pending entry of a consumer is not one of the group's");
 const WITHOUT_CONSUMER: BadValue = BadValue::Malformed("a pending entry of a group has no consumer");
+const WRONG_WINDOW: BadValue =
+    BadValue::Malformed("a stream's idmp-duration or idmp-maxsize is out of range");
+const WRONG_RECORD: BadValue = BadValue::Malformed("a record of an idempotent message is there twice");
 
 /// The first RDB version that stores the active times of consumers.
 const ACTIVE_TIMES_SINCE: u16 = 11;
@@ -22,8 +27,11 @@ const ACTIVE_TIMES_SINCE: u16 = 11;
 const NEVER: i64 = -1;
 
 pub(super) fn emit(stream: &Stream, rdb_version: u16, sink: &mut impl ValueSink) {
-    let has_active_times = rdb_version >= ACTIVE_TIMES_SINCE;
-    let layout = if has_active_times { ValueLayout::Stream3 } else { ValueLayout::Stream2 };
+    let layout = match rdb_version {
+        _ if stream.needs_redis_8_8() => ValueLayout::Stream5,
+        ACTIVE_TIMES_SINCE.. => ValueLayout::Stream3,
+        _ => ValueLayout::Stream2,
+    };
     let log = stream.log();
     sink.open(layout, log.node_count() as u64);
     for (id, listpack) in log.nodes() {
@@ -37,7 +45,26 @@ pub(super) fn emit(stream: &Stream, rdb_version: u16, sink: &mut impl ValueSink)
     }));
     for (name, group) in stream.groups() {
         emit_group(name, group, sink);
+        if layout == ValueLayout::Stream5 {
+            sink.element(&Element::Unowned { count: group.unowned_len() as u64 });
+            group.unowned().into_iter().for_each(|(id, _)| sink.element(&Element::UnownedPending { id }));
+        }
     }
+    if layout == ValueLayout::Stream5 {
+        emit_idempotence(stream.idempotence(), sink);
+    }
+}
+
+fn emit_idempotence(records: Option<&Idempotence>, sink: &mut impl ValueSink) {
+    let Window { duration_s, records_max } = records.map_or(Window::DEFAULT, Idempotence::window);
+    let producers = records.map_or(0, |records| records.producers().len() as u64);
+    sink.element(&Element::Idempotence { duration_s, records_max, producers });
+    for (name, records) in records.into_iter().flat_map(Idempotence::producers) {
+        sink.element(&Element::Producer { name, records: records.len() as u64 });
+        records.for_each(|(message, id)| sink.element(&Element::ProducerRecord { message, id }));
+    }
+    let (added, duplicates) = records.map_or((0, 0), |records| (records.added, records.duplicates));
+    sink.element(&Element::IdempotenceCounters { added, duplicates });
 }
 
 fn emit_group(name: &[u8], group: &Group, sink: &mut impl ValueSink) {
@@ -58,13 +85,18 @@ fn emit_group(name: &[u8], group: &Group, sink: &mut impl ValueSink) {
 }
 
 /// Builds a stream from single parts.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Builder {
     /// The nodes so far.
     log: Log,
     /// The stream, after all nodes and the metadata were added.
     stream: Option<Stream>,
     group: Option<OpenGroup>,
+    /// The producer whose records come next.
+    producer: Vec<u8>,
+    /// The window of the directives.
+    default_window: Window,
+    hasher: Hasher,
 }
 
 /// A consumer group that is not complete yet.
@@ -78,6 +110,11 @@ struct OpenGroup {
 }
 
 impl Builder {
+    pub(super) fn new(options: &BuildOptions) -> Self {
+        let (default_window, hasher) = (options.limits.stream_idmp, options.hasher);
+        Self { log: Log::default(), stream: None, group: None, producer: Vec::new(), default_window, hasher }
+    }
+
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
         match (*element, &mut self.stream, &mut self.group) {
             (Element::StreamNode { id, listpack }, None, _) => {
@@ -104,6 +141,35 @@ impl Builder {
                 });
                 Ok(())
             }
+            (Element::Idempotence { duration_s, records_max, .. }, Some(stream), _) => {
+                if !Window::DURATIONS_S.contains(&duration_s) || !Window::SIZES.contains(&records_max) {
+                    return Err(WRONG_WINDOW);
+                }
+                *stream.idempotence_mut() =
+                    Some(Box::new(Idempotence::new(Window { duration_s, records_max }, self.hasher)));
+                Ok(())
+            }
+            (Element::Producer { name, .. }, Some(_), _) => {
+                name.clone_into(&mut self.producer);
+                Ok(())
+            }
+            (Element::ProducerRecord { message, id }, Some(stream), _) => {
+                let records = stream.idempotence_mut().as_mut().ok_or(WRONG_PART)?;
+                if records.find(&self.producer, message).is_some() {
+                    return Err(WRONG_RECORD);
+                }
+                records.add(&self.producer, message, id);
+                Ok(())
+            }
+            (Element::IdempotenceCounters { added, duplicates }, Some(stream), _) => {
+                let records = stream.idempotence_mut().as_mut().ok_or(WRONG_PART)?;
+                (records.added, records.duplicates) = (added, duplicates);
+                // Redis writes these parts for all streams. An ordinary stream must stay readable for older servers.
+                if records.window() == self.default_window && records.record_count() == 0 && added == 0 {
+                    *stream.idempotence_mut() = None;
+                }
+                Ok(())
+            }
             (element, _, Some(group)) => group.element(element),
             _ => Err(WRONG_PART),
         }
@@ -123,7 +189,12 @@ impl OpenGroup {
                 let before = self.unowned.insert(id, (delivered_ms, deliveries));
                 before.map_or(Ok(()), |_| Err(DUPLICATE_PENDING))
             }
-            (Element::Consumers { .. }, None) => Ok(()),
+            (Element::Consumers { .. }, None) | (Element::Unowned { .. }, _) => Ok(()),
+            (Element::UnownedPending { id }, _) => {
+                let (_, deliveries) = self.unowned.remove(&id).ok_or(NOT_PENDING)?;
+                self.group.deliver(id, Pending { consumer: None, delivered_ms: 0, deliveries });
+                Ok(())
+            }
             (Element::Consumer { name, seen_ms, active_ms, .. }, _) => {
                 let id = self.group.add_consumer(name, seen_ms).ok_or(DUPLICATE_CONSUMER)?;
                 // Old formats do not store the active time. The seen time is the best estimate.
@@ -134,7 +205,7 @@ impl OpenGroup {
             }
             (Element::ConsumerPending { id }, Some(consumer)) => {
                 let (delivered_ms, deliveries) = self.unowned.remove(&id).ok_or(NOT_PENDING)?;
-                self.group.deliver(id, Pending { consumer, delivered_ms, deliveries });
+                self.group.deliver(id, Pending { consumer: Some(consumer), delivered_ms, deliveries });
                 Ok(())
             }
             _ => Err(WRONG_PART),

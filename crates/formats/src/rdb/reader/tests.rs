@@ -352,8 +352,8 @@ fn newer_values_are_read_or_refused_by_name() {
     for (record, refusal) in [
         (stream(26, b"@d@d\0\0\0"), None),
         (stream(27, b"\0\x05@d\0\x09\x01"), None),
-        (stream(27, b"\x01"), Some("stream with entries that XNACK has released")),
-        (stream(26, b"@d@d\x01"), Some("stream with records of XADD IDMP")),
+        (stream(27, b"\x010123456789abcdef@d@d\0\0\0"), None),
+        (stream(26, b"@d@d\x01\x01p\x01\x01m\x05\0\x01\0"), None),
         (b"\x1c\x01k".to_vec(), Some("array")),
     ] {
         let mut reader = RdbReader::new(true);

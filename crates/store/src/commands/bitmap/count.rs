@@ -30,6 +30,7 @@ pub(crate) fn bitcount(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     let key = arguments.take()?;
     let (start, end, unit) = match arguments.remaining() {
         0 => (0, -1, Unit::Byte),
+        1 => (arguments.take_i64()?, -1, Unit::Byte),
         2 => (arguments.take_i64()?, arguments.take_i64()?, Unit::Byte),
         3 => (arguments.take_i64()?, arguments.take_i64()?, Unit::take(&mut arguments)?),
         _ => return Err(errors::SYNTAX),

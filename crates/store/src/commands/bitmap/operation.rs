@@ -165,7 +165,10 @@ pub(crate) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     match context.find_for_write(target) {
         None if result.is_empty() => {}
         Some(found) if result.is_empty() => context.remove(found, target, Change::DELETION),
-        found => context.store_raw(found, target, result, Some(None), change),
+        found => {
+            context.announce_overwrite(found, target, Type::String);
+            context.store_raw(found, target, result, Some(None), change);
+        }
     }
     Ok(())
 }

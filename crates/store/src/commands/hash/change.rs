@@ -29,7 +29,7 @@ fn set_all(
         return Err(errors::wrong_arity(name));
     }
     let found = context.find_or_insert_hash(key, arguments.rest().step_by(2))?;
-    let mut created = 0;
+    let (mut created, fields) = (0, arguments.rest().step_by(2));
     context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
         hash.expect(arguments.rest(), settings);
         while let (Some(field), Some(value)) = (arguments.take_optional(), arguments.take_optional()) {
@@ -37,6 +37,7 @@ fn set_all(
         }
         Ok(Change::new(EventClass::Hash, "hset").times(words / 2))
     })?;
+    context.effects.name_fields(context.options, fields);
     Ok(created)
 }
 
@@ -45,23 +46,30 @@ pub(crate) fn hsetnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let words = arguments.rest();
     let (field, value) = (arguments.take()?, arguments.take()?);
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
+    let mut is_new = false;
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
-        let is_new = !hash.contains(field);
+        is_new = !hash.contains(field);
         if is_new {
             hash.expect(words, settings);
             hash.set(field, value, settings);
         }
         reply.integer(i64::from(is_new));
         Ok(Change::new(EventClass::Hash, "hset").times(usize::from(is_new)))
-    })
+    })?;
+    context.effects.name_fields(context.options, is_new.then_some(field));
+    Ok(())
 }
 
 pub(crate) fn hdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let Some(found) = context.find_hash_for_write(key, arguments.rest())? else { return reply_zero(context) };
+    let (names_fields, mut deleted) = (context.options.field_events, Vec::new());
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
-        let removed = arguments.rest().filter(|field| hash.remove(field, settings)).count();
+        let removed = arguments.rest().filter(|field| hash.remove(field, settings));
+        let removed = removed.inspect(|field| deleted.extend(names_fields.then_some(*field))).count();
         reply.integer(removed as i64);
         Ok(Change::new(EventClass::Hash, "hdel").times(removed))
-    })
+    })?;
+    context.effects.name_fields(context.options, deleted);
+    Ok(())
 }

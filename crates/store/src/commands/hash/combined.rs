@@ -1,4 +1,4 @@
-//! HSETEX, HGETEX and HGETDEL, which read or write fields and change their expiries. Source of the rules: Redis 8.2. The
+//! HSETEX, HGETEX and HGETDEL, which read or write fields and change their expiries. Source of the rules: Redis 8.8. The
 //! conditions NX and XX are those of Valkey 9.1.
 //!
 //! ```text
@@ -7,18 +7,21 @@
 //! HGETDEL key                                                                 FIELDS number field …          the values
 //! ```
 
-use super::expire::{COUNT, edit_expiries, take_expiry, take_fields};
+use super::expire::{edit_expiries, take_expiry, take_fields};
+use super::fields::{Fields, Syntax};
 use crate::commands::expiry::{ExpiryUnit, is_already_past};
 use crate::commands::{reply_with_element, reply_zero};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
 use crate::types::Hash;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors, number};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors};
 
 const TWO_CONDITIONS: ErrorReply = ErrorReply::new("ERR Only one of FXX or FNX arguments can be specified");
 const TWO_EXPIRIES: ErrorReply =
     ErrorReply::new("ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified");
-const INVALID_COUNT: ErrorReply = ErrorReply::new("ERR invalid number of fields");
+const TWO_CHANGES: ErrorReply =
+    ErrorReply::new("ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified");
+const NO_TIME: ErrorReply = ErrorReply::new("ERR missing expire time");
 
 /// The expiry that HSETEX gives to the fields.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,37 +41,23 @@ struct SetOptions {
 }
 
 impl SetOptions {
-    /// Reads the options and `FIELDS number`. Exactly this number of fields with values must follow.
-    fn take(context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Result<Self, ErrorReply> {
-        let mut options = Self::default();
-        while let Some(word) = arguments.take_optional() {
-            let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-            if is("FIELDS") {
-                let count = arguments.take_optional().and_then(number::parse_i64);
-                let count = count.filter(|count| (1..=i64::from(i32::MAX)).contains(count));
-                let is_matched = 2 * count.ok_or(INVALID_COUNT)? == arguments.remaining() as i64;
-                return if is_matched { Ok(options) } else { Err(errors::wrong_arity("hsetex")) };
-            }
-            if is("NX") || is("XX") {
-                if options.key_exists.replace(is("XX")).is_some() {
-                    return Err(errors::SYNTAX);
-                }
-            } else if is("FNX") || is("FXX") {
-                if options.fields_exist.replace(is("FXX")).is_some() {
-                    return Err(TWO_CONDITIONS);
-                }
-            } else {
-                let expiry = match ExpiryUnit::from_option(word) {
-                    Some(unit) => Expiry::At(take_expiry(context, arguments, unit, "hsetex")?),
-                    None if is("KEEPTTL") => Expiry::Keep,
-                    None => return Err(errors::unknown_argument(word)),
-                };
-                if options.expiry.replace(expiry).is_some() {
-                    return Err(TWO_EXPIRIES);
-                }
-            }
+    fn take_one(&mut self, context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Outcome {
+        let word = arguments.take()?;
+        let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        if is("NX") || is("XX") {
+            return self.key_exists.replace(is("XX")).map_or(Ok(()), |_| Err(errors::SYNTAX));
         }
-        Err(errors::wrong_arity("hsetex"))
+        if is("FNX") || is("FXX") {
+            return self.fields_exist.replace(is("FXX")).map_or(Ok(()), |_| Err(TWO_CONDITIONS));
+        }
+        self.expiry = Some(match ExpiryUnit::from_option(word) {
+            None if !is("KEEPTTL") => return Err(errors::unknown_argument(word)),
+            _ if self.expiry.is_some() => return Err(TWO_EXPIRIES),
+            None => Expiry::Keep,
+            Some(_) if arguments.is_empty() => return Err(NO_TIME),
+            Some(unit) => Expiry::At(take_expiry(context, arguments, unit, "hsetex")?),
+        });
+        Ok(())
     }
 
     fn allow<'q>(&self, hash: Option<&Hash>, mut fields: impl Iterator<Item = &'q [u8]>) -> bool {
@@ -80,8 +69,9 @@ impl SetOptions {
 
 pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let options = SetOptions::take(context, &mut arguments)?;
-    let fields = arguments.rest().step_by(2);
+    let mut options = SetOptions::default();
+    let pairs = Fields::parse(arguments, Syntax::Set, |arguments| options.take_one(context, arguments))?;
+    let fields = pairs.words().step_by(2);
     let found = context.find_hash_for_write(key, fields.clone())?;
     let hash = found.map(|found| context.keyspace.collection::<Hash>(context.database_index, found));
     if !options.allow(hash.as_deref(), fields.clone()) {
@@ -90,6 +80,7 @@ pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let found = found.unwrap_or_else(|| context.create(key, Hash::default()));
     context.reply.integer(1);
     context.event(EventClass::Hash, "hset", key);
+    context.effects.name_fields(context.options, fields.clone());
     match options.expiry {
         Some(Expiry::At(at)) if is_already_past(context, at) => {
             edit_expiries(context, (found, key), 0, |hash, Editor { settings, .. }, touched| {
@@ -99,21 +90,22 @@ pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
                 }
             })
         }
-        expiry => set_fields(context, (found, key), arguments, expiry),
+        expiry => set_fields(context, (found, key), pairs, expiry),
     }
 }
 
 fn set_fields(
     context: &mut KeyContext<'_, '_>,
     (found, key): (Found, &[u8]),
-    mut arguments: Arguments<'_>,
+    pairs: Fields<'_>,
     expiry: Option<Expiry>,
 ) -> Outcome {
-    propagate_set(context, key, arguments, expiry);
-    let change = Change::QUIET.times(arguments.remaining() / 2);
+    propagate_set(context, key, pairs, expiry);
+    let change = Change::QUIET.times(pairs.word_count / 2);
     context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
-        hash.expect(arguments.rest(), settings);
-        while let (Some(field), Some(value)) = (arguments.take_optional(), arguments.take_optional()) {
+        let mut words = pairs.words();
+        hash.expect(words.clone(), settings);
+        while let (Some(field), Some(value)) = (words.next(), words.next()) {
             if expiry.is_none() {
                 hash.set(field, value, settings);
             } else {
@@ -127,13 +119,14 @@ fn set_fields(
     })?;
     if let Some(Expiry::At(_)) = expiry {
         context.event(EventClass::Hash, "hexpire", key);
+        context.effects.name_fields(context.options, pairs.words().step_by(2));
         context.reschedule_fields(key);
     }
     Ok(())
 }
 
 /// Propagates the command without conditions and with an absolute expiry.
-fn propagate_set(context: &mut KeyContext<'_, '_>, key: &[u8], pairs: Arguments<'_>, expiry: Option<Expiry>) {
+fn propagate_set(context: &mut KeyContext<'_, '_>, key: &[u8], pairs: Fields<'_>, expiry: Option<Expiry>) {
     if context.effects.skip_propagation {
         return;
     }
@@ -147,9 +140,10 @@ fn propagate_set(context: &mut KeyContext<'_, '_>, key: &[u8], pairs: Arguments<
         None => {}
     }
     request.push(b"FIELDS");
-    request.push(itoa::Buffer::new().format(pairs.remaining() / 2).as_bytes());
-    let words = pairs.request().len();
-    (words - pairs.remaining()..words).for_each(|index| request.push_from(pairs.request(), index));
+    request.push(itoa::Buffer::new().format(pairs.word_count / 2).as_bytes());
+    let original = pairs.first.request();
+    let first = original.len() - pairs.first.remaining();
+    (first..first + pairs.word_count).for_each(|index| request.push_from(original, index));
     context.propagate_request_instead(request);
 }
 
@@ -163,24 +157,27 @@ enum ExpiryChange {
 }
 
 impl ExpiryChange {
-    fn take(context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Result<Self, ErrorReply> {
-        if arguments.take_keyword("PERSIST") {
-            return Ok(Self::Persist);
-        }
-        let Some(unit) = arguments.peek().and_then(ExpiryUnit::from_option) else { return Ok(Self::Nothing) };
-        arguments.take()?;
-        take_expiry(context, arguments, unit, "hgetex").map(Self::Expire)
+    fn take_one(&mut self, context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Outcome {
+        let word = arguments.take()?;
+        *self = match ExpiryUnit::from_option(word) {
+            None if !word.eq_ignore_ascii_case(b"PERSIST") => return Err(errors::unknown_argument(word)),
+            _ if !matches!(self, Self::Nothing) => return Err(TWO_CHANGES),
+            None => Self::Persist,
+            Some(_) if arguments.is_empty() => return Err(NO_TIME),
+            Some(unit) => Self::Expire(take_expiry(context, arguments, unit, "hgetex")?),
+        };
+        Ok(())
     }
 }
 
 pub(crate) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
-    let change = ExpiryChange::take(context, &mut arguments)?;
-    take_fields(&mut arguments, COUNT)?;
-    context.reply.array(arguments.remaining());
+    let mut change = ExpiryChange::Nothing;
+    let fields = Fields::parse(arguments, Syntax::Get, |arguments| change.take_one(context, arguments))?;
+    context.reply.array(fields.word_count);
     let Some(found) = found else {
-        arguments.rest().for_each(|_| context.reply.null());
+        fields.words().for_each(|_| context.reply.null());
         return Ok(());
     };
     let now_ms = context.fields_now_ms();
@@ -189,7 +186,7 @@ pub(crate) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         ExpiryChange::Persist | ExpiryChange::Nothing => (0, false),
     };
     edit_expiries(context, (found, key), at_ms, |hash, Editor { reply, settings, .. }, touched| {
-        for field in arguments.rest() {
+        for field in fields.words() {
             let Some(value) = hash.live(now_ms).value(field) else {
                 reply.null();
                 continue;
@@ -217,7 +214,7 @@ pub(crate) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 pub(crate) fn hgetdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
-    take_fields(&mut arguments, COUNT)?;
+    take_fields(&mut arguments)?;
     context.reply.array(arguments.remaining());
     let Some(found) = found else {
         arguments.rest().for_each(|_| context.reply.null());
@@ -238,6 +235,7 @@ pub(crate) fn hgetdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         Ok(Change::new(EventClass::Hash, "hdel").times(deleted.len()))
     })?;
     if !deleted.is_empty() {
+        context.effects.name_fields(context.options, &deleted);
         context.propagate_instead([b"HDEL", key].iter().chain(&deleted));
     }
     Ok(())

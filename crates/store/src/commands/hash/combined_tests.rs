@@ -149,7 +149,7 @@ fn hgetdel_returns_values_and_deletes_the_fields() {
 fn wrong_arguments_are_refused() {
     const CONDITIONS: &str = "-ERR Only one of FXX or FNX arguments can be specified";
     const EXPIRIES: &str = "-ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified";
-    const ARITY: &str = "-ERR wrong number of arguments for 'hsetex' command";
+    const ARITY: &str = "-ERR wrong number of arguments";
     const INTEGER: &str = "-ERR value is not an integer or out of range";
     const MISSING: &str = "-ERR Mandatory argument FIELDS is missing or not at the right position";
     const COUNT: &str = "-ERR Number of fields must be a positive integer";
@@ -171,16 +171,16 @@ fn wrong_arguments_are_refused() {
         ("HSETEX h EX 10 FIELDS x a 1", "-ERR invalid number of fields"),
         ("HSETEX h EX 10 FIELDS 99999999999 a 1", "-ERR invalid number of fields"),
         ("HSETEX h EX 10 FIELDS 2 a 1", ARITY),
-        ("HSETEX h EX 10 FIELDS 1 a 1 b 2", ARITY),
-        ("HSETEX h FIELDS 1 a 1 EX 10", ARITY),
-        ("HSETEX h NX FNX EX 10", ARITY),
+        ("HSETEX h EX 10 FIELDS 1 a 1 b 2", "-ERR unknown argument: b"),
+        ("HSETEX h FIELDS 1 a 1 EX", "-ERR missing expire time"),
+        ("HSETEX h NX FNX EX 10", "-ERR missing FIELDS argument"),
         ("HGETEX s EX x FIELDS 1 a", WRONG_TYPE),
         ("HGETEX h EX x FIELDS 1 a", INTEGER),
         ("HGETEX h EX 99999999999999999 FIELDS 1 a", "-ERR invalid expire time in 'hgetex' command"),
-        ("HGETEX h EX 10 PERSIST FIELDS 1 a", MISSING),
-        ("HGETEX h KEEPTTL FIELDS 1 a", MISSING),
-        ("HGETEX h EX 10 FIELDS 0 a", COUNT),
-        ("HGETEX h EX 10 FIELDS 1 a b", OTHER),
+        ("HGETEX h EX 10 PERSIST FIELDS 1 a", &EXPIRIES.replace("KEEPTTL", "PERSIST")),
+        ("HGETEX h KEEPTTL FIELDS 1 a", "-ERR unknown argument: KEEPTTL"),
+        ("HGETEX h EX 10 FIELDS 0 a", "-ERR invalid number of fields"),
+        ("HGETEX h EX 10 FIELDS 1 a b", "-ERR unknown argument: b"),
         ("HGETDEL s FIELDS 0 a", WRONG_TYPE),
         ("HGETDEL h FIELD 1 a", MISSING),
         ("HGETDEL none FIELDS x a", COUNT),
@@ -204,4 +204,39 @@ fn replicas_keep_fields_until_the_primary_deletes_them() {
         ("HSETEX h PXAT 1001797877661296 FIELDS 1 b 3", ":1"),
         ("HPEXPIRETIME h FIELDS 1 b", "[:281474976710655]"),
     ]);
+}
+
+#[test]
+fn options_may_follow_the_fields() {
+    Fixture::default().check_all(&[
+        ("HSETEX h FIELDS 2 a 1 EX 2 EX 100 FNX", ":1"),
+        ("HEXPIRE h 50 FIELDS 1 a GT", "[:0]"),
+        ("HGETEX h FIELDS 1 EX PERSIST", "[\"2\"]"),
+        ("HTTL h FIELDS 2 a EX", "[:100 :-1]"),
+        ("HEXPIRE h 50 NX FIELDS 1 a XX", "-ERR Multiple condition flags specified"),
+        ("HGETEX h FIELDS 1 a FIELDS 1 b", "-ERR FIELDS keyword specified multiple times"),
+    ]);
+}
+
+#[test]
+fn events_name_the_changed_fields() {
+    let mut fixture = Fixture::after(&["HSET h stays 1"]);
+    fixture.options.field_events = true;
+    for (line, expected) in [
+        ("HSET h a 1 b 2", "hset a b"),
+        ("HSETNX h a 1", ""),
+        ("HINCRBY h c 1", "hincrby c"),
+        ("HSETEX h EX 9 FIELDS 1 d 1", "hset d, hexpire d"),
+        ("HPERSIST h FIELDS 2 a d", "hpersist d"),
+        ("HPEXPIRE h 1 FIELDS 2 a none", "hexpire a"),
+        ("HDEL h a b b", "hexpired a, hdel b"),
+        ("HGETDEL h FIELDS 2 c none", "hdel c"),
+    ] {
+        fixture.run(line);
+        fixture.now_ms += 1;
+        let events = fixture.effects.events.iter();
+        let events =
+            events.map(|event| format!("{} {}", event.name, event.fields.join(&b' ').escape_ascii()));
+        assert_eq!(events.collect::<Vec<_>>().join(", "), expected, "{line}");
+    }
 }

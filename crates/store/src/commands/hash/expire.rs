@@ -1,10 +1,11 @@
-//! Commands for expiring fields: HEXPIRE, HTTL, similar commands, and HPERSIST. Source of the rules: Redis 7.4.
+//! Commands for expiring fields: HEXPIRE, HTTL, similar commands, and HPERSIST. Source of the rules: Redis 8.8.
 //!
 //! ```text
 //! HEXPIRE key seconds [NX | XX | GT | LT] FIELDS number field …     an answer per field: -2 0 1 2
 //! HTTL    key                             FIELDS number field …                         -2 -1 or the time
 //! ```
 
+use super::fields::{Fields, Syntax};
 use crate::commands::expiry::{Conditions, ExpiryUnit, is_already_past};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::database::Found;
@@ -17,8 +18,8 @@ const COMMAND_EXPIRY_MAX_MS: i64 = (1 << 46) - 1;
 const NEGATIVE_EXPIRY: ErrorReply = ErrorReply::new("ERR invalid expire time, must be >= 0");
 const FIELDS_MISSING: ErrorReply =
     ErrorReply::new("ERR Mandatory argument FIELDS is missing or not at the right position");
-const EXPIRE_COUNT: ErrorReply = ErrorReply::new("ERR Parameter `numFields` should be greater than 0");
-pub(super) const COUNT: ErrorReply = ErrorReply::new("ERR Number of fields must be a positive integer");
+const TWO_CONDITIONS: ErrorReply = ErrorReply::new("ERR Multiple condition flags specified");
+const COUNT: ErrorReply = ErrorReply::new("ERR Number of fields must be a positive integer");
 const OTHER_COUNT: ErrorReply =
     ErrorReply::new("ERR The `numfields` parameter must match the number of arguments");
 
@@ -67,12 +68,12 @@ pub(super) fn take_expiry(
 }
 
 /// Reads `FIELDS number`. Exactly this number of fields must follow.
-pub(super) fn take_fields(arguments: &mut Arguments<'_>, wrong_count: ErrorReply) -> Result<(), ErrorReply> {
+pub(super) fn take_fields(arguments: &mut Arguments<'_>) -> Result<(), ErrorReply> {
     if !arguments.take_keyword("FIELDS") {
         return Err(FIELDS_MISSING);
     }
     let count = arguments.take_optional().and_then(number::parse_i64).filter(|count| *count > 0);
-    if count.ok_or(wrong_count)? == arguments.remaining() as i64 { Ok(()) } else { Err(OTHER_COUNT) }
+    if count.ok_or(COUNT)? == arguments.remaining() as i64 { Ok(()) } else { Err(OTHER_COUNT) }
 }
 
 fn reply_without_hash(context: &mut KeyContext<'_, '_>, fields: usize) -> Outcome {
@@ -91,15 +92,25 @@ fn set_expiries(
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     let wanted = take_expiry(context, &mut arguments, unit, command)?;
     let mut condition = Conditions::default();
-    let has_condition = condition.take_one(&mut arguments);
-    take_fields(&mut arguments, EXPIRE_COUNT)?;
-    let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
+    let fields = Fields::parse(arguments, Syntax::Expire, |arguments| {
+        if condition.take_one(arguments) { Ok(()) } else { Err(errors::unknown_argument(arguments.take()?)) }
+    })?;
+    if [condition.none, condition.some, condition.later, condition.earlier]
+        .iter()
+        .filter(|is_set| **is_set)
+        .count()
+        > 1
+    {
+        return Err(TWO_CONDITIONS);
+    }
+    let has_condition = condition != Conditions::default();
+    let Some(found) = found else { return reply_without_hash(context, fields.word_count) };
     let is_past = is_already_past(context, wanted);
     let wanted_ms = u64::try_from(wanted).unwrap_or(0);
     let now_ms = context.fields_now_ms();
-    context.reply.array(arguments.remaining());
+    context.reply.array(fields.word_count);
     edit_expiries(context, (found, key), wanted_ms, |hash, Editor { reply, settings, .. }, touched| {
-        for field in arguments.rest() {
+        for field in fields.words() {
             reply.integer(if !hash.live(now_ms).contains(field) {
                 NO_FIELD
             } else if has_condition && !condition.allow(hash.expiry_ms(field), wanted) {
@@ -146,6 +157,7 @@ pub(super) fn edit_expiries<'q, 'r>(
         Ok(Change::new(EventClass::Hash, event).times(touched.updated.len() + touched.deleted.len()))
     })?;
     let Touched { updated, deleted, persisted } = touched;
+    context.effects.name_fields(context.options, updated.iter().chain(&deleted).chain(&persisted));
     context.effects.count_expired_fields(deleted.len());
     if has_new_first {
         context.reschedule_fields(key);
@@ -171,9 +183,10 @@ pub(super) fn edit_expiries<'q, 'r>(
 pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_hash_for_write(key, std::iter::empty())?;
-    take_fields(&mut arguments, COUNT)?;
+    take_fields(&mut arguments)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
     let (now_ms, mut has_new_first) = (context.fields_now_ms(), false);
+    let (names_fields, mut persisted) = (context.options.field_events, Vec::new());
     context.reply.array(arguments.remaining());
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
         let (first_ms, mut is_changed) = (hash.first_expiry_ms(), false);
@@ -185,12 +198,14 @@ pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Argument
             } else {
                 hash.set_expiry(field, None, settings);
                 is_changed = true;
+                persisted.extend(names_fields.then_some(field));
                 DONE
             });
         }
         has_new_first = hash.first_expiry_ms() != first_ms;
         Ok(Change::new(EventClass::Hash, "hpersist").times(usize::from(is_changed)))
     })?;
+    context.effects.name_fields(context.options, persisted);
     if has_new_first {
         context.reschedule_fields(key);
     }
@@ -220,7 +235,7 @@ fn reply_expiries(
     measure: impl Fn(u64, u64) -> u64,
 ) -> Outcome {
     let found = context.find_hash(arguments.take()?)?;
-    take_fields(&mut arguments, COUNT)?;
+    take_fields(&mut arguments)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
     let (now_ms, fields_now_ms) = (context.now.unix_ms(), context.fields_now_ms());
     context.reply.array(arguments.remaining());

@@ -25,7 +25,9 @@ pub(crate) fn hincrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         hash.set_and_keep_expiry(field, itoa::Buffer::new().format(sum).as_bytes(), settings);
         reply.integer(sum);
         Ok(Change::new(EventClass::Hash, "hincrby"))
-    })
+    })?;
+    context.effects.name_fields(context.options, [field]);
+    Ok(())
 }
 
 pub(crate) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -47,6 +49,7 @@ pub(crate) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Argu
         expiry_ms = hash.expiry_ms(field);
         Ok(Change::new(EventClass::Hash, "hincrbyfloat"))
     })?;
+    context.effects.name_fields(context.options, [field]);
     // The result is propagated, because other nodes may compute with another precision.
     context.propagate_instead([b"HSET".as_slice(), key, field, sum.as_bytes()]);
     if let Some(at) = expiry_ms {

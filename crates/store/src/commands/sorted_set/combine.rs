@@ -10,7 +10,7 @@ use crate::keyspace::CollectionRef;
 use crate::types::draft::{self, Drafted};
 use crate::types::{Set, SortedSet, Type};
 use shoal_formats::listpack::Element;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors, number};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Reply, errors, number};
 
 const NEGATIVE_LIMIT: ErrorReply = ErrorReply::new("ERR LIMIT can't be negative");
 const WEIGHT_NOT_A_FLOAT: ErrorReply = ErrorReply::new("ERR weight value is not a float");
@@ -28,16 +28,23 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights. The scores do not matter.
+    Count,
 }
 
-const AGGREGATES: [(&str, Aggregate); 3] =
-    [("SUM", Aggregate::Sum), ("MIN", Aggregate::Min), ("MAX", Aggregate::Max)];
+const AGGREGATES: [(&str, Aggregate); 4] =
+    [("SUM", Aggregate::Sum), ("MIN", Aggregate::Min), ("MAX", Aggregate::Max), ("COUNT", Aggregate::Count)];
 
 impl Aggregate {
+    /// The contribution of one input to the score of a member.
+    fn weigh(self, score: f64, weight: f64) -> f64 {
+        if matches!(self, Self::Count) { weight } else { score * weight }
+    }
+
     fn apply(self, score: f64, other: f64) -> f64 {
         match self {
             // As in Redis, the sum of two infinities with different signs is zero.
-            Self::Sum => or_zero(score + other),
+            Self::Sum | Self::Count => or_zero(score + other),
             Self::Min if other < score => other,
             Self::Max if other > score => other,
             Self::Min | Self::Max => score,
@@ -204,8 +211,26 @@ fn store_members(
     let result = query.with_inputs(context, |inputs, _| {
         SortedSet::from_distinct(combine(inputs, operation, query.aggregate, settings.hasher), settings)
     });
+    if matches!(query.aggregate, Aggregate::Count) && !context.effects.skip_propagation {
+        propagate_members(context, destination, &result);
+    }
     store(context, destination, result, Change::new(EventClass::SortedSet, name));
     Ok(())
+}
+
+/// Propagates a result itself, because replicas before Redis 8.8 cannot compute it.
+fn propagate_members(context: &mut KeyContext<'_, '_>, key: &[u8], result: &SortedSet) {
+    const MEMBERS_PER_COMMAND: usize = 1024;
+    context.propagate_instead([b"DEL", key]);
+    let mut members = result.iter().peekable();
+    while members.peek().is_some() {
+        let mut request = OwnedRequest::new([b"ZADD", key]);
+        for (member, score) in members.by_ref().take(MEMBERS_PER_COMMAND) {
+            request.push(number::DoubleText::shortest(score).as_bytes());
+            member.with_text(|member| request.push(member));
+        }
+        context.propagate_request_instead(request);
+    }
 }
 
 pub(crate) fn zintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -236,7 +261,7 @@ fn combine(
             let mut draft = operand::draft_for_union(inputs.iter().map(|input| input.operand.len()), hasher);
             for Input { operand, weight } in inputs {
                 operand.visit(|member, score| {
-                    draft.insert(member, or_zero(weight * score), |before, score| {
+                    draft.insert(member, or_zero(aggregate.weigh(score, weight)), |before, score| {
                         aggregate.apply(before, score)
                     });
                     true
@@ -271,9 +296,12 @@ fn intersect<'a>(
     let mut others: Vec<_> =
         others.iter().map(|other| (Finder::new(other.operand, hasher), other.weight)).collect();
     first.operand.visit(|member, score| {
-        let total = others.iter_mut().try_fold(or_zero(first.weight * score), |total, (other, weight)| {
-            other.score(member).map(|score| aggregate.apply(total, score * *weight))
-        });
+        let total = others.iter_mut().try_fold(
+            or_zero(aggregate.weigh(score, first.weight)),
+            |total, (other, weight)| {
+                other.score(member).map(|score| aggregate.apply(total, aggregate.weigh(score, *weight)))
+            },
+        );
         total.is_none_or(|total| visit(member, total))
     });
 }

@@ -88,7 +88,10 @@ pub(super) fn store(context: &mut KeyContext<'_, '_>, key: &[u8], set: SortedSet
     match context.find_for_write_in(context.database_index, key) {
         Some(found) if length == 0 => context.remove(found, key, Change::DELETION),
         None if length == 0 => {}
-        Some(found) => context.replace(found, key, NewValue::from(set), change),
+        Some(found) => {
+            context.announce_overwrite(Some(found), key, SortedSet::TYPE);
+            context.replace(found, key, NewValue::from(set), change);
+        }
         None => _ = context.store(None, key, NewValue::from(set), None, change),
     }
     context.reply.integer(length as i64);

@@ -242,3 +242,12 @@ fn payloads_come_back() {
         }
     }
 }
+
+#[test]
+fn aggregate_count_adds_the_weights_and_propagates_the_result() {
+    let mut fixture = Fixture::after(&["ZADD z 5 a 6 b", "SADD s a c"]);
+    fixture.check("ZINTER 2 z s AGGREGATE COUNT WITHSCORES", r#"["a" "2"]"#);
+    let line = "ZUNIONSTORE d 2 z s WEIGHTS 2 0.5 AGGREGATE COUNT";
+    fixture.check(line, ":3");
+    assert_eq!(fixture.propagated(line), ["DEL d", "ZADD d 0.5 c 2 b 2.5 a"]);
+}

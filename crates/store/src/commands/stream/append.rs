@@ -1,9 +1,11 @@
 //! XADD and XTRIM.
 
 use super::delete;
+use super::idempotence::{self, Sender};
 use super::ids::{self, WantedId};
 use crate::commands::{reply_null, reply_zero};
 use crate::context::{Change, Editor, EventClass, KeyContext};
+use crate::database::Found;
 use crate::types::stream::{AppendError, References, Stream, StreamId, Trim, TrimTo};
 use shoal_protocol::request::Request;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors, number};
@@ -23,6 +25,9 @@ const ID_TOO_SMALL: ErrorReply =
     ErrorReply::new("ERR The ID specified in XADD is equal or smaller than the target stream top item");
 const IDS_EXHAUSTED: ErrorReply =
     ErrorReply::new("ERR The stream has exhausted the last possible ID, unable to add more items");
+const TWO_SENDERS: ErrorReply = ErrorReply::new("ERR syntax error, IDMP/IDMPAUTO specified multiple times");
+const SENDER_WITH_ID: ErrorReply =
+    ErrorReply::new("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
 const TOO_LARGE: ErrorReply = ErrorReply::new("ERR Elements are too large to be stored");
 
 /// The number of fields and values that need no allocation.
@@ -41,7 +46,8 @@ struct TrimOption {
 
 /// The options after the key.
 #[derive(Debug, Default)]
-struct Options {
+struct Options<'q> {
+    sender: Option<Sender<'q>>,
     no_create: bool,
     trim: Option<TrimOption>,
     limit: Option<u64>,
@@ -50,8 +56,8 @@ struct Options {
     id: Option<(WantedId, usize)>,
 }
 
-impl Options {
-    fn parse(context: &KeyContext<'_, '_>, request: Request<'_>, adds: bool) -> Result<Self, ErrorReply> {
+impl<'q> Options<'q> {
+    fn parse(context: &KeyContext<'_, '_>, request: Request<'q>, adds: bool) -> Result<Self, ErrorReply> {
         let mut options = Self::default();
         let mut position = FIRST_OPTION;
         while position < request.len() {
@@ -70,6 +76,13 @@ impl Options {
                 options.limit = Some(u64::try_from(limit).map_err(|_| NEGATIVE_LIMIT)?);
             } else if adds && is("NOMKSTREAM") {
                 options.no_create = true;
+            } else if adds && (has_more && is("IDMPAUTO") || position + 2 < request.len() && is("IDMP")) {
+                if options.sender.is_some() {
+                    return Err(TWO_SENDERS);
+                }
+                let message = is("IDMP").then(|| request.argument(position + 2));
+                options.sender = Some(Sender::new(request.argument(position + 1), message)?);
+                position += 1 + usize::from(message.is_some());
             } else if options.references.is_none() && delete::references(word).is_some() {
                 options.references = delete::references(word);
             } else if adds {
@@ -79,6 +92,13 @@ impl Options {
                 return Err(errors::SYNTAX);
             }
             position += 1;
+        }
+        // The primary sends the id that it has chosen.
+        if options.sender.is_some()
+            && !context.access.from_primary
+            && options.id.is_some_and(|(id, _)| id != WantedId::Any)
+        {
+            return Err(SENDER_WITH_ID);
         }
         options.settle_limit(context, adds)?;
         Ok(options)
@@ -170,6 +190,36 @@ pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
     if found.is_none() && options.no_create {
         return reply_null(context);
     }
+    let digest;
+    let record = match options.sender {
+        None => None,
+        Some(Sender { producer, message: Some(message) }) => Some((producer, message)),
+        Some(Sender { producer, message: None }) => {
+            digest = idempotence::content_digest(words);
+            Some((producer, &digest[..]))
+        }
+    };
+    if let (Some(found), Some(record), WantedId::Any) = (found, record, wanted) {
+        let known = idempotence::recognise(context, (found, key), record)?;
+        // A primary of Redis sends `*` only for a message that it has recognised.
+        if known.is_some() || context.access.from_primary {
+            context.reply.or_null(known, |reply, id| reply.bulk(&id.text()));
+            return Ok(());
+        }
+    }
+    add(context, (found, request), (wanted, id_position), words, options.trim, record)
+}
+
+/// Adds an entry, records its message, trims the stream, and replies with the id.
+fn add(
+    context: &mut KeyContext<'_, '_>,
+    (found, request): (Option<Found>, Request<'_>),
+    (wanted, id_position): (WantedId, usize),
+    words: &[&[u8]],
+    trim: Option<TrimOption>,
+    record: Option<(&[u8], &[u8])>,
+) -> Outcome {
+    let (key, is_new_key) = (request.argument(1), found.is_none());
     let (now_ms, store_options) = (context.now.unix_ms(), context.options);
     let (change, mut id) = (Change::new(EventClass::Stream, "xadd"), StreamId::MIN);
     let found = match found {
@@ -186,10 +236,15 @@ pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
             context.store(None, key, stream.into(), None, change)
         }
     };
+    if let Some(record) = record
+        && idempotence::remember(context, (found, key), record, id)?
+    {
+        idempotence::propagate_window(context, key, is_new_key);
+    }
     let id_text = id.text();
     context.reply.bulk(&id_text);
     let mut kept = None;
-    if let Some(option) = options.trim {
+    if let Some(option) = trim {
         context.edit(found, key, |stream: &mut Stream, _| {
             let trimmed = stream.trim(option.trim, option.references);
             kept = what_is_kept(stream, option, request);
@@ -198,7 +253,7 @@ pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
         })?;
     }
     let is_made = !matches!(wanted, WantedId::Exactly(_));
-    if !context.effects.skip_propagation && (is_made || kept.is_some()) {
+    if !context.effects.skip_propagation && (is_made || kept.is_some() || record.is_some()) {
         let id = is_made.then_some((id_position, &*id_text));
         propagate_rewritten(context, request, kept.as_ref(), id);
     }

@@ -61,14 +61,14 @@ impl Claim {
     /// The new state of a pending entry.
     fn applied(&self, pending: Pending, consumer: ConsumerId, now_ms: i64) -> Pending {
         Pending {
-            consumer,
+            consumer: Some(consumer),
             delivered_ms: self.delivered_ms.unwrap_or(now_ms),
-            deliveries: self.deliveries.unwrap_or(pending.deliveries.wrapping_add(u64::from(!self.just_id))),
+            deliveries: self.deliveries.unwrap_or(if self.just_id {
+                pending.deliveries
+            } else {
+                pending.next_deliveries()
+            }),
         }
-    }
-
-    fn is_idle_enough(&self, pending: Pending, now_ms: i64) -> bool {
-        self.min_idle_ms == 0 || now_ms.wrapping_sub(pending.delivered_ms) >= self.min_idle_ms
     }
 }
 
@@ -89,17 +89,22 @@ fn find_group<'q>(
 
 impl Parts<'_, '_, '_> {
     /// Gives an entry to a consumer.
-    fn claim(&mut self, id: StreamId, id_text: &[u8], pending: Pending, now_ms: i64) {
+    pub(super) fn claim(&mut self, id: StreamId, id_text: &[u8], pending: Pending, now_ms: i64) {
         self.group.deliver(id, pending);
-        self.group.consumer_mut(pending.consumer).active_ms = Some(now_ms);
+        if let Some(consumer) = pending.consumer {
+            self.group.consumer_mut(consumer).active_ms = Some(now_ms);
+        }
         self.propagate_claim(id_text, pending);
         self.dirty += 1;
     }
 
     /// Removes a pending entry that was deleted from the stream.
     fn forget(&mut self, id: StreamId, id_text: &[u8], pending: Pending) {
-        // A claim of a deleted stream entry removes the pending entry on replicas as well.
-        self.propagate_claim(id_text, pending);
+        match pending.consumer {
+            // A claim of a deleted stream entry removes the pending entry on replicas as well.
+            Some(_) => self.propagate_claim(id_text, pending),
+            None => self.propagate(&[b"XACK", self.key, self.name, id_text]),
+        }
         self.group.release(id);
         self.dirty += 1;
     }
@@ -157,8 +162,8 @@ fn claim_wanted(
             continue;
         }
         let pending = match before {
-            Some(pending) if claim.is_idle_enough(pending, now_ms) => pending,
-            None if claim.force => Pending { consumer, delivered_ms: now_ms, deliveries: 1 },
+            Some(pending) if pending.is_idle_for(claim.min_idle_ms, now_ms) => pending,
+            None if claim.force => Pending { consumer: None, delivered_ms: now_ms, deliveries: 1 },
             _ => continue,
         };
         parts.reply_claimed(id, claim.just_id);
@@ -238,7 +243,7 @@ fn claim_idle(
         if !parts.log.contains(id) {
             parts.forget(id, &id.text(), pending);
             outcome.gone.push(id);
-        } else if claim.is_idle_enough(pending, now_ms) {
+        } else if pending.is_idle_for(claim.min_idle_ms, now_ms) {
             parts.claim(id, &id.text(), claim.applied(pending, consumer, now_ms), now_ms);
             outcome.claimed.push(id);
         }

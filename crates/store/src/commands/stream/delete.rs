@@ -39,7 +39,7 @@ pub(super) fn references(word: &[u8]) -> Option<References> {
 fn take_selection<'q>(mut arguments: Arguments<'q>) -> Result<(References, Vec<&'q [u8]>), ErrorReply> {
     let (mut wanted, mut ids) = (None, None);
     while let Some(word) = arguments.take_optional() {
-        if word.eq_ignore_ascii_case(b"IDS") {
+        if word.eq_ignore_ascii_case(b"IDS") && !arguments.is_empty() {
             let count = arguments.take_optional().and_then(number::parse_i64).filter(|count| *count > 0);
             let count = usize::try_from(count.ok_or(COUNT)?).unwrap_or(usize::MAX);
             ids = Some(arguments.take_many(count).map_err(|_| OTHER_COUNT)?);

@@ -3,7 +3,8 @@
 use super::{at_most, no_group, now_ms, reply_entries, reply_entry, subcommand_syntax};
 use crate::Found;
 use crate::context::KeyContext;
-use crate::types::stream::{Consumer, Group, Log, Stream, StreamId};
+use crate::types::Collection;
+use crate::types::stream::{Consumer, Group, Idempotence, Log, Stream, StreamId, Window};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 
 fn find_stream(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, ErrorReply> {
@@ -15,23 +16,26 @@ pub(crate) fn stream(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let full = take_full(arguments)?;
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
     let reply = &mut *context.reply;
+    // Some clients refuse fields that they do not know.
+    let is_newest = context.options.newest_stream_fields || stream.needs_redis_8_8();
+    reply.map(if full.is_some() { 9 } else { 10 } + if is_newest { 6 } else { 0 });
+    reply_log_facts(reply, stream.log());
+    if is_newest {
+        reply_idempotence(reply, stream.idempotence(), context.options.limits.stream_idmp);
+    }
     match full {
         None => {
-            reply.map(10);
-            reply_log_facts(reply, stream.log());
             reply.field("groups").integer(stream.group_count() as i64);
             let all = || stream.log().entries(StreamId::MIN, StreamId::MAX);
             reply.field("first-entry").or_null(all().next().as_ref(), reply_entry);
             reply.field("last-entry").or_null(all().backwards().next().as_ref(), reply_entry);
         }
         Some(count) => {
-            reply.map(9);
-            reply_log_facts(reply, stream.log());
             reply.bulk(b"entries");
             reply_entries(reply, stream.log().entries(StreamId::MIN, StreamId::MAX), count);
             reply.field("groups").array(stream.group_count());
             for (name, group) in stream.groups() {
-                reply_group_in_full(reply, name, group, stream.lag(group), at_most(count));
+                reply_group_in_full(reply, name, group, stream.lag(group), at_most(count), is_newest);
             }
         }
     }
@@ -63,18 +67,39 @@ fn reply_log_facts(reply: &mut Reply<'_>, log: &Log) {
     reply.field("recorded-first-entry-id").bulk(&history.first_id.text());
 }
 
-fn reply_group_in_full(reply: &mut Reply<'_>, name: &[u8], group: &Group, lag: Option<i64>, count: usize) {
-    reply.map(7);
+/// Replies with the six fields about idempotent XADD.
+fn reply_idempotence(reply: &mut Reply<'_>, records: Option<&Idempotence>, default: Window) {
+    let window = records.map_or(default, Idempotence::window);
+    reply.field("idmp-duration").integer(window.duration_s as i64);
+    reply.field("idmp-maxsize").integer(window.records_max as i64);
+    reply.field("pids-tracked").integer(records.map_or(0, |records| records.producers().len()) as i64);
+    reply.field("iids-tracked").integer(records.map_or(0, Idempotence::record_count) as i64);
+    reply.field("iids-added").integer(records.map_or(0, |records| records.added) as i64);
+    reply.field("iids-duplicates").integer(records.map_or(0, |records| records.duplicates) as i64);
+}
+
+fn reply_group_in_full(
+    reply: &mut Reply<'_>,
+    name: &[u8],
+    group: &Group,
+    lag: Option<i64>,
+    count: usize,
+    is_newest: bool,
+) {
+    reply.map(7 + usize::from(is_newest));
     reply.field("name").bulk(name);
     reply.field("last-delivered-id").bulk(&group.last_id.text());
     reply.field("entries-read").or_null(group.entries_read, Reply::integer);
     reply.field("lag").or_null(lag, Reply::integer);
     reply.field("pel-count").integer(group.pending_len() as i64);
+    if is_newest {
+        reply.field("nacked-count").integer(group.unowned_len() as i64);
+    }
     reply.field("pending").array(group.pending_len().min(count));
     for (id, pending) in group.pending_from(StreamId::MIN).take(count) {
         reply.array(4);
         reply.bulk(&id.text());
-        reply.bulk(group.consumer(pending.consumer).name());
+        reply.bulk(group.owner_name(pending));
         reply.integer(pending.delivered_ms);
         reply.integer(pending.deliveries as i64);
     }

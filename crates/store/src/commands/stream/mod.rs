@@ -3,7 +3,9 @@
 pub(super) mod append;
 pub(super) mod claim;
 pub(super) mod delete;
+pub(super) mod give_back;
 pub(super) mod groups;
+pub(super) mod idempotence;
 mod ids;
 pub(super) mod info;
 pub(super) mod pending;
@@ -45,6 +47,10 @@ fn now_ms(context: &KeyContext<'_, '_>) -> i64 {
 /// Replies with the id, the fields and the values of an entry.
 fn reply_entry(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
     reply.array(2);
+    reply_id_and_fields(reply, entry);
+}
+
+fn reply_id_and_fields(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
     reply.bulk(&entry.id.text());
     reply.array(2 * entry.field_count());
     for word in entry.words() {
@@ -152,7 +158,7 @@ impl Parts<'_, '_, '_> {
             b"XCLAIM".as_slice(),
             self.key,
             self.name,
-            self.group.consumer(pending.consumer).name(),
+            self.group.owner_name(pending),
             b"0",
             id,
             b"TIME",
@@ -187,5 +193,9 @@ impl Parts<'_, '_, '_> {
 
 #[cfg(test)]
 mod delete_tests;
+#[cfg(test)]
+mod give_back_tests;
+#[cfg(test)]
+mod idempotence_tests;
 #[cfg(test)]
 mod tests;

@@ -100,17 +100,17 @@ fn reply_selected(reply: &mut Reply<'_>, group: &Group, selection: &Selection<'_
             None => Box::new(std::iter::empty()),
         },
     };
-    let idle_ms = |pending: Pending| now_ms.wrapping_sub(pending.delivered_ms);
-    let min_idle_ms = selection.min_idle_ms;
+    let idle_ms =
+        |pending: Pending| pending.consumer.map_or(-1, |_| now_ms.wrapping_sub(pending.delivered_ms).max(0));
     let selected = pending
         .take_while(|(id, _)| *id <= selection.end)
-        .filter(|(_, pending)| min_idle_ms == 0 || idle_ms(*pending) >= min_idle_ms)
+        .filter(|(_, pending)| pending.is_idle_for(selection.min_idle_ms, now_ms))
         .take(usize::try_from(selection.count).unwrap_or(usize::MAX));
     reply_each(reply, selected, |reply, (id, pending)| {
         reply.array(4);
         reply.bulk(&id.text());
-        reply.bulk(group.consumer(pending.consumer).name());
-        reply.integer(idle_ms(pending).max(0));
+        reply.bulk(group.owner_name(pending));
+        reply.integer(idle_ms(pending));
         reply.integer(pending.deliveries as i64);
     });
 }

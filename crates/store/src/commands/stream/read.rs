@@ -1,28 +1,33 @@
 //! XREAD and XREADGROUP.
 
-use super::{GroupTarget, Parts, at_most, ids, now_ms, reply_entries, reply_entry};
+use super::{GroupTarget, Parts, at_most, ids, now_ms, reply_entries, reply_entry, reply_id_and_fields};
 use crate::Found;
 use crate::commands::timeout::timeout_given_in_ms;
 use crate::context::{Block, KeyContext, TimeoutReply};
 use crate::types::Type;
-use crate::types::stream::{ConsumerId, Pending, Stream, StreamId};
+use crate::types::stream::{ConsumerId, Pending, Stream, StreamEntry, StreamId};
 use shoal_protocol::reply::Deferred;
 use shoal_protocol::request::Request;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors, number};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Reply, errors, number};
 
 const GROUP_OF_XREAD: ErrorReply =
     ErrorReply::new("ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.");
 const NOACK_OF_XREAD: ErrorReply =
     ErrorReply::new("ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.");
+const CLAIM_OF_XREAD: ErrorReply =
+    ErrorReply::new("ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.");
+const INVALID_IDLE: ErrorReply = ErrorReply::new("ERR min-idle-time is not an integer or out of range");
+const NEGATIVE_IDLE: ErrorReply = ErrorReply::new("ERR min-idle-time must be a positive integer");
 const NO_GROUP_OPTION: ErrorReply = ErrorReply::new("ERR Missing GROUP option for XREADGROUP");
-const LAST_ID_OF_XREADGROUP: ErrorReply = ErrorReply::new(
-    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer \
-     by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty \
-     result set.",
-);
+const LAST_ID_OF_XREADGROUP: &str = "ERR The {} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer \
+     by specifying a proper ID, or use the > ID to get new messages. The {} ID would just return an empty \
+     result set.";
 const NEW_ID_OF_XREAD: ErrorReply = ErrorReply::new(
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
 );
+
+/// The longest time between the retries of a client that waits with CLAIM. XCLAIM can make entries idle without waking it.
+const CLAIM_RETRY_MAX_MS: u64 = 1000;
 
 /// The group and the consumer of an XREADGROUP command.
 #[derive(Clone, Copy)]
@@ -38,6 +43,8 @@ struct Options<'q> {
     /// The maximum number of entries per stream, or 0 for all.
     count: u64,
     no_ack: bool,
+    /// `CLAIM`: pending entries that are idle for this time come before the new ones.
+    min_idle_ms: Option<i64>,
     reader: Option<Reader<'q>>,
     first_key: usize,
     stream_count: usize,
@@ -58,6 +65,14 @@ impl<'q> Options<'q> {
                 position += 1;
                 let count = number::parse_i64(request.argument(position)).ok_or(errors::NOT_AN_INTEGER)?;
                 options.count = count.max(0) as u64;
+            } else if is("CLAIM") && more > 0 {
+                if !in_group {
+                    return Err(CLAIM_OF_XREAD);
+                }
+                position += 1;
+                let idle_ms = number::parse_i64(request.argument(position)).ok_or(INVALID_IDLE)?;
+                options.min_idle_ms =
+                    Some(Some(idle_ms).filter(|idle_ms| *idle_ms >= 0).ok_or(NEGATIVE_IDLE)?);
             } else if is("STREAMS") && more > 0 {
                 if !more.is_multiple_of(2) {
                     return Err(unbalanced(in_group));
@@ -123,6 +138,10 @@ pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
             b"$" => found.map_or(StreamId::MIN, |found| {
                 context.keyspace.collection::<Stream>(context.database_index, found).log().last_id()
             }),
+            b"+" => found.map_or(StreamId::MIN, |found| {
+                let stream = context.keyspace.collection::<Stream>(context.database_index, found);
+                stream.log().last_entry_id().and_then(StreamId::previous).unwrap_or(StreamId::MIN)
+            }),
             b">" => return Err(NEW_ID_OF_XREAD),
             word => ids::strict(word)?,
         });
@@ -142,7 +161,7 @@ pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
         let ids = after.iter().map(|after| after.text());
         let retry = ids.enumerate().map(|(index, id)| (options.id_position(index), id));
         let retry = with_last_ids(request, retry);
-        wait(context, &options, request, retry);
+        wait(context, &options, request, retry, None);
     }
     Ok(())
 }
@@ -170,11 +189,20 @@ fn wait(
     options: &Options<'_>,
     request: Request<'_>,
     retry: Option<OwnedRequest>,
+    retry_after_ms: Option<u64>,
 ) {
     let Some(timeout_ms) = options.timeout_ms else { return context.reply.null_array() };
     let keys = (0..options.stream_count).map(|index| options.key(request, index).to_vec()).collect();
     let (on_timeout, until_key_goes) = (TimeoutReply::NullArray, options.reader.is_some());
-    context.block(Block { keys, kind: Type::Stream, timeout_ms, on_timeout, retry, until_key_goes });
+    context.block(Block {
+        keys,
+        kind: Type::Stream,
+        timeout_ms,
+        on_timeout,
+        retry,
+        until_key_goes,
+        retry_after_ms,
+    });
 }
 
 /// The replies of several streams, with their keys.
@@ -185,7 +213,7 @@ struct Replies {
 }
 
 impl Replies {
-    fn begin(&mut self, reply: &mut shoal_protocol::Reply<'_>, key: &[u8]) {
+    fn begin(&mut self, reply: &mut Reply<'_>, key: &[u8]) {
         self.length.get_or_insert_with(|| reply.deferred());
         self.count += 1;
         if !reply.is_resp3() {
@@ -218,22 +246,23 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
             return Err(no_group_to_read(key, reader.group));
         }
         after.push(match request.argument(options.id_position(index)) {
-            b"$" => return Err(LAST_ID_OF_XREADGROUP),
+            word @ (b"$" | b"+") => return Err(ErrorReply::with_words(LAST_ID_OF_XREADGROUP, &[word, word])),
             b">" => After::New,
             // The highest id also selects new entries, because no pending entry can follow it.
             word => Some(ids::strict(word)?).filter(|id| *id != StreamId::MAX).map_or(After::New, After::Id),
         });
     }
     context.effects.propagate_effects_only();
-    let mut replies = Replies::default();
+    let (mut replies, mut retry_after_ms) = (Replies::default(), CLAIM_RETRY_MAX_MS);
     for (index, after) in after.into_iter().enumerate() {
         let key = options.key(request, index);
         let Some(found) = context.find_for_read(key) else { continue };
         let target = GroupTarget { key, name: reader.group, found };
-        read_in_group(context, &target, after, &options, reader.consumer, &mut replies);
+        let idle_in_ms = read_in_group(context, &target, after, &options, reader.consumer, &mut replies);
+        retry_after_ms = retry_after_ms.min(idle_in_ms.unwrap_or(u64::MAX));
     }
     if !replies.finish(context) {
-        wait(context, &options, request, None);
+        wait(context, &options, request, None, options.min_idle_ms.map(|_| retry_after_ms));
     }
     Ok(())
 }
@@ -249,7 +278,8 @@ fn no_group_to_read(key: &[u8], group: &[u8]) -> ErrorReply {
     )
 }
 
-/// Reads one stream. The consumer is created if it does not exist, even without entries for it.
+/// Reads one stream. The consumer is created if it does not exist, even without entries for it. With CLAIM, returns the time
+/// until the next pending entry is idle enough.
 fn read_in_group(
     context: &mut KeyContext<'_, '_>,
     target: &GroupTarget<'_>,
@@ -257,53 +287,111 @@ fn read_in_group(
     options: &Options<'_>,
     consumer: &[u8],
     replies: &mut Replies,
-) {
-    let Some(consumer) = target.consumer(context, consumer) else { return };
+) -> Option<u64> {
+    let consumer = target.consumer(context, consumer)?;
     let now_ms = now_ms(context);
     target.with(context, |parts| {
-        let start = match after {
-            After::Id(id) => id.next(),
-            After::New if parts.log.is_empty() => None,
-            After::New => {
-                let last = parts.log.last_entry_id();
-                parts.group.last_id.next().filter(|_| last.is_some_and(|last| last > parts.group.last_id))
-            }
-        };
-        let Some(start) = start else { return };
+        if let After::Id(id) = after {
+            let start = id.next()?;
+            parts.dirty += 1;
+            replies.begin(parts.reply, parts.key);
+            reply_with_history(parts, start, options.count, consumer, now_ms);
+            return None;
+        }
+        let (idle, idle_in_ms) = find_idle(parts, options, now_ms);
+        let has_new =
+            !parts.log.is_empty() && parts.log.last_entry_id().is_some_and(|last| last > parts.group.last_id);
+        if idle.is_empty() && !has_new {
+            return idle_in_ms;
+        }
         parts.dirty += 1;
         replies.begin(parts.reply, parts.key);
-        match after {
-            After::Id(_) => reply_with_history(parts, start, options.count, consumer, now_ms),
-            After::New => deliver(parts, start, options, consumer, now_ms),
-        }
-    });
+        let length = parts.reply.deferred();
+        idle.iter().for_each(|&(id, pending)| take_over(parts, id, pending, consumer, now_ms));
+        let room = if has_new { at_most(options.count) - idle.len() } else { 0 };
+        let new = deliver(parts, room, options, consumer, now_ms);
+        parts.reply.finish_array(length, idle.len() + new);
+        None
+    })?
 }
 
-/// Replies with new entries, which become pending.
-fn deliver(
+/// The pending entries that CLAIM takes, and the time until the next one is idle enough. Deleted entries stay pending.
+fn find_idle(
     parts: &mut Parts<'_, '_, '_>,
-    start: StreamId,
     options: &Options<'_>,
+    now_ms: i64,
+) -> (Vec<(StreamId, Pending)>, Option<u64>) {
+    let mut idle = Vec::new();
+    let Some(min_idle_ms) = options.min_idle_ms else { return (idle, None) };
+    for (id, pending) in parts.group.oldest_first() {
+        if !pending.is_idle_for(min_idle_ms, now_ms) {
+            return (idle, Some(min_idle_ms.abs_diff(now_ms.wrapping_sub(pending.delivered_ms))));
+        }
+        idle.extend(parts.log.contains(id).then_some((id, pending)));
+        if idle.len() == at_most(options.count) {
+            break;
+        }
+    }
+    (idle, None)
+}
+
+/// Gives an idle entry to the consumer, and replies with it.
+fn take_over(
+    parts: &mut Parts<'_, '_, '_>,
+    id: StreamId,
+    before: Pending,
     consumer: ConsumerId,
     now_ms: i64,
 ) {
-    let length = parts.reply.deferred();
+    if let Some(entry) = parts.log.entries(id, id).next() {
+        reply_with_past(
+            parts.reply,
+            &entry,
+            now_ms.wrapping_sub(before.delivered_ms).max(0),
+            before.deliveries,
+        );
+    }
+    let pending =
+        Pending { consumer: Some(consumer), delivered_ms: now_ms, deliveries: before.next_deliveries() };
+    parts.claim(id, &id.text(), pending, now_ms);
+}
+
+/// Replies with an entry in the form of CLAIM, which adds the idle time and the number of earlier deliveries.
+fn reply_with_past(reply: &mut Reply<'_>, entry: &StreamEntry<'_>, idle_ms: i64, deliveries: u64) {
+    reply.array(4);
+    reply_id_and_fields(reply, entry);
+    reply.integer(idle_ms);
+    reply.integer(deliveries as i64);
+}
+
+/// Replies with at most `room` new entries, which become pending. Returns their number.
+fn deliver(
+    parts: &mut Parts<'_, '_, '_>,
+    room: usize,
+    options: &Options<'_>,
+    consumer: ConsumerId,
+    now_ms: i64,
+) -> usize {
+    let Some(start) = parts.group.last_id.next().filter(|_| room > 0) else { return 0 };
     let mut count = 0;
-    for entry in parts.log.entries(start, StreamId::MAX).take(at_most(options.count)) {
+    for entry in parts.log.entries(start, StreamId::MAX).take(room) {
         parts.group.advance(entry.id, parts.log);
-        reply_entry(parts.reply, &entry);
+        match options.min_idle_ms {
+            Some(_) => reply_with_past(parts.reply, &entry, 0, 0),
+            None => reply_entry(parts.reply, &entry),
+        }
         count += 1;
         if !options.no_ack {
-            let pending = Pending { consumer, delivered_ms: now_ms, deliveries: 1 };
+            let pending = Pending { consumer: Some(consumer), delivered_ms: now_ms, deliveries: 1 };
             parts.group.deliver(entry.id, pending);
             parts.group.consumer_mut(consumer).active_ms = Some(now_ms);
             parts.propagate_claim(&entry.id.text(), pending);
         }
     }
-    parts.reply.finish_array(length, count);
     if count > 0 {
         parts.propagate_last_id();
     }
+    count
 }
 
 /// Replies with the entries that the consumer has not acknowledged. Deleted entries have null instead of their fields.
@@ -327,7 +415,7 @@ fn reply_with_history(
         reply_entry(parts.reply, &entry);
         if let Some(mut pending) = parts.group.pending(id) {
             pending.delivered_ms = now_ms;
-            pending.deliveries = pending.deliveries.wrapping_add(1);
+            pending.deliveries = pending.next_deliveries();
             parts.group.deliver(id, pending);
         }
     }

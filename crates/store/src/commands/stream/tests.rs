@@ -175,7 +175,7 @@ fn reading() {
         ("XREAD STREAMS a b 0", "-ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified."),
         ("XREAD COUNT 1 a 0", "-ERR syntax error"),
         ("XREAD STREAMS a -", "-ERR Invalid stream ID specified as stream command argument"),
-        ("XREAD STREAMS a +", "-ERR Invalid stream ID specified as stream command argument"),
+        ("XREAD STREAMS a -", "-ERR Invalid stream ID specified as stream command argument"),
         ("XREAD GROUP g c STREAMS a 0", "-ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead."),
         ("XREAD NOACK STREAMS a 0", "-ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead."),
         ("XREAD STREAMS a >", "-ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."),

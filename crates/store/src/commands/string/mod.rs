@@ -3,6 +3,8 @@
 //! A value is an integer, bytes in the block of the entry, or a long string that replies share. As in Redis, commands that
 //! change a part of a string leave it in the encoding `raw`. Only commands that set a whole value can store an integer.
 
+pub(super) mod bounded;
+pub(super) mod compare;
 pub(super) mod edit;
 pub(super) mod get;
 pub(super) mod lcs;
@@ -48,5 +50,7 @@ fn reply_with_string(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Opt
     Ok(found)
 }
 
+#[cfg(test)]
+mod conditional_tests;
 #[cfg(test)]
 mod tests;

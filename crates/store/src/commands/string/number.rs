@@ -1,6 +1,7 @@
 //! Commands that use strings as numbers.
 
 use crate::context::{Change, EventClass, KeyContext};
+use crate::database::Found;
 use crate::entry::{NewValue, Text};
 use crate::long_double::LongDouble;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
@@ -30,14 +31,7 @@ pub(crate) fn decrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 
 fn add(context: &mut KeyContext<'_, '_>, key: &[u8], increment: i64) -> Outcome {
     let found = context.find_for_write(key);
-    let before = match found {
-        Some(found) => match context.string(found)?.text() {
-            Text::Integer(integer) => integer,
-            Text::Bytes(bytes) => number::parse_i64(bytes).ok_or(errors::NOT_AN_INTEGER)?,
-            Text::Shared(bytes) => number::parse_i64(bytes).ok_or(errors::NOT_AN_INTEGER)?,
-        },
-        None => 0,
-    };
+    let before = stored_integer(context, found)?;
     let sum = before.checked_add(increment).ok_or(errors::OVERFLOW)?;
     context.store(found, key, NewValue::Integer(sum), None, Change::new(EventClass::String, "incrby"));
     context.reply.integer(sum);
@@ -47,15 +41,7 @@ fn add(context: &mut KeyContext<'_, '_>, key: &[u8], increment: i64) -> Outcome 
 pub(crate) fn incrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = context.find_for_write(key);
-    let before = match found {
-        Some(found) => match context.string(found)?.text() {
-            Text::Integer(integer) => Some(LongDouble::from_i64(integer)),
-            Text::Bytes(bytes) => LongDouble::parse(bytes),
-            Text::Shared(bytes) => LongDouble::parse(bytes),
-        },
-        None => Some(LongDouble::from_i64(0)),
-    }
-    .ok_or(errors::NOT_A_FLOAT)?;
+    let before = stored_float(context, found)?;
     let increment = LongDouble::parse(arguments.take()?).ok_or(errors::NOT_A_FLOAT)?;
     let sum = before.plus(&increment).and_then(|sum| sum.to_decimal()).ok_or(NOT_FINITE)?;
     let change = Change::new(EventClass::String, "incrbyfloat");
@@ -64,4 +50,26 @@ pub(crate) fn incrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     // The result is propagated, because other machines may round differently.
     context.propagate_instead([b"SET".as_slice(), key, sum.as_bytes(), b"KEEPTTL"]);
     Ok(())
+}
+
+/// The string of a key as an integer. A missing key is 0.
+#[inline]
+pub(super) fn stored_integer(context: &KeyContext<'_, '_>, found: Option<Found>) -> Result<i64, ErrorReply> {
+    let Some(found) = found else { return Ok(0) };
+    match context.string(found)?.text() {
+        Text::Integer(integer) => Ok(integer),
+        text => text.with_bytes(number::parse_i64).ok_or(errors::NOT_AN_INTEGER),
+    }
+}
+
+/// The string of a key as a floating point number. A missing key is 0.
+pub(super) fn stored_float(
+    context: &KeyContext<'_, '_>,
+    found: Option<Found>,
+) -> Result<LongDouble, ErrorReply> {
+    let Some(found) = found else { return Ok(LongDouble::from_i64(0)) };
+    match context.string(found)?.text() {
+        Text::Integer(integer) => Ok(LongDouble::from_i64(integer)),
+        text => text.with_bytes(LongDouble::parse).ok_or(errors::NOT_A_FLOAT),
+    }
 }

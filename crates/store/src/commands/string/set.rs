@@ -1,30 +1,22 @@
 //! Commands that set whole values.
 
+use super::compare::Comparison;
 use super::{ValueArgument, reply_with_string};
 use crate::commands::expiry::{ExpiryArgument, ExpiryUnit};
 use crate::context::{Change, EventClass, KeyContext};
 use crate::prefetch::KeysAhead;
+use crate::types::Type;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, errors, number};
 
 const INVALID_KEY_COUNT: ErrorReply = ErrorReply::new("ERR invalid numkeys value or out of range");
 
-/// The condition for setting a string.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Condition<'q> {
-    #[default]
-    Always,
-    /// `NX`, only if the key does not exist.
-    Missing,
-    /// `XX`, only if the key exists.
-    Exists,
-    /// `IFEQ`, only if the key has this value.
-    Equals(&'q [u8]),
-}
-
 /// The options after the value in SET.
 #[derive(Default)]
 struct Options<'q> {
-    condition: Condition<'q>,
+    /// `XX` wants an existing key, and `NX` a new one.
+    key_exists: Option<bool>,
+    /// The comparison, and its value or digest.
+    comparison: Option<(Comparison, &'q [u8])>,
     get: bool,
     keep_expiry: bool,
     expiry: Option<ExpiryArgument<'q>>,
@@ -34,14 +26,18 @@ impl<'q> Options<'q> {
     fn parse(arguments: &mut Arguments<'q>) -> Result<Self, ErrorReply> {
         let mut options = Self::default();
         while let Some(word) = arguments.take_optional() {
-            let before = options.condition;
-            let allows = |condition: Condition<'_>| before == Condition::Always || before == condition;
-            if word.eq_ignore_ascii_case(b"NX") && allows(Condition::Missing) {
-                options.condition = Condition::Missing;
-            } else if word.eq_ignore_ascii_case(b"XX") && allows(Condition::Exists) {
-                options.condition = Condition::Exists;
-            } else if word.eq_ignore_ascii_case(b"IFEQ") && before == Condition::Always {
-                options.condition = Condition::Equals(arguments.take()?);
+            if word.eq_ignore_ascii_case(b"NX") && options.key_exists != Some(true) {
+                options.key_exists = Some(false);
+            } else if word.eq_ignore_ascii_case(b"XX") && options.key_exists != Some(false) {
+                options.key_exists = Some(true);
+            } else if let Some(comparison) = Comparison::from_option(word) {
+                // As in Redis, NX and XX may follow a comparison, but not precede it.
+                if options.key_exists.is_some()
+                    || options.comparison.is_some_and(|(other, _)| other != comparison)
+                {
+                    return Err(errors::SYNTAX);
+                }
+                options.comparison = Some((comparison, arguments.take()?));
             } else if word.eq_ignore_ascii_case(b"GET") {
                 options.get = true;
             } else if word.eq_ignore_ascii_case(b"KEEPTTL") && options.expiry.is_none() {
@@ -71,8 +67,7 @@ pub(crate) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     let value = ValueArgument::take(&mut arguments)?;
     let options = if arguments.is_empty() { Options::default() } else { Options::parse(&mut arguments)? };
     let is_set = set_with(context, key, value, &options, "set", Replies::OkOrNull)?;
-    let compares = matches!(options.condition, Condition::Equals(_));
-    if is_set && options.expiry.is_none() && (options.get || compares) {
+    if is_set && options.expiry.is_none() && (options.get || options.comparison.is_some()) {
         // Replicas need neither the reply nor the comparison. They must not fail if the old value had another type.
         propagate_set(context, key, value, if options.keep_expiry { &[b"KEEPTTL"] } else { &[] });
     }
@@ -82,7 +77,7 @@ pub(crate) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
 pub(crate) fn setnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let value = ValueArgument::take(&mut arguments)?;
-    let options = Options { condition: Condition::Missing, ..Options::default() };
+    let options = Options { key_exists: Some(false), ..Options::default() };
     set_with(context, key, value, &options, "setnx", Replies::OneOrZero).map(|_| ())
 }
 
@@ -121,18 +116,20 @@ fn set_with(
         None => None,
     };
     if options.get {
-        reply_with_string(context, key)?;
+        let found = context.find_for_read(key);
+        context.check_type(found, Type::String)?;
     }
     let found = context.find_for_write(key);
-    let is_allowed = match options.condition {
-        Condition::Always => true,
-        Condition::Missing => found.is_none(),
-        Condition::Exists => found.is_some(),
-        Condition::Equals(wanted) => match found {
-            Some(found) => context.string(found)?.text().with_bytes(|bytes| bytes == wanted),
-            None => false,
-        },
+    let is_allowed = match options.comparison {
+        _ if options.key_exists.is_some_and(|wanted| wanted != found.is_some()) => false,
+        Some((comparison, operand)) => comparison.holds(context, found, operand)?,
+        None => true,
     };
+    match found {
+        _ if !options.get => {}
+        Some(found) => context.reply_value(found)?,
+        None => context.reply.null(),
+    }
     if !is_allowed {
         match replies {
             Replies::OneOrZero => context.reply.integer(0),
@@ -141,6 +138,7 @@ fn set_with(
         }
         return Ok(false);
     }
+    context.announce_overwrite(found, key, Type::String);
     context.store(
         found,
         key,
@@ -180,6 +178,7 @@ pub(crate) fn getset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let value = ValueArgument::take(&mut arguments)?;
     reply_with_string(context, key)?;
     let found = context.find_for_write(key);
+    context.announce_overwrite(found, key, Type::String);
     context.store(found, key, value.to_value(), Some(None), Change::new(EventClass::String, "set"));
     context.propagate_instead([b"SET".as_slice(), key, value.bytes]);
     Ok(())
@@ -216,15 +215,13 @@ pub(crate) fn msetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         arguments.take()?;
     }
     let options = Options::parse(&mut arguments)?;
-    if options.get || matches!(options.condition, Condition::Equals(_)) {
+    if options.get || options.comparison.is_some() {
         return Err(errors::SYNTAX);
     }
     let expiry_ms = options.expiry.map(|expiry| expiry.to_unix_ms(context.now, "msetex")).transpose()?;
-    let is_allowed = match options.condition {
-        Condition::Missing => keys.iter().all(|key| context.find_for_write(key).is_none()),
-        Condition::Exists => keys.iter().all(|key| context.find_for_write(key).is_some()),
-        Condition::Always | Condition::Equals(_) => true,
-    };
+    let is_allowed = options
+        .key_exists
+        .is_none_or(|wanted| keys.iter().all(|key| context.find_for_write(key).is_some() == wanted));
     if is_allowed {
         let expiry = if options.keep_expiry { None } else { Some(expiry_ms) };
         propagate_msetex(context, pairs, keys.len(), expiry);
@@ -276,6 +273,7 @@ fn set_pairs(
         arguments.take()?;
         let value = ValueArgument::take(&mut arguments)?;
         let found = context.find_for_write(key);
+        context.announce_overwrite(found, key, Type::String);
         context.store(found, key, value.to_value(), expiry, Change::new(EventClass::String, "set"));
         if let Some(Some(_)) = expiry {
             context.event(EventClass::Generic, "expire", key);

@@ -1,13 +1,13 @@
 //! Consumer groups, with the entries that were delivered to a consumer and not acknowledged yet.
 //!
 //! A pending entry is in two lists. The list of the group stores the consumer of the entry. The list of the consumer stores
-//! only the id.
+//! only the id. An entry that XNACK has given back has no consumer, and is only in the list of the group.
 
 use super::id_map::IdMap;
 use super::log::Log;
 use crate::mover::Mover;
 use shoal_formats::stream_id::StreamId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A group of consumers that share a stream's entries.
 #[derive(Clone, Debug, Default)]
@@ -16,7 +16,13 @@ pub struct Group {
     pub last_id: StreamId,
     /// The number of stream entries up to `last_id`, if it is known.
     pub entries_read: Option<i64>,
-    pending: IdMap<Pending>,
+    pending: IdMap<Stored>,
+    /// The number of pending entries without a consumer.
+    unowned: usize,
+    /// The pending entries by age. The index exists only after the first use, because most groups never need it.
+    by_age: Option<BTreeSet<Age>>,
+    /// The value of `Stored::turn` for the next change.
+    next_turn: u32,
     names: BTreeMap<Box<[u8]>, ConsumerId>,
     /// The consumers by id. A removed consumer leaves a gap, which the next new consumer fills.
     consumers: Vec<Option<Consumer>>,
@@ -29,11 +35,52 @@ pub struct ConsumerId(u32);
 /// An entry that was delivered and not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// The consumer that received the entry.
-    pub consumer: ConsumerId,
-    /// The time of the last delivery, in milliseconds since 1970.
+    /// The consumer that received the entry. `None` after XNACK.
+    pub consumer: Option<ConsumerId>,
+    /// The time of the last delivery, in milliseconds since 1970. It is 0 without a consumer.
     pub delivered_ms: i64,
     pub deliveries: u64,
+}
+
+impl Pending {
+    /// The number of deliveries that marks an entry as failed permanently.
+    pub const FATAL: u64 = i64::MAX as u64;
+
+    /// The number of deliveries after one more.
+    pub fn next_deliveries(self) -> u64 {
+        self.deliveries.wrapping_add(u64::from(self.deliveries != Self::FATAL))
+    }
+
+    /// Whether the last delivery is at least this long ago. An entry without a consumer is always idle.
+    pub fn is_idle_for(self, min_idle_ms: i64, now_ms: i64) -> bool {
+        min_idle_ms == 0 || self.consumer.is_none() || now_ms.wrapping_sub(self.delivered_ms) >= min_idle_ms
+    }
+}
+
+/// A [`Pending`] in its compact form.
+#[derive(Clone, Copy, Debug)]
+struct Stored {
+    consumer: u32,
+    /// Orders the entries that have the same time.
+    turn: u32,
+    delivered_ms: i64,
+    deliveries: u64,
+}
+
+/// A time, a turn and an id. Entries without a consumer come first.
+type Age = (i64, u32, StreamId);
+
+impl Stored {
+    const NO_CONSUMER: u32 = u32::MAX;
+
+    fn pending(&self) -> Pending {
+        let consumer = (self.consumer != Self::NO_CONSUMER).then_some(ConsumerId(self.consumer));
+        Pending { consumer, delivered_ms: self.delivered_ms, deliveries: self.deliveries }
+    }
+
+    fn age(&self, id: StreamId) -> Age {
+        (if self.consumer == Self::NO_CONSUMER { i64::MIN } else { self.delivered_ms }, self.turn, id)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -138,7 +185,7 @@ impl Group {
         let consumer = self.consumers[id.0 as usize].take()?;
         self.gaps.push(id);
         for entry in consumer.pending_from(StreamId::MIN) {
-            self.pending.remove(entry);
+            self.remove_pending(entry);
         }
         Some(consumer.pending.len())
     }
@@ -148,7 +195,7 @@ impl Group {
     }
 
     pub fn pending(&self, id: StreamId) -> Option<Pending> {
-        self.pending.get(id).copied()
+        self.pending.get(id).map(Stored::pending)
     }
 
     /// The ids of the first and the last pending entry.
@@ -158,27 +205,79 @@ impl Group {
 
     /// The pending entries from `start` on, in order.
     pub fn pending_from(&self, start: StreamId) -> impl Iterator<Item = (StreamId, Pending)> + use<'_> {
-        self.pending.from(start).map(|(id, pending)| (id, *pending))
+        self.pending.from(start).map(|(id, stored)| (id, stored.pending()))
+    }
+
+    /// The number of pending entries without a consumer.
+    pub fn unowned_len(&self) -> usize {
+        self.unowned
+    }
+
+    /// The pending entries without a consumer, in the order in which they were given back. Visits all pending entries.
+    pub fn unowned(&self) -> Vec<(StreamId, Pending)> {
+        let all =
+            self.pending.from(StreamId::MIN).filter(|(_, stored)| stored.consumer == Stored::NO_CONSUMER);
+        let mut unowned: Vec<_> = all.take(self.unowned).collect();
+        unowned.sort_unstable_by_key(|(id, stored)| stored.age(*id));
+        unowned.into_iter().map(|(id, stored)| (id, stored.pending())).collect()
+    }
+
+    /// All pending entries: first those without a consumer, then the others by the time of their delivery.
+    pub fn oldest_first(&mut self) -> impl Iterator<Item = (StreamId, Pending)> + use<'_> {
+        let pending = &self.pending;
+        let by_age = self
+            .by_age
+            .get_or_insert_with(|| pending.from(StreamId::MIN).map(|(id, stored)| stored.age(id)).collect());
+        by_age.iter().filter_map(|&(_, _, id)| Some((id, pending.get(id)?.pending())))
+    }
+
+    /// The name of an entry's consumer. It is empty without a consumer.
+    pub fn owner_name(&self, pending: Pending) -> &[u8] {
+        pending.consumer.map_or(&[], |id| self.consumer(id).name())
     }
 
     /// Makes an entry pending, or changes the consumer, time and number of its deliveries.
     pub fn deliver(&mut self, id: StreamId, pending: Pending) {
-        let before = self.pending.insert(id, pending);
-        if let Some(before) = before
-            && before.consumer != pending.consumer
-        {
-            self.consumer_mut(before.consumer).pending.remove(id);
+        let Pending { consumer, delivered_ms, deliveries } = pending;
+        let owner = consumer.map_or(Stored::NO_CONSUMER, |id| id.0);
+        let stored = Stored { consumer: owner, turn: self.next_turn, delivered_ms, deliveries };
+        self.next_turn = self.next_turn.wrapping_add(1);
+        let before = self.pending.insert(id, stored);
+        if let Some(by_age) = &mut self.by_age {
+            before.inspect(|before| _ = by_age.remove(&before.age(id)));
+            by_age.insert(stored.age(id));
         }
-        if before.is_none_or(|before| before.consumer != pending.consumer) {
-            self.consumer_mut(pending.consumer).pending.insert(id, ());
+        match before {
+            Some(before) if before.consumer == owner => return,
+            Some(before) => self.disown(id, before),
+            None => {}
+        }
+        match consumer {
+            Some(consumer) => _ = self.consumer_mut(consumer).pending.insert(id, ()),
+            None => self.unowned += 1,
         }
     }
 
     /// Removes an entry from the pending ones. Returns false if it is not pending.
     pub fn release(&mut self, id: StreamId) -> bool {
-        let Some(pending) = self.pending.remove(id) else { return false };
-        self.consumer_mut(pending.consumer).pending.remove(id);
-        true
+        self.remove_pending(id).map(|stored| self.disown(id, stored)).is_some()
+    }
+
+    /// Removes an entry from the lists of the group.
+    fn remove_pending(&mut self, id: StreamId) -> Option<Stored> {
+        let stored = self.pending.remove(id)?;
+        if let Some(by_age) = &mut self.by_age {
+            by_age.remove(&stored.age(id));
+        }
+        Some(stored)
+    }
+
+    /// Removes an entry from the list of its consumer.
+    fn disown(&mut self, id: StreamId, stored: Stored) {
+        match stored.pending().consumer {
+            Some(consumer) => _ = self.consumer_mut(consumer).pending.remove(id),
+            None => self.unowned -= 1,
+        }
     }
 
     /// The approximate number of heap bytes.
@@ -191,6 +290,7 @@ impl Group {
             + self.consumers.capacity() * size_of::<Option<Consumer>>()
             + self.names.len() * size_of::<(Box<[u8]>, ConsumerId)>() * SHARE
             + self.pending.size_bytes()
+            + self.by_age.as_ref().map_or(0, BTreeSet::len) * size_of::<Age>() * SHARE
     }
 
     /// Moves one run of pending entries. The upper half of a position is 0 for the group's list, or else 1 more than the id of a
@@ -214,9 +314,9 @@ mod tests {
     use super::*;
     use shoal_state_machine::Rng;
 
-    /// Both lists stay consistent after any sequence of changes.
+    /// All lists stay consistent after any sequence of changes.
     #[test]
-    fn pending_entries_are_in_both_lists() {
+    fn pending_entries_are_in_all_lists() {
         let mut rng = Rng::new(5);
         let mut group = Group::default();
         let mut model: BTreeMap<StreamId, (u8, u64)> = BTreeMap::new();
@@ -231,17 +331,30 @@ mod tests {
                     assert_eq!(removed, before - model.len());
                 }
                 1..=3 => assert_eq!(group.release(id), model.remove(&id).is_some()),
+                4 => {
+                    group.deliver(id, Pending { consumer: None, delivered_ms: 0, deliveries: step });
+                    model.insert(id, (0, step));
+                }
                 _ => {
                     let found = group.find_consumer(&[name]);
                     let consumer = found.or_else(|| group.add_consumer(&[name], 0)).unwrap();
-                    group.deliver(id, Pending { consumer, delivered_ms: 0, deliveries: step });
+                    group
+                        .deliver(id, Pending { consumer: Some(consumer), delivered_ms: 0, deliveries: step });
                     model.insert(id, (name, step));
                 }
             }
             let listed = group.pending_from(StreamId::MIN);
-            let listed =
-                listed.map(|(id, entry)| (id, (group.consumer(entry.consumer).name()[0], entry.deliveries)));
+            let listed = listed.map(|(id, entry)| {
+                (id, (group.owner_name(entry).first().copied().unwrap_or(0), entry.deliveries))
+            });
             assert!(listed.eq(model.iter().map(|(id, entry)| (*id, *entry))));
+            let mut by_age: Vec<_> =
+                model.iter().map(|(id, (owner, step))| (*owner != 0, *step, *id)).collect();
+            by_age.sort_unstable();
+            let ids = || by_age.iter().map(|entry| entry.2);
+            assert_eq!(group.unowned_len(), by_age.iter().filter(|entry| !entry.0).count());
+            assert!(group.unowned().iter().map(|entry| entry.0).eq(ids().take(group.unowned_len())));
+            assert!(step < 100 || group.oldest_first().map(|entry| entry.0).eq(ids()));
             for consumer in group.consumers() {
                 let own = model.iter().filter(|(_, (owner, _))| *owner == consumer.name()[0]);
                 assert!(consumer.pending_from(StreamId::MIN).eq(own.map(|(id, _)| *id)));

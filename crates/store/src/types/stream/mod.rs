@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! Stream ─▶ Log ─▶ Tree ─▶ Node, Node, …      up to stream-node-max-entries entries each, see `node`
+//!        ├▶ records of idempotent XADD, by producer
 //!        └▶ groups by name ─▶ pending entries, consumers ─▶ their pending entries
 //! ```
 
 mod group;
 mod id_map;
+mod idempotence;
 mod log;
 mod node;
 mod packing;
@@ -14,6 +16,7 @@ mod references;
 mod tree;
 
 pub use group::{Consumer, ConsumerId, Group, Pending};
+pub use idempotence::{Idempotence, ROUND_INTERVAL_MS, Window};
 pub use log::{AppendError, Entries, Log, Trim, TrimTo};
 pub use node::StreamEntry;
 pub use references::{Deletion, References};
@@ -31,12 +34,15 @@ pub struct Stream(Box<Parts>);
 struct Parts {
     log: Log,
     groups: BTreeMap<Box<[u8]>, Group>,
+    idempotence: Option<Box<Idempotence>>,
+    /// A group may have pending entries without a consumer. It spares other streams the search through their groups.
+    may_have_unowned: bool,
 }
 
 impl Stream {
     /// A stream of these entries, without groups.
     pub fn new(log: Log) -> Self {
-        Self(Box::new(Parts { log, groups: BTreeMap::new() }))
+        Self(Box::new(Parts { log, ..Parts::default() }))
     }
 
     pub fn log(&self) -> &Log {
@@ -46,6 +52,21 @@ impl Stream {
     /// The entries, to be changed.
     pub fn log_mut(&mut self) -> &mut Log {
         &mut self.0.log
+    }
+
+    /// The records of idempotent XADD. A stream has them from their first use on.
+    pub fn idempotence(&self) -> Option<&Idempotence> {
+        self.0.idempotence.as_deref()
+    }
+
+    pub fn idempotence_mut(&mut self) -> &mut Option<Box<Idempotence>> {
+        &mut self.0.idempotence
+    }
+
+    /// Like [`Stream::log_and_group_mut`], for a change that may take entries from their consumers.
+    pub fn log_and_group_to_give_back(&mut self, name: &[u8]) -> Option<(&Log, &mut Group)> {
+        self.0.may_have_unowned = true;
+        self.log_and_group_mut(name)
     }
 
     pub fn group_count(&self) -> usize {
@@ -74,6 +95,7 @@ impl Stream {
     /// Adds a group. If the name exists already, returns false and keeps the old group.
     pub fn add_group(&mut self, name: &[u8], mut group: Group) -> bool {
         group.limit_entries_read(&self.0.log);
+        self.0.may_have_unowned |= group.unowned_len() > 0;
         let is_new = !self.0.groups.contains_key(name);
         if is_new {
             self.0.groups.insert(name.into(), group);
@@ -88,7 +110,7 @@ impl Stream {
 
     /// Lowers the counters of groups that claim to have read more entries than were ever added.
     pub fn limit_entries_read(&mut self) {
-        let Parts { log, groups } = &mut *self.0;
+        let Parts { log, groups, .. } = &mut *self.0;
         groups.values_mut().for_each(|group| group.limit_entries_read(log));
     }
 
@@ -116,12 +138,14 @@ impl Collection for Stream {
     }
 
     fn needs_redis_8_8(&self) -> bool {
-        false
+        self.0.idempotence.is_some()
+            || self.0.may_have_unowned && self.0.groups.values().any(|group| group.unowned_len() > 0)
     }
 
     fn size_bytes(&self, samples: usize) -> usize {
         let groups = self.groups().map(|(name, group)| name.len() + size_of::<Group>() + group.size_bytes());
-        size_of::<Parts>() + self.log().size_bytes(samples) + groups.sum::<usize>()
+        let records = self.idempotence().map_or(0, |records| records.size_bytes(samples));
+        size_of::<Parts>() + records + self.log().size_bytes(samples) + groups.sum::<usize>()
     }
 
     fn mix_into(&self, digest: &mut Digest) {
@@ -134,7 +158,8 @@ impl Collection for Stream {
     fn free_effort(&self) -> usize {
         // Estimate the other groups from the first one, so that this function stays fast.
         let pending = self.groups().next().map_or(0, |(_, group)| group.pending_len());
-        self.log().node_count() + self.group_count() * (1 + pending)
+        let records = self.idempotence().map_or(0, Idempotence::record_count);
+        self.log().node_count() + self.group_count() * (1 + pending) + records
     }
 
     /// The log is the first part. Each group is a further one.

@@ -32,7 +32,7 @@ pub enum Deletion {
 impl Stream {
     /// Deletes an entry.
     pub fn delete(&mut self, id: StreamId, references: References) -> Deletion {
-        let Parts { log, groups } = &mut *self.0;
+        let Parts { log, groups, .. } = &mut *self.0;
         if references == References::Respect && is_referenced(groups.values(), id) {
             return Deletion::Referenced;
         }
@@ -43,7 +43,7 @@ impl Stream {
     /// Deletes entries from the start of the log. Returns the number of deleted entries. Unless references are kept, every entry
     /// is checked, and the limits of `trim` do not apply.
     pub fn trim(&mut self, trim: Trim, references: References) -> u64 {
-        let Parts { log, groups } = &mut *self.0;
+        let Parts { log, groups, .. } = &mut *self.0;
         match references {
             References::Keep => log.trim(trim),
             References::Delete => log.trim_chosen(trim.to, |id| {

@@ -1,0 +1,31 @@
+//! The properties of a client that handlers need.
+
+use shoal_protocol::Reply;
+
+/// The properties of the client that change the visible data or the reply.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Access {
+    /// This node is a replica. It hides expired keys and deletes them when the primary does.
+    pub on_replica: bool,
+    /// The command comes from the primary or from a file. Expired keys are visible to it.
+    pub from_primary: bool,
+    /// Reads do not change the access clock (`CLIENT NO-TOUCH`, or a snapshot shares the pages).
+    pub no_touch: bool,
+    /// Blocking is not allowed: the command runs in a transaction, in a script, or in the stream of the primary. A blocking
+    /// command then replies at once, as after a timeout.
+    pub deny_blocking: bool,
+    /// The command runs in a script. Replies in table order are sorted.
+    pub in_script: bool,
+    /// The user of the client has no right to read all keys. So SORT must not read keys that only its patterns name.
+    pub denies_other_keys: bool,
+    /// The limit for pending reply bytes, or 0 for no limit. The server disconnects a client above the limit, so commands with
+    /// huge replies can stop early.
+    pub reply_max_bytes: usize,
+}
+
+impl Access {
+    /// Whether the pending reply exceeds the limit. The client then receives nothing more.
+    pub fn gives_up(&self, reply: &Reply<'_>) -> bool {
+        self.reply_max_bytes > 0 && reply.waiting_bytes() > self.reply_max_bytes
+    }
+}

@@ -1,0 +1,235 @@
+//! The records with which a stream recognises the messages that a producer sends again.
+//!
+//! A record maps the name of a message to the id of its entry. Each producer has a queue of records, with the oldest first. A
+//! record ends when the queue is full, or when the time of its id is older than the duration.
+
+use crate::hasher::Hasher;
+use hashbrown::HashTable;
+use shoal_formats::stream_id::StreamId;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Bound, RangeInclusive};
+
+/// The work of one call of [`Idempotence::expire`], in visited producers and removed records.
+const STEP_MAX: usize = 1024;
+/// The shortest time between two rounds of [`Idempotence::expire`].
+pub const ROUND_INTERVAL_MS: u64 = 500;
+
+/// The limits of the records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    pub duration_s: u64,
+    /// The maximum number of records of each producer.
+    pub records_max: u64,
+}
+
+impl Window {
+    pub const DEFAULT: Self = Self { duration_s: 100, records_max: 100 };
+    pub const DURATIONS_S: RangeInclusive<u64> = 1..=86_400;
+    pub const SIZES: RangeInclusive<u64> = 1..=10_000;
+}
+
+#[derive(Clone, Debug)]
+pub struct Idempotence {
+    window: Window,
+    /// The number of records that were ever added.
+    pub added: u64,
+    /// The number of messages that were recognised.
+    pub duplicates: u64,
+    producers: BTreeMap<Box<[u8]>, Producer>,
+    record_count: usize,
+    hasher: Hasher,
+    /// The producer at which the running round of [`Idempotence::expire`] continues, and the earliest expiry in that round.
+    round: Option<(Box<[u8]>, u64)>,
+}
+
+impl Idempotence {
+    /// Creates an empty set of records. The window must be within its ranges.
+    pub fn new(window: Window, hasher: Hasher) -> Self {
+        Self {
+            window,
+            added: 0,
+            duplicates: 0,
+            producers: BTreeMap::new(),
+            record_count: 0,
+            hasher,
+            round: None,
+        }
+    }
+
+    pub fn window(&self) -> Window {
+        self.window
+    }
+
+    /// Changes the window, and removes all records.
+    pub fn restart(&mut self, window: Window) {
+        *self = Self { added: self.added, duplicates: self.duplicates, ..Self::new(window, self.hasher) };
+    }
+
+    pub fn record_count(&self) -> usize {
+        self.record_count
+    }
+
+    /// The producers with their records.
+    pub fn producers(
+        &self,
+    ) -> impl ExactSizeIterator<Item = (&[u8], impl ExactSizeIterator<Item = (&[u8], StreamId)>)> {
+        self.producers.iter().map(|(name, producer)| {
+            (&**name, producer.records.iter().map(|record| (&*record.message, record.id)))
+        })
+    }
+
+    /// The id of the entry for a message.
+    pub fn find(&self, producer: &[u8], message: &[u8]) -> Option<StreamId> {
+        let producer = self.producers.get(producer)?;
+        Some(producer.records[producer.position(self.hasher.hash(message), message)?].id)
+    }
+
+    /// Adds a record. A replica can still have one for this message. The primary has then removed it and all older ones.
+    pub fn add(&mut self, producer: &[u8], message: &[u8], id: StreamId) {
+        let producer = match self.producers.get_mut(producer) {
+            Some(known) => known,
+            None => self.producers.entry(producer.into()).or_default(),
+        };
+        let (hash, records_max) = (self.hasher.hash(message), self.window.records_max as usize);
+        let surplus = usize::from(producer.records.len() >= records_max);
+        let removed = producer.position(hash, message).map_or(surplus, |position| position + 1);
+        (0..removed).for_each(|_| producer.pop(self.hasher));
+        producer.push(Record { id, message: message.into() }, hash, records_max, self.hasher);
+        self.record_count = self.record_count + 1 - removed;
+        self.added = self.added.wrapping_add(1);
+    }
+
+    /// Removes some of the records that have been expired for `grace_ms`. Returns the time for the next call, or `None` if no
+    /// record is left. The time is `now_ms` while a round is not complete.
+    pub fn expire(&mut self, now_ms: u64, grace_ms: u64) -> Option<u64> {
+        let life_ms = self.window.duration_s * 1000 + grace_ms;
+        let (start, mut next_ms) = self.round.take().unwrap_or((Box::default(), now_ms + life_ms));
+        let (mut work, mut emptied) = (0, Vec::new());
+        for (name, producer) in
+            self.producers.range_mut::<[u8], _>((Bound::Included(&*start), Bound::Unbounded))
+        {
+            if work >= STEP_MAX {
+                self.round = Some((name.clone(), next_ms));
+                break;
+            }
+            let before = producer.records.len();
+            match producer.expire(now_ms, life_ms, self.hasher) {
+                Some(at_ms) => next_ms = next_ms.min(at_ms),
+                None => emptied.push(name.clone()),
+            }
+            self.record_count -= before - producer.records.len();
+            work += 1 + before - producer.records.len();
+        }
+        emptied.iter().for_each(|name| _ = self.producers.remove(name));
+        let next_ms = if self.round.is_some() { now_ms } else { next_ms.max(now_ms + ROUND_INTERVAL_MS) };
+        (self.record_count > 0).then_some(next_ms)
+    }
+
+    /// The number of heap bytes, estimated from `samples` producers. 0 measures all.
+    pub(super) fn size_bytes(&self, samples: usize) -> usize {
+        let count = if samples == 0 { self.producers.len() } else { samples.min(self.producers.len()) };
+        let sizes =
+            self.producers.iter().take(count).map(|(name, producer)| name.len() + producer.size_bytes());
+        size_of::<Self>() + sizes.sum::<usize>() / count.max(1) * self.producers.len()
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Record {
+    id: StreamId,
+    message: Box<[u8]>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Producer {
+    records: VecDeque<Record>,
+    /// The numbers of the records by their messages. Numbers wrap around, which [`Window::SIZES`] allows.
+    numbers: HashTable<u16>,
+    first_number: u16,
+    /// A time after the addition of all records. The next round of expiry sets it. It ends records with ids from the future.
+    seen_ms: Option<u64>,
+}
+
+impl Producer {
+    fn position(&self, hash: u64, message: &[u8]) -> Option<usize> {
+        let position = |number: &u16| usize::from(number.wrapping_sub(self.first_number));
+        self.numbers.find(hash, |number| *self.records[position(number)].message == *message).map(position)
+    }
+
+    fn push(&mut self, record: Record, hash: u64, records_max: usize, hasher: Hasher) {
+        let (length, first) = (self.records.len(), self.first_number);
+        if length == self.records.capacity() {
+            self.records.reserve_exact(length.min(records_max - length).max(1));
+        }
+        self.records.push_back(record);
+        let rehash =
+            |number: &u16| hasher.hash(&self.records[usize::from(number.wrapping_sub(first))].message);
+        self.numbers.insert_unique(hash, first.wrapping_add(length as u16), rehash);
+        self.seen_ms = None;
+    }
+
+    fn pop(&mut self, hasher: Hasher) {
+        let Some(record) = self.records.pop_front() else { return };
+        if let Ok(entry) =
+            self.numbers.find_entry(hasher.hash(&record.message), |number| *number == self.first_number)
+        {
+            entry.remove();
+        }
+        self.first_number = self.first_number.wrapping_add(1);
+    }
+
+    /// Removes the expired records. Returns the expiry of the first remaining one.
+    fn expire(&mut self, now_ms: u64, life_ms: u64, hasher: Hasher) -> Option<u64> {
+        let seen_ms = *self.seen_ms.get_or_insert(now_ms);
+        loop {
+            let at_ms = self.records.front()?.id.ms.min(seen_ms) + life_ms;
+            if at_ms > now_ms {
+                return Some(at_ms);
+            }
+            self.pop(hasher);
+        }
+    }
+
+    /// The number of heap bytes, estimated from the newest record.
+    fn size_bytes(&self) -> usize {
+        size_of::<(Box<[u8]>, Self)>()
+            + self.records.capacity() * size_of::<Record>()
+            + self.records.len() * self.records.back().map_or(0, |record| record.message.len())
+            + self.numbers.allocation_size()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_size(records_max: u64) -> Idempotence {
+        Idempotence::new(Window { duration_s: 1, records_max }, Hasher::new(1, 2))
+    }
+
+    #[test]
+    fn the_newest_records_stay_while_their_numbers_wrap_around() {
+        let mut records = with_size(7);
+        for number in 0..70_000_u64 {
+            records.add(b"p", &number.to_le_bytes(), StreamId::new(number, 0));
+            for (age, is_known) in [(6, true), (7, false)] {
+                let Some(old) = number.checked_sub(age) else { continue };
+                assert_eq!(records.find(b"p", &old.to_le_bytes()), is_known.then_some(StreamId::new(old, 0)));
+            }
+        }
+        assert_eq!((records.record_count(), records.added), (7, 70_000));
+    }
+
+    #[test]
+    fn producers_that_never_return_expire_in_steps() {
+        let mut records = with_size(5);
+        for producer in 0..1500_u64 {
+            records.add(&producer.to_be_bytes(), b"m", StreamId::new(5000, producer));
+        }
+        records.add(b"future", b"m", StreamId::MAX);
+        assert_eq!([records.expire(5400, 0), records.expire(5400, 0)], [Some(5400), Some(6000)]);
+        assert_eq!([(); 3].map(|()| records.expire(6000, 0)), [Some(6000), Some(6000), Some(6500)]);
+        assert_eq!((records.producers().len(), records.record_count()), (1, 1));
+        assert_eq!([records.expire(6500, 1000), records.expire(7400, 1000)], [Some(7400), None]);
+    }
+}
