@@ -1,6 +1,7 @@
 //! Decides when two replies count as equal. Each rule has a name, and `docs/compatibility.md` lists the same names with the
 //! reasons.
 
+use super::data_versions::{self, FIELD_COMMANDS, same_but};
 use super::generate::Reference;
 use super::peer::Answer;
 use super::users;
@@ -50,6 +51,45 @@ pub const RULES: &[Rule] = &[
     },
     Rule { name: "stale-error", peers: ALL, commands: &["sort", "sort_ro"], accepts: stale_error },
     Rule { name: "newer-refusal", peers: OLD, commands: &["xsetid"], accepts: newer_refusal },
+    Rule { name: "other-errors", peers: ALL, commands: &[], accepts: data_versions::same_error },
+    Rule {
+        name: "other-errors",
+        peers: &[Reference::Valkey],
+        commands: FIELD_COMMANDS,
+        accepts: data_versions::other_checks,
+    },
+    Rule {
+        name: "other-errors",
+        peers: &[Reference::Valkey],
+        commands: &["getex", "bitcount"],
+        accepts: data_versions::other_checks,
+    },
+    Rule { name: "more-input", peers: ALL, commands: &[], accepts: data_versions::refused_read },
+    Rule {
+        name: "doubles",
+        peers: &[Reference::Redis8],
+        commands: GEOGRAPHIC,
+        accepts: data_versions::same_coordinates,
+    },
+    Rule {
+        name: "doubles",
+        peers: &[Reference::Redis8],
+        commands: &["geopos"],
+        accepts: data_versions::same_coordinates,
+    },
+    Rule {
+        name: "other-encoding",
+        peers: &[Reference::Redis8, Reference::Valkey],
+        commands: &["object"],
+        accepts: data_versions::other_encoding,
+    },
+    Rule { name: "idle", peers: &[Reference::Redis8], commands: &["xreadgroup"], accepts: same_claims },
+    Rule {
+        name: "clock",
+        peers: ALL,
+        commands: &["httl", "hpttl", "hexpiretime", "hpexpiretime"],
+        accepts: close_field_times,
+    },
     Rule { name: "payload", peers: ALL, commands: &["dump"], accepts: both_collections },
     Rule { name: "idle", peers: ALL, commands: &["xpending", "xinfo"], accepts: same_but_idle_times },
     Rule {
@@ -302,7 +342,7 @@ fn both_collections(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     let (Value::Bulk(ours), Value::Bulk(theirs)) = (ours, theirs) else { return false };
     let kinds = (ours.first().copied().unwrap_or(0), theirs.first().copied().unwrap_or(0));
     // A set, hash or sorted set may have the large encoding on one server and the small one on the other.
-    kinds.0 != 0 && (kinds.0 == kinds.1 || matches!(kinds, (2, 11) | (4, 16) | (5, 17) | (17, 5)))
+    kinds.0 != 0 && (kinds.0 == kinds.1 || matches!(kinds, (2, 11) | (4, 16) | (5, 17) | (17, 5) | (21, 27)))
 }
 
 /// Accepts replies about streams with different idle times. Also ignores fields that exist only in 7.2 or depend on the
@@ -312,6 +352,20 @@ fn same_but_idle_times(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool 
         true => same_pending(ours, theirs),
         false => same_information(ours, theirs),
     }
+}
+
+/// Accepts other idle times in the entries of XREADGROUP with CLAIM.
+fn same_claims(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
+    same_but(ours, theirs, &|ours, theirs| match (ours.as_elements(), theirs.as_elements()) {
+        (Some(ours @ [_, _, idle, _]), Some(theirs @ [_, _, other_idle, _])) => {
+            ours[..2] == theirs[..2] && ours[3] == theirs[3] && close(idle, other_idle)
+        }
+        _ => false,
+    })
+}
+
+fn close_field_times(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
+    same_but(ours, theirs, &|ours, theirs| ours.as_integer().is_some() && close_times(words, ours, theirs))
 }
 
 /// Compares replies of XPENDING with a range. An entry has the identifier, the consumer, the idle time and the count.
@@ -336,6 +390,17 @@ fn same_pending(ours: &Value, theirs: &Value) -> bool {
 /// has read them, so its `entries-read` and `lag` are wrong.
 const OWN_FIELDS: &[&[u8]] =
     &[b"idle", b"inactive", b"seen-time", b"active-time", b"radix-tree-nodes", b"entries-read", b"lag"];
+
+/// Fields of Redis 8.8 with the values that they have in an ordinary stream. Shoal may omit them there.
+const NEWEST_FIELDS: &[(&[u8], i64)] = &[
+    (b"idmp-duration", 100),
+    (b"idmp-maxsize", 100),
+    (b"pids-tracked", 0),
+    (b"iids-tracked", 0),
+    (b"iids-added", 0),
+    (b"iids-duplicates", 0),
+    (b"nacked-count", 0),
+];
 
 fn same_information(ours: &Value, theirs: &Value) -> bool {
     match (ours, theirs) {
@@ -363,7 +428,12 @@ fn without_own_fields(elements: &[Value]) -> Vec<&Value> {
     let mut kept = Vec::new();
     let mut rest = elements.iter();
     while let Some(element) = rest.next() {
-        if element.as_bytes().is_some_and(|name| OWN_FIELDS.contains(&name)) {
+        let is_default = |(name, default): &(&[u8], i64)| {
+            element.as_bytes() == Some(name) && rest.as_slice().first() == Some(&Value::Integer(*default))
+        };
+        if element.as_bytes().is_some_and(|name| OWN_FIELDS.contains(&name))
+            || NEWEST_FIELDS.iter().any(is_default)
+        {
             rest.next();
         } else {
             kept.push(element);

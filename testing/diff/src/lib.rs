@@ -11,6 +11,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
 mod compare;
+mod data_versions;
 mod forwarding;
 mod generate;
 mod pair;

@@ -1,7 +1,8 @@
 //! Runs the same commands on Shoal and on a real server, and compares the answers.
 
 use super::compare::{UNEQUAL_DATA, Verdict, compare, is_named};
-use super::generate::{Choice, Operation, Reference, SUBSCRIBER, Vocabulary, WAITER, all_keys};
+use super::data_versions::{has_other_effect, has_other_events};
+use super::generate::{Choice, FUTURE_MS, Operation, Reference, SUBSCRIBER, Vocabulary, WAITER, all_keys};
 use super::peer::{Answer, CLIENTS, CONTROL, LIMIT, Peer};
 use super::shown::{short, shown};
 use super::users;
@@ -153,6 +154,12 @@ impl Pair {
         if self.is_left_out(*client, words, creates_consumers) {
             return Ok(Vec::new());
         }
+        if is_named(words, "xadd")
+            && words.iter().any(|word| word == b"*")
+            && !self.leave_the_clock(*client, words)
+        {
+            return Ok(Vec::new());
+        }
         if is_named(words, "randomkey") && !self.delete_expired(*client) {
             return Ok(Vec::new());
         }
@@ -260,11 +267,14 @@ impl Pair {
         if self.has_users && is_merge.is_some_and(|at| at + 2 == words.len()) {
             return true;
         }
-        if self.hears_events && grows_in_silence(words) {
+        if self.hears_events && (grows_in_silence(words) || has_other_events(self.reference, words))
+            || has_other_effect(self.reference, words)
+        {
             return true;
         }
-        // XGROUP DESTROY notifies the clients that watch the key in Shoal, but not in Redis.
-        let is_destroy = words.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"destroy"));
+        // XGROUP DESTROY and XNACK notify the clients that watch the key in Shoal, but not in Redis.
+        let is_destroy = is_named(words, "xnack")
+            || words.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"destroy"));
         is_destroy && (is_queued || self.watching.contains(&true))
     }
 
@@ -315,6 +325,14 @@ impl Pair {
             }
         }
         can
+    }
+
+    /// Adds an entry of the future, so that `*` gives the same identifier on both servers. Returns false in a transaction.
+    fn leave_the_clock(&mut self, client: usize, words: &[Vec<u8>]) -> bool {
+        let (Some(None), Some(key)) = (self.queued.get(client), words.get(1)) else { return false };
+        let entry = self::words(&[&format!("{FUTURE_MS}-*"), "f", "v"]);
+        self.answers(self.corrector(client), &[vec![b"XADD".to_vec(), key.clone()], entry].concat());
+        true
     }
 
     /// Accesses all keys in all databases, so that the servers delete the expired ones.
@@ -441,7 +459,17 @@ impl Pair {
                 let about = |command: &str| vec![command.as_bytes().to_vec(), key.clone()];
                 self.own_words(&about("TYPE"))?;
                 let kind = self.peers[1].call(CONTROL, &about("TYPE"));
-                if matches!(&kind, Answer::Value(value) if value.as_bytes() == Some(b"zset")) {
+                let is =
+                    |name: &[u8]| matches!(&kind, Answer::Value(value) if value.as_bytes() == Some(name));
+                if is(b"hash") && self.reference == Reference::Valkey {
+                    // The digests of Valkey ignore the expiries of fields.
+                    self.own_words(&about("HGETALL"))?;
+                    let fields = members(&self.peers[1].call(CONTROL, &about("HKEYS")));
+                    self.own_words(
+                        &[about("HPEXPIRETIME"), words(&["FIELDS", &fields.len().to_string()]), fields]
+                            .concat(),
+                    )?;
+                } else if is(b"zset") {
                     self.own_words(&[about("ZRANGE"), words(&["0", "-1", "WITHSCORES"])].concat())?;
                 } else {
                     self.own_words(&[words(&["DEBUG", "DIGEST-VALUE"]), vec![key.clone()]].concat())?;
@@ -590,8 +618,9 @@ pub fn follow(
 /// Waits after a command that may set the shortest time to live, which is one millisecond. This time must pass on both servers
 /// before the next command. Returns false for other commands.
 pub fn let_shortest_expiry_pass(words: &[Vec<u8>]) -> bool {
-    let sets_expiry =
-        ["psetex", "pexpire", "set", "getex", "restore", "exec"].iter().any(|name| is_named(words, name));
+    let sets_expiry = ["psetex", "pexpire", "set", "getex", "msetex", "increx", "restore", "exec"]
+        .iter()
+        .any(|name| is_named(words, name));
     let is_shortest = sets_expiry && (is_named(words, "exec") || words.iter().any(|word| word == b"1"));
     if is_shortest {
         std::thread::sleep(EXPIRY_PAUSE);

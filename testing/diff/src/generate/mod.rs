@@ -6,6 +6,7 @@
 //! ```
 
 mod families;
+mod newer;
 mod scripts;
 mod special;
 mod users;
@@ -13,6 +14,7 @@ mod values;
 mod vocabulary;
 
 use families::{BLOCKING, Family};
+pub use newer::FUTURE_MS;
 use shoal_harness::Kind;
 use shoal_protocol::command::{Argument, ArgumentKind, Command};
 use shoal_state_machine::Rng;
@@ -133,6 +135,8 @@ pub struct Generator {
     is_exact: bool,
     /// The number of keys that the command has announced. It also sets the number of weights and identifiers.
     key_count: u64,
+    /// The number of fields, identifiers or vertices that the command has announced for its next list.
+    announced: Option<u64>,
     /// The greatest first part of an identifier that was added to a stream.
     stream_time: u64,
 }
@@ -156,6 +160,7 @@ impl Generator {
             payloads: VecDeque::new(),
             family: "string",
             key_count: 1,
+            announced: None,
             stream_time: 1,
         }
     }
@@ -211,9 +216,10 @@ impl Generator {
                 }
                 true
             }
-            _ if self.special(name, &mut words) => true,
+            _ if self.newer_special(name, &mut words) || self.special(name, &mut words) => true,
             _ => {
                 self.syntax(name, &mut words);
+                self.move_options(name, &mut words);
                 // A fourth word would be an option that 7.0 does not know.
                 BLOCKING.contains(&name) || matches!(name, "zrank" | "zrevrank")
             }
@@ -304,8 +310,12 @@ impl Generator {
         if !argument.multiple {
             return 1;
         }
-        let is_counted =
-            self.key_count > 1 && (argument.kind == ArgumentKind::Key || argument.name == "weight");
+        if let Some(count) = self.announced.take() {
+            return count;
+        }
+        let is_counted = self.key_count > 1
+            && (argument.kind == ArgumentKind::Key || argument.name == "weight")
+            || command == "msetex";
         match command {
             _ if is_counted => self.key_count,
             "rpush" | "lpush" | "sadd" | "hset" | "hmset" | "zadd" | "pfadd" | "geoadd" | "mset"
@@ -318,6 +328,9 @@ impl Generator {
     }
 
     fn value(&mut self, command: &str, argument: &Argument) -> Vec<u8> {
+        if let Some(value) = self.newer_value(command, argument) {
+            return value;
+        }
         let name = argument.name;
         match argument.kind {
             ArgumentKind::Key => self.key(),

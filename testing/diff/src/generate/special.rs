@@ -158,6 +158,9 @@ impl Generator {
         if self.rng.chance(1, 20) {
             words.extend([b"BLOCK".to_vec(), self.pick(&["1", "2", "-1", "x"])]);
         }
+        if name == "xreadgroup" {
+            self.claim_option(words);
+        }
         if name == "xreadgroup" && self.rng.chance(1, 5) {
             words.push(b"NOACK".to_vec());
         }
@@ -231,7 +234,7 @@ impl Generator {
             "consumer" => self.pick(values::CONSUMERS),
             "min-idle-time" | "ms" => self.pick(values::IDLE_TIMES),
             "unix-time-milliseconds" => self.pick(&["1", "1000", "-1", "x"]),
-            "field" | "value" => self.element(),
+            "field" | "value" | "pid" | "iid" => self.element(),
             "id" if command == "xadd" => self.new_stream_id(),
             "threshold" if self.rng.chance(1, 2) => self.integer(),
             "threshold" | "id" | "start" | "end" | "lastid" | "last-id" | "max-deleted-id" => {

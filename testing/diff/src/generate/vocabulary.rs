@@ -1,6 +1,6 @@
 //! The commands and options that the other server has. The generator draws only these.
 
-use shoal_protocol::command::{Argument, Command};
+use shoal_protocol::command::{Argument, ArgumentKind, Command};
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,14 @@ impl Vocabulary {
         match self {
             // The table gives no version for WITHSCORE, which is from 7.2.
             Self::Redis70 => !is_newer(argument.since) && argument.token != Some("WITHSCORE"),
-            Self::Documented(_) => argument.token.is_none_or(|token| self.has_option(command, token)),
+            Self::Documented(_) => {
+                // The word of a block can be at its first part.
+                let first = argument.arguments.first().filter(|_| argument.kind == ArgumentKind::Block);
+                argument
+                    .token
+                    .or(first.and_then(|first| first.token))
+                    .is_none_or(|token| self.has_option(command, token))
+            }
         }
     }
 }
