@@ -123,6 +123,31 @@ fn setup(lines: &str) -> crate::support::Setup {
 }
 
 #[test]
+fn idempotent_messages_and_returned_entries_move_with_their_slot() {
+    let cluster = Cluster::start((0..3).map(|_| setup("")).collect());
+    cluster.join(3);
+    let key = moving_tag();
+    let run = |index: usize, line: &str| {
+        cluster.nodes[index].call(&line.replace("KEY", &key).split(' ').collect::<Vec<_>>())
+    };
+    // The second message trims the entry of the first one.
+    let messages = ["XADD KEY IDMP p m * f v", "XADD KEY IDMPAUTO p MAXLEN 1 * f v"];
+    let ids = messages.map(|line| run(0, line));
+    for line in [
+        "XGROUP CREATE KEY g 0",
+        "XREADGROUP GROUP g c STREAMS KEY >",
+        &format!("XNACK KEY g FATAL IDS 1 {}", ids[1]),
+    ] {
+        run(0, line);
+    }
+    let pending = run(0, "XPENDING KEY g - + 9");
+    migrate_until_done(&cluster, 0, 1, (0, LAST_SLOT));
+    cluster.wait_until_settled();
+    assert_eq!(messages.map(|line| run(1, line)), ids);
+    assert!(pending.contains("9223372036854775807") && run(1, "XPENDING KEY g - + 9") == pending);
+}
+
+#[test]
 fn atomic_migration_moves_keys_of_all_types() {
     let cluster = Cluster::start((0..3).map(|_| setup("")).collect());
     cluster.join(3);
