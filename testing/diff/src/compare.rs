@@ -64,6 +64,12 @@ pub const RULES: &[Rule] = &[
         commands: &["getex", "bitcount"],
         accepts: data_versions::other_checks,
     },
+    Rule {
+        name: "last-entry",
+        peers: &[Reference::Valkey],
+        commands: &["xread"],
+        accepts: data_versions::lacks_last_entry,
+    },
     Rule { name: "more-input", peers: ALL, commands: &[], accepts: data_versions::refused_read },
     Rule {
         name: "doubles",

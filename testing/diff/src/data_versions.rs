@@ -105,7 +105,7 @@ fn ends_with_fields(words: &[Vec<u8>]) -> bool {
         .and_then(|at| words.get(at + 3..));
     let Some([count, rest @ ..]) = list else { return false };
     let width = if is_named(words, "hsetex") { 2 } else { 1 };
-    number(count).is_none_or(|count| count <= 0 || count >= (rest.len() / width) as i64)
+    number(count).is_none_or(|count| count <= 0 || count >= rest.len().div_ceil(width) as i64)
 }
 
 /// Accepts errors with the same meaning.
@@ -130,6 +130,21 @@ pub fn refused_read(words: &[Vec<u8>], _: &Value, theirs: &Value) -> bool {
         || (is_named(words, "hscan") || is_named(words, "zscan"))
             && is_empty(2)
             && says(theirs, "invalid cursor")
+}
+
+/// Accepts that Valkey finds no entry for `+` if the last generated identifier has none.
+pub fn lacks_last_entry(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
+    let streams = |value: &Value| match value {
+        Value::Map(pairs) => {
+            pairs.iter().map(|(key, entries)| Value::Array(vec![key.clone(), entries.clone()])).collect()
+        }
+        value => value.as_elements().unwrap_or_default().to_vec(),
+    };
+    let (own, other) = (streams(ours), streams(theirs));
+    let pluses = words.iter().filter(|word| *word == b"+").count();
+    !theirs.is_error()
+        && (other.len() + 1..=other.len() + pluses).contains(&own.len())
+        && other.iter().all(|stream| own.contains(stream))
 }
 
 /// Accepts coordinates with other digits. Shoal prints 17 digits after the point, and Redis 8 the shortest exact ones.
