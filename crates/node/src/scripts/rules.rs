@@ -215,7 +215,7 @@ fn waits_for_streams(command: &Command, request: &Request<'_>) -> bool {
     while let Some(word) = words.next() {
         let values = match word.to_ascii_lowercase().as_slice() {
             b"block" => return true,
-            b"count" => 1,
+            b"count" | b"claim" => 1,
             b"group" => 2,
             b"noack" => 0,
             _ => return false,

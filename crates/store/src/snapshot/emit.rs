@@ -40,7 +40,7 @@ impl ValueSink for PayloadWriter {
 }
 
 /// Writes a value in the layouts of this RDB version.
-pub fn emit(value: Value<'_>, rdb_version: u16, sink: &mut impl ValueSink) {
+pub fn emit(value: Value<'_>, rdb_version: u16, options: &StoreOptions, sink: &mut impl ValueSink) {
     match value {
         Value::String(Text::Integer(integer)) => sink.value(RdbValue::String(RdbString::Integer(integer))),
         Value::String(Text::Bytes(bytes)) => sink.value(RdbValue::String(RdbString::Bytes(bytes))),
@@ -49,13 +49,13 @@ pub fn emit(value: Value<'_>, rdb_version: u16, sink: &mut impl ValueSink) {
         Value::Set(set) => set::emit(set, rdb_version, sink),
         Value::Hash(hash) => hash::emit(hash, rdb_version, sink),
         Value::SortedSet(set) => sorted_set::emit(set, sink),
-        Value::Stream(stream) => stream::emit(stream, rdb_version, sink),
+        Value::Stream(stream) => stream::emit(stream, rdb_version, options.limits.stream_idmp, sink),
     }
 }
 
 pub fn dump(value: Value<'_>, options: &StoreOptions) -> Vec<u8> {
     let mut writer = PayloadWriter::new(options.rdb_version, options.compress);
     let version = if value.needs_redis_8_8() { VERSION_OF_REDIS_8_8 } else { options.rdb_version };
-    emit(value, version, &mut writer);
+    emit(value, version, options, &mut writer);
     writer.finish()
 }

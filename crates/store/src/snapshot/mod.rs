@@ -337,7 +337,7 @@ impl Encoder for EntrySink<'_> {
             frequency: (options.access == AccessNotes::Frequency).then(frequency),
         };
         self.keys += 1;
-        emit(value, self.version, &mut OneEntry { out: self, key, notes });
+        emit(value, self.version, &options.store, &mut OneEntry { out: self, key, notes });
         self.drain_if_full();
     }
 

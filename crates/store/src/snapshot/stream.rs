@@ -26,7 +26,8 @@ const ACTIVE_TIMES_SINCE: u16 = 11;
 /// The value for a time that never happened or a number that is not known.
 const NEVER: i64 = -1;
 
-pub(super) fn emit(stream: &Stream, rdb_version: u16, sink: &mut impl ValueSink) {
+/// Writes a stream. `default_window` is the window of the directives.
+pub(super) fn emit(stream: &Stream, rdb_version: u16, default_window: Window, sink: &mut impl ValueSink) {
     let layout = match rdb_version {
         _ if stream.needs_redis_8_8() => ValueLayout::Stream5,
         ACTIVE_TIMES_SINCE.. => ValueLayout::Stream3,
@@ -51,12 +52,12 @@ pub(super) fn emit(stream: &Stream, rdb_version: u16, sink: &mut impl ValueSink)
         }
     }
     if layout == ValueLayout::Stream5 {
-        emit_idempotence(stream.idempotence(), sink);
+        emit_idempotence(stream.idempotence(), default_window, sink);
     }
 }
 
-fn emit_idempotence(records: Option<&Idempotence>, sink: &mut impl ValueSink) {
-    let Window { duration_s, records_max } = records.map_or(Window::DEFAULT, Idempotence::window);
+fn emit_idempotence(records: Option<&Idempotence>, default_window: Window, sink: &mut impl ValueSink) {
+    let Window { duration_s, records_max } = records.map_or(default_window, Idempotence::window);
     let producers = records.map_or(0, |records| records.producers().len() as u64);
     sink.element(&Element::Idempotence { duration_s, records_max, producers });
     for (name, records) in records.into_iter().flat_map(Idempotence::producers) {

@@ -307,7 +307,7 @@ fn read_in_group(
         parts.dirty += 1;
         replies.begin(parts.reply, parts.key);
         let length = parts.reply.deferred();
-        idle.iter().for_each(|&(id, pending)| take_over(parts, id, pending, consumer, now_ms));
+        idle.iter().for_each(|(entry, pending)| take_over(parts, entry, *pending, consumer, now_ms));
         let room = if has_new { at_most(options.count) - idle.len() } else { 0 };
         let new = deliver(parts, room, options, consumer, now_ms);
         parts.reply.finish_array(length, idle.len() + new);
@@ -316,18 +316,18 @@ fn read_in_group(
 }
 
 /// The pending entries that CLAIM takes, and the time until the next one is idle enough. Deleted entries stay pending.
-fn find_idle(
-    parts: &mut Parts<'_, '_, '_>,
+fn find_idle<'a>(
+    parts: &mut Parts<'a, '_, '_>,
     options: &Options<'_>,
     now_ms: i64,
-) -> (Vec<(StreamId, Pending)>, Option<u64>) {
+) -> (Vec<(StreamEntry<'a>, Pending)>, Option<u64>) {
     let mut idle = Vec::new();
     let Some(min_idle_ms) = options.min_idle_ms else { return (idle, None) };
     for (id, pending) in parts.group.oldest_first() {
         if !pending.is_idle_for(min_idle_ms, now_ms) {
             return (idle, Some(min_idle_ms.abs_diff(now_ms.wrapping_sub(pending.delivered_ms))));
         }
-        idle.extend(parts.log.contains(id).then_some((id, pending)));
+        idle.extend(parts.log.entries(id, id).next().map(|entry| (entry, pending)));
         if idle.len() == at_most(options.count) {
             break;
         }
@@ -338,22 +338,15 @@ fn find_idle(
 /// Gives an idle entry to the consumer, and replies with it.
 fn take_over(
     parts: &mut Parts<'_, '_, '_>,
-    id: StreamId,
+    entry: &StreamEntry<'_>,
     before: Pending,
     consumer: ConsumerId,
     now_ms: i64,
 ) {
-    if let Some(entry) = parts.log.entries(id, id).next() {
-        reply_with_past(
-            parts.reply,
-            &entry,
-            now_ms.wrapping_sub(before.delivered_ms).max(0),
-            before.deliveries,
-        );
-    }
+    reply_with_past(parts.reply, entry, now_ms.wrapping_sub(before.delivered_ms).max(0), before.deliveries);
     let pending =
         Pending { consumer: Some(consumer), delivered_ms: now_ms, deliveries: before.next_deliveries() };
-    parts.claim(id, &id.text(), pending, now_ms);
+    parts.claim(entry.id, &entry.id.text(), pending, now_ms);
 }
 
 /// Replies with an entry in the form of CLAIM, which adds the idle time and the number of earlier deliveries.

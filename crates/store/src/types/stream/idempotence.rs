@@ -7,10 +7,13 @@ use crate::hasher::Hasher;
 use hashbrown::HashTable;
 use shoal_formats::stream_id::StreamId;
 use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU64;
 use std::ops::{Bound, RangeInclusive};
 
 /// The work of one call of [`Idempotence::expire`], in visited producers and removed records.
 const STEP_MAX: usize = 1024;
+/// A producer with at most this many records needs no table.
+const UNINDEXED_MAX: usize = 8;
 /// The shortest time between two rounds of [`Idempotence::expire`].
 pub const ROUND_INTERVAL_MS: u64 = 500;
 
@@ -35,7 +38,7 @@ pub struct Idempotence {
     pub added: u64,
     /// The number of messages that were recognised.
     pub duplicates: u64,
-    producers: BTreeMap<Box<[u8]>, Producer>,
+    producers: BTreeMap<Box<[u8]>, Box<Producer>>,
     record_count: usize,
     hasher: Hasher,
     /// The producer at which the running round of [`Idempotence::expire`] continues, and the earliest expiry in that round.
@@ -143,15 +146,19 @@ struct Record {
 #[derive(Clone, Debug, Default)]
 struct Producer {
     records: VecDeque<Record>,
-    /// The numbers of the records by their messages. Numbers wrap around, which [`Window::SIZES`] allows.
+    /// The numbers of the records by their messages. Numbers wrap around, which [`Window::SIZES`] allows. The table has
+    /// all records or none.
     numbers: HashTable<u16>,
     first_number: u16,
     /// A time after the addition of all records. The next round of expiry sets it. It ends records with ids from the future.
-    seen_ms: Option<u64>,
+    seen_ms: Option<NonZeroU64>,
 }
 
 impl Producer {
     fn position(&self, hash: u64, message: &[u8]) -> Option<usize> {
+        if self.numbers.is_empty() {
+            return self.records.iter().position(|record| *record.message == *message);
+        }
         let position = |number: &u16| usize::from(number.wrapping_sub(self.first_number));
         self.numbers.find(hash, |number| *self.records[position(number)].message == *message).map(position)
     }
@@ -164,14 +171,20 @@ impl Producer {
         self.records.push_back(record);
         let rehash =
             |number: &u16| hasher.hash(&self.records[usize::from(number.wrapping_sub(first))].message);
-        self.numbers.insert_unique(hash, first.wrapping_add(length as u16), rehash);
+        if length >= UNINDEXED_MAX || !self.numbers.is_empty() {
+            for number in (self.numbers.len()..length).map(|position| first.wrapping_add(position as u16)) {
+                self.numbers.insert_unique(rehash(&number), number, rehash);
+            }
+            self.numbers.insert_unique(hash, first.wrapping_add(length as u16), rehash);
+        }
         self.seen_ms = None;
     }
 
     fn pop(&mut self, hasher: Hasher) {
         let Some(record) = self.records.pop_front() else { return };
-        if let Ok(entry) =
-            self.numbers.find_entry(hasher.hash(&record.message), |number| *number == self.first_number)
+        if !self.numbers.is_empty()
+            && let Ok(entry) =
+                self.numbers.find_entry(hasher.hash(&record.message), |number| *number == self.first_number)
         {
             entry.remove();
         }
@@ -180,7 +193,8 @@ impl Producer {
 
     /// Removes the expired records. Returns the expiry of the first remaining one.
     fn expire(&mut self, now_ms: u64, life_ms: u64, hasher: Hasher) -> Option<u64> {
-        let seen_ms = *self.seen_ms.get_or_insert(now_ms);
+        let seen_ms =
+            self.seen_ms.get_or_insert(NonZeroU64::MIN.saturating_add(now_ms.saturating_sub(1))).get();
         loop {
             let at_ms = self.records.front()?.id.ms.min(seen_ms) + life_ms;
             if at_ms > now_ms {
@@ -209,15 +223,15 @@ mod tests {
 
     #[test]
     fn the_newest_records_stay_while_their_numbers_wrap_around() {
-        let mut records = with_size(7);
+        let mut records = with_size(11);
         for number in 0..70_000_u64 {
             records.add(b"p", &number.to_le_bytes(), StreamId::new(number, 0));
-            for (age, is_known) in [(6, true), (7, false)] {
+            for (age, is_known) in [(0, true), (10, true), (11, false)] {
                 let Some(old) = number.checked_sub(age) else { continue };
                 assert_eq!(records.find(b"p", &old.to_le_bytes()), is_known.then_some(StreamId::new(old, 0)));
             }
         }
-        assert_eq!((records.record_count(), records.added), (7, 70_000));
+        assert_eq!((records.record_count(), records.added), (11, 70_000));
     }
 
     #[test]
