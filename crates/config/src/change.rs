@@ -268,7 +268,7 @@ mod tests {
             (&["notify-keyspace-events", "Elg"], "notify-keyspace-events glE"),
             (
                 &["notify-keyspace-events", "q"],
-                "'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdnocSTIV'.",
+                "'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.",
             ),
             (
                 &["latency-tracking-info-percentiles", "50 99.123456789 0"],

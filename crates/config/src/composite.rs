@@ -278,6 +278,8 @@ impl KeyspaceEvents {
     pub const EVICTED: u32 = 1 << 9;
     /// `t`: streams.
     pub const STREAM: u32 = 1 << 10;
+    /// `a`: arrays.
+    pub const ARRAY: u32 = 1 << 14;
     /// `m`: a client accessed a key that does not exist.
     pub const KEY_MISS: u32 = 1 << 11;
     /// `d`: modules.
@@ -309,10 +311,11 @@ impl KeyspaceEvents {
         | Self::EXPIRED
         | Self::EVICTED
         | Self::STREAM
+        | Self::ARRAY
         | Self::MODULE;
 
     /// The letters in the order in which CONFIG GET prints them, with those of [`Self::ALL`] first.
-    const LETTERS: [(u8, u32); 20] = [
+    const LETTERS: [(u8, u32); 21] = [
         (b'g', Self::GENERIC),
         (b'$', Self::STRING),
         (b'l', Self::LIST),
@@ -323,6 +326,7 @@ impl KeyspaceEvents {
         (b'e', Self::EVICTED),
         (b't', Self::STREAM),
         (b'd', Self::MODULE),
+        (b'a', Self::ARRAY),
         (b'o', Self::OVERWRITTEN),
         (b'c', Self::TYPE_CHANGED),
         (b'K', Self::KEYSPACE),
@@ -348,7 +352,7 @@ impl Value for KeyspaceEvents {
             let known = Self::LETTERS.iter().find(|(known, _)| known == letter).map(|(_, class)| *class);
             classes |= match letter {
                 b'A' => Self::ALL,
-                _ => known.ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdnocSTIV'.")?,
+                _ => known.ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.")?,
             };
         }
         self.0 = classes;

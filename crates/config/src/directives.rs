@@ -442,7 +442,7 @@ directives! {
     maxmemory_bytes: u64 = 0, "maxmemory", memory(0, UNSIGNED_LONG), [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
-    /// The keys to evict when the memory limit is reached. Only Shoal has `allkeys-adaptive`, which resists scans and follows
+    /// The keys to evict when the memory limit is reached. With `lrm`, only changes count as use. Only Shoal has `allkeys-adaptive`, which resists scans and follows
     /// changing popularity. `OBJECT`, `RESTORE` and snapshots treat it as an LFU policy.
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];
     /// How many keys are compared to find one to evict. The server uses 2 to 64.
@@ -608,7 +608,7 @@ directives! {
     commandlog_reply_larger_than_bytes: i64 = 1048576, "commandlog-reply-larger-than", integer(-1, LONG), [HIDDEN];
     /// Bytes from which the command log records a request. -1 disables it.
     commandlog_request_larger_than_bytes: i64 = 1048576, "commandlog-request-larger-than", integer(-1, LONG), [HIDDEN];
-    /// Whether INFO shows the distribution of key sizes (Redis 8).
+    /// Whether `INFO keysizes` also counts collections by their estimated memory (Redis 8). Turning it on visits all keys once.
     key_memory_histograms: bool = false, "key-memory-histograms", Kind::Bool, [HIDDEN];
     /// Milliseconds from which LATENCY records an event. 0 disables it.
     latency_monitor_threshold_ms: u64 = 0, "latency-monitor-threshold", integer(0, LONG), [];
@@ -617,7 +617,7 @@ directives! {
     /// The percentiles that INFO shows.
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Kind::Special("numbers from 0 to 100"), [MULTIPLE];
     /// The classes of key changes that the server publishes.
-    notify_keyspace_events: KeyspaceEvents = KeyspaceEvents(0), "notify-keyspace-events", Kind::Special("letters of Ag$lshzxeKEtmdnocSTIV"), [];
+    notify_keyspace_events: KeyspaceEvents = KeyspaceEvents(0), "notify-keyspace-events", Kind::Special("letters of Ag$lshzxeKEtmdnocaSTIV"), [];
     /// The most arguments in an entry of the slow log (Redis 8).
     slowlog_entry_max_argc: u64 = 32, "slowlog-entry-max-argc", integer(2, INT), [HIDDEN];
     /// The longest argument in the slow log (Redis 8).

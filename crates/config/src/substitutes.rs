@@ -8,8 +8,6 @@ const WORDS: [(&str, &str, &str); 5] = [
     ("shutdown-on-sigint", "safe", "default"),
     ("shutdown-on-sigterm", "safe", "default"),
 ];
-/// The classes of events that only Redis 8 publishes.
-const EVENT_LETTERS: &str = "a";
 /// Redis 8 can choose among these statistics of slots.
 const SLOT_STATISTICS: [&str; 3] = ["cpu", "net", "mem"];
 
@@ -17,7 +15,6 @@ const SLOT_STATISTICS: [&str; 3] = ["cpu", "net", "mem"];
 pub(crate) fn substitute(name: &str, arguments: &mut Vec<Vec<u8>>) -> Option<String> {
     let old = String::from_utf8(arguments.join(&b' ')).ok()?;
     let new = match name {
-        "notify-keyspace-events" => old.replace(|letter| EVENT_LETTERS.contains(letter), ""),
         "cluster-slot-stats-enabled"
             if old.to_lowercase().split(' ').all(|word| SLOT_STATISTICS.contains(&word)) =>
         {

@@ -7,7 +7,7 @@ const COMMAND_LOG: &str = "Shoal has only the slow log.";
 const PROCESSORS: &str = "The system chooses the processors. Use `taskset`.";
 const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
-const ARRAYS: &str = "Shoal has no arrays.";
+const ARRAYS: &str = "Each part of an array takes the form that needs less memory.";
 const MIGRATION: &str = "Shoal has no `CLUSTER MIGRATION`.";
 const LOG: &str = "The log has the format of Redis.";
 const TESTS: &str = "The directive exists for tests of Redis.";
@@ -41,7 +41,6 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("ignore-warnings", "No warning stops the start."),
     ("io-threads-do-reads", "The threads always do both."),
     ("jemalloc-bg-thread", "Shoal has its own thread that frees large values and returns unused memory."),
-    ("key-memory-histograms", "Use `shoal cli --memkeys`."),
     ("locale-collate", "`SORT` with `ALPHA` compares bytes."),
     ("log-format", LOG),
     ("log-timestamp-format", LOG),

@@ -7,9 +7,10 @@
 //! A second such list has the streams with records of idempotent XADD.
 
 use crate::context::EncodingLimits;
+use crate::entry::{Entry, Value};
 use crate::hasher::Hasher;
 use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
-use crate::types::{Collection, Settings, SortedSet};
+use crate::types::{Collection, Hash, Settings, SortedSet};
 use std::collections::BTreeMap;
 
 const SLOTS_PER_SEARCH: usize = 256;
@@ -78,6 +79,21 @@ impl FieldExpiry {
         }
         self.next_slot = 0;
         left > 0
+    }
+}
+
+pub(crate) fn is_timed_hash(entry: &Entry) -> bool {
+    matches!(entry.value(), Value::Hash(Hash::Timed(_)))
+}
+
+pub(crate) fn has_records(entry: &Entry) -> bool {
+    matches!(entry.value(), Value::Stream(stream) if stream.idempotence().is_some())
+}
+
+pub(crate) fn first_field_expiry_ms(entry: &Entry) -> Option<u64> {
+    match entry.value() {
+        Value::Hash(hash) => hash.first_expiry_ms(),
+        _ => None,
     }
 }
 

@@ -121,6 +121,7 @@ impl Dataset {
         self.keyspace.forbids_shrinking = old.forbids_shrinking;
         // The policy may have changed while the new keys were loaded.
         self.use_adaptive(old.adaptive.is_some());
+        self.keyspace.count_memory(old.counts_memory());
         self.own_keys = OwnKeys::default();
         self.unsaved_changes += 1;
         old
@@ -221,10 +222,13 @@ impl Dataset {
         let policy = config.maxmemory_policy;
         let is_adaptive = policy == MaxmemoryPolicy::AllkeysAdaptive;
         let lfu = is_adaptive || matches!(policy, MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu);
-        let lru = matches!(policy, MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru);
+        let lrm = matches!(policy, MaxmemoryPolicy::AllkeysLrm | MaxmemoryPolicy::VolatileLrm);
+        let lru = lrm || matches!(policy, MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru);
         self.use_adaptive(is_adaptive);
+        self.keyspace.count_memory(config.key_memory_histograms);
         self.options = StoreOptions {
             lfu,
+            lrm,
             own_integers: config.maxmemory_bytes > 0 && (lfu || lru),
             lfu_log_factor: config.lfu_log_factor,
             // The clocks of the adaptive policy have no minutes.

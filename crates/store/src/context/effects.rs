@@ -55,6 +55,7 @@ pub enum EventClass {
     SortedSet,
     Expired,
     Evicted,
+    Array,
     Stream,
     KeyMiss,
     New,

@@ -5,6 +5,7 @@
 //!   families (which command) -> syntax (which arguments) -> values (which words) -> special (what belongs together)
 //! ```
 
+mod array;
 mod families;
 mod newer;
 mod scripts;
@@ -216,7 +217,12 @@ impl Generator {
                 }
                 true
             }
-            _ if self.newer_special(name, &mut words) || self.special(name, &mut words) => true,
+            _ if self.newer_special(name, &mut words)
+                || self.special(name, &mut words)
+                || self.array_write(name, &mut words) =>
+            {
+                true
+            }
             _ => {
                 self.syntax(name, &mut words);
                 self.move_options(name, &mut words);
@@ -334,6 +340,7 @@ impl Generator {
         let name = argument.name;
         match argument.kind {
             ArgumentKind::Key => self.key(),
+            _ if self.family == "array" => self.array_value(name, command),
             ArgumentKind::Pattern if command.starts_with("sort") => self.pick(values::SORT_PATTERNS),
             ArgumentKind::Pattern => self.pick(values::PATTERNS),
             _ if name == "numkeys" => {
