@@ -43,7 +43,9 @@ pub fn has_other_effect(peer: Reference, words: &[Vec<u8>]) -> bool {
         words.windows(2).filter(move |pair| is_option(&pair[0])).map(|pair| &pair[1])
     };
     let is_past = named(&["set", "msetex"])
-        && after(&["exat", "pxat"]).any(|time| number(time).is_some_and(|time| time < 2_000_000_000));
+        && [(&["exat"], 2_000_000_000), (&["pxat"], 2_000_000_000_000)]
+            .into_iter()
+            .any(|(option, future)| after(option).any(|time| number(time).is_some_and(|time| time < future)));
     match peer {
         Reference::Redis70 | Reference::Redis72 => false,
         Reference::Redis8 => {
@@ -66,6 +68,7 @@ pub fn has_other_effect(peer: Reference, words: &[Vec<u8>]) -> bool {
                     .is_some_and(|time| !(0..=9_000_000_000_000).contains(&time) || time == 99_999_999_999)
             };
             is_past
+                || group == "geo" && has("storedist")
                 || named(&["set"]) && after(&["ifeq"]).count() > 1
                 || named(&["set"]) && has("ifeq") && (has("nx") || has("xx"))
                 || group == "sorted-set"

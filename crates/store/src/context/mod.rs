@@ -12,7 +12,7 @@ pub use views::{Edited, Editor, Keys};
 
 use crate::database::{Database, Found};
 use crate::entry::{Entry, INLINE_MAX_BYTES, NewValue};
-use crate::keyspace::{Keyspace, LAZY_FREE_BYTES, StringRef};
+use crate::keyspace::{LAZY_FREE_BYTES, StringRef};
 use crate::table::Item;
 use crate::types::hash::Live;
 use crate::types::{Collection, Hash, Settings, Type};
@@ -178,7 +178,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         if string.is_string() { Ok(string) } else { Err(errors::WRONG_TYPE) }
     }
 
-    /// Finds a collection for a read, see [`KeyContext::find_for_read`]. [`Keyspace::collection`] returns its value.
+    /// Finds a collection for a read, see [`KeyContext::find_for_read`]. [`crate::Keyspace::collection`] returns its value.
     ///
     /// # Errors
     /// The key holds another type.
