@@ -24,7 +24,7 @@ const GRACE_MS: u64 = 2000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sender<'q> {
     pub producer: &'q [u8],
-    /// The name of the message. `None` stands for the digest of its content.
+    /// The name of the message. `None` means the digest of its content.
     pub message: Option<&'q [u8]>,
 }
 
