@@ -53,6 +53,7 @@ pub fn has_other_effect(peer: Reference, words: &[Vec<u8>]) -> bool {
                 || named(&["hsetex"]) && (has("nx") || has("xx"))
                 // Redis ignores CLAIM after the first stream whose history is read.
                 || named(&["xreadgroup"]) && has("claim") && reads_history_first(words)
+                || named(&["xadd", "xtrim"]) && has("~") && (has("delref") || has("acked"))
                 // Redis sends two replies.
                 || named(&["set"]) && has("get") && after(&["ifdeq", "ifdne"]).any(|digest| digest.len() != 16)
         }

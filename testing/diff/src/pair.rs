@@ -327,12 +327,14 @@ impl Pair {
         can
     }
 
-    /// Adds an entry of the future, so that `*` gives the same identifier on both servers. Returns false in a transaction.
+    /// Adds an entry of the future, so that `*` gives the same identifier on both servers. Returns false in a transaction,
+    /// or if the stream refuses the entry. Redis would then count the producer of a refused message.
     fn leave_the_clock(&mut self, client: usize, words: &[Vec<u8>]) -> bool {
         let (Some(None), Some(key)) = (self.queued.get(client), words.get(1)) else { return false };
         let entry = self::words(&[&format!("{FUTURE_MS}-*"), "f", "v"]);
-        self.answers(self.corrector(client), &[vec![b"XADD".to_vec(), key.clone()], entry].concat());
-        true
+        let [_, theirs] =
+            self.answers(self.corrector(client), &[vec![b"XADD".to_vec(), key.clone()], entry].concat());
+        !matches!(theirs, Answer::Value(Value::Error(text)) if text.starts_with(b"ERR"))
     }
 
     /// Accesses all keys in all databases, so that the servers delete the expired ones.
