@@ -151,13 +151,7 @@ impl Pair {
             self.waiter.begin(&mut self.peers, operation)?;
             return Ok(Vec::new());
         }
-        if self.is_left_out(*client, words, creates_consumers) {
-            return Ok(Vec::new());
-        }
-        if is_named(words, "xadd")
-            && words.iter().any(|word| word == b"*")
-            && !self.leave_the_clock(*client, words)
-        {
+        if self.is_left_out(*client, words, creates_consumers) || !self.leave_the_clock(*client, words) {
             return Ok(Vec::new());
         }
         if is_named(words, "randomkey") && !self.delete_expired(*client) {
@@ -330,6 +324,9 @@ impl Pair {
     /// Adds an entry of the future, so that `*` gives the same identifier on both servers. Returns false in a transaction,
     /// or if the stream refuses the entry. Redis would then count the producer of a refused message.
     fn leave_the_clock(&mut self, client: usize, words: &[Vec<u8>]) -> bool {
+        if !is_named(words, "xadd") || words.iter().all(|word| word != b"*") {
+            return true;
+        }
         let (Some(None), Some(key)) = (self.queued.get(client), words.get(1)) else { return false };
         let entry = self::words(&[&format!("{FUTURE_MS}-*"), "f", "v"]);
         let [_, theirs] =

@@ -598,10 +598,24 @@ pub(crate) fn write_element(
             write_length(pending, output);
         }
         Element::ConsumerPending { id } | Element::UnownedPending { id } => {
-            output.extend_from_slice(&id.to_bytes())
+            output.extend_from_slice(&id.to_bytes());
         }
+        Element::Idempotence { .. }
+        | Element::Producer { .. }
+        | Element::ProducerRecord { .. }
+        | Element::IdempotenceCounters { .. } => write_idempotence(element, text, output),
+    }
+}
+
+/// Appends a part of the data of idempotent XADD. `text` appends a string.
+fn write_idempotence(
+    element: &RdbElement<'_>,
+    mut text: impl FnMut(&[u8], &mut Vec<u8>),
+    output: &mut Vec<u8>,
+) {
+    match *element {
         Element::Idempotence { duration_s, records_max, producers } => {
-            write_lengths(&[duration_s, records_max, producers], output)
+            write_lengths(&[duration_s, records_max, producers], output);
         }
         Element::Producer { name, records } => {
             text(name, output);
@@ -612,6 +626,7 @@ pub(crate) fn write_element(
             write_id(id, output);
         }
         Element::IdempotenceCounters { added, duplicates } => write_lengths(&[added, duplicates], output),
+        _ => {}
     }
 }
 

@@ -200,7 +200,6 @@ pub(crate) fn xidmprecord(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
     let (has_entry, known) =
         (stream.log().contains(id), stream.idempotence().and_then(|records| records.find(producer, message)));
-    drop(stream);
     // Files and moving slots also have the records of entries that were trimmed.
     let is_checked = !context.access.from_primary;
     match known {

@@ -185,7 +185,7 @@ fn store(
     }
     sum.with_text(|sum| match expiry {
         Some(Some(at)) => {
-            context.propagate_instead([b"SET", key, sum, b"PXAT", itoa::Buffer::new().format(at).as_bytes()])
+            context.propagate_instead([b"SET", key, sum, b"PXAT", itoa::Buffer::new().format(at).as_bytes()]);
         }
         Some(None) => context.propagate_instead([b"SET", key, sum]),
         None => context.propagate_instead([b"SET", key, sum, b"KEEPTTL"]),
