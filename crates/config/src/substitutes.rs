@@ -6,8 +6,6 @@ const WORDS: [(&str, &str, &str); 3] = [
     ("maxmemory-policy", "volatile-lrm", "volatile-lru"),
     ("repl-diskless-load", "flushdb", "disabled"),
 ];
-/// The classes of events that only Redis 8 publishes.
-const EVENT_LETTERS: &str = "ocaSTIV";
 /// Redis 8 can choose among these statistics of slots.
 const SLOT_STATISTICS: [&str; 3] = ["cpu", "net", "mem"];
 
@@ -15,7 +13,6 @@ const SLOT_STATISTICS: [&str; 3] = ["cpu", "net", "mem"];
 pub(crate) fn substitute(name: &str, arguments: &mut Vec<Vec<u8>>) -> Option<String> {
     let old = String::from_utf8(arguments.join(&b' ')).ok()?;
     let new = match name {
-        "notify-keyspace-events" => old.replace(|letter| EVENT_LETTERS.contains(letter), ""),
         "cluster-slot-stats-enabled"
             if old.to_lowercase().split(' ').all(|word| SLOT_STATISTICS.contains(&word)) =>
         {

@@ -112,7 +112,6 @@ mod tests {
             ("lookahead", "8", "8"),
             ("masteruser", "a", "a"),
             ("maxmemory-policy", "volatile-LRM", "volatile-lru"),
-            ("notify-keyspace-events", "KEocaSTIVx", "xKE"),
             ("repl-diskless-load", "flushdb", "disabled"),
         ] {
             let mut config = Config::default();

@@ -6,7 +6,6 @@
 const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
 const ARRAYS: &str = "Slices have 4096 indexes, and choose their form by their density.";
-const IDEMPOTENCE: &str = "`XADD` has no option `IDMP`.";
 const TESTS: &str = "The directive exists for tests of Redis.";
 
 /// The names of the directives, and the reasons.
@@ -37,8 +36,6 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("repl-mptcp", MULTIPATH),
     ("replica-full-sync-buffer-limit", "`client-output-buffer-limit` applies."),
     ("replica-lazy-flush", "Another thread always frees the old data."),
-    ("stream-idmp-duration", IDEMPOTENCE),
-    ("stream-idmp-maxsize", IDEMPOTENCE),
     ("tls-dh-params-file", "Key exchange always uses elliptic curves or ML-KEM."),
     ("tls-session-cache-size", "Clients keep their sessions themselves, in tickets."),
     ("vset-force-single-threaded-execution", "Shoal has no vector sets."),

@@ -1,29 +1,31 @@
 //! One database with its tables: one table for all keys, or one table per hash slot.
 
 mod found;
+mod garbage;
 mod sample;
 mod tally;
 mod visit;
 mod walk;
 
 pub use found::{Found, HashedKey};
+pub use garbage::Garbage;
 pub(crate) use sample::{Sample, Sweep};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use tally::assert_tally;
 pub use tally::{Histogram, Tally};
 
 use crate::batch::{Batch, SAMPLES, Weight};
-use crate::entry::{Entry, Value};
-use crate::field_expiry::FieldExpiry;
+use crate::entry::Entry;
+use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, has_records, is_timed_hash};
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
 use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
-use crate::types::{Collection, Hash};
+use crate::types::Collection;
 use shoal_formats::rdb::FormatNeed;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use tally::Measure;
 use std::sync::Arc;
+use tally::Measure;
 use walk::Walk;
 
 /// The distribution of keys over tables.
@@ -70,6 +72,8 @@ pub struct Database {
     expire_hash: u64,
     /// The keys of hashes with expiring fields.
     field_expiry: FieldExpiry,
+    /// The keys of streams with records of idempotent XADD.
+    stream_expiry: FieldExpiry,
     tally: Tally,
     recent: Recent,
     known: KnownKeys,
@@ -99,6 +103,7 @@ impl Database {
             expire_slot: 0,
             expire_hash: 0,
             field_expiry: FieldExpiry::default(),
+            stream_expiry: FieldExpiry::default(),
             tally: Tally::default(),
             recent: Recent::default(),
             known: KnownKeys::default(),
@@ -470,6 +475,9 @@ impl Database {
         if let Some(at) = first_field_expiry_ms(&entry) {
             self.field_expiry.record(place.slot, entry.key(), Some(at), hasher);
         }
+        if has_records(&entry) {
+            self.stream_expiry.record(place.slot, entry.key(), Some(0), hasher);
+        }
         self.occupied[usize::from(place.slot) / 64] |= 1 << (place.slot % 64);
         let table = self.table_mut(place.slot);
         let position = table.insert(&hasher, place.hash, entry);
@@ -487,6 +495,9 @@ impl Database {
         let first_field_ms = first_field_expiry_ms(&entry);
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
             self.field_expiry.record(found.slot(), entry.key(), first_field_ms, self.hasher);
+        }
+        if has_records(&entry) || has_records(&self.entry(found)) {
+            self.stream_expiry.record(found.slot(), entry.key(), Some(0), self.hasher);
         }
         self.tally.add(&mut entry);
         let before = self.table_mut(found.slot()).replace(found.position(), entry);
@@ -516,6 +527,8 @@ impl Database {
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
             self.field_expiry.record(found.slot(), entry.key(), None, hasher);
+        } else if has_records(&entry) {
+            self.stream_expiry.record(found.slot(), entry.key(), None, hasher);
         }
         entry
     }
@@ -536,6 +549,15 @@ impl Database {
     /// Returns true at the end of a round.
     pub fn find_due_hashes(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
         self.field_expiry.find_due(now_ms, limit, visit)
+    }
+
+    /// Like [`Database::find_due_hashes`], for streams that may have expired records.
+    pub fn find_due_streams(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
+        self.stream_expiry.find_due(now_ms, limit, visit)
+    }
+
+    pub(crate) fn schedule_stream(&mut self, key: &[u8], at_ms: Option<u64>) {
+        self.stream_expiry.record(self.hashed(key).slot, key, at_ms, self.hasher);
     }
 
     /// Sets or removes an expiry, in milliseconds since 1970.
@@ -565,7 +587,7 @@ impl Database {
         let tables = (0..).zip(std::mem::take(&mut self.tables));
         self.make_room_for(usize::from(self.layout == Layout::Single));
         let tables = tables.filter_map(|(slot, table)| self.unless_needed(slot, table?)).collect();
-        Garbage::Tables(tables, std::mem::take(&mut self.field_expiry))
+        Garbage::Tables(tables, [&mut self.field_expiry, &mut self.stream_expiry].map(std::mem::take))
     }
 
     #[cold]
@@ -576,7 +598,7 @@ impl Database {
 
     pub fn clear_slot(&mut self, slot: u16) -> Garbage {
         let Some(table) = self.tables.get_mut(usize::from(slot)).and_then(Option::take) else {
-            return Garbage::Tables(Vec::new(), FieldExpiry::default());
+            return Garbage::Tables(Vec::new(), Default::default());
         };
         self.recent = Recent::default();
         self.length -= table.len();
@@ -585,7 +607,7 @@ impl Database {
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));
         Garbage::Tables(
             self.unless_needed(slot, table).into_iter().collect(),
-            self.field_expiry.take_slot(slot),
+            [self.field_expiry.take_slot(slot), self.stream_expiry.take_slot(slot)],
         )
     }
 
@@ -746,42 +768,6 @@ pub(crate) fn slot_bits(ranges: &[(u16, u16)]) -> Vec<u64> {
         }
     }
     bits
-}
-
-fn is_timed_hash(entry: &Entry) -> bool {
-    matches!(entry.value(), Value::Hash(Hash::Timed(_)))
-}
-
-fn first_field_expiry_ms(entry: &Entry) -> Option<u64> {
-    match entry.value() {
-        Value::Hash(hash) => hash.first_expiry_ms(),
-        _ => None,
-    }
-}
-
-/// Unused memory that may take long to free. The shell can free it on another thread.
-#[derive(Debug)]
-pub enum Garbage {
-    /// Complete tables, and the list of their hashes with expiring fields.
-    Tables(Vec<Box<Table<Entry>>>, FieldExpiry),
-    Entry(Entry),
-}
-
-impl Garbage {
-    pub fn objects(&self) -> usize {
-        match self {
-            Self::Tables(tables, _) => tables.iter().map(|table| table.len()).sum(),
-            Self::Entry(_) => 1,
-        }
-    }
-
-    /// The approximate number of allocations to free.
-    pub fn cost(&self) -> usize {
-        match self {
-            Self::Tables(tables, _) => tables.iter().map(|table| table.len()).sum(),
-            Self::Entry(entry) => entry.free_effort(),
-        }
-    }
 }
 
 #[cfg(test)]

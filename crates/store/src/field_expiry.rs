@@ -3,11 +3,14 @@
 //! Few keys have such hashes, so they have a separate list per slot. Dropping a slot also drops its list. The listed time is
 //! never later than the true earliest expiry. It can be earlier after a field was deleted or got a new expiry. The search
 //! then finds no expired field and records the key again.
+//!
+//! A second such list has the streams with records of idempotent XADD.
 
 use crate::context::EncodingLimits;
+use crate::entry::{Entry, Value};
 use crate::hasher::Hasher;
 use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
-use crate::types::{Collection, Settings, SortedSet};
+use crate::types::{Collection, Hash, Settings, SortedSet};
 use std::collections::BTreeMap;
 
 const SLOTS_PER_SEARCH: usize = 256;
@@ -76,6 +79,21 @@ impl FieldExpiry {
         }
         self.next_slot = 0;
         left > 0
+    }
+}
+
+pub(crate) fn is_timed_hash(entry: &Entry) -> bool {
+    matches!(entry.value(), Value::Hash(Hash::Timed(_)))
+}
+
+pub(crate) fn has_records(entry: &Entry) -> bool {
+    matches!(entry.value(), Value::Stream(stream) if stream.idempotence().is_some())
+}
+
+pub(crate) fn first_field_expiry_ms(entry: &Entry) -> Option<u64> {
+    match entry.value() {
+        Value::Hash(hash) => hash.first_expiry_ms(),
+        _ => None,
     }
 }
 

@@ -10,10 +10,10 @@ use crate::types::Collection;
 use shoal_formats::rdb::FormatNeed;
 use std::marker::PhantomData;
 use std::ops::Deref;
+use std::sync::Arc;
 
 /// A string of more bytes is freed in the background.
 pub(crate) const LAZY_FREE_BYTES: usize = 64 * 1024;
-use std::sync::Arc;
 
 /// The numbers that a snapshot states before its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

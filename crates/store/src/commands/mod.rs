@@ -20,6 +20,7 @@ mod string;
 pub mod timeout;
 
 pub use generic::cluster_scan::cluster_scan;
+pub use stream::idempotence::expire_records;
 
 use crate::context::{Change, Edited, Editor, KeyContext};
 use crate::database::Found;
@@ -104,10 +105,11 @@ fn edit_existing<'r, T: Collection>(
 }
 
 /// Stores a result under a key, replacing any value, and replies with its length. An empty result deletes the key.
-fn store_result(context: &mut KeyContext<'_, '_>, key: &[u8], result: impl Collection, change: Change) {
+fn store_result<T: Collection>(context: &mut KeyContext<'_, '_>, key: &[u8], result: T, change: Change) {
     let found = context.find_for_write(key);
     context.reply.integer(result.len() as i64);
     if !result.is_empty() {
+        context.announce_overwrite(found, key, T::TYPE);
         context.store(found, key, NewValue::Object(result.into()), Some(None), change);
     } else if let Some(found) = found {
         context.remove(found, key, Change::DELETION);

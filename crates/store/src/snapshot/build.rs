@@ -92,7 +92,7 @@ impl Builder {
                 Parts::SortedSet(sorted_set::Builder::new(count, options))
             }
             ValueLayout::Array => Parts::Array(Array::default()),
-            _ if layout.is_stream() => Parts::Stream(Box::default()),
+            _ if layout.is_stream() => Parts::Stream(Box::new(stream::Builder::new(options))),
             _ => Parts::List(list::Builder::new(layout, options)),
         })
     }
