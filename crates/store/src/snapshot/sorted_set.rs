@@ -34,6 +34,8 @@ pub(super) struct Builder {
     set: SortedSet,
     /// The first members of a large set.
     unsorted: Option<Unsorted>,
+    /// The members with the score -0 that were added to a listpack, which drops the sign.
+    negative_zeros: Vec<Vec<u8>>,
     options: BuildOptions,
 }
 
@@ -41,7 +43,7 @@ impl Builder {
     pub(super) fn new(count: usize, options: &BuildOptions) -> Self {
         let is_large = count > options.limits.zset_max_listpack_entries;
         let unsorted = is_large.then(|| Unsorted::new(count.min(RESERVED_ELEMENTS_MAX), options.hasher));
-        Self { set: SortedSet::default(), unsorted, options: *options }
+        Self { set: SortedSet::default(), unsorted, negative_zeros: Vec::new(), options: *options }
     }
 
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
@@ -56,11 +58,22 @@ impl Builder {
             Some(unsorted) => unsorted.insert(member, *score),
             None => self.set.insert(member, *score, self.options.settings()).is_none(),
         };
+        if self.unsorted.is_none()
+            && matches!(self.set, SortedSet::Packed(_))
+            && score.to_bits() == (-0.0_f64).to_bits()
+        {
+            self.negative_zeros.push(member.to_vec());
+        }
         if is_new { Ok(()) } else { Err(TWICE) }
     }
 
     pub(super) fn finish(self) -> Result<SortedSet, BadValue> {
-        let set = self.unsorted.map_or(self.set, SortedSet::from);
+        let mut set = self.unsorted.map_or(self.set, SortedSet::from);
+        // A long member may have ended the listpack.
+        for member in &self.negative_zeros {
+            set.remove(member, self.options.settings());
+            set.insert(member, -0.0, self.options.settings());
+        }
         if set.is_empty() { Err(BadValue::Empty) } else { Ok(set) }
     }
 }

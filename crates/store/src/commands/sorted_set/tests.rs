@@ -251,3 +251,12 @@ fn aggregate_count_adds_the_weights_and_propagates_the_result() {
     fixture.check(line, ":3");
     assert_eq!(fixture.propagated(line), ["DEL d", "ZADD d 0.5 c 2 b 2.5 a"]);
 }
+
+#[test]
+fn a_payload_keeps_a_negative_zero_beside_a_long_member() {
+    let mut fixture = Fixture::after(&[&format!("ZADD z -1 {} -0 a", "m".repeat(70))]);
+    let reply = fixture.run_words(&["DUMP", "z"]);
+    let payload = &reply[reply.iter().position(|byte| *byte == b'\n').unwrap() + 1..reply.len() - 2];
+    fixture.run_words(&[b"RESTORE".as_slice(), b"copy", b"0", payload]);
+    fixture.check("ZSCORE copy a", "\"-0\"");
+}
