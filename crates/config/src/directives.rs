@@ -17,7 +17,7 @@ use crate::value::{RewrittenLine, Source, Value};
 mod checks;
 
 pub(crate) use checks::address;
-pub use checks::is_version;
+pub use checks::parse_version;
 
 /// The largest value of C's `int`.
 const INT: i128 = i32::MAX as i128;

@@ -16,7 +16,7 @@ This page lists all directives of `redis.conf`.
 
 - A line holds a directive and its arguments. Quote arguments that contain spaces.
 - `#` begins a comment, also behind the arguments. In `user` and `sentinel` lines, a space must follow it.
-- Shoal replaces a few values of newer servers, such as `allkeys-lrm`, with its nearest one. The log names both.
+- Shoal replaces a few values of newer servers, such as `repl-diskless-load flushdb`, with its nearest one. The log names both.
 - `1k` means 1000 bytes, and `1kb` means 1024 bytes. The same applies to `m`, `mb`, `g` and `gb`.
 - If a directive is set twice, the later line counts. Options of the command line, such as `--port 7000`, count after the file.
 - `CONFIG SET` changes a running server. `CONFIG REWRITE` writes the changes to the file. It does not change included files.

@@ -52,7 +52,7 @@ pub use composite::{
     BindAddresses, ClientClass, Directory, KeyspaceEvents, MemoryLimit, OomScoreValues, OutputBufferLimit,
     OutputBufferLimits, Percentiles, ReplicaOf, SavePoint, SavePoints, ShutdownOptions,
 };
-pub use directives::{Config, Directive, is_version};
+pub use directives::{Config, Directive, parse_version};
 pub use kind::{Flags, Kind};
 pub use load::{FileAccess, FileDirectives, LoadError, Mode, RenamedCommand, SentinelLine, UserLine};
 pub use number::{format_memory, parse_memory};

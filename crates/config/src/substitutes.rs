@@ -1,11 +1,7 @@
 //! Values of newer servers that Shoal lacks. The nearest value takes their place, and CONFIG GET shows it.
 
 /// A directive, its foreign word, and the substitute.
-const WORDS: [(&str, &str, &str); 3] = [
-    ("maxmemory-policy", "allkeys-lrm", "allkeys-lru"),
-    ("maxmemory-policy", "volatile-lrm", "volatile-lru"),
-    ("repl-diskless-load", "flushdb", "disabled"),
-];
+const WORDS: [(&str, &str, &str); 1] = [("repl-diskless-load", "flushdb", "disabled")];
 /// Redis 8 can choose among these statistics of slots.
 const SLOT_STATISTICS: [&str; 3] = ["cpu", "net", "mem"];
 

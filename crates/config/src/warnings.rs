@@ -108,12 +108,9 @@ mod tests {
 
     #[test]
     fn files_and_config_set_give_the_same_warning() {
-        for (name, value, shown) in [
-            ("lookahead", "8", "8"),
-            ("masteruser", "a", "a"),
-            ("maxmemory-policy", "volatile-LRM", "volatile-lru"),
-            ("repl-diskless-load", "flushdb", "disabled"),
-        ] {
+        for (name, value, shown) in
+            [("lookahead", "8", "8"), ("masteruser", "a", "a"), ("repl-diskless-load", "flushdb", "disabled")]
+        {
             let mut config = Config::default();
             let change =
                 config.set(&[name, value], SetContext { is_loading: false, is_local_client: true }).unwrap();

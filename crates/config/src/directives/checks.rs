@@ -16,17 +16,16 @@ pub(crate) fn address(text: &[u8]) -> Result<(), &'static str> {
     text.iter().all(is_fine).then_some(()).ok_or("argument must be an address or a host name")
 }
 
-/// Whether a text is a version such as `7.2.4`.
-pub fn is_version(text: &[u8]) -> bool {
-    let is_part = |part: &[u8]| {
-        part.iter().all(u8::is_ascii_digit) && String::from_utf8_lossy(part).parse::<u8>().is_ok()
+/// The numbers of a version such as `7.2.4`.
+pub fn parse_version(text: &[u8]) -> Option<[u8; 3]> {
+    let number = |part: &[u8]| {
+        part.iter().all(u8::is_ascii_digit).then(|| String::from_utf8_lossy(part).parse::<u8>().ok())?
     };
-    let parts: Vec<&[u8]> = text.split(|byte| *byte == b'.').collect();
-    parts.len() == 3 && parts.into_iter().all(is_part)
+    text.split(|byte| *byte == b'.').map(number).collect::<Option<Vec<u8>>>()?.try_into().ok()
 }
 
 pub(super) fn version(text: &[u8]) -> Result<(), &'static str> {
-    is_version(text).then_some(()).ok_or("argument must be three numbers up to 255, such as 7.2.4")
+    parse_version(text).map(drop).ok_or("argument must be three numbers up to 255, such as 7.2.4")
 }
 
 pub(super) fn snapshot_file_name(name: &[u8]) -> Result<(), &'static str> {

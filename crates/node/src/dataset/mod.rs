@@ -242,7 +242,8 @@ impl Dataset {
                 .notify_keyspace_events
                 .contains(KeyspaceEvents::OVERWRITTEN | KeyspaceEvents::TYPE_CHANGED),
             field_events: config.notify_keyspace_events.contains(KeyspaceEvents::SUBKEY_CHANNELS),
-            newest_stream_fields: false,
+            newest_stream_fields: shoal_config::parse_version(config.reported_redis_version.as_bytes())
+                >= Some([8, 6, 0]),
             limits: EncodingLimits {
                 list_max_listpack_size: config.list_max_listpack_size,
                 list_compress_depth: config.list_compress_depth,

@@ -295,7 +295,7 @@ fn read_pool(name: String, mut keys: Keys) -> Result<PoolConfig, ConfigError> {
         reported_redis_version: keys.converted(
             "reported_redis_version",
             "a version like \"7.2.4\"",
-            |text| shoal_config::is_version(text.as_bytes()).then(|| text.to_owned()),
+            |text| shoal_config::parse_version(text.as_bytes()).map(|_| text.to_owned()),
         )?,
         servers,
         name,

@@ -44,6 +44,10 @@ pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Argume
         )));
     }
     *field = value.to_vec();
+    let session = &mut *context.session;
+    // go-redis 9.18 is the first release that knows the fields of Redis 8.6.
+    session.refuses_new_fields = session.library_name.starts_with(b"go-redis(")
+        && shoal_config::parse_version(&session.library_version).is_some_and(|version| version < [9, 18, 0]);
     context.reply().ok();
     Ok(())
 }

@@ -324,6 +324,29 @@ fn the_reported_version_can_be_chosen() {
 }
 
 #[test]
+fn newer_fields_of_streams_are_hidden_from_clients_that_refuse_them() {
+    let has_them = |lines: &str, version: &str| {
+        let server = Server::shoal(lines);
+        let mut client = server.connect();
+        assert_eq!(client.text(&["CLIENT", "SETINFO", "lib-name", "go-redis(,go1.24)"]), "OK");
+        assert_eq!(client.text(&["CLIENT", "SETINFO", "lib-ver", version]), "OK");
+        assert_eq!(client.text(&["XADD", "s", "1-1", "a", "b"]), "1-1");
+        client.call(&["XINFO", "STREAM", "s"]).field("idmp-duration").is_some()
+    };
+    assert!(has_them("", "9.18.0"));
+    assert!(!has_them("", "9.7.3"));
+    assert!(!has_them("reported-redis-version 7.2.4", "9.18.0"));
+}
+
+#[test]
+fn eviction_by_last_change_can_be_chosen() {
+    let server = Server::shoal("maxmemory-policy volatile-lrm");
+    assert_eq!(server.info("memory", "maxmemory_policy").as_deref(), Some("volatile-lrm"));
+    assert_eq!(server.call(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lrm"]), "OK");
+    assert_eq!(server.info("memory", "maxmemory_policy").as_deref(), Some("allkeys-lrm"));
+}
+
+#[test]
 fn servers_with_one_hash_seed_share_their_cursors() {
     let page = |lines: &str| {
         let server = Server::shoal(&format!("enable-debug-command yes\n{lines}"));
