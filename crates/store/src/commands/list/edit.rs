@@ -13,9 +13,12 @@ pub(crate) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let found = context.find_collection_for_write::<List>(key)?.ok_or(errors::NO_SUCH_KEY)?;
     let index = arguments.take_i64()?;
     let element = take_element(&mut arguments)?;
+    // Redis and Valkey use the lower 32 bits of the index, and pass the command on unchanged.
+    let cut = context.access.from_primary.then_some(i64::from(index as i32));
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
         let limits = settings.limits;
-        let index = index_of(index, list.len()).ok_or(INDEX_OUT_OF_RANGE)?;
+        let index =
+            index_of(index, list.len()).or_else(|| index_of(cut?, list.len())).ok_or(INDEX_OUT_OF_RANGE)?;
         // Redis converts the list as if the element were added to it. So even a shorter element makes a full list large.
         let old_length = list.get(index, |old| old.len()).unwrap_or(0);
         list.make_room(0, element.bytes.len().saturating_sub(old_length), limits);

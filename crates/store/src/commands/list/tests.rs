@@ -462,3 +462,11 @@ fn old_list_formats_are_converted() {
         fixture.check("OBJECT ENCODING l", encoding);
     }
 }
+
+#[test]
+fn only_the_index_from_a_primary_is_cut_to_32_bits() {
+    let mut fixture = Fixture::default();
+    fixture.check_all(&[("RPUSH l a b", ":2"), ("LSET l 4294967297 x", "-ERR index out of range")]);
+    fixture.access.from_primary = true;
+    fixture.check_all(&[("LSET l 4294967297 x", "+OK"), ("LPOS l x", ":1")]);
+}
