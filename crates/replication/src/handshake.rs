@@ -19,6 +19,9 @@ use crate::introduction::{Expectation, INTRODUCTION_CAPABILITY, Introduction, Ob
 use crate::line::{ByLine, LineReader};
 use crate::transfer::{Framing, MARK_BYTES};
 
+/// The replica reads the arrays and streams of Redis 8.8, although it announces a version of Valkey.
+pub const ARRAYS_CAPABILITY: &[u8] = b"shoal-arrays";
+
 /// The newest version of Valkey whose snapshots a replica can load. Primaries choose the format of the snapshot by this version.
 pub(crate) const VALKEY_VERSION: &[u8] = b"9.1.2";
 
@@ -164,7 +167,8 @@ impl Handshake {
             let address = settings.announced_address.as_bytes();
             bytes.extend_from_slice(&encode(&[b"REPLCONF", b"ip-address", address]));
         }
-        let mut words: Vec<&[u8]> = vec![b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"];
+        let mut words: Vec<&[u8]> =
+            vec![b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", ARRAYS_CAPABILITY];
         if settings.has_dual_channel {
             words.extend([b"capa".as_slice(), b"dual-channel"]);
         }
@@ -476,7 +480,7 @@ mod tests {
             let (outputs, rest) = run(settings(), header.as_bytes(), piece);
             let expected = [
                 "> PING".to_owned(),
-                "> REPLCONF listening-port 7001 REPLCONF capa eof capa psync2 REPLCONF version 9.1.2"
+                "> REPLCONF listening-port 7001 REPLCONF capa eof capa psync2 capa shoal-arrays REPLCONF version 9.1.2"
                     .to_owned(),
                 "> PSYNC ? -1".to_owned(),
                 format!(
@@ -561,7 +565,7 @@ mod tests {
         );
         let expected = [
             "> PING",
-            "> AUTH secret REPLCONF listening-port 7001 REPLCONF ip-address 10.0.0.1 REPLCONF capa eof capa psync2 \
+            "> AUTH secret REPLCONF listening-port 7001 REPLCONF ip-address 10.0.0.1 REPLCONF capa eof capa psync2 capa shoal-arrays \
              REPLCONF version 9.1.2",
             "> PSYNC ? -1",
         ];
@@ -580,7 +584,8 @@ mod tests {
         assert!(rest.is_empty());
         let announced = HandshakeSettings { has_dual_channel: true, ..settings() };
         let (outputs, rest) = run(announced, &[offer, &b"rest"[..]].concat(), 7);
-        let capabilities = "REPLCONF capa eof capa psync2 capa dual-channel REPLCONF version 9.1.2";
+        let capabilities =
+            "REPLCONF capa eof capa psync2 capa shoal-arrays capa dual-channel REPLCONF version 9.1.2";
         assert_eq!(outputs[1], format!("> REPLCONF listening-port 7001 {capabilities}"));
         assert_eq!(outputs[3..], ["DualChannel"]);
         assert_eq!(rest, b"rest");

@@ -15,7 +15,9 @@ mod transfer;
 
 pub use choice::{Choice, History, Refusal, choose};
 pub use dual_channel::{MainChannel, SnapshotChannel, SnapshotEnd};
-pub use handshake::{Failure, Handshake, HandshakeSettings, LINE_MAX_BYTES, Note, Output, Resume};
+pub use handshake::{
+    ARRAYS_CAPABILITY, Failure, Handshake, HandshakeSettings, LINE_MAX_BYTES, Note, Output, Resume,
+};
 pub use id::ReplicationId;
 pub use introduction::{Consent, Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
 pub use stream::Stream;

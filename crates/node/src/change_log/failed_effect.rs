@@ -37,6 +37,11 @@ impl FailedEffect {
         self.error.code() == "ERR"
     }
 
+    /// Whether the other server has more databases.
+    pub fn lacks_database(&self) -> bool {
+        self.name.eq_ignore_ascii_case("select")
+    }
+
     /// Whether the failure can have its cause in a server's own data, which clients of a writable replica change.
     pub fn can_depend_on_data(&self) -> bool {
         self.is_known && self.error != errors::SYNTAX
@@ -46,7 +51,12 @@ impl FailedEffect {
 impl fmt::Display for FailedEffect {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, error, .. } = self;
-        if self.is_known {
+        if self.lacks_database() {
+            write!(
+                formatter,
+                "Command '{name}' failed with '{error}' (raise `databases`, or `cluster-databases` in a cluster)"
+            )
+        } else if self.is_known {
             write!(formatter, "Command '{name}' failed with '{error}'")
         } else {
             write!(formatter, "Unknown command '{name}'")

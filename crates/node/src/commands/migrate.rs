@@ -239,7 +239,12 @@ fn attempt(
     }
     if let Some(error) = results.first_error {
         context.node.cluster.targets.unselect(&target);
-        let text = format!("ERR Target instance replied with error: {error}");
+        let mut text = format!("ERR Target instance replied with error: {error}");
+        if !results.unreadable.is_empty()
+            && context.keys().format_need() == shoal_formats::rdb::FormatNeed::Redis88
+        {
+            text += &format!(". {}", crate::snapshots::NEEDS_REDIS_8_8);
+        }
         let has_other_error = results.has_other_error || failure.is_some();
         let unreadable = if has_other_error { Vec::new() } else { results.unreadable };
         return Err(Failed { error: ErrorReply::from(text), may_retry: false, unreadable });

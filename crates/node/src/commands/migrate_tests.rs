@@ -251,3 +251,13 @@ fn only_the_caller_waits_for_a_name_server() {
     fixture.settle();
     assert_eq!(fixture.received(caller), ["+OK"]);
 }
+
+#[test]
+fn the_error_about_an_unreadable_array_names_the_reason() {
+    let mut fixture = Fixture::new();
+    fixture.run("ARSET a 0 x");
+    for _ in 0..2 {
+        fixture.host.exchanges.push_back(replies(&[ok(), error(super::UNREADABLE)]));
+    }
+    assert!(fixture.run("MIGRATE h 1 a 0 100").contains("are wrong. The data have arrays"));
+}

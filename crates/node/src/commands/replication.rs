@@ -10,8 +10,8 @@ use shoal_cluster::view::RestartStage;
 use shoal_config::LogLevel;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
-use shoal_replication::INTRODUCTION_CAPABILITY;
 use shoal_replication::quorum::Report;
+use shoal_replication::{ARRAYS_CAPABILITY, INTRODUCTION_CAPABILITY};
 use shoal_server_core::{ClientKind, write_line};
 use shoal_store::commands::timeout::timeout_given_in_ms;
 
@@ -207,6 +207,7 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
                 replica.has_eof |= value.eq_ignore_ascii_case(b"eof");
                 replica.has_psync2 |= value.eq_ignore_ascii_case(b"psync2");
                 replica.has_dual_channel |= value.eq_ignore_ascii_case(b"dual-channel");
+                replica.has_arrays |= value == ARRAYS_CAPABILITY;
                 wants_introduction |= value == INTRODUCTION_CAPABILITY;
             }
             b"version" => {
@@ -376,6 +377,11 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
         return Err(ErrorReply::new(
             "NOMASTERLINK Can't SYNC while a replica may have more data than this node",
         ));
+    }
+    if let Some(reason) = replica.and_then(|replica| replica.unfit_for_data(&context.node.base)) {
+        let name = context.node.replication.primary.name_of_own(context.handle, context.session);
+        context.host.log(LogLevel::Warning, &format!("Replica {name} is refused. {reason}"));
+        return Err(ErrorReply::from(format!("NOMASTERLINK {reason}")));
     }
     if !context.session.output.is_empty() {
         return Err(ErrorReply::new("ERR SYNC and PSYNC are invalid with pending output"));

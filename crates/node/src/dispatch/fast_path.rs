@@ -56,10 +56,11 @@ impl Node {
             scripts: _,
         } = self;
         let config = &base.core.config;
+        let is_redirected = session.follows_redirects && replication.is_replica() && !base.is_cluster();
         let serves = !replication.is_stale(config)
             && !replication.has_replaced_data()
             && replication.load_kind() == LoadKind::Hidden
-            && !(session.follows_redirects && replication.is_replica() && !base.is_cluster());
+            && !is_redirected;
         let is_ordinary =
             session.is_idle() && session.tracking == TrackingSummary::OFF && base.core.is_admitted(session);
         if !(is_ordinary && serves && base.is_idle() && persistence.is_idle(config) && cluster.is_idle()) {

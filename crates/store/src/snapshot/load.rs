@@ -80,7 +80,10 @@ impl fmt::Display for LoadError {
         match self {
             Self::Format(error) => error.fmt(formatter),
             Self::DatabaseOutOfRange { index, count } => {
-                write!(formatter, "the file has keys in database {index}, this server has {count} databases")
+                write!(
+                    formatter,
+                    "the file has keys in database {index}, this server has {count} databases (raise `databases`, or `cluster-databases` in a cluster)"
+                )
             }
             Self::DuplicateKey { key, database } => {
                 write!(formatter, "duplicate key '{}' in database {database}", String::from_utf8_lossy(key))

@@ -185,6 +185,9 @@ impl AofLoad {
         self.record_progress();
         let Some(failure) = failure else { return Ok(()) };
         let text = format!("{failure} reading the append only file {}.", self.name());
+        if failure.lacks_database() {
+            return Err(text);
+        }
         if failure.is_unknown() {
             return Err(format!(
                 "{text} A newer server may have written it. Start that server again, and move its data with replication."

@@ -331,6 +331,11 @@ impl Primary {
         synced_offset: Option<u64>,
     ) {
         let Some(replica) = self.replicas.get_mut(handle) else { return };
+        if let Some(reason) = replica.unfit_for_data(below) {
+            below.warn(&format!("Disconnecting replica {}. {reason}", replica.name(Some(session))));
+            session.close = Close::Now;
+            return below.core.clients.mark_running_pending(handle, session);
+        }
         replica.ack_offset = replica.ack_offset.max(offset);
         replica.synced_offset = synced_offset;
         replica.has_loaded = true;

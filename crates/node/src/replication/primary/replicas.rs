@@ -1,6 +1,9 @@
 //! The table of this node's replicas.
 
+use crate::base::Base;
 use crate::host::SnapshotTarget;
+use crate::snapshots::NEEDS_REDIS_8_8;
+use shoal_formats::rdb::FormatNeed;
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
@@ -47,6 +50,8 @@ pub(crate) struct Replica {
     pub has_eof: bool,
     /// The first number of the Valkey version that the replica has announced. Redis announces none.
     pub valkey_version: Option<u64>,
+    /// The replica has announced that it reads the arrays and streams of Redis 8.8.
+    pub has_arrays: bool,
     /// The replica did not load the usual snapshot, so it gets the format of Redis 7.0.
     pub(super) needs_old_version: bool,
     /// The replica accepts a new replication ID in a partial synchronisation.
@@ -92,6 +97,27 @@ pub(crate) enum WithoutKeys {
 }
 
 impl Replica {
+    /// Why this replica cannot hold the present data. Redis and Valkey ignore commands that fail, and still confirm them.
+    pub fn unfit_for_data(&self, base: &Base) -> Option<&'static str> {
+        if self.has_arrays || self.is_snapshot_only {
+            return None;
+        }
+        let keys = base.dataset.keys();
+        if self.valkey_version.is_some() || self.needs_old_version {
+            return (keys.format_need() == FormatNeed::Redis88).then_some(NEEDS_REDIS_8_8);
+        }
+        // Tools that copy data announce no version either, but they are no nodes of the cluster.
+        let view = base.view()?;
+        let is_node = || {
+            view.nodes.iter().any(|node| {
+                node.primary == Some(view.myself) && [node.port, node.other_port].contains(&self.port)
+            })
+        };
+        (keys.len() > keys.database(0).len() && is_node()).then_some(
+            "The data have keys outside database 0. A cluster node of Redis has only that database.",
+        )
+    }
+
     /// The address without the port. If the replica has not announced one, this is the address of its connection.
     pub fn address<'a>(&'a self, session: Option<&'a Session>) -> &'a str {
         let seen = session.map_or("?", |session| session.identity.address.as_str());

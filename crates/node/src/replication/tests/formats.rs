@@ -54,15 +54,13 @@ fn replicas_get_expiring_fields_in_their_own_format() {
 
 #[test]
 fn arrays_need_the_version_of_redis_8_8_while_they_exist() {
-    for (compat, version, without) in
-        [("80", Some("9.1.2"), "VALKEY080"), ("12", None, "REDIS0012"), ("10", None, "REDIS0010")]
-    {
+    for (compat, without) in [("80", "VALKEY080"), ("12", "REDIS0012"), ("10", "REDIS0010")] {
         let mut fixture = primary(&[("rdb-version-compat", compat)]);
         fixture.run("HSETEX h EX 1000 FIELDS 1 f v");
         fixture.run("ARSET r 5 x");
         fixture.check("SAVE", "+OK");
         assert_eq!(fixture.host.snapshot_file[..9], *b"REDIS0014");
-        let replica = connect(&mut fixture, version);
+        let replica = connect(&mut fixture, None);
         assert_eq!(format(&mut fixture).as_deref(), Some("REDIS0014"));
         assert_eq!(fixture.host.has_logged("RDB version 14 instead of 10"), compat == "10");
         fixture.end_snapshot(Ok(crate::host::SnapshotReport::default()));
@@ -73,6 +71,23 @@ fn arrays_need_the_version_of_redis_8_8_while_they_exist() {
         fixture.check("SAVE", "+OK");
         assert_eq!(fixture.host.snapshot_file[..9], *without.as_bytes());
     }
+}
+
+#[test]
+fn valkey_neither_confirms_nor_gets_data_with_arrays() {
+    let mut fixture = primary(&[]);
+    let replica = connect(&mut fixture, Some("9.1.2"));
+    fixture.end_snapshot(Ok(crate::host::SnapshotReport::default()));
+    fixture.send_as(replica, &["REPLCONF", "ACK", "0"]);
+    assert!(!fixture.host.has_logged("Disconnecting replica"));
+    fixture.run("ARSET r 5 x");
+    fixture.send_as(replica, &["REPLCONF", "ACK", "1000"]);
+    assert!(fixture.host.has_logged("Disconnecting replica"));
+    assert!(!fixture.run("INFO replication").contains("offset=1000"));
+    fixture.host.images.clear();
+    connect(&mut fixture, Some("9.1.2"));
+    assert!(fixture.host.has_logged("is refused. The data have arrays"));
+    assert_eq!(format(&mut fixture), None);
 }
 
 #[test]
