@@ -41,8 +41,14 @@ pub const RULES: &[Rule] = &[
     Rule { name: "equal-distance", peers: ALL, commands: GEOGRAPHIC, accepts: same_in_any_order },
     Rule { name: "list-encoding", peers: OLD, commands: &["object"], accepts: both_list_encodings },
     Rule { name: "size-hint", peers: ALL, commands: &["object"], accepts: other_size },
-    Rule { name: "doubles", peers: OLD, commands: &[], accepts: same_doubles },
+    Rule { name: "doubles", peers: ALL, commands: &[], accepts: same_doubles },
     Rule { name: "newer-errors", peers: OLD, commands: &[], accepts: newer_error },
+    Rule {
+        name: "newer-errors",
+        peers: &[Reference::Redis72],
+        commands: &["bitcount", "bitpos"],
+        accepts: newer_error,
+    },
     Rule {
         name: "damaged-hyperloglog",
         peers: ALL,
@@ -290,7 +296,7 @@ fn other_size(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
 }
 
 /// Accepts equal scores, coordinates and doubles of scripts with different digits. 7.2 prints the shortest digits that give
-/// the number, and 7.0 prints seventeen.
+/// the number, but not always the nearest ones, and 7.0 prints seventeen.
 fn same_doubles(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     let group = words.first().and_then(|name| Command::lookup(name)).map_or("", |row| row.group);
     ["sorted-set", "geo", "scripting"].contains(&group) && same_numbers(ours, theirs)
@@ -350,6 +356,13 @@ fn newer_refusal(_: &[Vec<u8>], ours: &Value, _: &Value) -> bool {
 fn both_collections(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     let (Value::Bulk(ours), Value::Bulk(theirs)) = (ours, theirs) else { return false };
     let kinds = (ours.first().copied().unwrap_or(0), theirs.first().copied().unwrap_or(0));
+    // The version and the checksum follow the value.
+    if ours.len() == theirs.len()
+        && ours.split_last_chunk::<10>().map(|parts| parts.0)
+            == theirs.split_last_chunk::<10>().map(|parts| parts.0)
+    {
+        return true;
+    }
     // A set, hash or sorted set may have the large encoding on one server and the small one on the other.
     kinds.0 != 0 && (kinds.0 == kinds.1 || matches!(kinds, (2, 11) | (4, 16) | (5, 17) | (17, 5) | (21, 27)))
 }
@@ -400,7 +413,7 @@ fn same_pending(ours: &Value, theirs: &Value) -> bool {
 const OWN_FIELDS: &[&[u8]] =
     &[b"idle", b"inactive", b"seen-time", b"active-time", b"radix-tree-nodes", b"entries-read", b"lag"];
 
-/// Fields of Redis 8.8 with the values that they have in an ordinary stream. Shoal may omit them there.
+/// Fields of Redis 8.8 with the values that they have in an ordinary stream. Other servers lack them.
 const NEWEST_FIELDS: &[(&[u8], i64)] = &[
     (b"idmp-duration", 100),
     (b"idmp-maxsize", 100),

@@ -30,6 +30,12 @@ const SAME_ERRORS: &[(&str, &str)] = &[
     ("syntax error", "wrong number of key-value pairs"),
     ("unknown command 'NoSuchCommand', with args beginning with: ", "unknown command 'NoSuchCommand'"),
     ("Invalid event class character", "Invalid event class character"),
+    (
+        "'maxmemory-samples') - argument must be between 1 and",
+        "'maxmemory-samples') - argument must be between 1 and 64",
+    ),
+    ("Unknown flags found", "Unknown flags found"),
+    ("Unknown capa found", "Unknown capa found"),
     ("could not decode requested zset member", "does not exist"),
 ];
 
@@ -47,7 +53,11 @@ pub fn has_other_effect(peer: Reference, words: &[Vec<u8>]) -> bool {
             .into_iter()
             .any(|(option, future)| after(option).any(|time| number(time).is_some_and(|time| time < future)));
     match peer {
+        _ if named(&["lset"]) => {
+            words.get(2).and_then(|word| number(word)).is_some_and(|index| i32::try_from(index).is_err())
+        }
         Reference::Redis70 | Reference::Redis72 => false,
+        _ if has_number_beyond_newer_range(words) => true,
         Reference::Redis8 => {
             is_past
                 || named(&["hsetex"]) && (has("nx") || has("xx"))
@@ -59,24 +69,46 @@ pub fn has_other_effect(peer: Reference, words: &[Vec<u8>]) -> bool {
         }
         Reference::Valkey => {
             let group = words.first().and_then(|name| Command::lookup(name)).map_or("", |row| row.group);
-            let times = words
-                .get(2)
-                .filter(|_| named(&FIELD_COMMANDS[..4]))
-                .into_iter()
-                .chain(after(&["ex", "px", "exat", "pxat"]));
-            let is_extreme = |time: &Vec<u8>| {
-                number(time)
-                    .is_some_and(|time| !(0..=9_000_000_000_000).contains(&time) || time == 99_999_999_999)
-            };
             is_past
                 || group == "geo" && has("storedist")
                 || named(&["set"]) && after(&["ifeq"]).count() > 1
                 || named(&["set"]) && has("ifeq") && (has("nx") || has("xx"))
                 || group == "sorted-set"
                     && (has("0x10") || after(&["limit"]).any(|offset| offset.starts_with(b"-")))
-                || named(FIELD_COMMANDS) && ({ times }.any(is_extreme) || !ends_with_fields(words))
+                || has_extreme_field_time(words)
+                || named(FIELD_COMMANDS) && !ends_with_fields(words)
         }
     }
+}
+
+/// Whether a command gives fields a time that is negative or near the limit, which Valkey sets much higher.
+fn has_extreme_field_time(words: &[Vec<u8>]) -> bool {
+    let named = |names: &[&str]| names.iter().any(|name| is_named(words, name));
+    let is_extreme = |time: &[u8]| {
+        number(time).is_some_and(|time| !(0..=9_000_000_000_000).contains(&time) || time == 99_999_999_999)
+    };
+    let is_option = |word: &[u8]| {
+        ["ex", "px", "exat", "pxat"].iter().any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
+    };
+    named(&FIELD_COMMANDS[..4]) && words.get(2).is_some_and(|time| is_extreme(time))
+        || named(FIELD_COMMANDS) && words.windows(2).any(|pair| is_option(&pair[0]) && is_extreme(&pair[1]))
+}
+
+/// Whether a command has a number that Redis 8 and Valkey refuse, while 7.2 takes it.
+fn has_number_beyond_newer_range(words: &[Vec<u8>]) -> bool {
+    let third = words.get(2).and_then(|word| number(word));
+    let is_many_samples = |pair: &[Vec<u8>]| {
+        pair[0] == b"maxmemory-samples" && number(&pair[1]).is_some_and(|count| count > 64)
+    };
+    is_named(words, "lrem") && third == Some(i64::MIN)
+        || is_named(words, "config") && words.windows(2).any(is_many_samples)
+}
+
+/// Whether the time of EXPIRE or a similar command has passed.
+fn expires_at_once(words: &[Vec<u8>]) -> bool {
+    let ends = [("expire", 1), ("pexpire", 1), ("expireat", 2_000_000_000), ("pexpireat", 2_000_000_000_000)];
+    let time = words.get(2).and_then(|word| number(word));
+    ends.iter().any(|(name, end)| is_named(words, name) && time.is_some_and(|time| time < *end))
 }
 
 /// Whether a command has other events in this server, or another order of them.
@@ -90,6 +122,7 @@ pub fn has_other_events(peer: Reference, words: &[Vec<u8>]) -> bool {
         // Valkey reports a deletion by a time in the past as an expiry.
         Reference::Valkey => {
             FIELD_COMMANDS[..4].iter().any(|name| is_named(words, name)) && words.get(2).is_some_and(is_past)
+                || expires_at_once(words)
                 || words.windows(2).any(|pair| is_expiry(&pair[0]) && is_past(&pair[1]))
         }
     }
@@ -131,9 +164,12 @@ pub fn refused_read(words: &[Vec<u8>], _: &Value, theirs: &Value) -> bool {
         || is_named(words, "xread")
             && words.iter().any(|word| word == b"+")
             && says(theirs, "Invalid stream ID")
-        || (is_named(words, "hscan") || is_named(words, "zscan"))
+        || is_named(words, "scan") && is_empty(1) && says(theirs, "invalid cursor")
+        || ["hscan", "sscan", "zscan"].iter().any(|name| is_named(words, name))
             && is_empty(2)
             && says(theirs, "invalid cursor")
+        || is_named(words, "scan") && says(theirs, "unknown type name")
+        || is_named(words, "client") && says(theirs, "client-id should be greater than 0")
 }
 
 /// Accepts that Valkey finds no entry for `+` if the last generated identifier has none.

@@ -6,9 +6,11 @@
 //!                          └─ append-only file ───▶ a new server
 //! ```
 //!
-//! The peer is the source first, and then Shoal.
+//! The peer is the source first, and then Shoal. The peers do not pass on everything, for example a consumer that
+//! XAUTOCLAIM has created. So Shoal must have what the peer itself gets in the same way. A peer must have all of Shoal.
 
 use crate::compare::{Verdict, compare, is_named};
+use crate::data_versions::has_other_effect;
 use crate::generate::{Choice, Generator, Operation, Reference, Vocabulary, WAITER};
 use crate::pair::{Problem, members};
 use crate::peer::{Answer, CONTROL, LIMIT, Peer, words};
@@ -35,11 +37,16 @@ pub fn exchange(seed: u64, operations: usize, binary: &Path, choice: &Choice) ->
     let vocabulary = Peer::start("peer", &[&program])?.vocabulary(choice.peer)?;
     let mut summary = format!("{operations} commands of seed {seed} on each side");
     for (name, source, target) in [("to", &[&*program][..], &shoal[..]), ("from", &shoal, &[&program])] {
-        let direction =
-            Direction { target, peer: choice.peer, is_to_shoal: name == "to", vocabulary: &vocabulary };
+        let direction = Direction {
+            source,
+            target,
+            peer: choice.peer,
+            is_to_shoal: name == "to",
+            vocabulary: &vocabulary,
+        };
         let generator = Generator::new(seed, choice.clone(), vocabulary.clone());
         generator.check_groups()?;
-        let keys = direction.run(source, generator, operations);
+        let keys = direction.run(generator, operations);
         summary += &format!(
             "; {} equal keys {name} Shoal",
             keys.map_err(|problem| format!("seed {seed}, {name} Shoal: {problem}"))?
@@ -49,7 +56,9 @@ pub fn exchange(seed: u64, operations: usize, binary: &Path, choice: &Choice) ->
 }
 
 struct Direction<'a> {
-    /// The program that receives the data, with its first arguments.
+    /// The program that makes the data, with its first arguments.
+    source: &'a [&'a str],
+    /// The program that receives the data.
     target: &'a [&'a str],
     peer: Reference,
     is_to_shoal: bool,
@@ -58,75 +67,95 @@ struct Direction<'a> {
 
 impl Direction<'_> {
     /// Returns the number of compared keys.
-    fn run(&self, source: &[&str], mut generator: Generator, operations: usize) -> Result<usize, Problem> {
+    fn run(&self, mut generator: Generator, operations: usize) -> Result<usize, Problem> {
         let options =
             "--appendonly yes --appendfsync no --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0";
-        let source: Vec<&str> = source.iter().copied().chain(options.split(' ')).collect();
-        let (mut source, mut replica) =
-            (Peer::start("source", &source)?, Peer::start("replica", self.target)?);
-        replica.expect_ok(&format!("REPLICAOF 127.0.0.1 {}", source.port()))?;
+        let source: Vec<&str> = self.source.iter().copied().chain(options.split(' ')).collect();
+        let mut source = Peer::start("source", &source)?;
+        let mut replicas = self.receivers(|program| Peer::start("replica", program))?;
+        for replica in &mut replicas {
+            follow(replica, &source)?;
+        }
         let mut keys = 0;
         for index in 1..=operations {
             let Operation { client, words } = generator.next();
-            if client != WAITER && !is_named(&words, "quit") {
+            // These directives change what a value shows, and the other server does not learn of them.
+            let is_local = words
+                .iter()
+                .any(|word| word.starts_with(b"hll-sparse-") || word.starts_with(b"stream-node-"));
+            let is_unlike = self.peer == Reference::Valkey && has_other_effect(self.peer, &words);
+            if client != WAITER && !is_named(&words, "quit") && !is_local && !is_unlike {
                 match source.call(client, &words) {
                     Answer::Value(Value::Bulk(payload)) if is_named(&words, "dump") => {
-                        generator.remember_payload(&payload)
+                        generator.remember_payload(&payload);
                     }
                     Answer::Value(_) => {}
                     _ => return Err(format!("no reply to {}\n{}", shown_words(&words), source.log()).into()),
                 }
             }
             if index % COMPARE_EVERY == 0 || index == operations {
-                let compared = self.compare_all(&mut source, &mut replica, index / COMPARE_EVERY);
+                let compared = self.compare_all(&mut source, &mut replicas, index / COMPARE_EVERY);
                 keys += compared.map_err(|problem| format!("after command {index}: {problem}"))?;
             }
         }
         Ok(keys)
     }
 
+    /// Starts the target. If that is Shoal, a peer follows it in the list.
+    fn receivers(&self, start: impl Fn(&[&str]) -> Result<Peer, String>) -> Result<Vec<Peer>, String> {
+        [self.target, self.source].into_iter().take(if self.is_to_shoal { 2 } else { 1 }).map(start).collect()
+    }
+
     /// The rounds take turns in what the next append-only file begins with, and in how the replica gets its data.
-    fn compare_all(&self, source: &mut Peer, replica: &mut Peer, round: usize) -> Result<usize, Problem> {
+    fn compare_all(&self, source: &mut Peer, replicas: &mut [Peer], round: usize) -> Result<usize, Problem> {
         std::thread::sleep(EXPIRY_PAUSE);
         // The reply to a write leaves when all earlier commands are in the file.
         for line in ["CONFIG SET appendfsync always", "SET exchange:marker 1", "CONFIG SET appendfsync no"] {
             source.expect_ok(line)?;
         }
         let offset = source.stream_offset()?;
-        let has_all = || {
-            let is_up = replica.info("master_link_status").is_some_and(|status| status == "up");
-            (is_up && replica.stream_offset().is_ok_and(|own| own >= offset)).then_some(())
-        };
-        wait_for("the replica has the stream", LIMIT, has_all)
-            .map_err(|error| format!("{error}\n{}", replica.log()))?;
-        if replica.info("unexpected_error_replies").is_some_and(|count| count != "0") {
-            return Err(format!("a command of the stream has failed\n{}", replica.log()).into());
+        for replica in &mut *replicas {
+            let has_all = || {
+                let is_up = replica.info("master_link_status").is_some_and(|status| status == "up");
+                (is_up && replica.stream_offset().is_ok_and(|own| own >= offset)).then_some(())
+            };
+            wait_for("the replica has the stream", LIMIT, has_all)
+                .map_err(|error| format!("{error}\n{}", replica.log()))?;
+            if replica.info("unexpected_error_replies").is_some_and(|count| count != "0") {
+                return Err(format!("a command of the stream has failed\n{}", replica.log()).into());
+            }
         }
-        let mut keys = self.compare_data("the replica", source, replica)?;
+        let mut keys = self.compare_data("the replica", source, replicas)?;
         source.wait_for_snapshots()?;
         source.expect_ok("SAVE")?;
         for (name, appendonly) in [("the snapshot", "no"), ("the append-only file", "yes")] {
-            let mut loaded =
-                Peer::start_on_copy(name, &[self.target, &["--appendonly", appendonly]].concat(), source)?;
+            let mut loaded = self.receivers(|program| {
+                Peer::start_on_copy(name, &[program, &["--appendonly", appendonly]].concat(), source)
+            })?;
             keys += self.compare_data(name, source, &mut loaded)?;
         }
         source.expect_ok(&format!(
             "CONFIG SET aof-use-rdb-preamble {}",
-            if round % 2 == 0 { "yes" } else { "no" }
+            if round.is_multiple_of(2) { "yes" } else { "no" }
         ))?;
         source.run(CONTROL, "BGREWRITEAOF");
         source.wait_for_snapshots()?;
-        if round % 3 == 2 {
+        for replica in replicas.iter_mut().filter(|_| round % 3 == 2) {
             // A write of its own makes the replica need a full synchronisation.
-            for line in ["REPLICAOF NO ONE", "SET own 1", &format!("REPLICAOF 127.0.0.1 {}", source.port())] {
+            for line in ["REPLICAOF NO ONE", "SET own 1"] {
                 replica.expect_ok(line)?;
             }
+            follow(replica, source)?;
         }
         Ok(keys)
     }
 
     /// Returns the number of keys.
-    fn compare_data(&self, name: &str, source: &mut Peer, copy: &mut Peer) -> Result<usize, Problem> {
+    fn compare_data(&self, name: &str, source: &mut Peer, receivers: &mut [Peer]) -> Result<usize, Problem> {
+        let (copy, source) = match receivers {
+            [copy, witness] => (copy, witness),
+            _ => (&mut receivers[0], source),
+        };
         let mut ask = |request: Vec<Vec<u8>>| {
             let (original, copied) = (source.call(CONTROL, &request), copy.call(CONTROL, &request));
             let (ours, theirs) = if self.is_to_shoal { (&copied, &original) } else { (&original, &copied) };
@@ -134,9 +163,7 @@ impl Direction<'_> {
                 Verdict::Different => {
                     let (request, original, copied) =
                         (shown_words(&request), short(&original), short(&copied));
-                    Err(Problem::Different(format!(
-                        "{request}\n  the source: {original}\n  {name}: {copied}"
-                    )))
+                    Err(Problem::Different(format!("{request}\n  expected: {original}\n  {name}: {copied}")))
                 }
                 _ => Ok(original),
             }
@@ -160,6 +187,13 @@ impl Direction<'_> {
         }
         Ok(count)
     }
+}
+
+/// Waits for the link, so that all replicas begin with the same snapshot.
+fn follow(replica: &mut Peer, source: &Peer) -> Outcome<()> {
+    replica.expect_ok(&format!("REPLICAOF 127.0.0.1 {}", source.port()))?;
+    let is_up = || replica.info("master_link_status").filter(|status| status == "up").map(drop);
+    wait_for("the link", LIMIT, is_up).map_err(|error| format!("{error}\n{}", replica.log()))
 }
 
 /// The requests that show a whole value, as the words before and after its key.

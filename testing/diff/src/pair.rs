@@ -184,19 +184,7 @@ impl Pair {
         }
         match self.verdict(operation, &queued, &ours, &theirs) {
             Verdict::Equal => {}
-            Verdict::Accepted(rule) => {
-                *self.accepted.entry(rule).or_default() += 1;
-                if is_named(words, "spop") {
-                    self.make_equal(*client, words, &ours, &theirs);
-                }
-                if rule == users::LATE_HELLO {
-                    self.reconnect(*client)?;
-                }
-                if UNEQUAL_DATA.contains(&rule) {
-                    self.delete_unequal(*client, words, &queued);
-                    self.skip_streams()?;
-                }
-            }
+            Verdict::Accepted(rule) => self.accept(rule, operation, &queued, [&ours, &theirs])?,
             Verdict::Different => {
                 let text =
                     format!("{}\n  shoal: {}\n  redis: {}", shown(operation), short(&ours), short(&theirs));
@@ -224,6 +212,29 @@ impl Pair {
             _ => None,
         };
         Ok([payload(ours), payload(theirs)].into_iter().flatten().collect())
+    }
+
+    /// Counts a documented difference, and makes the servers equal again.
+    fn accept(
+        &mut self,
+        rule: &'static str,
+        operation: &Operation,
+        queued: &[Vec<Vec<u8>>],
+        [ours, theirs]: [&Answer; 2],
+    ) -> Result<(), Problem> {
+        let Operation { client, words } = operation;
+        *self.accepted.entry(rule).or_default() += 1;
+        if is_named(words, "spop") {
+            self.make_equal(*client, words, ours, theirs);
+        }
+        if rule == users::LATE_HELLO {
+            self.reconnect(*client)?;
+        }
+        if UNEQUAL_DATA.contains(&rule) {
+            self.delete_unequal(*client, words, queued);
+            self.skip_streams()?;
+        }
+        Ok(())
     }
 
     /// Runs a command on both servers at the same time.

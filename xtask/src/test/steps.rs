@@ -55,6 +55,20 @@ pub const STEPS: &[Step] = &[
             "diff --ops 10000 --forwarding --cluster",
         ]),
     ),
+    Step {
+        can_run: documents::can_run,
+        ..step(
+            "newer-servers",
+            "random commands and their data, compared with newer Redis and Valkey",
+            Work::Verbs(&[
+                "diff --ops 20000 --peer redis8 --seed 1",
+                "diff --ops 20000 --peer valkey --seed 1",
+                "diff --ops 10000 --peer redis72 --seed 1",
+                "diff --ops 6000 --peer redis8 --exchange --seed 1",
+                "diff --ops 6000 --peer valkey --exchange --seed 1",
+            ]),
+        )
+    },
     step(
         "clippy",
         "the linter; warnings are errors",
