@@ -65,6 +65,18 @@ fn snapshots_and_append_only_files_open() {
     }
 }
 
+#[test]
+fn arrays_newer_streams_and_databases_of_a_cluster_open() {
+    let expected = fs::read_to_string(source("stored/format-9/newer-answers.txt")).unwrap();
+    for appendonly in ["no", "yes"] {
+        let lines = format!("cluster-enabled yes\ncluster-databases 4\nappendonly {appendonly}");
+        let mut server = server(&source("stored/format-9/newer"), &lines);
+        server.start();
+        wait_for("the state ok", LATER, || server.call(&["CLUSTER", "INFO"]).contains("cluster_state:ok"));
+        assert_eq!(send(&server, &source("stored/newer-questions.txt")), expected, "{lines}");
+    }
+}
+
 /// The append-only file was switched off before the data were written. They are only in the snapshot.
 #[test]
 fn snapshots_replace_older_append_only_files() {
@@ -124,15 +136,17 @@ fn users_and_functions_are_loaded() {
 
 #[test]
 fn saved_keys_of_the_cluster_manager_are_restored() {
-    let line = fs::read(source("stored/format-4/replaced-keys.jsonl")).unwrap();
-    let saved: serde_json::Value = serde_json::from_slice(&line).unwrap();
-    let [key, payload] = ["key", "dump"].map(|field| {
-        let pairs = saved[field].as_str().unwrap().as_bytes().chunks(2);
-        pairs.map(|pair| format!("\\x{}", pair.escape_ascii())).collect::<Vec<_>>().concat()
-    });
-    let server = Setup::shoal().start();
-    fs::write(server.path("commands"), format!("RESTORE \"{key}\" 0 \"{payload}\"\nGET b\n")).unwrap();
-    assert_eq!(send(&server, &server.path("commands")), "OK\nreplaced\n");
+    for format in ["stored/format-4", "stored/format-9"].map(source) {
+        let line = fs::read(format.join("replaced-keys.jsonl")).unwrap();
+        let saved: serde_json::Value = serde_json::from_slice(&line).unwrap();
+        let [key, payload] = ["key", "dump"].map(|field| {
+            let pairs = saved[field].as_str().unwrap().as_bytes().chunks(2);
+            pairs.map(|pair| format!("\\x{}", pair.escape_ascii())).collect::<Vec<_>>().concat()
+        });
+        let server = Setup::shoal().start();
+        fs::write(server.path("commands"), format!("RESTORE \"{key}\" 0 \"{payload}\"\nGET b\n")).unwrap();
+        assert_eq!(send(&server, &server.path("commands")), "OK\nreplaced\n");
+    }
 }
 
 #[test]
