@@ -357,9 +357,9 @@ fn both_collections(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     let (Value::Bulk(ours), Value::Bulk(theirs)) = (ours, theirs) else { return false };
     let kinds = (ours.first().copied().unwrap_or(0), theirs.first().copied().unwrap_or(0));
     // The version and the checksum follow the value.
-    if ours.len() == theirs.len()
-        && ours.split_last_chunk::<10>().map(|parts| parts.0)
-            == theirs.split_last_chunk::<10>().map(|parts| parts.0)
+    if let (Some((ours, _)), Some((theirs, _))) =
+        (ours.split_last_chunk::<10>(), theirs.split_last_chunk::<10>())
+        && ours == theirs
     {
         return true;
     }

@@ -168,7 +168,7 @@ mod tests {
         }
         assert!(
             syntax_of("SET")
-                .starts_with("key value [NX|XX|IFEQ comparison-value] [GET] [EX seconds|PX milliseconds|")
+                .starts_with("key value [NX|XX|IFEQ comparison-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET] [EX seconds|PX milliseconds|")
         );
     }
 

@@ -218,8 +218,9 @@ mod tests {
     use shoal_protocol::command::{Categories, Command};
     use std::collections::BTreeSet;
 
-    /// Data commands without a row. Two need a cluster or a second server, LOLWUT reads no key, and PFDEBUG is for tests.
-    const EXCEPTIONS: [&str; 4] = ["cluster|flushslot", "migrate", "lolwut", "pfdebug"];
+    /// Data commands without a row. Four need a cluster or a second server, LOLWUT reads no key, and PFDEBUG is for tests.
+    const EXCEPTIONS: [&str; 6] =
+        ["cluster|flushslot", "clusterscan", "trimslots", "migrate", "lolwut", "pfdebug"];
 
     #[test]
     fn every_data_command_has_a_row() {

@@ -156,7 +156,8 @@ impl Operator {
         self.insist(cluster, |operator, cluster| {
             operator.order(cluster, target, &set("IMPORTING", source))?;
             operator.order(cluster, source, &set("MIGRATING", target))?;
-            (0..cluster.settings.databases()).try_for_each(|database| {
+            // Database 0 is asked without SELECT, which a node accepts only when the others are empty.
+            (0..cluster.settings.databases()).rev().try_for_each(|database| {
                 loop {
                     operator.database = database;
                     let keys = operator.ask(cluster, source, &format!("CLUSTER GETKEYSINSLOT {slot} 1"))?;
