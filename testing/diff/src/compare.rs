@@ -364,7 +364,9 @@ fn both_collections(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
         return true;
     }
     // A set, hash or sorted set may have the large encoding on one server and the small one on the other.
-    kinds.0 != 0 && (kinds.0 == kinds.1 || matches!(kinds, (2, 11) | (4, 16) | (5, 17) | (17, 5) | (21, 27)))
+    kinds.0 != 0
+        && (kinds.0 == kinds.1
+            || matches!(kinds, (2, 11) | (4, 16) | (16, 25) | (5, 17) | (17, 5) | (21, 27)))
 }
 
 /// Accepts replies about streams with different idle times. Also ignores fields that exist only in 7.2 or depend on the

@@ -56,7 +56,10 @@ pub fn has_other_effect(peer: Reference, words: &[Vec<u8>]) -> bool {
         _ if named(&["lset"]) => {
             words.get(2).and_then(|word| number(word)).is_some_and(|index| i32::try_from(index).is_err())
         }
-        Reference::Redis70 | Reference::Redis72 => false,
+        Reference::Redis70 => false,
+        // The check of a name ends at a zero byte.
+        _ if named(&["client", "hello"]) && words.iter().any(|word| word.contains(&0)) => true,
+        Reference::Redis72 => false,
         _ if has_number_beyond_newer_range(words) => true,
         Reference::Redis8 => {
             is_past

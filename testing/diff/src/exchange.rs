@@ -83,8 +83,9 @@ impl Direction<'_> {
             let is_local = words
                 .iter()
                 .any(|word| word.starts_with(b"hll-sparse-") || word.starts_with(b"stream-node-"));
+            let is_about_login = ["quit", "auth", "hello"].iter().any(|name| is_named(&words, name));
             let is_unlike = self.peer == Reference::Valkey && has_other_effect(self.peer, &words);
-            if client != WAITER && !is_named(&words, "quit") && !is_local && !is_unlike {
+            if client != WAITER && !is_about_login && !is_local && !is_unlike {
                 match source.call(client, &words) {
                     Answer::Value(Value::Bulk(payload)) if is_named(&words, "dump") => {
                         generator.remember_payload(&payload);

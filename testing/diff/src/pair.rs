@@ -279,6 +279,13 @@ impl Pair {
         if (is_named(words, "spop") || creates_consumers) && is_queued {
             return true;
         }
+        // From 7.2 on, a wrong password in a transaction gets no reply.
+        if is_queued
+            && self.reference != Reference::Redis70
+            && words.iter().any(|word| word.eq_ignore_ascii_case(b"auth"))
+        {
+            return true;
+        }
         // The servers describe users in different ways, which is only known for a reply of its own.
         if is_queued && users::describes_rules(words) {
             return true;

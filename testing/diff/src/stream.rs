@@ -82,8 +82,14 @@ pub fn has_own_form(words: &[Vec<u8>]) -> bool {
     ["spop", "xreadgroup", "xclaim", "xautoclaim"].iter().any(|name| is_named(words, name))
 }
 
-/// Removes the options of SET that have no effect on a replica.
+/// Removes what has no effect on the data of a replica.
 fn drop_conditions(words: &mut Words) {
+    if is_named(words, "pexpireat") {
+        words.truncate(3);
+    }
+    if is_named(words, "unlink") {
+        words[0] = b"DEL".to_vec();
+    }
     if is_named(words, "set") && words.len() > 3 {
         let options = words.split_off(3).into_iter().map(|word| word.to_ascii_uppercase());
         words.extend(options.filter(|word| !matches!(word.as_slice(), b"NX" | b"XX" | b"GET")));
