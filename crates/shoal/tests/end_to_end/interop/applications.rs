@@ -23,6 +23,20 @@ fn python_application() {
 
 #[test]
 #[ignore = "needs client libraries"]
+fn python_caches_values_with_default_settings() {
+    let directory = source("interop/applications/python");
+    let packages = python_packages("redis-py", &directory.join("requirements.txt"));
+    let path = format!("PYTHONPATH={}", packages.display());
+    let server = Setup::shoal().start();
+    let (program, port) = (directory.join("cache.py"), server.port().to_string());
+    let words =
+        ["env", &path, "PYTHONDONTWRITEBYTECODE=1", "/usr/bin/python3", program.to_str().unwrap(), &port];
+    let output = run(Path::new("."), &words, "");
+    assert_eq!(text(&output), "reads on the server: 1\ninvalidated\n");
+}
+
+#[test]
+#[ignore = "needs client libraries"]
 fn javascript_application() {
     let program = node_program("interop/applications/node", "application.js");
     succeeds(&["node", program.to_str().unwrap()]);

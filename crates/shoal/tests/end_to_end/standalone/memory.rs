@@ -25,3 +25,14 @@ fn defragmentation_frees_pages_and_keeps_the_data() {
     wait_for("the gaps are closed", SOON, || waste_mib() < 4);
     assert_eq!(server.call(&["DEBUG", "DIGEST"]), digest);
 }
+
+#[test]
+fn keystats_finds_the_largest_keys() {
+    let server = Server::shoal("enable-debug-command yes");
+    assert_eq!(server.call(&["DEBUG", "POPULATE", "100"]), "OK");
+    assert_eq!(server.call(&["RPUSH", "big", "a", "b", &"c".repeat(5000)]), "3");
+    let report = server.cli(&["--keystats", "--top", "1"]);
+    assert!(report.contains("Keys sampled: 101\n"), "{report}");
+    assert!(report.contains(" list       \"big\"\n\n--- Top size per type"), "{report}");
+    assert!(report.contains("list       \"big\" has 3 items"), "{report}");
+}
