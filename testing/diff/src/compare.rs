@@ -91,7 +91,7 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         name: "other-encoding",
-        peers: &[Reference::Redis8, Reference::Valkey],
+        peers: &[Reference::Redis72, Reference::Redis8, Reference::Valkey],
         commands: &["object"],
         accepts: data_versions::other_encoding,
     },

@@ -200,6 +200,7 @@ pub fn same_coordinates(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
 }
 
 /// Accepts the encodings of strings and of hashes with expiring fields, which each version chooses by other limits.
+/// Redis also loads a set above `set-max-intset-entries` as a table, and applies a lowered limit when a field is replaced.
 pub fn other_encoding(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     let pair = (ours.as_bytes().unwrap_or_default(), theirs.as_bytes().unwrap_or_default());
     words.get(1).is_some_and(|name| name.eq_ignore_ascii_case(b"encoding"))
@@ -207,7 +208,8 @@ pub fn other_encoding(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
             pair,
             (b"embstr", b"raw")
                 | (b"raw", b"embstr")
-                | (b"listpack", b"listpackex")
+                | (b"listpack", b"listpackex" | b"hashtable" | b"quicklist")
+                | (b"quicklist", b"listpack")
                 | (b"listpackex", b"hashtable" | b"listpack")
         )
 }

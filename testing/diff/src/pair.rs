@@ -153,7 +153,7 @@ impl Pair {
             self.create_consumers(*client, words);
         }
         let runs_later = *client == WAITER || self.queued.get(*client).is_some_and(Option::is_some);
-        if runs_later && has_own_form(words) && self.streams.is_some() && self.hears_events {
+        if runs_later && has_own_form(words) && self.streams.is_some() {
             return Ok(Vec::new());
         }
         if *client == WAITER && !self.has_users {
