@@ -84,7 +84,12 @@ impl Direction<'_> {
                 .iter()
                 .any(|word| word.starts_with(b"hll-sparse-") || word.starts_with(b"stream-node-"));
             let is_about_login = ["quit", "auth", "hello"].iter().any(|name| is_named(&words, name));
-            let is_unlike = self.peer == Reference::Valkey && has_other_effect(self.peer, &words);
+            // The servers notice a damaged HyperLogLog at different commands.
+            let damages = ["append", "setrange", "setbit", "bitfield", "bitop"]
+                .iter()
+                .any(|name| is_named(&words, name))
+                && words.iter().any(|word| word.starts_with(b"hyperloglog:"));
+            let is_unlike = damages || self.peer == Reference::Valkey && has_other_effect(self.peer, &words);
             if client != WAITER && !is_about_login && !is_local && !is_unlike {
                 match source.call(client, &words) {
                     Answer::Value(Value::Bulk(payload)) if is_named(&words, "dump") => {

@@ -225,7 +225,7 @@ pub fn late_hello(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     !ours.is_error() && theirs.as_error().is_some_and(|text| text.starts_with("NOAUTH HELLO"))
 }
 
-/// Accepts newer commands in a category of ACL CAT, and any order.
+/// Accepts newer categories of ACL CAT, newer commands in a category, and any order.
 pub fn newer_members(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     let names = |value: &Value| texts(&Answer::Value(value.clone()));
     let (ours, theirs) = (names(ours), names(theirs));
@@ -236,7 +236,6 @@ pub fn newer_members(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
         row.is_some_and(|row| !row.since.is_empty() && !is_newer(row.since))
     };
     is_named(words.get(1..).unwrap_or_default(), "cat")
-        && words.len() == 3
         && !theirs.is_empty()
         && theirs.iter().all(|name| ours.contains(name))
         && ours.iter().all(|name| theirs.contains(name) || !is_known(name))

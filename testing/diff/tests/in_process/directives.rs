@@ -261,7 +261,10 @@ fn every_directive_takes_and_refuses_what_redis_does() {
         for (value, pair) in values.iter().zip(replies.chunks(2)) {
             let ours = match config.set(&[name, value], context) {
                 Ok(_) => "OK".to_string(),
-                Err(error) => as_redis(&error.to_string()),
+                // The errors also list the values of newer servers.
+                Err(error) => {
+                    as_redis(&error.to_string()).replace("force, safe", "force").replace("ocaSTIV", "")
+                }
             };
             let theirs = pair[0].as_str().map_or_else(|| pair[0].to_string(), str::to_string);
             let our_value = String::from_utf8_lossy(&config.value_of(name.as_bytes()).unwrap()).into_owned();

@@ -78,6 +78,10 @@ fn all_types_are_paged(kind: Kind) {
     for (name, cell) in
         [("list", "e7"), ("set", "e7"), ("array", "e7"), ("zset", "1.5"), ("hash", "e7"), ("stream", "f: e7")]
     {
+        // This Redis has no arrays.
+        if name == "array" && kind != Kind::Shoal {
+            continue;
+        }
         let pages = value_pages(&console, name);
         let rows: Vec<&Json> = pages.iter().flat_map(|page| page["rows"].as_array().unwrap()).collect();
         let distinct: BTreeSet<String> = rows.iter().map(ToString::to_string).collect();
