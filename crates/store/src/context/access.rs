@@ -20,6 +20,8 @@ pub struct Access {
     pub in_script: bool,
     /// The user of the client has no right to read all keys. So SORT must not read keys that only its patterns name.
     pub denies_other_keys: bool,
+    /// The client has named its library. Older programs may count the fields of a reply.
+    pub has_library: bool,
     /// The library of the client fails on fields of `XINFO STREAM` that it does not know.
     pub refuses_new_fields: bool,
     /// The limit for pending reply bytes, or 0 for no limit. The server disconnects a client above the limit, so commands with

@@ -106,7 +106,7 @@ impl Replica {
         if self.valkey_version.is_some() || self.needs_old_version {
             return (keys.format_need() == FormatNeed::Redis88).then_some(NEEDS_REDIS_8_8);
         }
-        // Tools that copy data announce no version either, but they are no nodes of the cluster.
+        // Tools that copy data announce no version either, but they are not nodes of the cluster.
         let view = base.view()?;
         let is_node = || {
             view.nodes.iter().any(|node| {

@@ -247,8 +247,7 @@ impl Upstream {
         Some(handle)
     }
 
-    /// Accepts the connection that [`Action::ConnectSnapshotChannel`] asked for. Returns `None` if the node has given up this
-    /// attempt.
+    /// Accepts the connection that [`Action::ConnectSnapshotChannel`] asked for. Returns `None` for an abandoned attempt.
     pub fn channel_connected(
         &mut self,
         below: &mut Below<'_>,
@@ -795,8 +794,7 @@ impl Upstream {
     }
 }
 
-/// Whether a failed append-only file keeps this replica from following its primary. `replica-ignore-disk-write-errors` allows
-/// it to continue.
+/// Whether a failed append-only file keeps this replica from following its primary.
 fn is_stopped_by_disk(base: &Base, aof: &Aof) -> bool {
     aof.write_error().is_some() && !base.core.config.replica_ignore_disk_write_errors
 }

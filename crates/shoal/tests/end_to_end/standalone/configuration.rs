@@ -334,6 +334,9 @@ fn newer_fields_of_streams_are_hidden_from_clients_that_refuse_them() {
         client.call(&["XINFO", "STREAM", "s"]).field("idmp-duration").is_some()
     };
     assert!(has_them("", "9.18.0"));
+    let server = Server::shoal("");
+    assert_eq!(server.call(&["XADD", "s", "1-1", "a", "b"]), "1-1");
+    assert!(server.connect().call(&["XINFO", "STREAM", "s"]).field("idmp-duration").is_none());
     assert!(!has_them("", "9.7.3"));
     assert!(!has_them("reported-redis-version 7.2.4", "9.18.0"));
 }

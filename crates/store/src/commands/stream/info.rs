@@ -16,7 +16,8 @@ pub(crate) fn stream(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let full = take_full(arguments)?;
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
     let reply = &mut *context.reply;
-    let is_newest = (context.options.newest_stream_fields || stream.needs_redis_8_8())
+    let is_newest = (context.options.newest_stream_fields && context.access.has_library
+        || stream.needs_redis_8_8())
         && !context.access.refuses_new_fields;
     reply.map(if full.is_some() { 9 } else { 10 } + if is_newest { 6 } else { 0 });
     reply_log_facts(reply, stream.log());
