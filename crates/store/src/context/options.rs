@@ -38,7 +38,7 @@ pub struct StoreOptions {
     pub overwrite_events: bool,
     /// `notify-keyspace-events` chooses a channel that names the fields of hashes.
     pub field_events: bool,
-    /// `XINFO STREAM` has the fields of Redis 8.8 for all streams, not only for those that use its features.
+    /// Clients that name their library get the fields of Redis 8.8 in `XINFO STREAM` for all streams.
     pub newest_stream_fields: bool,
     /// The limits at which collections change their encoding.
     pub limits: EncodingLimits,
