@@ -14,7 +14,7 @@ use super::plan::Plan;
 use super::progress::{Interrupt, Progress};
 use super::survey::info_field;
 use super::{Failure, connect, ports, secret};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 use shoal_client::ClientError;
 
 /// The description of a process that has ended with success.
@@ -95,21 +95,26 @@ fn stop_together(
     ports: &[u16],
     mut nodes: Option<&mut Nodes<'_>>,
 ) -> Vec<(u16, i32)> {
-    let find = || -> Vec<(u16, i32)> {
-        ports.iter().filter_map(|port| Some((*port, process_of(directory, *port)?))).collect()
+    let find = |nodes: Option<&Nodes<'_>>| -> Vec<(u16, i32)> {
+        // A node that has just started may not have written its process id yet.
+        let process = |port| process_of(directory, port).or_else(|| nodes?.child(port));
+        ports.iter().filter_map(|port| Some((*port, process(*port)?))).collect()
     };
-    for (_, process) in find() {
-        // An error means that the node has just ended by itself. SIGINT stops all nodes without a failover, unlike SIGTERM.
-        let _ = interrupt(process);
-    }
-    let start = Instant::now();
+    let (start, mut interrupted) = (Instant::now(), Vec::new());
     loop {
         if let Some(nodes) = nodes.as_deref_mut() {
             nodes.reap();
         }
-        let left = find();
+        let left = find(nodes.as_deref());
         if left.is_empty() || start.elapsed() > STOP_TIMEOUT {
             return left;
+        }
+        // Each process gets one signal. After a second one, Redis would end without its last snapshot.
+        for (_, process) in left {
+            if !interrupted.contains(&process) {
+                interrupted.push(process);
+                interrupt(process);
+            }
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -297,15 +302,15 @@ impl<'a> Nodes<'a> {
         ended
     }
 
+    /// The process that this launcher has started for a node, until [`Self::reap`] finds its end.
+    fn child(&self, port: u16) -> Option<i32> {
+        let (_, child) = self.children.iter().find(|(own, _)| *own == port)?;
+        i32::try_from(child.id()).ok()
+    }
+
     /// Stops only the nodes that this launcher started.
     pub(super) fn stop_started(&mut self) {
         let started = self.missing.clone();
-        // A node that has just started may not have written its process id yet.
-        for (_, child) in &self.children {
-            if let Ok(process) = i32::try_from(child.id()) {
-                let _ = interrupt(process);
-            }
-        }
         let directory = self.directory;
         let plan = self.plan;
         stop(directory, &plan, &started, Some(self));
@@ -338,10 +343,10 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Sends SIGINT, which stops a node without a failover.
-fn interrupt(process_id: i32) -> rustix::io::Result<()> {
-    let process = Pid::from_raw(process_id).ok_or(rustix::io::Errno::SRCH)?;
-    kill_process(process, Signal::INT)
+/// Sends SIGINT, which stops a node without a failover, unlike SIGTERM.
+fn interrupt(process_id: i32) {
+    // An error means that the node has just ended by itself.
+    let _ = Pid::from_raw(process_id).map(shoal_system::interrupt_gently);
 }
 
 fn answers(port: u16) -> bool {

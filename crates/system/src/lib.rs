@@ -18,7 +18,8 @@ pub use calls::*;
 #[cfg(target_os = "linux")]
 use linux as own;
 pub use own::{
-    abstract_socket, disable_huge_pages, give_way, keep_files_from_children, thread_id, working_directory,
+    abstract_socket, disable_huge_pages, give_way, interrupt_gently, keep_files_from_children, thread_id,
+    working_directory,
 };
 #[cfg(not(target_os = "linux"))]
 use portable as own;

@@ -1,7 +1,8 @@
 //! The calls that only Linux has. `portable.rs` has the same functions for other systems.
 
-#![allow(unsafe_code, reason = "no library sets time slices or marks all descriptors")]
+#![allow(unsafe_code, reason = "no library sets time slices, queues signals or marks all descriptors")]
 
+use rustix::process::Pid;
 use rustix::thread::CpuSet;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -63,6 +64,22 @@ pub fn abstract_socket(name: &str) -> io::Result<SocketAddr> {
 /// `None` if the process has ended, or belongs to another user.
 pub fn working_directory(process: i32) -> Option<PathBuf> {
     std::fs::read_link(format!("/proc/{process}/cwd")).ok()
+}
+
+/// Sends a SIGINT that never counts as the second one, which would end a server in the middle of its last snapshot.
+///
+/// # Errors
+/// The process does not exist, or belongs to another user.
+pub fn interrupt_gently(process: Pid) -> io::Result<()> {
+    let value = libc::sigval { sival_ptr: std::ptr::null_mut() };
+    // SAFETY: the call only takes numbers. Nobody reads the value as a pointer.
+    let result = unsafe { libc::sigqueue(process.as_raw_nonzero().get(), libc::SIGINT, value) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Whether a signal comes from [`interrupt_gently`].
+pub(crate) fn is_gentle(signal: &libc::siginfo_t) -> bool {
+    signal.si_code == libc::SI_QUEUE
 }
 
 /// The processors on which this thread may run.

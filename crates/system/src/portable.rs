@@ -2,6 +2,7 @@
 
 #![allow(unsafe_code, reason = "only libc names threads and marks descriptors by their numbers")]
 
+use rustix::process::{Pid, Signal, kill_process};
 use std::io;
 use std::os::unix::net::SocketAddr;
 use std::path::PathBuf;
@@ -36,6 +37,15 @@ pub fn working_directory(process: i32) -> Option<PathBuf> {
     let mut lsof = std::process::Command::new("lsof");
     let output = lsof.args(["-a", "-d", "cwd", "-Fn", "-p", &process.to_string()]).output().ok()?;
     String::from_utf8_lossy(&output.stdout).lines().find_map(|line| line.strip_prefix('n')).map(PathBuf::from)
+}
+
+/// Sends a plain SIGINT, because not all systems can queue signals.
+pub fn interrupt_gently(process: Pid) -> io::Result<()> {
+    Ok(kill_process(process, Signal::INT)?)
+}
+
+pub(crate) fn is_gentle(_: &libc::siginfo_t) -> bool {
+    false
 }
 
 pub(crate) fn processors() -> Vec<usize> {

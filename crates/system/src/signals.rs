@@ -1,8 +1,8 @@
 //! Signal handling with flags that the event loop checks.
 //!
 //! SIGTERM, SIGINT and SIGQUIT request a clean stop. SIGHUP requests that the server opens the log file again, and loads
-//! its certificates again. SIGPIPE is ignored. A second SIGINT while the server is stopping ends it immediately. Every signal also
-//! makes a socket readable, which wakes up the event loop.
+//! its certificates again. SIGPIPE is ignored. A second SIGINT while the server is stopping ends it immediately, unless it
+//! comes from [`crate::interrupt_gently`]. Every signal also makes a socket readable, which wakes up the event loop.
 #![allow(unsafe_code, reason = "a signal handler that ends the process")]
 
 use std::ffi::CString;
@@ -96,8 +96,8 @@ fn exit_on_second_interrupt(is_stopping: &Arc<AtomicBool>, say: fn(&'static str)
     let is_stopping = Arc::clone(is_stopping);
     // The temporary file of a running save, in the working directory.
     let temporary = CString::new(format!("temp-{}.rdb", std::process::id())).unwrap_or_default();
-    let insist = move || {
-        if is_stopping.load(Ordering::SeqCst) {
+    let insist = move |signal: &libc::siginfo_t| {
+        if is_stopping.load(Ordering::SeqCst) && !crate::own::is_gentle(signal) {
             say("You insist... exiting now.\n");
             // SAFETY: the name ends with a NUL byte, and lives as long as the handler.
             unsafe { libc::unlink(temporary.as_ptr()) };
@@ -106,7 +106,7 @@ fn exit_on_second_interrupt(is_stopping: &Arc<AtomicBool>, say: fn(&'static str)
     };
     // SAFETY: the handler reads a flag and then makes three system calls. The last call ends the process, so the handler does
     // not return into the interrupted code.
-    unsafe { signal_hook::low_level::register(libc::SIGINT, insist) }?;
+    unsafe { signal_hook_registry::register_sigaction(libc::SIGINT, insist) }?;
     Ok(())
 }
 

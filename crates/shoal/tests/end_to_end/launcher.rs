@@ -119,6 +119,22 @@ fn a_cluster_of_redis_nodes_keeps_its_data_after_a_restart() {
     live(&Place::new(REAL));
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn down_lets_a_stopping_node_finish_its_snapshot() {
+    let place = Place::new("--nodes 3 --replicas 0 --detach");
+    succeed(&mut place.up(""));
+    // This key is in slot 0.
+    assert_eq!(place.cli(0, "set {06S} kept"), "OK");
+    assert_eq!(place.cli(0, "config set rdb-key-save-delay 2000000"), "OK");
+    signal(place.pid(0), "INT");
+    let log = place.directory.path().join(format!("shoal-data/{}/log", place.port));
+    wait_for("the last snapshot", LATER, || fs::read_to_string(&log).unwrap().contains("Saving the final"));
+    place.succeed("down");
+    succeed(&mut place.up(""));
+    assert_eq!(place.cli(0, "get {06S}"), "kept");
+}
+
 /// Tests a cluster in the foreground: loss of a node, Ctrl-C, a restart with the same data, and `down`.
 fn live(place: &Place) {
     let mut child = place.up("").stdout(Stdio::piped()).spawn().unwrap();
