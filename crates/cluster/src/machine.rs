@@ -510,6 +510,9 @@ impl ClusterMachine {
             self.carry_out(effect);
         }
         self.health.record_copy(&mut self.state, sender, header, extensions.copy);
+        if let Some(pause_ms) = extensions.pause_ms {
+            self.election.record_pause(&self.state, sender, pause_ms);
+        }
         if extensions.take_over {
             let effect = self.election.on_hand_over(&mut self.state, sender);
             self.carry_out(effect);
@@ -604,6 +607,7 @@ impl ClusterMachine {
                 extensions.take_over = self.hand_over.asks(state, key);
                 extensions.claims = self.slot_claims.to_vote_on(state, key);
             }
+            extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal);
             extensions.copy =
                 self.health.own_copy().filter(|_| node.is_shoal && target == state.my_primary());
         }

@@ -147,6 +147,8 @@ pub struct Extensions {
     pub is_durable: bool,
     /// The sender is a primary, and asks the receiver to take over (Shoal).
     pub take_over: bool,
+    /// The sender is a primary, and pauses writes for this long so that the receiver can take over (Shoal).
+    pub pause_ms: Option<u64>,
     /// The data of the sender, which is a replica of the receiver (Shoal).
     pub copy: Option<ReplicaCopy>,
     /// The claims for which the sender asks for votes. It is about to take these slots after a migration (Shoal).

@@ -549,7 +549,7 @@ directives! {
     cluster_announce_port: u16 = 0, "cluster-announce-port", integer(0, 65535), [] => cluster_addresses;
     /// The TLS port announced to other nodes. 0 means the real TLS port.
     cluster_announce_tls_port: u16 = 0, "cluster-announce-tls-port", integer(0, 65535), [] => cluster_addresses;
-    /// Seconds for which a forgotten node cannot return.
+    /// Seconds for which a forgotten node cannot return. Nodes that learn of it by gossip wait at most a day.
     cluster_blacklist_ttl_seconds: u64 = 60, "cluster-blacklist-ttl", integer(0, LONG), [NEWER];
     /// The percentage of commands that are checked for use in a cluster (Redis 8).
     cluster_compatibility_sample_ratio: u32 = 0, "cluster-compatibility-sample-ratio", integer(0, 100), [HIDDEN];
@@ -568,7 +568,7 @@ directives! {
     cluster_fast_failure_detection: bool = true, "cluster-fast-failure-detection", Kind::Bool, [NEWER];
     /// Whether a primary asks its best replica to take over when it receives SIGTERM. Only Shoal has this directive.
     cluster_handover_on_shutdown: bool = true, "cluster-handover-on-shutdown", Kind::Bool, [NEWER];
-    /// Milliseconds after which a manual failover is cancelled.
+    /// Milliseconds after which a manual failover is cancelled. The lower value of replica and primary counts.
     cluster_manual_failover_timeout_ms: u32 = 5000, "cluster-manual-failover-timeout", integer(1, INT), [NEWER];
     /// The minimum number of replicas that a primary keeps when one of them moves to another primary.
     cluster_migration_barrier: u32 = 1, "cluster-migration-barrier", integer(0, INT), [];

@@ -68,12 +68,20 @@ pub(super) struct Election {
 /// A manual failover to this replica. [`hand_over`] has the side of the primary.
 #[derive(Clone, Copy, Debug)]
 struct Manual {
-    /// The time at which the failover is given up.
-    until: Monotonic,
+    began_at: Monotonic,
+    /// The length of the primary's pause, once it is known. A later victory would lose the writes after the pause.
+    pause_ms: Option<u64>,
     /// The last offset of the primary, once it is known.
     primary_offset: Option<u64>,
     /// The election may begin, although the primary is up.
     can_start: bool,
+}
+
+impl Manual {
+    fn is_over(&self, state: &State) -> bool {
+        let timeout_ms = state.config().manual_failover_timeout_ms;
+        state.now().ms_since(self.began_at) > timeout_ms.min(self.pause_ms.unwrap_or(timeout_ms))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,7 +143,7 @@ impl Election {
 
     /// Does the next step of an election, if there is a reason for one.
     pub fn run(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) -> Vec<Effect> {
-        let is_manual = self.manual.is_some_and(|manual| manual.can_start);
+        let is_manual = self.manual.is_some_and(|manual| manual.can_start && !manual.is_over(state));
         if !has_reason_for_election(state, is_manual) {
             self.phase = Phase::Idle;
             self.quick_retries = 0;
@@ -271,9 +279,8 @@ impl Election {
 
     /// Starts a manual failover. With `force`, the replica does not wait for the primary.
     pub fn begin_manual(&mut self, state: &mut State, force: bool) {
-        let until = state.now().plus_ms(state.config().manual_failover_timeout_ms);
-        (self.phase, self.manual) =
-            (Phase::Idle, Some(Manual { until, primary_offset: None, can_start: force }));
+        let manual = Manual { began_at: state.now(), pause_ms: None, primary_offset: None, can_start: force };
+        (self.phase, self.manual) = (Phase::Idle, Some(manual));
         state.request(Check::Election);
     }
 
@@ -289,13 +296,23 @@ impl Election {
 
     /// Records the offset that this replica must reach, from a message of its paused primary.
     pub fn record_paused_primary(&mut self, state: &mut State, sender: NodeKey, header: &Header) {
-        let Some(Manual { primary_offset: primary_offset @ None, .. }) = &mut self.manual else { return };
+        let Some(Manual { primary_offset: primary_offset @ None, pause_ms, .. }) = &mut self.manual else {
+            return;
+        };
         if header.paused && state.my_primary() == Some(sender) {
+            pause_ms.get_or_insert(hand_over::USUAL_TIMEOUT_MS);
             let reach = *primary_offset.insert(header.replication_offset);
             let text = format!("Received replication offset for paused master manual failover: {reach}");
             state.log(LogLevel::Warning, text);
             state.tell_executor(MachineMessage::ReportOffset { reach });
             state.request(Check::ManualFailover);
+        }
+    }
+
+    /// Records the length of the pause that a primary of Shoal names.
+    pub fn record_pause(&mut self, state: &State, sender: NodeKey, pause_ms: u64) {
+        if let Some(manual) = self.manual.as_mut().filter(|_| state.my_primary() == Some(sender)) {
+            manual.pause_ms = Some(pause_ms);
         }
     }
 
@@ -320,7 +337,7 @@ impl Election {
 
     /// Gives up a manual failover after its timeout, and asks for the next step.
     pub fn cron(&mut self, state: &mut State) {
-        if self.manual.take_if(|manual| manual.until < state.now()).is_some() {
+        if self.manual.take_if(|manual| manual.is_over(state)).is_some() {
             state.log(LogLevel::Warning, hand_over::TIMED_OUT);
         }
         if state.me().is_replica() {
@@ -561,6 +578,24 @@ mod tests {
             assert_eq!(run(&mut election, &mut state), effects);
         }
         assert_eq!(state.me().config_epoch, 7);
+    }
+
+    #[test]
+    fn a_manual_failover_ends_with_the_pause_of_the_primary() {
+        for (named_ms, limit_ms) in [(None, 5000), (Some(1000), 1000), (Some(20_000), 9000)] {
+            let mut state = state(4);
+            state
+                .replace_config(crate::ClusterConfig { manual_failover_timeout_ms: 9000, ..config() }.into());
+            let mut election = Election::new(&mut state, None);
+            election.begin_manual(&mut state, false);
+            election.record_paused_primary(&mut state, NodeKey(1), &Header { paused: true, ..header(1) });
+            named_ms.into_iter().for_each(|pause_ms| election.record_pause(&state, NodeKey(1), pause_ms));
+            for (after_ms, is_manual) in [(limit_ms, true), (1, false)] {
+                pass(&mut state, after_ms);
+                election.cron(&mut state);
+                assert_eq!(election.is_manual(), is_manual, "{named_ms:?}");
+            }
+        }
     }
 
     /// A failed primary does not delay other elections if no replica can replace it, or if it failed long ago.

@@ -19,6 +19,8 @@ use shoal_state_machine::Monotonic;
 
 /// The log text for the timeout of a manual failover, on both sides.
 pub(super) const TIMED_OUT: &str = "Manual failover timed out.";
+/// The timeout of a node that names no other one. Redis has only this one.
+pub(super) const USUAL_TIMEOUT_MS: u64 = 5000;
 /// The maximum duration of the write pause, in multiples of that timeout. It applies if nothing ends the pause earlier.
 const PAUSE_TIMEOUTS: u64 = 2;
 
@@ -36,6 +38,7 @@ pub(super) struct HandOver {
 struct Pause {
     /// The time at which the failover is given up.
     until: Monotonic,
+    timeout_ms: u64,
     /// The replica that takes over.
     replica: NodeKey,
     /// The offset at which the executor has confirmed the pause.
@@ -72,10 +75,13 @@ impl HandOver {
     /// Handles the request of a replica of this node to take over.
     pub fn on_request(&mut self, state: &mut State, replica: NodeKey) {
         let is_mine = |node: &&Node| node.primary == Some(state.myself()) && state.me().is_primary();
-        let Some(id) = state.node(replica).filter(is_mine).map(|node| node.id) else { return };
+        let Some(&Node { id, is_shoal, .. }) = state.node(replica).filter(is_mine) else { return };
         self.ticket += 1;
-        let timeout_ms = state.config().manual_failover_timeout_ms;
-        self.pause = Some(Pause { until: state.now().plus_ms(timeout_ms), replica, offset: None });
+        // Other replicas do not learn of a shorter pause, and would take over after its end.
+        let timeout_ms =
+            state.config().manual_failover_timeout_ms.max(if is_shoal { 0 } else { USUAL_TIMEOUT_MS });
+        self.pause =
+            Some(Pause { until: state.now().plus_ms(timeout_ms), timeout_ms, replica, offset: None });
         state.tell_executor(MachineMessage::PauseWrites {
             ticket: self.ticket,
             for_ms: timeout_ms * PAUSE_TIMEOUTS,
@@ -93,6 +99,11 @@ impl HandOver {
     /// The offset at which writes have stopped for this replica.
     pub fn offset_for(&self, replica: NodeKey) -> Option<u64> {
         self.pause.filter(|pause| pause.replica == replica)?.offset
+    }
+
+    /// The length of the pause for this replica.
+    pub fn pause_ms_for(&self, replica: NodeKey) -> Option<u64> {
+        self.pause.filter(|pause| pause.replica == replica).map(|pause| pause.timeout_ms)
     }
 
     pub fn is_pausing(&self) -> bool {
@@ -146,7 +157,7 @@ mod tests {
         for (after_ms, is_pausing) in [(9000, true), (1, false)] {
             pass(&mut state, after_ms);
             hand_over.cron(&mut state);
-            assert_eq!(hand_over.is_pausing(), is_pausing);
+            assert_eq!(hand_over.pause_ms_for(NodeKey(3)), is_pausing.then_some(9000));
         }
     }
 

@@ -71,6 +71,7 @@ const EXTENSION_PRIORITY: u16 = 0x5303;
 const EXTENSION_CLAIM: u16 = 0x5304;
 const EXTENSION_COPY: u16 = 0x5305;
 const EXTENSION_DURABLE: u16 = 0x5306;
+const EXTENSION_PAUSE: u16 = 0x5307;
 
 /// The reasons why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
