@@ -158,6 +158,11 @@ impl Upstream {
             encode_request(&[name, &value.to_string()], &mut request);
             self.send_own(core, now, index, &request, 0);
         }
+        // If the server refuses SELECT, the next requests would run in the old database. So they wait for its reply.
+        let link = &mut self.links[index];
+        if old.database != new.database && link.is_ready() {
+            link.setup_missing = link.expected.len();
+        }
     }
 
     /// A copy of the state of a client's transaction, which begins if there is none.

@@ -3,10 +3,12 @@
 use crate::base::Base;
 use crate::host::SnapshotTarget;
 use crate::snapshots::NEEDS_REDIS_8_8;
+use shoal_cluster::ClusterView;
 use shoal_formats::rdb::FormatNeed;
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The stage of a replica in its synchronisation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,20 +104,21 @@ impl Replica {
         if self.has_arrays || self.is_snapshot_only {
             return None;
         }
-        let keys = base.dataset.keys();
-        if self.valkey_version.is_some() || self.needs_old_version {
-            return (keys.format_need() == FormatNeed::Redis88).then_some(NEEDS_REDIS_8_8);
-        }
         // Tools that copy data announce no version either, but they are not nodes of the cluster.
-        let view = base.view()?;
-        let is_node = || {
+        let is_node = |view: &Arc<ClusterView>| {
             view.nodes.iter().any(|node| {
                 node.primary == Some(view.myself) && [node.port, node.other_port].contains(&self.port)
             })
         };
-        (keys.len() > keys.database(0).len() && is_node()).then_some(
-            "The data have keys outside database 0. A cluster node of Redis has only that database.",
-        )
+        let has_one_database = self.valkey_version.is_none_or(|version| version < 9);
+        // The keys cannot decide this. After a failed SELECT, even FLUSHDB of an empty database would delete database 0.
+        if has_one_database && base.core.config.database_count() > 1 && base.view().is_some_and(is_node) {
+            return Some(
+                "'cluster-databases' is above 1, but a cluster node of Redis or of Valkey 8 has only database 0.",
+            );
+        }
+        let is_older = self.valkey_version.is_some() || self.needs_old_version;
+        (is_older && base.dataset.keys().format_need() == FormatNeed::Redis88).then_some(NEEDS_REDIS_8_8)
     }
 
     /// The address without the port. If the replica has not announced one, this is the address of its connection.

@@ -166,6 +166,22 @@ fn only_tools_that_know_databases_can_move_their_slots() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
+fn a_replica_with_one_database_is_refused() {
+    let cluster = Cluster::start(vec![setup(Kind::Shoal), Cluster::setup(Kind::Redis)]);
+    let (primary, replica) = (&cluster.nodes[0], &cluster.nodes[1]);
+    assert_eq!(primary.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]), "OK");
+    assert_eq!(replica.call(&["CLUSTER", "MEET", "127.0.0.1", &primary.port().to_string()]), "OK");
+    wait_for("the replica follows", LATER, || {
+        replica.call(&["CLUSTER", "REPLICATE", &cluster.id(0)]) == "OK"
+    });
+    wait_for("the refusal", LATER, || primary.log().contains("has only database 0"));
+    let mut client = primary.connect();
+    wait_for("a write", LATER, || client.text(&["SET", "a", "0"]) == "OK");
+    assert_eq!(client.text(&["WAIT", "1", "100"]), "0");
+}
+
+#[test]
 fn a_start_with_fewer_databases_is_refused() {
     for storage in ["save 1000 1", "appendonly yes"] {
         let mut cluster = filled(vec![setup(Kind::Shoal).conf(storage); 2]);
@@ -208,6 +224,20 @@ fn backups_and_imports_have_all_databases() {
         wait_for_keys(&cluster.nodes[0], &["b", "c"]);
         wait_for_keys(&cluster.nodes[1], &["a"]);
     }
+}
+
+#[test]
+fn no_write_passes_a_select_that_the_owner_refuses() {
+    let port = Port::take();
+    let lines =
+        format!("cluster-databases 8\ncluster-forwarding yes\ncluster-forwarding-port {}", port.number());
+    let cluster = filled(vec![setup(Kind::Shoal).conf(&lines), setup(Kind::Shoal)]);
+    let mut client = Connection::open("127.0.0.1", port.number()).unwrap();
+    assert_eq!(client.text(&["WATCH", "a"]), "OK");
+    let replies =
+        client.pipeline(&[&["SELECT", "6"][..], &["MULTI"], &["SET", "a", "a6"], &["EXEC"]].map(words));
+    assert_ne!(replies[3], "OK");
+    wait_for_keys(&cluster.nodes[1], &["a"]);
 }
 
 #[test]
