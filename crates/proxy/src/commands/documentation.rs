@@ -1,6 +1,6 @@
 //! The table of commands in `docs/proxy.md`.
 
-use super::full::route_to_only_server;
+use super::full::{route_of_survey, route_to_only_server};
 use super::{Route, predixy, twemproxy};
 use shoal_protocol::CommandId as Id;
 use shoal_protocol::command::{COMMANDS, Command};
@@ -44,7 +44,7 @@ fn table() -> String {
         let of_old = old.each_ref().map(|rules| {
             shown(rules.rules[first as usize].as_ref().filter(|_| is_old).map(|rule| rule.route))
         });
-        let usual = Route::of(command);
+        let usual = Route::of(command).or(route_of_survey(command));
         let cells = [shown(usual), shown(route_to_only_server(command).or(usual)), of_old[0], of_old[1]];
         let name = command.name.replace('|', " ").to_uppercase();
         match rows.iter_mut().find(|(other, _)| *other == cells) {

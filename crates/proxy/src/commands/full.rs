@@ -1,13 +1,25 @@
 //! The commands of pools in `proxy.toml`. The command table of Redis decides: it names the keys of each command.
 
 use super::Route;
+use shoal_protocol::command::COMMANDS;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_upstream::Routes;
+use shoal_upstream::replies::JoinKind;
 
 #[derive(Debug)]
 pub struct FullRules(pub(super) Routes);
 
 impl FullRules {
+    pub fn new(is_cluster: bool) -> Self {
+        let mut routes = Routes::new(is_cluster);
+        for (command, route) in
+            COMMANDS.iter().filter_map(|command| Some((command.id, route_of_survey(command)?)))
+        {
+            routes.set(command, Some(route));
+        }
+        Self(routes)
+    }
+
     /// The route of a request for this command. A pool with only one server accepts more.
     ///
     /// # Errors
@@ -29,6 +41,19 @@ impl FullRules {
             format!("ERR unsupported command '{}'. {reason}", command.name).into()
         })
     }
+}
+
+/// The route of a command that looks for the cause of load on all servers.
+pub(super) fn route_of_survey(command: &Command) -> Option<Route> {
+    use CommandId as Id;
+    Some(match command.id {
+        Id::CommandlogGet | Id::HotkeysGet => Route::All(JoinKind::Lists),
+        Id::CommandlogLen => Route::All(JoinKind::Sum),
+        Id::CommandlogReset | Id::HotkeysStart | Id::HotkeysReset => Route::All(JoinKind::Status),
+        Id::HotkeysStop => Route::All(JoinKind::First),
+        Id::CommandlogHelp | Id::HotkeysHelp => Route::Any,
+        _ => return None,
+    })
 }
 
 /// The route of a command that only a pool with one server accepts, or that concerns this server there.

@@ -11,7 +11,6 @@ pub use shoal_upstream::Route;
 
 use crate::config::{Access, CommandList, PoolConfig, ServersConfig};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
-use shoal_upstream::Routes;
 use shoal_upstream::replies::JoinKind;
 
 /// The permitted numbers of words and the route of a command.
@@ -49,7 +48,7 @@ impl Rules {
             CommandList::Full => {
                 let is_cluster =
                     matches!(&config.servers, ServersConfig::Shards(shards) if shards.is_cluster());
-                Self::Full(FullRules(Routes::new(is_cluster)))
+                Self::Full(FullRules::new(is_cluster))
             }
         }
     }

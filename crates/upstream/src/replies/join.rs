@@ -29,7 +29,7 @@ pub enum JoinKind {
     Lowest,
     /// One value per key, in the order of the request, as for MGET.
     Values,
-    /// All elements of all lists, as for KEYS.
+    /// All elements of all lists, as for KEYS. A null counts as an empty list.
     Lists,
     /// All replies are equal, as for SCRIPT LOAD.
     Equal,
@@ -115,6 +115,7 @@ impl Join {
                     *self.values.get_mut(place as usize)? = value.to_vec();
                 }
             }
+            JoinKind::Lists if is_null(reply) => {}
             JoinKind::Lists => self.values.extend(elements(reply)?.into_iter().map(<[u8]>::to_vec)),
             JoinKind::Every => {
                 let values = elements(reply)?.into_iter().map(<[u8]>::to_vec);
@@ -140,8 +141,7 @@ impl Join {
                 if reply.starts_with(b"-") {
                     return None;
                 }
-                let is_null = reply == b"$-1\r\n" || reply == b"_\r\n";
-                if self.values.is_empty() || !is_null {
+                if self.values.is_empty() || !is_null(reply) {
                     self.values = vec![reply.to_vec()];
                 }
             }
@@ -167,6 +167,10 @@ impl Join {
             }
         }
     }
+}
+
+fn is_null(reply: &[u8]) -> bool {
+    reply == NULL || reply == b"_\r\n"
 }
 
 fn integer(reply: &[u8]) -> Option<i64> {

@@ -87,6 +87,27 @@ fn requests_before_the_end_of_the_input_are_answered() {
     assert_eq!(replies, "+OK\r\n+OK\r\n+OK\r\n+OK\r\n$1\r\n1\r\n");
 }
 
+#[test]
+fn large_replies_and_hot_keys_come_from_all_servers() {
+    let servers = [(); 2].map(|()| Server::shoal("commandlog-reply-larger-than 5000"));
+    let proxy = start(&[&servers[0], &servers[1]], "", "");
+    let mut client = proxy.connect();
+    assert_eq!(client.text(&["HOTKEYS", "GET"]), "");
+    assert_eq!(client.text(&["HOTKEYS", "START", "METRICS", "1", "NET"]), "OK");
+    for (server, key) in servers.iter().zip(["first", "second"]) {
+        assert_eq!(server.call(&["SETRANGE", key, "5000", "x"]), "5001");
+        server.call(&["GET", key]);
+    }
+    assert_eq!(client.text(&["HOTKEYS", "STOP"]), "OK");
+    for words in [&["HOTKEYS", "GET"][..], &["COMMANDLOG", "GET", "10", "large-reply"]] {
+        let reply = client.text(words);
+        assert!(reply.contains("\nfirst\n") && reply.contains("\nsecond\n"), "{reply}");
+    }
+    assert_eq!(client.text(&["COMMANDLOG", "LEN", "large-reply"]), "2");
+    assert_eq!(client.text(&["COMMANDLOG", "RESET", "large-reply"]), "OK");
+    assert_eq!(client.text(&["COMMANDLOG", "LEN", "large-reply"]), "0");
+}
+
 /// The server sees only the password of the proxy. The proxy checks the rights of each client, also in transactions and scripts.
 #[test]
 fn users_have_their_own_rights() {
