@@ -31,7 +31,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         return Ok(1);
     }
     let mut source = connect(&host, port, options)?;
-    let info = source.text(&["INFO"])?;
+    let info = info_of(&mut source)?;
     if info_number(&info, "cluster_enabled") != 0 {
         abort!("[ERR] The source node should not be a cluster node.\n");
     }
@@ -103,12 +103,18 @@ impl Databases {
     }
 }
 
+/// Asks for the size first, which waits for the end of a load. Until then, INFO lacks databases.
+fn info_of(source: &mut Member) -> Step<String> {
+    source.size()?;
+    source.text(&["INFO"])
+}
+
 /// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of them exist
 /// already.
 pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<PlannedStep>> {
     let (host, port) = source_address(options)?;
     let mut source = connect(&host, port, options)?;
-    let info = source.text(&["INFO"])?;
+    let info = info_of(&mut source)?;
     if info_number(&info, "cluster_enabled") != 0 {
         fail!("[ERR] The source node should not be a cluster node.");
     }

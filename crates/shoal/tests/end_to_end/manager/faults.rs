@@ -6,7 +6,7 @@ use shoal_protocol::slot::key_slot;
 
 use crate::support::cluster::key_of;
 use crate::support::driver::Driver;
-use crate::support::{Cluster, LATER, Server, Setup, always, wait_for};
+use crate::support::{Cluster, Connection, LATER, Server, Setup, always, wait_for};
 
 const OURS: Driver = Driver::OURS;
 
@@ -236,6 +236,22 @@ fn import_names_what_is_in_the_way() {
     let copied = import(&["--cluster-from-pass", "secret", "--cluster-copy"]);
     assert!(copied.contains("--cluster-replace") && copied.contains("database 3"), "{copied}");
     assert_eq!(cluster.nodes[key_owner].call(&["GET", "k"]), "new");
+}
+
+#[test]
+fn import_waits_until_the_source_has_loaded_all_databases() {
+    let cluster = cluster(1, "");
+    cluster.join(1);
+    let mut source =
+        Server::shoal("save 900 1\nkey-load-delay 5000\nloading-process-events-interval-bytes 1024");
+    assert_eq!(source.call(&["DEBUG", "POPULATE", "300"]), "OK");
+    assert_eq!(source.cli(&["-n", "3", "SET", "k", "1"]), "OK");
+    source.stop();
+    source.spawn();
+    wait_for("the load", LATER, || Connection::open("127.0.0.1", source.port()).is_some());
+    let words = ["--cluster", "import", &cluster.nodes[0].address(), "--cluster-from", &source.address()];
+    let said = OURS.run(&words, "").0;
+    assert!(said.contains("Importing 300 keys") && said.contains("database 3"), "{said}");
 }
 
 /// `-c` extends these modes to the whole cluster.
