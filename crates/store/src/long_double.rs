@@ -80,7 +80,8 @@ impl LongDouble {
     }
 
     /// An integer that has the order of the numbers. Both zeros have the same rank.
-    fn rank(&self) -> i128 {
+    #[inline]
+    pub fn rank(&self) -> i128 {
         let magnitude = match self.kind {
             Kind::Infinite => i128::MAX,
             Kind::Finite { mantissa: 0, .. } => 0,

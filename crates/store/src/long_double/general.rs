@@ -3,23 +3,38 @@
 use super::{Kind, LongDouble, divide_to_even, small};
 use num_bigint::BigUint;
 
+pub use small::POWERS_OF_TEN;
+
 /// The significant digits of a text.
 const DIGITS: i64 = 17;
 
 /// The nearest number to `digits / 10^decimals`. `None` for more than 19 decimals.
 #[inline]
 pub fn of_decimal(negative: bool, digits: u64, decimals: usize) -> Option<LongDouble> {
-    small::decimal(digits.into(), decimals).map(|kind| LongDouble { negative, kind })
+    small::short_decimal(digits, decimals).map(|kind| LongDouble { negative, kind })
 }
 
-/// Whether the double that is nearest to the value has zeros as its two lowest bits. In doubt, the answer is true.
+/// The double that is nearest to a result of [`of_decimal`]. `None` halfway between two, because the decimal may be beside that.
 #[inline]
-pub fn may_round_to_even_bits(value: &LongDouble) -> bool {
+pub fn nearest_double(value: &LongDouble) -> Option<f64> {
     /// The bits that a double lacks.
     const EXTRA_BITS: u32 = 11;
-    let Kind::Finite { mantissa, .. } = value.kind else { return true };
-    let mantissa = mantissa << mantissa.leading_zeros().min(63);
-    mantissa.wrapping_add(1 << (EXTRA_BITS - 1)) % (4 << EXTRA_BITS) <= 1 << EXTRA_BITS
+    let Kind::Finite { mantissa, exponent } = value.kind else { return None };
+    let scale = f64::from_bits(u64::try_from(exponent + 1023).ok()? << 52);
+    let size = mantissa as f64 * scale;
+    (mantissa % (1 << EXTRA_BITS) != 1 << (EXTRA_BITS - 1)).then_some(if value.negative {
+        -size
+    } else {
+        size
+    })
+}
+
+/// The value divided by `2^times`. The result must not be among the smallest numbers.
+pub fn halved(mut value: LongDouble, times: i64) -> LongDouble {
+    if let Kind::Finite { exponent, .. } = &mut value.kind {
+        *exponent -= times;
+    }
+    value
 }
 
 /// Converts a double that is a number. The result is always exact.
@@ -36,20 +51,6 @@ pub(super) fn split(value: f64) -> (u64, i64) {
     let bits = value.abs().to_bits();
     let (fraction, exponent) = (bits & ((1 << 52) - 1), (bits >> 52) as i64);
     if exponent == 0 { (fraction, -1074) } else { (fraction | 1 << 52, exponent - 1075) }
-}
-
-/// A number that orders as the value does.
-#[inline]
-pub fn rank(value: &LongDouble) -> i128 {
-    let size = match value.kind {
-        Kind::Infinite => i128::MAX,
-        Kind::Finite { mantissa: 0, .. } => 0,
-        Kind::Finite { mantissa, exponent } => {
-            let zeros = mantissa.leading_zeros();
-            i128::from(exponent - i64::from(zeros) + (1 << 15)) << 64 | i128::from(mantissa << zeros)
-        }
-    };
-    if value.negative { -size } else { size }
 }
 
 /// The value without its fraction. `None` outside the range of 64-bit integers.
@@ -104,7 +105,7 @@ mod tests {
         fn doubles_keep_their_properties(one in prop_oneof![any::<f64>(), -1e3..1e3, -1e19..1e19], other: f64) {
             let long = of_double(one);
             prop_assert_eq!(text(&long), format!("{:?}", DoubleText::with_17_digits(one)));
-            prop_assert_eq!(rank(&long) < rank(&of_double(other)), one < other);
+            prop_assert_eq!(long.is_less_than(&of_double(other)), one < other);
             prop_assert_eq!(truncated(&long), i64::try_from(one as i128).ok());
         }
     }

@@ -39,6 +39,18 @@ pub fn stored_double(string: &[u8]) -> Option<f64> {
     (text(double).as_slice() == string).then_some(double)
 }
 
+/// Whether Redis stores a fraction as `double`, which is the nearest one. `None` if only [`stored_double`] can tell.
+#[inline]
+pub fn is_stored(double: f64, all_digits: u64, decimals: usize) -> Option<bool> {
+    /// Smaller numbers may have an exponent in their text.
+    const PLAIN_MIN: f64 = 1e-3;
+    if !double.to_bits().is_multiple_of(4) {
+        return Some(false);
+    }
+    (double.abs() >= PLAIN_MIN && whole(double).is_none())
+        .then(|| digits(double) == (all_digits, -(decimals as i64)))
+}
+
 /// The string that Redis stores as this double.
 pub fn text(value: f64) -> ArrayVec<u8, TEXT_MAX_BYTES> {
     let plain = if !value.is_finite() || whole(value).is_some() {

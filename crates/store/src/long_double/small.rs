@@ -8,6 +8,15 @@ const FRACTION_DIGITS_MAX: usize = 19;
 /// Results with exponents within this bound are neither too large nor too small.
 const EXPONENT_BOUND: i64 = 1000;
 
+/// The powers that fit into 64 bits.
+pub const POWERS_OF_TEN: [u64; FRACTION_DIGITS_MAX + 1] = {
+    let (mut powers, mut at) = ([1; FRACTION_DIGITS_MAX + 1], 1);
+    while at < powers.len() {
+        (powers[at], at) = (10 * powers[at - 1], at + 1);
+    }
+    powers
+};
+
 /// Reads digits with an optional point.
 pub(super) fn parse_decimal(text: &[u8]) -> Option<Kind> {
     let point = text.iter().position(|&byte| byte == b'.');
@@ -21,8 +30,7 @@ pub(super) fn parse_decimal(text: &[u8]) -> Option<Kind> {
 }
 
 /// The nearest number to `number / 10^decimals`.
-#[inline]
-pub(super) fn decimal(number: u128, decimals: usize) -> Option<Kind> {
+fn decimal(number: u128, decimals: usize) -> Option<Kind> {
     if number == 0 || decimals == 0 {
         return Some(finite(number, 0));
     }
@@ -33,6 +41,20 @@ pub(super) fn decimal(number: u128, decimals: usize) -> Option<Kind> {
     let quotient =
         (upper << second) | ((rest << second) / power) | u128::from(!(rest << second).is_multiple_of(power));
     Some(finite(quotient, -i64::from(first + second)))
+}
+
+/// Like [`decimal`], with one division.
+#[inline]
+pub(super) fn short_decimal(number: u64, decimals: usize) -> Option<Kind> {
+    let power = *POWERS_OF_TEN.get(decimals)?;
+    let (up, down) = (number.leading_zeros().min(63), power.leading_zeros());
+    let (number, power) = (u128::from(number << up), u128::from(power << down));
+    // The quotient has 64 bits. Two more say how the remainder compares with a half.
+    let shift = 63 + u32::from(number < power);
+    let quotient = (number << shift) / power;
+    let twice = 2 * ((number << shift) - quotient * power);
+    let bits = quotient << 2 | u128::from(twice >= power) << 1 | u128::from(twice != 0 && twice != power);
+    Some(finite(bits, i64::from(down) - i64::from(up + shift + 2)))
 }
 
 pub(super) fn sum(left: &LongDouble, right: &LongDouble) -> Option<LongDouble> {
@@ -82,6 +104,12 @@ mod tests {
     const NUMBER: &str = "-?([0-9]{1,19}(\\.[0-9]{0,19})?|[09]{1,19}\\.[09]{0,19}|[0-9]{1,3}\\.[0257]{1,3})";
 
     proptest! {
+        #[test]
+        fn one_division_is_enough(number: u64, shift in 0..=64_u32, decimals in 0..=FRACTION_DIGITS_MAX) {
+            let number = number.checked_shr(shift).unwrap_or(0);
+            prop_assert_eq!(short_decimal(number, decimals), decimal(number.into(), decimals));
+        }
+
         #[test]
         fn results_are_those_for_any_size(left in NUMBER, right in NUMBER) {
             let digits = left.trim_start_matches('-').as_bytes();

@@ -112,6 +112,7 @@ static FIXTURES: &[Fixture] = &[
     collection("geo-set", "GEOADD {key} {longitude} {latitude} {member}"),
     collection("array", "ARSET {key} {n} {member}"),
     collection("number-array", "ARSET {key} {n} {noise}"),
+    collection("decimal-array", "ARSET {key} {n} 0.{noise}"),
     collection("sparse-array", "ARSET {key} {noise} {member}"),
     Fixture { finish: &[XGROUP], ..collection("stream", XADD) },
     Fixture {

@@ -2,7 +2,8 @@
 
 use super::take_range;
 use crate::context::KeyContext;
-use crate::long_double::{LongDouble, general, grisu};
+use crate::long_double::general::{self, POWERS_OF_TEN};
+use crate::long_double::{LongDouble, grisu};
 use crate::types::Array;
 use crate::types::array::{Cell, Content, Fraction};
 use shoal_protocol::number::whole;
@@ -11,6 +12,10 @@ use std::ops::{ControlFlow, Range};
 
 /// Doubles hold all integers up to this size.
 const EXACT_MAX: u64 = 1 << f64::MANTISSA_DIGITS;
+/// The unit of a quick sum is `2^-UNIT_BITS`.
+const UNIT_BITS: usize = 4;
+/// Two numbers have the order of their estimates if those differ by more than this share.
+const ESTIMATE_ERROR_MAX: f64 = 1e-14;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -48,9 +53,9 @@ pub(crate) fn arop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         let cells = Cells { array, range };
         let add = |count: &mut i64, one| *count += one;
         match operation {
-            Operation::Sum => reply.or_null(cells.reduce(Number::of, Number::add), Number::write),
-            Operation::Min => reply.or_null(cells.reduce(Number::of, Number::min), Number::write),
-            Operation::Max => reply.or_null(cells.reduce(Number::of, Number::max), Number::write),
+            Operation::Sum => reply.or_null(cells.sum(), Number::write),
+            Operation::Min => reply.or_null(cells.extreme(-1.0, Number::min), Number::write),
+            Operation::Max => reply.or_null(cells.extreme(1.0, Number::max), Number::write),
             Operation::And => reply.or_null(cells.reduce(integer_of, |all, one| *all &= one), Reply::integer),
             Operation::Or => reply.or_null(cells.reduce(integer_of, |all, one| *all |= one), Reply::integer),
             Operation::Xor => reply.or_null(cells.reduce(integer_of, |all, one| *all ^= one), Reply::integer),
@@ -68,9 +73,47 @@ struct Cells<'a> {
 }
 
 impl Cells<'_> {
+    /// Adds the first numbers as multiples of a small unit, as long as that is exact.
+    fn sum(mut self) -> Option<Number> {
+        let (mut units, mut is_empty, mut rest) = (0_i64, true, self.range.end);
+        self.array?.walk(self.range.clone(), false, |index, cell| {
+            let Some(sum) = units_of(cell).and_then(|more| units.checked_add(more)) else {
+                rest = index;
+                return ControlFlow::Break(());
+            };
+            (units, is_empty) = (sum, false);
+            ControlFlow::Continue(())
+        });
+        self.range.start = rest;
+        self.continued((!is_empty).then(|| Number::of_units(units)), Number::of, Number::add)
+    }
+
+    /// The greatest number if `sign` is 1, and the least if it is -1. Only the candidates need their exact values.
+    fn extreme(self, sign: f64, combine: impl Fn(&mut Number, Number)) -> Option<Number> {
+        let mut bound = f64::NEG_INFINITY;
+        let value_of = |cell: &Cell| {
+            if let Some(estimate) = estimate_of(cell).map(|estimate| estimate * sign) {
+                if estimate < bound {
+                    return None;
+                }
+                bound = estimate - estimate.abs() * ESTIMATE_ERROR_MAX;
+            }
+            Number::of(cell)
+        };
+        self.reduce(value_of, combine)
+    }
+
+    fn reduce<T>(self, value_of: impl FnMut(&Cell) -> Option<T>, combine: impl Fn(&mut T, T)) -> Option<T> {
+        self.continued(None, value_of, combine)
+    }
+
     /// Combines the values in ascending order, which decides how a sum is rounded.
-    fn reduce<T>(self, value_of: impl Fn(&Cell) -> Option<T>, combine: impl Fn(&mut T, T)) -> Option<T> {
-        let mut result = None;
+    fn continued<T>(
+        self,
+        mut result: Option<T>,
+        mut value_of: impl FnMut(&Cell) -> Option<T>,
+        combine: impl Fn(&mut T, T),
+    ) -> Option<T> {
         self.array?.walk(self.range, false, |_, cell| {
             match (&mut result, value_of(cell)) {
                 (Some(earlier), Some(value)) => combine(earlier, value),
@@ -87,7 +130,39 @@ impl Cells<'_> {
 fn integer_of(cell: &Cell) -> Option<i64> {
     match cell.content() {
         Content::Integer(integer) => Some(integer),
-        _ => general::truncated(&Number::of(cell)?.long()?),
+        Content::Fraction(Fraction { is_negative, digits, decimals }) => {
+            let size = POWERS_OF_TEN.get(decimals).map_or(0, |power| digits / power).cast_signed();
+            Some(if is_negative { -size } else { size })
+        }
+        Content::Bytes(bytes) => general::truncated(&Number::parse(bytes)?.long()?),
+    }
+}
+
+/// The number as a multiple of `2^-UNIT_BITS`, if it is one. A negative zero is not.
+#[inline]
+fn units_of(cell: &Cell) -> Option<i64> {
+    match cell.content() {
+        Content::Integer(integer) => integer.checked_mul(1 << UNIT_BITS),
+        Content::Fraction(Fraction { is_negative, digits, decimals }) => {
+            const FIVES: u64 = POWERS_OF_TEN[UNIT_BITS] >> UNIT_BITS;
+            let scaled = digits.checked_mul(POWERS_OF_TEN[UNIT_BITS.checked_sub(decimals)?])?;
+            let size = (scaled / FIVES).cast_signed();
+            let is_exact = scaled.is_multiple_of(FIVES) && (digits > 0 || !is_negative);
+            is_exact.then_some(if is_negative { -size } else { size })
+        }
+        Content::Bytes(_) => None,
+    }
+}
+
+#[inline]
+fn estimate_of(cell: &Cell) -> Option<f64> {
+    match cell.content() {
+        Content::Integer(integer) => Some(integer as f64),
+        Content::Fraction(Fraction { is_negative, digits, decimals }) => {
+            let size = digits.cast_signed() as f64 / *POWERS_OF_TEN.get(decimals)? as f64;
+            Some(if is_negative { -size } else { size })
+        }
+        Content::Bytes(_) => None,
     }
 }
 
@@ -114,6 +189,13 @@ impl Number {
         }
     }
 
+    fn of_units(units: i64) -> Self {
+        if units.unsigned_abs() <= EXACT_MAX {
+            return Self::Double(units as f64 / f64::from(1 << UNIT_BITS));
+        }
+        Self::Long(general::halved(LongDouble::from_i64(units), UNIT_BITS as i64))
+    }
+
     /// Redis stores some texts as doubles, and computes with those.
     #[inline(never)]
     fn parse(text: &[u8]) -> Option<Self> {
@@ -126,11 +208,16 @@ impl Number {
     /// Like [`Number::parse`], but most fractions need no text.
     #[inline(never)]
     fn rounded(cell: &Cell, Fraction { is_negative, digits, decimals }: Fraction) -> Option<Self> {
-        let Some(long) = general::of_decimal(is_negative, digits, decimals) else {
-            return cell.with_bytes(Self::parse);
+        let quickly = || {
+            let long = general::of_decimal(is_negative, digits, decimals)?;
+            let double = general::nearest_double(&long)?;
+            Some(if grisu::is_stored(double, digits, decimals)? {
+                Self::Double(double)
+            } else {
+                Self::Long(long)
+            })
         };
-        let stored = general::may_round_to_even_bits(&long).then(|| cell.with_bytes(grisu::stored_double));
-        Some(stored.flatten().map_or(Self::Long(long), Self::Double))
+        quickly().or_else(|| cell.with_bytes(Self::parse))
     }
 
     #[inline]
@@ -157,7 +244,7 @@ impl Number {
 
     #[inline(always)]
     fn is_below(&self, other: &Self) -> bool {
-        let rank = |number: &Self| number.long().as_ref().map(general::rank);
+        let rank = |number: &Self| number.long().as_ref().map(LongDouble::rank);
         match (self, other) {
             (Self::Double(left), Self::Double(right)) => left < right,
             _ => rank(self) < rank(other),
@@ -192,7 +279,42 @@ impl Number {
 /// The fraction as a double, if that needs no rounding.
 #[inline]
 fn exactly(Fraction { is_negative, digits, decimals }: Fraction) -> Option<f64> {
-    let fives = 5_u64.pow(decimals as u32);
+    let fives = POWERS_OF_TEN.get(decimals)? >> decimals;
     let size = (digits / fives) as f64 / f64::from(1 << decimals);
     (digits <= EXACT_MAX && digits.is_multiple_of(fives)).then_some(if is_negative { -size } else { size })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn text() -> impl Strategy<Value = String> {
+        prop_oneof![
+            "-?(0|[1-9][0-9]{0,18})",
+            "-?(0|[1-9][0-9]{0,14})\\.(0|5|25|75|0625|50000)",
+            "-?(0|[1-9][0-9]{0,3})\\.0{0,5}[0-9]{1,17}",
+            "-?(1\\.00000000000000[0-9]{2}|9[0-9]{15}\\.[059]|0\\.99999999999999[0-9]{3})",
+            "x|1e3|inf",
+            (-1e3..1e3).prop_map(|double: f64| format!("{double:?}")),
+        ]
+    }
+
+    proptest! {
+        #[test]
+        fn shortcuts_give_the_results_of_the_texts(texts in prop::collection::vec(text(), 1..6)) {
+            let mut array = Array::default();
+            for (index, text) in (0..).zip(&texts) {
+                let (cell, exact) = (Cell::new(text.as_bytes()), Number::parse(text.as_bytes()));
+                prop_assert_eq!(integer_of(&cell), exact.and_then(|exact| general::truncated(&exact.long()?)));
+                array.set(index, cell);
+            }
+            let cells = || Cells { array: Some(&array), range: 0..9 };
+            let value = |number: Option<Number>| number?.long().map(|long| (long.rank(), general::text(&long)));
+            let exact = |combine: fn(&mut Number, Number)| cells().reduce(|cell| cell.with_bytes(Number::parse), combine);
+            prop_assert_eq!(value(cells().sum()), value(exact(Number::add)));
+            prop_assert_eq!(value(cells().extreme(-1.0, Number::min)), value(exact(Number::min)));
+            prop_assert_eq!(value(cells().extreme(1.0, Number::max)), value(exact(Number::max)));
+        }
+    }
 }

@@ -74,7 +74,7 @@ impl<'q> Predicate<'q> {
             }
             Kind::Match => Self::Match(Box::new(Finder::new(text))),
             Kind::Glob => Self::Glob(text),
-            Kind::Regex => Self::Regex(Box::new(regex::Regex::new(text, ignores_case)?)),
+            Kind::Regex => Self::Regex(regex::Regex::of(text, ignores_case)?),
         })
     }
 
@@ -112,7 +112,7 @@ pub(crate) fn argrep(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let Search { predicates, needs_all, ignores_case, with_values, limit } = Search::take(&mut arguments)?;
     let predicates = predicates.into_iter().map(|(kind, text)| Predicate::new(kind, text, ignores_case));
     let mut predicates: Vec<Predicate<'_>> = predicates.collect::<Result<_, _>>()?;
-    context.read(key, |array: Option<&Array>, reply| {
+    let outcome = context.read(key, |array: Option<&Array>, reply| {
         let Some(array) = array else { return reply.array(0) };
         let (range, is_reversed) = between(first.unwrap_or(array.end() - 1), last.unwrap_or(array.end() - 1));
         let (length, mut count, mut scratch) = (reply.deferred(), 0, Vec::new());
@@ -135,5 +135,11 @@ pub(crate) fn argrep(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
             if Some(count) == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         reply.finish_array(length, count);
-    })
+    });
+    if let Some(Predicate::Regex(regex)) =
+        predicates.into_iter().find(|one| matches!(one, Predicate::Regex(_)))
+    {
+        regex.keep();
+    }
+    outcome
 }

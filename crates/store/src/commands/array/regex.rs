@@ -7,6 +7,7 @@ use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::util::syntax;
 use shoal_protocol::{ErrorReply, Outcome};
+use std::cell::Cell;
 
 const PATTERN_MAX_BYTES: usize = 2048;
 /// The limit for the automaton of one expression, and for its cache of states.
@@ -32,18 +33,38 @@ pub(super) fn check_length(pattern: &[u8]) -> Outcome {
     Ok(())
 }
 
+thread_local! {
+    /// The expression of the last search. Building one takes longer than searching a hundred elements.
+    static LAST: Cell<Option<Box<Regex>>> = const { Cell::new(None) };
+}
+
 pub(super) struct Regex {
+    source: Box<[u8]>,
+    ignores_case: bool,
     automaton: DFA,
     cache: Cache,
 }
 
 impl Regex {
-    pub fn new(pattern: &[u8], ignores_case: bool) -> Result<Self, ErrorReply> {
-        if pattern.is_empty() {
+    /// Returns the expression that was kept, if it is the wanted one, or a new one.
+    pub fn of(pattern: &[u8], ignores_case: bool) -> Result<Box<Self>, ErrorReply> {
+        match LAST.take().filter(|last| *last.source == *pattern && last.ignores_case == ignores_case) {
+            Some(last) => Ok(last),
+            None => Self::new(pattern, ignores_case).map(Box::new),
+        }
+    }
+
+    /// Keeps the expression for the next search.
+    pub fn keep(self: Box<Self>) {
+        LAST.set(Some(self));
+    }
+
+    fn new(source: &[u8], ignores_case: bool) -> Result<Self, ErrorReply> {
+        if source.is_empty() {
             return Err("ERR regular expression is empty".into());
         }
         let pattern =
-            Translator { rest: pattern, output: String::with_capacity(2 * pattern.len()) }.translate()?;
+            Translator { rest: source, output: String::with_capacity(2 * source.len()) }.translate()?;
         let syntax = syntax::Config::new().unicode(false).utf8(false).dot_matches_new_line(true);
         let syntax = syntax.case_insensitive(ignores_case).nest_limit(NESTING_MAX);
         let tree = syntax::parse_with(&pattern, &syntax).map_err(|_| invalid("Invalid regexp"))?;
@@ -56,7 +77,7 @@ impl Regex {
         let automaton =
             states.and_then(|states| DFA::builder().configure(cache_limit).build_from_nfa(states).ok());
         let automaton = automaton.ok_or_else(|| invalid("Too many states; use fewer repetitions"))?;
-        Ok(Self { cache: automaton.create_cache(), automaton })
+        Ok(Self { source: source.into(), ignores_case, cache: automaton.create_cache(), automaton })
     }
 
     /// A search cannot fail, because the automaton accepts all bytes and empties a full cache as often as necessary.

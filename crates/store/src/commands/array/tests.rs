@@ -29,6 +29,16 @@ fn elements_are_set_read_and_deleted() {
 }
 
 #[test]
+fn a_kept_expression_serves_only_equal_searches() {
+    Fixture::after(&["ARSET a 0 x X y"]).check_all(&[
+        ("ARGREP a - + RE x", "[:0]"),
+        ("ARGREP a - + RE x", "[:0]"),
+        ("ARGREP a - + RE x NOCASE", "[:0 :1]"),
+        ("ARGREP a - + RE y NOCASE", "[:2]"),
+    ]);
+}
+
+#[test]
 fn changes_are_recorded() {
     let mut fixture = Fixture::default();
     fixture.check_change("ARSET a 0 x y", ":2", 2, &["new 0 a", "arset 0 a"]);

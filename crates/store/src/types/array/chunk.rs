@@ -225,7 +225,16 @@ impl Chunk {
     /// Removes the elements with these indexes. Returns their number.
     pub fn remove(&mut self, indexes: &Range<u64>) -> usize {
         let positions = self.rank(indexes.start)..self.rank(indexes.end);
-        let removed = if self.is_dense() {
+        let removed = if self.is_dense() && (positions.start == 0 || positions.end == self.cells.len()) {
+            let has_gaps = self.count() < self.cells.len();
+            let gaps = if has_gaps {
+                self.cells.range(positions.clone()).filter(|cell| cell.is_gap()).count()
+            } else {
+                0
+            };
+            self.base += if positions.start == 0 { positions.end as u64 } else { 0 };
+            self.cells.drain(positions).len() - gaps
+        } else if self.is_dense() {
             self.cells.range_mut(positions).map(std::mem::take).filter(|cell| !cell.is_gap()).count()
         } else {
             // Only the direct neighbours can share a slice with the removed elements.
