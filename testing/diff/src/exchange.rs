@@ -19,13 +19,12 @@ use shoal_client::wait_for;
 use shoal_harness::Outcome;
 use shoal_protocol::value::Value;
 use std::path::Path;
-use std::time::Duration;
 
 /// The number of commands between two comparisons.
 const COMPARE_EVERY: usize = 2000;
 const DATABASES: u8 = 16;
 /// Longer than the shortest time to live, which is one millisecond.
-const EXPIRY_PAUSE: Duration = Duration::from_millis(4);
+const EXPIRY_PAUSE_MS: u64 = 4;
 /// The greatest index of an array.
 const INDEX_MAX: &str = "18446744073709551614";
 
@@ -84,12 +83,7 @@ impl Direction<'_> {
                 .iter()
                 .any(|word| word.starts_with(b"hll-sparse-") || word.starts_with(b"stream-node-"));
             let is_about_login = ["quit", "auth", "hello"].iter().any(|name| is_named(&words, name));
-            // The servers notice a damaged HyperLogLog at different commands.
-            let damages = ["append", "setrange", "setbit", "bitfield", "bitop"]
-                .iter()
-                .any(|name| is_named(&words, name))
-                && words.iter().any(|word| word.starts_with(b"hyperloglog:"));
-            let is_unlike = damages || self.peer == Reference::Valkey && has_other_effect(self.peer, &words);
+            let is_unlike = self.peer == Reference::Valkey && has_other_effect(self.peer, &words);
             if client != WAITER && !is_about_login && !is_local && !is_unlike {
                 match source.call(client, &words) {
                     Answer::Value(Value::Bulk(payload)) if is_named(&words, "dump") => {
@@ -114,7 +108,11 @@ impl Direction<'_> {
 
     /// The rounds take turns in what the next append-only file begins with, and in how the replica gets its data.
     fn compare_all(&self, source: &mut Peer, replicas: &mut [Peer], round: usize) -> Result<usize, Problem> {
-        std::thread::sleep(EXPIRY_PAUSE);
+        // Keys with the shortest time to live must not expire between two requests of the comparison.
+        source.expect_ok(&format!("SET exchange:clock 1 PX {EXPIRY_PAUSE_MS}"))?;
+        let has_expired = || members(&source.run(CONTROL, "KEYS exchange:clock")).is_empty().then_some(());
+        wait_for("the end of the shortest times to live", LIMIT, has_expired)
+            .map_err(|error| error.to_string())?;
         // The reply to a write leaves when all earlier commands are in the file.
         for line in ["CONFIG SET appendfsync always", "SET exchange:marker 1", "CONFIG SET appendfsync no"] {
             source.expect_ok(line)?;

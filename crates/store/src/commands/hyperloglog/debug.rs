@@ -83,7 +83,7 @@ pub(crate) fn pfselftest(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> 
     let mut checkpoint = 1;
     for number in 1..=ELEMENTS {
         let element = (number ^ seed).to_le_bytes();
-        sketch::add(&mut mixed, &element, max_bytes)?;
+        sketch::add(&mut mixed, &element, max_bytes, sketch::Check::Whole)?;
         sketch::add_to_dense(&mut dense, &element);
         if number != checkpoint {
             continue;

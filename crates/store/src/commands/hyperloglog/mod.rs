@@ -12,7 +12,7 @@ use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::vector;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
-use sketch::{Corrupted, Encoding, Registers};
+use sketch::{Check, Corrupted, Encoding, Registers};
 
 const NO_SKETCH: ErrorReply = ErrorReply::new("WRONGTYPE Key is not a valid HyperLogLog string value.");
 const CORRUPTED: ErrorReply = ErrorReply::new("INVALIDOBJ Corrupted HLL object detected");
@@ -34,6 +34,8 @@ fn encoding_of(context: &KeyContext<'_, '_>, found: Found) -> Result<Encoding, E
 pub(super) fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let max_bytes = context.options.limits.hll_sparse_max_bytes;
+    // Redis passes on an addition to a damaged sketch if it has not met the damage.
+    let check = if context.access.from_primary { Check::UpToRegister } else { Check::Whole };
     let found = context.find_for_write(key);
     let mut updates = 0;
     let mut updated = |count: u64| {
@@ -43,7 +45,7 @@ pub(super) fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     match found {
         None => context.edit_string(None, key, |bytes| {
             *bytes = sketch::empty();
-            let count = add_all(bytes, arguments, max_bytes)?;
+            let count = add_all(bytes, arguments, max_bytes, check)?;
             sketch::forget_count(bytes);
             updated(count + 1)
         })?,
@@ -52,17 +54,24 @@ pub(super) fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
                 updated(add_to_dense(bytes, arguments))
             })?;
         }
-        Some(_) => context.edit_string(found, key, |bytes| updated(add_all(bytes, arguments, max_bytes)?))?,
+        Some(_) => {
+            context.edit_string(found, key, |bytes| updated(add_all(bytes, arguments, max_bytes, check)?))?;
+        }
     }
     context.reply.integer(i64::from(updates > 0));
     Ok(())
 }
 
-/// Returns the number of increased registers. An invalid sketch fails at the first element, before any change.
-fn add_all(bytes: &mut Vec<u8>, elements: Arguments<'_>, max_bytes: usize) -> Result<u64, Corrupted> {
+/// Returns the number of increased registers. With [`Check::Whole`], an invalid sketch fails before any change.
+fn add_all(
+    bytes: &mut Vec<u8>,
+    elements: Arguments<'_>,
+    max_bytes: usize,
+    check: Check,
+) -> Result<u64, Corrupted> {
     let mut updates = 0;
     for element in elements.rest() {
-        updates += u64::from(sketch::add(bytes, element, max_bytes)?);
+        updates += u64::from(sketch::add(bytes, element, max_bytes, check)?);
     }
     if updates > 0 {
         sketch::forget_count(bytes);

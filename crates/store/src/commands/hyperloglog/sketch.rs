@@ -45,6 +45,13 @@ pub enum Encoding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Corrupted;
 
+/// The part of a sparse sketch that must be valid for an addition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Check {
+    Whole,
+    UpToRegister,
+}
+
 /// The encoding according to the header. `None` if the bytes are not a sketch.
 pub fn encoding(bytes: &[u8]) -> Option<Encoding> {
     if bytes.len() < HEADER_BYTES || !bytes.starts_with(MAGIC) {
@@ -145,12 +152,15 @@ pub fn write_dense(bytes: &mut [u8], registers: &Registers) {
 ///
 /// # Errors
 /// The bytes are not a valid sketch. They stay unchanged.
-pub fn add(bytes: &mut Vec<u8>, element: &[u8], max_bytes: usize) -> Result<bool, Corrupted> {
+pub fn add(bytes: &mut Vec<u8>, element: &[u8], max_bytes: usize, check: Check) -> Result<bool, Corrupted> {
     if bytes[ENCODING_AT] == 0 {
         return Ok(add_to_dense(bytes, element));
     }
     let (index, value) = place(element);
-    let mut cursor = sparse::locate(bytes, index)?;
+    let mut cursor = match sparse::locate(bytes, index) {
+        Err(Corrupted) if check == Check::UpToRegister => Cursor::default(),
+        located => located?,
+    };
     set(bytes, index, value, max_bytes, &mut cursor)
 }
 

@@ -34,6 +34,15 @@ fn counts_are_cached_in_the_string() {
 }
 
 #[test]
+fn an_addition_of_the_primary_passes_damage_behind_its_register() {
+    let mut fixture = Fixture::after(&["PFADD h", "APPEND h x"]);
+    fixture.check("PFADD h a", CORRUPTED);
+    fixture.access.from_primary = true;
+    fixture.check("PFADD h a", ":1");
+    fixture.check("GETRANGE h 16 -1", "\"q\\xa6\\x84NWx\"");
+}
+
+#[test]
 fn merging_takes_what_is_highest() {
     let mut fixture = Fixture::default();
     fixture.check_all(&[
