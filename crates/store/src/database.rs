@@ -16,7 +16,7 @@ pub use tally::{Histogram, Tally};
 
 use crate::batch::{Batch, SAMPLES, Weight};
 use crate::entry::Entry;
-use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, has_records, is_timed_hash};
+use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, is_timed_hash, uses_idempotence};
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
@@ -475,7 +475,7 @@ impl Database {
         if let Some(at) = first_field_expiry_ms(&entry) {
             self.field_expiry.record(place.slot, entry.key(), Some(at), hasher);
         }
-        if has_records(&entry) {
+        if uses_idempotence(&entry) {
             self.stream_expiry.record(place.slot, entry.key(), Some(0), hasher);
         }
         self.occupied[usize::from(place.slot) / 64] |= 1 << (place.slot % 64);
@@ -496,7 +496,7 @@ impl Database {
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
             self.field_expiry.record(found.slot(), entry.key(), first_field_ms, self.hasher);
         }
-        if has_records(&entry) || has_records(&self.entry(found)) {
+        if uses_idempotence(&entry) || uses_idempotence(&self.entry(found)) {
             self.stream_expiry.record(found.slot(), entry.key(), Some(0), self.hasher);
         }
         self.tally.add(&mut entry);
@@ -527,7 +527,7 @@ impl Database {
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
             self.field_expiry.record(found.slot(), entry.key(), None, hasher);
-        } else if has_records(&entry) {
+        } else if uses_idempotence(&entry) {
             self.stream_expiry.record(found.slot(), entry.key(), None, hasher);
         }
         entry
@@ -736,14 +736,18 @@ impl Database {
         self.expiring == 0
     }
 
+    /// One bit for each of 64 slots, set if it is visible and has keys.
+    fn visible_bits(&self, word: usize) -> Option<u64> {
+        Some(self.occupied.get(word)? & !self.hidden.get(word).unwrap_or(&0))
+    }
+
     /// The first visible slot with keys, starting at `from`.
     fn next_visible(&self, from: usize) -> Option<usize> {
-        let shown = |word: usize| Some(self.occupied.get(word)? & !self.hidden.get(word).unwrap_or(&0));
         let mut word = from / 64;
-        let mut bits = shown(word)? & (u64::MAX << (from % 64));
+        let mut bits = self.visible_bits(word)? & (u64::MAX << (from % 64));
         while bits == 0 {
             word += 1;
-            bits = shown(word)?;
+            bits = self.visible_bits(word)?;
         }
         Some(word * 64 + bits.trailing_zeros() as usize)
     }

@@ -86,7 +86,7 @@ pub(crate) fn is_timed_hash(entry: &Entry) -> bool {
     matches!(entry.value(), Value::Hash(Hash::Timed(_)))
 }
 
-pub(crate) fn has_records(entry: &Entry) -> bool {
+pub(crate) fn uses_idempotence(entry: &Entry) -> bool {
     matches!(entry.value(), Value::Stream(stream) if stream.idempotence().is_some())
 }
 

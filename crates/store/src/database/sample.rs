@@ -14,6 +14,8 @@ const HANDS: usize = 8;
 
 /// The number of random tables to try for a fair choice. After that any table is taken.
 const FAIR_TRIES: usize = 32;
+/// The number of random slots to try before the slots with keys are counted.
+const GUESSES: usize = 32;
 
 /// The progress of sampling in one database.
 #[derive(Clone, Debug, Default)]
@@ -49,8 +51,7 @@ impl Database {
         let mut largest = 1;
         let mut candidate = None;
         for _ in 0..FAIR_TRIES {
-            let start = rng.index(usize::from(SLOT_COUNT));
-            let Some(slot) = self.next_visible(start).or_else(|| self.next_visible(0)) else { break };
+            let Some(slot) = self.random_slot(rng) else { break };
             let Some(table) = self.table(slot as u16) else { continue };
             let size = if expiring_only { table.marked_len() } else { table.len() };
             largest = largest.max(size);
@@ -69,6 +70,28 @@ impl Database {
                 .find(|table| if expiring_only { table.marked_len() > 0 } else { !table.is_empty() })
         })?;
         candidate.random(expiring_only, || rng.next_u64())
+    }
+
+    /// One of the visible slots with keys, each with the same chance.
+    fn random_slot(&self, rng: &mut Rng) -> Option<usize> {
+        let mut guesses = (0..GUESSES).map(|_| rng.index(usize::from(SLOT_COUNT)));
+        if let Some(slot) =
+            guesses.find(|slot| self.visible_bits(slot / 64).is_some_and(|bits| bits >> (slot % 64) & 1 == 1))
+        {
+            return Some(slot);
+        }
+        let words = (0..).map_while(|word| self.visible_bits(word));
+        let count: usize = words.clone().map(|bits| bits.count_ones() as usize).sum();
+        let mut rank = rng.index(count.max(1));
+        for (word, bits) in words.enumerate().filter(|(_, bits)| *bits != 0) {
+            match rank.checked_sub(bits.count_ones() as usize) {
+                Some(rest) => rank = rest,
+                None => {
+                    return (0..64).filter(|bit| bits >> bit & 1 == 1).nth(rank).map(|bit| word * 64 + bit);
+                }
+            }
+        }
+        None
     }
 
     /// Adds about `count` visible entries to the empty list `samples`, or all if there are fewer. With `expiring_only`, only
@@ -131,5 +154,25 @@ impl Database {
 
     fn visible_table(&self, slot: u16) -> Option<&Table<Entry>> {
         self.table(slot).filter(|_| !self.is_hidden(slot))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::database::Layout;
+    use crate::testing::Fixture;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn the_gaps_between_slots_favour_no_key() {
+        let keyspace = crate::Keyspace::new(1, Layout::PerSlot, crate::hasher::Hasher::new(1, 2));
+        let mut fixture = Fixture { keyspace, ..Fixture::default() };
+        // The slots are 3300, 3443 and 15495.
+        for key in ["b", "user1000", "a"] {
+            fixture.check(&format!("SET {key} v"), "+OK");
+        }
+        let mut counts = BTreeMap::new();
+        (0..900).for_each(|_| *counts.entry(fixture.run("RANDOMKEY")).or_insert(0) += 1);
+        assert!(counts.len() == 3 && counts.values().all(|count| *count > 200), "{counts:?}");
     }
 }
