@@ -6,9 +6,9 @@ use crate::clients::Own;
 use shoal_config::Config;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::slot::key_slot;
-use shoal_store::Change;
 use shoal_store::context::EventClass;
 use shoal_store::table::Item;
+use shoal_store::{Change, ChangeCost, Database};
 
 /// Values with more allocations are always freed on another thread, even if their memory is needed immediately.
 const FREED_AT_ONCE_MAX: usize = 10_000;
@@ -151,6 +151,11 @@ fn delete_expired(below: &mut Below<'_>, database: usize, key: &[u8]) {
     below.end_nested(outer);
 }
 
+/// Whether a running snapshot still needs a large collection. A change would copy it, so a later round does the work.
+fn is_in_snapshot(keys: &mut Database, key: &[u8]) -> bool {
+    keys.prepare_change(key) == ChangeCost::Delay
+}
+
 /// Deletes expired fields of some hashes. Returns true if all expired fields are deleted.
 fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
     let (now, keys) = (below.now, below.dataset.keys_mut().database_mut(database));
@@ -160,7 +165,7 @@ fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
     let mut due = Vec::new();
     let mut is_done = keys.find_due_hashes(now.unix_ms(), HASHES_PER_STEP, |key| due.push(key.to_vec()));
     // The keys of hidden slots expire at the node that owns the slots.
-    due.retain(|key| !keys.is_hidden(key_slot(key)));
+    due.retain(|key| !keys.is_hidden(key_slot(key)) && !is_in_snapshot(keys, key));
     for key in &due {
         let count = below.change(now, Cause::Server, None, |context| {
             context.database_index = database;
@@ -178,7 +183,7 @@ fn expire_stream_records(below: &mut Below<'_>) -> bool {
     for database in 0..below.dataset.keys().database_count() {
         let (keys, mut due) = (below.dataset.keys_mut().database_mut(database), Vec::new());
         is_done &= keys.find_due_streams(now.unix_ms(), STREAMS_PER_STEP, |key| due.push(key.to_vec()));
-        due.retain(|key| !keys.is_hidden(key_slot(key)));
+        due.retain(|key| !keys.is_hidden(key_slot(key)) && !is_in_snapshot(keys, key));
         for key in &due {
             is_done &= below.change(now, Cause::Server, None, |context| {
                 context.database_index = database;

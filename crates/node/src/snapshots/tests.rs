@@ -48,6 +48,33 @@ fn only_the_writer_of_a_large_collection_waits() {
 }
 
 #[test]
+fn expiry_copies_no_large_collection_of_a_snapshot() {
+    let mut fixture = Fixture::new();
+    let value = "v".repeat(300_000);
+    for line in [
+        "HSET h a # b #",
+        "HPEXPIRE h 50 FIELDS 1 a",
+        "XADD s * a #",
+        "XCFGSET s IDMP-DURATION 1",
+        "XADD s IDMP p m * a 1",
+    ] {
+        fixture.run(&line.replace('#', &value));
+    }
+    fixture.host.is_disk_slow = true;
+    let below = &mut fixture.node.base.below(fixture.host.clock, &mut fixture.host);
+    let context = below.snapshot_context();
+    below.begin_snapshot(SnapshotTarget::File, &context).unwrap();
+    let has_expired = |fixture: &mut Fixture| {
+        (0..5).for_each(|_| fixture.advance_ms(1000));
+        [("INFO stats", "expired_subkeys:1"), ("XINFO STREAM s", r#""iids-tracked", :0"#)]
+            .map(|(line, sign)| fixture.run(line).contains(sign))
+    };
+    assert_eq!(has_expired(&mut fixture), [false; 2]);
+    write_backlog(&mut fixture);
+    assert_eq!(has_expired(&mut fixture), [true; 2]);
+}
+
+#[test]
 fn a_slow_disk_bounds_the_old_values() {
     let mut fixture = stalled(SnapshotTarget::File);
     let writer = fixture.connect();
