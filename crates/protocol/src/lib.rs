@@ -9,6 +9,7 @@ pub mod errors;
 pub mod fixed_point;
 pub mod glob;
 pub mod keys;
+mod library;
 pub mod modules;
 pub mod number;
 pub mod quoting;
@@ -22,5 +23,6 @@ pub mod value;
 
 pub use arguments::Arguments;
 pub use command::{Command, CommandId};
+pub use library::Library;
 pub use reply::{ErrorReply, Outcome, OutputBuffer, Reply};
 pub use request::{OwnedRequest, Request, RequestReader, SharedBytes};

@@ -4,7 +4,7 @@ use crate::stats::Pipelines;
 use crate::subscriptions::Subscriptions;
 use shoal_acl::{User, UserId};
 use shoal_protocol::command::Flags;
-use shoal_protocol::{Command, OutputBuffer, OwnedRequest, Reply};
+use shoal_protocol::{Command, Library, OutputBuffer, OwnedRequest, Reply};
 use shoal_state_machine::{Monotonic, Now};
 use std::sync::Arc;
 
@@ -161,8 +161,8 @@ pub struct Session {
     pub library_name: Vec<u8>,
     /// `CLIENT SETINFO lib-ver`.
     pub library_version: Vec<u8>,
-    /// That library fails on fields of `XINFO STREAM` that it does not know.
-    pub refuses_new_fields: bool,
+    /// What follows from that name and version.
+    pub library: Library,
     pub database: usize,
     /// The client has sent SELECT, or asked for `cluster-databases`.
     pub knows_databases: bool,
@@ -249,7 +249,7 @@ impl Session {
             name: Vec::new(),
             library_name: Vec::new(),
             library_version: Vec::new(),
-            refuses_new_fields: false,
+            library: Library::Unnamed,
             database: 0,
             knows_databases: false,
             is_resp3: false,
@@ -322,7 +322,7 @@ impl Session {
             library_version: _, database: _, is_resp3: _, output: _, has_pending_output: _, is_in_exec: _,
             killed_at: _, no_evict: _, no_touch: _, is_readonly: _, is_blocked: _, is_deferred: _, last_command: _,
             input_bytes: _, input_free_bytes: _, leaving_bytes: _, over_soft_limit_since: _, last_write_offset: _,
-            last_aof_position: _, counted_bytes: _, traffic: _, knows_databases: _, refuses_new_fields: _,
+            last_aof_position: _, counted_bytes: _, traffic: _, knows_databases: _, library: _,
             // The node checks these beside its role and its configuration.
             follows_redirects: _, is_import_source: _,
         } = self;

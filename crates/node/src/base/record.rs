@@ -135,8 +135,7 @@ impl Base {
             deny_blocking: self.changes.is_collecting() || is_fed_by_primary(session),
             in_script: session.is_script,
             denies_other_keys: false,
-            has_library: !session.library_name.is_empty(),
-            refuses_new_fields: session.refuses_new_fields,
+            library: session.library,
             reply_max_bytes: if session.is_script {
                 0
             } else {

@@ -5,7 +5,7 @@ use super::connection::check_name;
 use crate::client_line::write_line;
 use crate::context::ConnectionContext;
 use crate::{Close, Handle, ReplyMode, Session};
-use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply, errors};
+use shoal_protocol::{Arguments, Command, ErrorReply, Library, Outcome, Reply, errors};
 
 const INVALID_ID: ErrorReply = ErrorReply::new("ERR Invalid client ID");
 
@@ -46,8 +46,13 @@ pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Argume
     *field = value.to_vec();
     let session = &mut *context.session;
     // go-redis 9.18 is the first release that knows the fields of Redis 8.6.
-    session.refuses_new_fields = session.library_name.starts_with(b"go-redis(")
-        && shoal_config::parse_version(&session.library_version).is_some_and(|version| version < [9, 18, 0]);
+    let is_old =
+        shoal_config::parse_version(&session.library_version).is_some_and(|version| version < [9, 18, 0]);
+    session.library = match session.library_name.as_slice() {
+        b"" => Library::Unnamed,
+        name if name.starts_with(b"go-redis(") && is_old => Library::Strict,
+        _ => Library::Tolerant,
+    };
     context.reply().ok();
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The properties of a client that handlers need.
 
-use shoal_protocol::Reply;
+use shoal_protocol::{Library, Reply};
 
 /// The properties of the client that change the visible data or the reply.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,10 +20,7 @@ pub struct Access {
     pub in_script: bool,
     /// The user of the client has no right to read all keys. So SORT must not read keys that only its patterns name.
     pub denies_other_keys: bool,
-    /// The client has named its library. Older programs may count the fields of a reply.
-    pub has_library: bool,
-    /// The library of the client fails on fields of `XINFO STREAM` that it does not know.
-    pub refuses_new_fields: bool,
+    pub library: Library,
     /// The limit for pending reply bytes, or 0 for no limit. The server disconnects a client above the limit, so commands with
     /// huge replies can stop early.
     pub reply_max_bytes: usize,

@@ -2,8 +2,8 @@
 //! `aof-use-rdb-preamble no`.
 //!
 //! Collections are written in groups of elements, so that neither writing nor loading holds a large value twice. Some data
-//! fits only into the snapshot format: idle times, the times when consumers were seen, and the counters of idempotent XADD.
-//! Like Redis, the output omits it.
+//! fits only into the snapshot format: idle times, the times when consumers were seen, the counters of idempotent XADD,
+//! and pending entries whose stream entry is deleted. Like Redis, the output omits it.
 
 use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, Stopped, Summary};
 use crate::batch::Record;

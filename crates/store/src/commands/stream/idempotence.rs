@@ -97,13 +97,10 @@ pub(super) fn remember(
     Ok(is_first_use)
 }
 
-/// Propagates the window that a stream takes from the directives, unless it is the default. Replicas and the next start may have
-/// other directives. Call it before the first message is propagated, because a new window removes the records.
+/// Propagates the window that a stream takes from the directives. Replicas and the next start may have other directives.
+/// Call it before the first message is propagated, because a new window removes the records.
 pub(super) fn propagate_window(context: &mut KeyContext<'_, '_>, key: &[u8], is_new_key: bool) {
     let window = context.options.limits.stream_idmp;
-    if window == Window::DEFAULT {
-        return;
-    }
     if is_new_key {
         // These commands create a stream that has never had an entry.
         context.propagate_instead([b"XGROUP".as_slice(), b"CREATE", key, b"x", b"0", b"MKSTREAM"]);

@@ -88,10 +88,13 @@ fn replicas_add_exactly_the_entries_of_the_primary() {
 
 #[test]
 fn replicas_get_the_window_of_the_primary() {
-    let (mut primary, mut replica) = (Fixture::default(), Fixture::default());
-    (primary.options.limits.stream_idmp.duration_s, replica.access.from_primary) = (7, true);
-    primary.run("XADD s IDMP p m * a 1");
-    primary.propagated("").iter().for_each(|line| _ = replica.run(line));
-    assert_eq!(replica.run("XINFO STREAM s FULL"), primary.run("XINFO STREAM s FULL"));
-    assert!(replica.run("XINFO STREAM s").contains(r#""idmp-duration" :7"#));
+    for (own_s, other_s) in [(7, 100), (100, 7)] {
+        let (mut primary, mut replica) = (Fixture::default(), Fixture::default());
+        primary.options.limits.stream_idmp.duration_s = own_s;
+        (replica.options.limits.stream_idmp.duration_s, replica.access.from_primary) = (other_s, true);
+        primary.run("XADD s IDMP p m * a 1");
+        primary.propagated("").iter().for_each(|line| _ = replica.run(line));
+        assert_eq!(replica.run("XINFO STREAM s FULL"), primary.run("XINFO STREAM s FULL"));
+        assert!(replica.run("XINFO STREAM s").contains(&format!(r#""idmp-duration" :{own_s}"#)));
+    }
 }

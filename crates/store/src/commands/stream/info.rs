@@ -5,7 +5,7 @@ use crate::Found;
 use crate::context::KeyContext;
 use crate::types::Collection;
 use crate::types::stream::{Consumer, Group, Idempotence, Log, Stream, StreamId, Window};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
+use shoal_protocol::{Arguments, ErrorReply, Library, Outcome, Reply, errors};
 
 fn find_stream(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, ErrorReply> {
     context.find_collection::<Stream>(key)?.ok_or(errors::NO_SUCH_KEY)
@@ -16,9 +16,11 @@ pub(crate) fn stream(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let full = take_full(arguments)?;
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
     let reply = &mut *context.reply;
-    let is_newest = (context.options.newest_stream_fields && context.access.has_library
-        || stream.needs_redis_8_8())
-        && !context.access.refuses_new_fields;
+    let is_newest = match context.access.library {
+        Library::Unnamed => stream.needs_redis_8_8(),
+        Library::Tolerant => context.options.newest_stream_fields || stream.needs_redis_8_8(),
+        Library::Strict => false,
+    };
     reply.map(if full.is_some() { 9 } else { 10 } + if is_newest { 6 } else { 0 });
     reply_log_facts(reply, stream.log());
     if is_newest {

@@ -280,13 +280,16 @@ impl Group {
         }
     }
 
-    /// The approximate number of heap bytes.
-    pub(super) fn size_bytes(&self) -> usize {
+    /// The number of heap bytes, estimated from `samples` consumers. 0 measures all.
+    pub(super) fn size_bytes(&self, samples: usize) -> usize {
         /// The memory of a B-tree relative to its items. The nodes are a little more than half full.
         const SHARE: usize = 2;
-        let consumers =
-            self.consumers().map(|consumer| 2 * consumer.name.len() + consumer.pending.size_bytes());
-        consumers.sum::<usize>()
+        let count = self.consumer_count().min(if samples == 0 { usize::MAX } else { samples });
+        let consumers = self
+            .consumers()
+            .take(count)
+            .map(|consumer| 2 * consumer.name.len() + consumer.pending.size_bytes());
+        crate::types::scaled(consumers.sum(), count, self.consumer_count())
             + self.consumers.capacity() * size_of::<Option<Consumer>>()
             + self.names.len() * size_of::<(Box<[u8]>, ConsumerId)>() * SHARE
             + self.pending.size_bytes()

@@ -22,10 +22,10 @@ pub use node::StreamEntry;
 pub use references::{Deletion, References};
 pub use shoal_formats::stream_id::{IdText, StreamId};
 
-use super::{Collection, collection_of};
+use super::{Collection, collection_of, scaled};
 use crate::digest::Digest;
 use crate::mover::{Mover, Next};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default)]
 pub struct Stream(Box<Parts>);
@@ -35,8 +35,8 @@ struct Parts {
     log: Log,
     groups: BTreeMap<Box<[u8]>, Group>,
     idempotence: Option<Box<Idempotence>>,
-    /// A group may have pending entries without a consumer. It spares other streams the search through their groups.
-    may_have_unowned: bool,
+    /// The groups that may have pending entries without a consumer. It spares each change the search through all groups.
+    giving_back: BTreeSet<Box<[u8]>>,
 }
 
 impl Stream {
@@ -65,8 +65,17 @@ impl Stream {
 
     /// Like [`Stream::log_and_group_mut`], for a change that may take entries from their consumers.
     pub fn log_and_group_to_give_back(&mut self, name: &[u8]) -> Option<(&Log, &mut Group)> {
-        self.0.may_have_unowned = true;
+        while self.0.giving_back.first().is_some_and(|first| **first != *name && !self.has_unowned(first)) {
+            self.0.giving_back.pop_first();
+        }
+        if !self.0.giving_back.contains(name) && self.0.groups.contains_key(name) {
+            self.0.giving_back.insert(name.into());
+        }
         self.log_and_group_mut(name)
+    }
+
+    fn has_unowned(&self, group: &[u8]) -> bool {
+        self.group(group).is_some_and(|group| group.unowned_len() > 0)
     }
 
     pub fn group_count(&self) -> usize {
@@ -95,7 +104,9 @@ impl Stream {
     /// Adds a group. If the name exists already, returns false and keeps the old group.
     pub fn add_group(&mut self, name: &[u8], mut group: Group) -> bool {
         group.limit_entries_read(&self.0.log);
-        self.0.may_have_unowned |= group.unowned_len() > 0;
+        if group.unowned_len() > 0 {
+            self.0.giving_back.insert(name.into());
+        }
         let is_new = !self.0.groups.contains_key(name);
         if is_new {
             self.0.groups.insert(name.into(), group);
@@ -105,6 +116,7 @@ impl Stream {
 
     /// Removes a group. Returns false if it does not exist.
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
+        self.0.giving_back.remove(name);
         self.0.groups.remove(name).is_some()
     }
 
@@ -138,14 +150,20 @@ impl Collection for Stream {
     }
 
     fn needs_redis_8_8(&self) -> bool {
-        self.0.idempotence.is_some()
-            || self.0.may_have_unowned && self.0.groups.values().any(|group| group.unowned_len() > 0)
+        self.0.idempotence.is_some() || self.0.giving_back.iter().any(|group| self.has_unowned(group))
     }
 
     fn size_bytes(&self, samples: usize) -> usize {
-        let groups = self.groups().map(|(name, group)| name.len() + size_of::<Group>() + group.size_bytes());
+        let count = self.group_count().min(if samples == 0 { usize::MAX } else { samples });
+        let groups = self
+            .groups()
+            .take(count)
+            .map(|(name, group)| name.len() + size_of::<Group>() + group.size_bytes(samples));
         let records = self.idempotence().map_or(0, |records| records.size_bytes(samples));
-        size_of::<Parts>() + records + self.log().size_bytes(samples) + groups.sum::<usize>()
+        size_of::<Parts>()
+            + records
+            + self.log().size_bytes(samples)
+            + scaled(groups.sum(), count, self.group_count())
     }
 
     fn mix_into(&self, digest: &mut Digest) {

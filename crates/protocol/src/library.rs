@@ -1,0 +1,12 @@
+//! What the library of a client can read.
+
+/// How a client treats the fields that Redis 8.6 has added to `XINFO STREAM`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Library {
+    /// The client has named no library. Older programs may count the fields of a reply.
+    #[default]
+    Unnamed,
+    Tolerant,
+    /// The library fails on fields that it does not know.
+    Strict,
+}
