@@ -37,6 +37,11 @@ pub fn run_as(work: Work) {
     }
 }
 
+/// The number of processors for this work. `None` without a plan.
+pub fn count(work: Work) -> Option<usize> {
+    PLAN.get().map(|plan| plan[work as usize].len())
+}
+
 /// Reads a list such as `0-7:2,9`: single numbers, and ranges with an optional step.
 ///
 /// # Errors

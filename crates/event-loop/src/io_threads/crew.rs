@@ -5,6 +5,7 @@ use super::worker::{Desk, Order, Worker};
 use crate::connection::Connection;
 use mio::{Registry, Waker};
 use shoal_server_core::Handle;
+use shoal_system::processors::{self, Work};
 use std::io;
 use std::sync::Arc;
 use std::thread::Builder;
@@ -176,7 +177,10 @@ impl<L: Send + 'static> Crew<L> {
 }
 
 fn spawn_thread<L: Send + 'static>(name: String, worker: Worker<L>) -> io::Result<Finish> {
-    let handle = Builder::new().name(name).stack_size(STACK_BYTES).spawn(|| worker.run())?;
+    let handle = Builder::new().name(name).stack_size(STACK_BYTES).spawn(|| {
+        processors::run_as(Work::Requests);
+        worker.run();
+    })?;
     // A panic of a thread has already ended the process.
     Ok(Box::new(|| drop(handle.join())))
 }

@@ -9,6 +9,7 @@ use crate::sockets::{FIRST_CONNECTION, Sockets};
 use arrayvec::ArrayVec;
 use mio::{Interest, Token};
 use shoal_server_core::{ClientService, CoreHost, Handle, LogLevel};
+use shoal_system::processors::{self, Work};
 
 /// A new connection moves to an I/O thread after this number of turns with requests. Those of short programs end before.
 const TURNS_BEFORE_MOVE: u8 = 4;
@@ -37,9 +38,10 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         let mut usable = wanted as usize;
         if !service.core().config.io_threads_beyond_cores
             && let Ok(cores) = std::thread::available_parallelism()
-            && cores.get() < usable
+            && let cores = cores.get().min(processors::count(Work::Requests).unwrap_or(usize::MAX))
+            && cores < usable
         {
-            usable = cores.get();
+            usable = cores;
             let text = format!(
                 "io-threads is {wanted}, but the server uses only {usable}, one for each core. The CPU affinity and the \
                  cgroup quota of the process decide the number of cores."
