@@ -61,6 +61,7 @@ fn uses_all_databases(command: &Command) -> bool {
             | Id::Trimslots
             | Id::ClusterMigration
             | Id::ClusterFlushslot
+            | Id::ClusterSyncslots
             | Id::ClusterMigrateslots
             | Id::ClusterCancelslotmigrations
     )

@@ -143,7 +143,14 @@ fn flags_of(command: &Command, spec: usize) -> KeyFlags {
 fn flags_by_options(command: &Command, request: &Request<'_>) -> KeyFlags {
     let (read, change) = match command.id {
         CommandId::Set => {
-            ((3..request.len()).any(|index| request.argument(index).eq_ignore_ascii_case(b"get")), true)
+            let has = |option: &[u8]| {
+                (3..request.len()).any(|index| request.argument(index).eq_ignore_ascii_case(option))
+            };
+            let is_read = has(b"get");
+            if !is_read && [b"ifeq".as_slice(), b"ifne", b"ifdeq", b"ifdne"].into_iter().any(has) {
+                return KeyFlags(KeyFlags::RW.0 | KeyFlags::UPDATE.0);
+            }
+            (is_read, true)
         }
         CommandId::Delex => {
             let has_condition = request.len() > 2;

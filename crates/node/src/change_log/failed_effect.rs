@@ -39,7 +39,10 @@ impl FailedEffect {
 
     /// Whether the other server has more databases.
     pub fn lacks_database(&self) -> bool {
-        self.name.eq_ignore_ascii_case("select")
+        let is = |name| self.name.eq_ignore_ascii_case(name);
+        is("select")
+            || self.error == errors::DB_OUT_OF_RANGE
+            || (is("move") || is("copy")) && self.error.to_string().ends_with("in cluster mode")
     }
 
     /// Whether the failure can have its cause in a server's own data, which clients of a writable replica change.

@@ -112,6 +112,9 @@ pub(super) fn shutdown(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     if is_abort && count > 1 || request.save && request.no_save {
         return Err(errors::SYNTAX);
     }
+    if request.failover && !context.node.base.is_cluster() {
+        return Err(ErrorReply::new("ERR SHUTDOWN FAILOVER is only supported in cluster mode."));
+    }
     let Parts { below, persistence, replication, cluster, shutdown } =
         &mut context.node.parts(context.now, context.host);
     if is_abort {
@@ -363,6 +366,12 @@ mod tests {
         fixture.advance_ms(100);
         assert_eq!(fixture.actions, [Action::Shutdown(ShutdownRequest::default())]);
         assert!(fixture.host.has_logged("1 of 1 replicas are in sync when shutting down."));
+    }
+
+    #[test]
+    fn only_a_cluster_node_can_hand_over_at_its_shutdown() {
+        Fixture::new()
+            .check("SHUTDOWN FAILOVER", "-ERR SHUTDOWN FAILOVER is only supported in cluster mode.");
     }
 
     #[test]

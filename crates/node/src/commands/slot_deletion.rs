@@ -48,6 +48,9 @@ pub(super) fn trim_slots(context: &mut NodeContext<'_>, mut arguments: Arguments
             if route.importing_from.is_some() || context.node.cluster.migrations.may_get(slot) {
                 return Err(format!("ERR the slot {slot} is being imported by this node").into());
             }
+            if context.node.cluster.migrations.keeps(slot) {
+                return Err(format!("ERR the slot {slot} may still return to this shard").into());
+            }
         }
     }
     delete(context, &slots, Change::QUIET);

@@ -208,13 +208,19 @@ fn collect_history(arguments: &[Argument], since: &str, history: &mut BTreeMap<&
         if argument.since.is_empty() || argument.since == since {
             collect_history(argument.arguments, since, history);
         } else {
-            history
-                .entry(argument.since)
-                .or_default()
-                .push(format!("`{}`", argument.token.unwrap_or(argument.name)));
+            collect_names(argument, argument.since, history.entry(argument.since).or_default());
             collect_history(argument.arguments, argument.since, history);
         }
     }
+}
+
+/// A group without a keyword of its own is named by its members of that version.
+fn collect_names(argument: &Argument, since: &str, names: &mut Vec<String>) {
+    if argument.token.is_some() || argument.arguments.is_empty() {
+        return names.push(format!("`{}`", argument.token.unwrap_or(argument.name)));
+    }
+    let members = argument.arguments.iter().filter(|member| member.since.is_empty() || member.since == since);
+    members.for_each(|member| collect_names(member, since, names));
 }
 
 fn write_arguments(reply: &mut Reply<'_>, arguments: &[Argument]) {

@@ -9,7 +9,7 @@ pub(super) fn beyond_info(core: &ClientCore) -> String {
     let mut lines = format!(
         "config_databases:{}\nconfig_io_threads:{}\nconfig_maxclients:{}\nconfig_maxmemory:{}\n\
          slowlog_length:{}\nslowlog_last_id:{}\nlast_slow_execution_duration_seconds:{}\n",
-        core.config.databases.max(core.config.database_count()),
+        core.config.databases,
         core.config.io_threads,
         core.config.maxclients,
         core.config.maxmemory_bytes,

@@ -73,6 +73,10 @@ impl Drops {
         self.slots.iter().flat_map(|set| set.iter())
     }
 
+    pub fn is_kept(&self, slot: u16) -> bool {
+        self.kept.contains(slot)
+    }
+
     pub fn contains_any(&self, slots: &SlotRanges) -> bool {
         self.slots.as_ref().is_some_and(|set| slots.iter().any(|slot| set.contains(slot)))
     }

@@ -128,6 +128,11 @@ impl Migrations {
         self.is_importing(slot) || self.spared.slots().contains(slot)
     }
 
+    /// Whether the keys of a foreign slot stay for a replica, which may still claim the slot.
+    pub fn keeps(&self, slot: u16) -> bool {
+        self.drops.is_kept(slot)
+    }
+
     /// Whether `count` more migrations can begin.
     pub fn has_room(&self, count: usize) -> bool {
         self.exports.len() + self.imports.len() + count <= JOBS_MAX
