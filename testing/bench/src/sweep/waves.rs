@@ -13,7 +13,7 @@ use super::cases::{Case, Meanings, Uses};
 use super::{Spent, check_reply, connect};
 use crate::server::Server;
 use shoal_client::Client;
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome};
 use shoal_protocol::command::Flags;
 use shoal_protocol::value::{Value, encode_request};
 use std::sync::LazyLock;
@@ -55,8 +55,12 @@ pub struct Waves<'a> {
 }
 
 impl<'a> Waves<'a> {
-    /// Runs `create`, the result of [`creation`]. Returns `None` if the server lacks the command.
+    /// Runs `create`, the result of [`creation`]. Returns `None` if the server lacks the command or an option.
     pub fn prepare(server: &'a Server, case: &'a Case, create: &'a Batch) -> Outcome<Option<Self>> {
+        const NOT_IN_VALKEY: [&str; 5] = [" IFDNE ", " AGGREGATE COUNT", " IDMP ", " IDMPAUTO ", " CLAIM "];
+        if server.kind == Kind::Valkey && NOT_IN_VALKEY.iter().any(|option| case.request.contains(option)) {
+            return Ok(None);
+        }
         let mut control = connect(server)?;
         let known = control.run(&["COMMAND", "INFO", case.command.name])?;
         if known.as_elements().is_none_or(|rows| rows.iter().all(Value::is_null)) {
