@@ -95,6 +95,7 @@ impl LongDouble {
     }
 
     /// The sum, rounded once. `None` if the result is not a number.
+    #[inline]
     pub fn plus(&self, other: &Self) -> Option<Self> {
         small::sum(self, other).or_else(|| self.plus_of_any_size(other))
     }

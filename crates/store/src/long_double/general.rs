@@ -3,7 +3,7 @@
 use super::{Kind, LongDouble, divide_to_even, small};
 use num_bigint::BigUint;
 
-pub use small::POWERS_OF_TEN;
+pub use small::{POWERS_OF_TEN, binary_fraction};
 
 /// The significant digits of a text.
 const DIGITS: i64 = 17;
@@ -14,19 +14,20 @@ pub fn of_decimal(negative: bool, digits: u64, decimals: usize) -> Option<LongDo
     small::short_decimal(digits, decimals).map(|kind| LongDouble { negative, kind })
 }
 
-/// The double that is nearest to a result of [`of_decimal`]. `None` halfway between two, because the decimal may be beside that.
+/// The double that is nearest to a result of [`of_decimal`]. `None` for zero, and halfway between two doubles,
+/// because the decimal may be beside that.
 #[inline]
 pub fn nearest_double(value: &LongDouble) -> Option<f64> {
     /// The bits that a double lacks.
     const EXTRA_BITS: u32 = 11;
     let Kind::Finite { mantissa, exponent } = value.kind else { return None };
-    let scale = f64::from_bits(u64::try_from(exponent + 1023).ok()? << 52);
-    let size = mantissa as f64 * scale;
-    (mantissa % (1 << EXTRA_BITS) != 1 << (EXTRA_BITS - 1)).then_some(if value.negative {
-        -size
-    } else {
-        size
-    })
+    if mantissa == 0 || mantissa % (1 << EXTRA_BITS) == 1 << (EXTRA_BITS - 1) {
+        return None;
+    }
+    // The first bit of the mantissa, and a carry of the rounding, go into the exponent.
+    let rounded = ((mantissa >> (EXTRA_BITS - 1)) + 1) >> 1;
+    let size = (u64::try_from(exponent + 63 + 1022).ok()? << 52) + rounded;
+    Some(f64::from_bits(size | u64::from(value.negative) << 63))
 }
 
 /// The value divided by `2^times`. The result must not be among the smallest numbers.
@@ -101,6 +102,13 @@ mod tests {
     use shoal_protocol::number::DoubleText;
 
     proptest! {
+        #[test]
+        fn decimals_have_their_nearest_doubles(negative: bool, digits: u64, shift in 0..64, decimals in 0..20_usize) {
+            let text = format!("{}{}e-{decimals}", if negative { "-" } else { "" }, digits >> shift);
+            let found = nearest_double(&of_decimal(negative, digits >> shift, decimals).unwrap());
+            prop_assert!(found.is_none_or(|double| Ok(double) == text.parse()), "{}", text);
+        }
+
         #[test]
         fn doubles_keep_their_properties(one in prop_oneof![any::<f64>(), -1e3..1e3, -1e19..1e19], other: f64) {
             let long = of_double(one);

@@ -4,7 +4,7 @@
 //! not always the fewest. So only the same algorithm gives the string back: Grisu2, from Florian Loitsch, "Printing floating-point
 //! numbers quickly and accurately with integers" (2010).
 
-use super::general::split;
+use super::general::{POWERS_OF_TEN, split};
 use super::{Kind, LongDouble};
 use arrayvec::ArrayVec;
 use shoal_protocol::number::{DoubleText, parse_f64, whole};
@@ -66,50 +66,78 @@ pub fn text(value: f64) -> ArrayVec<u8, TEXT_MAX_BYTES> {
     text
 }
 
+/// The numbers that round to a double, multiplied by a power of ten.
+#[derive(Clone, Copy)]
+struct Interval {
+    upper: u64,
+    width: u64,
+    /// From the double to the upper border.
+    distance: u64,
+    /// The number of bits behind the point.
+    bits: u32,
+    power: i64,
+}
+
+impl Interval {
+    #[inline]
+    fn around(value: f64) -> Self {
+        let (mantissa, exponent) = split(value);
+        // Below a power of two, the next double is nearer.
+        let shift = (2 * mantissa + 1).leading_zeros();
+        let (middle, half) = (mantissa << (shift + 1), 1 << shift);
+        let (lower, upper) = (middle - if mantissa == 1 << 52 { half / 2 } else { half }, middle + half);
+        let exponent = exponent - 1 - i64::from(shift);
+
+        let estimate = (-(exponent + POWER_COUNT) as f64 * std::f64::consts::LOG10_2) as i64;
+        let (powers, mut step) = (&*POWERS, ((estimate - FIRST_POWER) / POWER_STEP) as usize);
+        let bits = loop {
+            match -(exponent + powers[step].1 + 64) {
+                bits if bits > *FRACTION_BITS.end() => step += 1,
+                bits if bits < *FRACTION_BITS.start() => step -= 1,
+                bits => break bits as u32,
+            }
+        };
+        let scale =
+            |number: u64| ((u128::from(number) * u128::from(powers[step].0) + (1 << 63)) >> 64) as u64;
+        let upper = scale(upper) - 1;
+        let power = FIRST_POWER + step as i64 * POWER_STEP;
+        Self { upper, width: upper - scale(lower) - 1, distance: upper - scale(middle), bits, power }
+    }
+
+    /// The fewest digits of the upper border that give a number in the interval, and the number of digits behind the point.
+    /// The paper takes one digit after the other. It is faster to take enough at once, and to drop those that are not needed.
+    #[inline]
+    fn shortest(self) -> (u64, i64) {
+        let mut unit = 1_u128 << self.bits;
+        let is_whole = u128::from(self.upper) & (unit - 1) <= u128::from(self.width);
+        let enough = || (1_u64 << (self.bits - self.width.ilog2())).ilog10() + 1;
+        let mut places = if is_whole { 0 } else { i64::from(enough()) };
+        let factor = u128::from(POWERS_OF_TEN[places as usize]);
+        let (upper, width) = (u128::from(self.upper) * factor, u128::from(self.width) * factor);
+        let (mut digits, mut rest) = ((upper >> self.bits) as u64, upper & (unit - 1));
+        // Only a whole number may be on the lower border.
+        let end = width + u128::from(is_whole);
+        for (step, count) in [(1_000_000, 6), (10, 1)] {
+            while let more = rest + u128::from(digits % step) * unit
+                && more < end
+            {
+                (digits, rest, unit, places) = (digits / step, more, unit * u128::from(step), places - count);
+            }
+        }
+        // Lower the last digit while that brings the number nearer to the double.
+        let distance = u128::from(self.distance) * factor;
+        while rest < distance && width - rest >= unit && 2 * rest + unit < 2 * distance {
+            (digits, rest) = (digits - 1, rest + unit);
+        }
+        (digits, places)
+    }
+}
+
 /// The digits of a finite double that is not zero, and the power of ten of the last digit.
 fn digits(value: f64) -> (u64, i64) {
-    let (mantissa, exponent) = split(value);
-    // The borders of the numbers that round to the value. Below a power of two, the next double is nearer.
-    let shift = (2 * mantissa + 1).leading_zeros();
-    let (middle, half) = (mantissa << (shift + 1), 1 << shift);
-    let (lower, upper) = (middle - if mantissa == 1 << 52 { half / 2 } else { half }, middle + half);
-    let exponent = exponent - 1 - i64::from(shift);
-
-    let estimate = (-(exponent + POWER_COUNT) as f64 * std::f64::consts::LOG10_2) as i64;
-    let mut step = ((estimate - FIRST_POWER) / POWER_STEP) as usize;
-    let bits = loop {
-        match -(exponent + POWERS[step].1 + 64) {
-            bits if bits > *FRACTION_BITS.end() => step += 1,
-            bits if bits < *FRACTION_BITS.start() => step -= 1,
-            bits => break bits,
-        }
-    };
-    let scale = |number: u64| (u128::from(number) * u128::from(POWERS[step].0) + (1 << 63)) >> 64;
-    let mut rest = scale(upper) - 1;
-    let (mut width, mut distance) = (rest - scale(lower) - 1, rest - scale(middle));
-
-    // Take digits of the upper border, until the number is between the borders.
-    let mut power = i64::from(((rest >> bits) as u64).checked_ilog10().unwrap_or(0));
-    let (mut digits, mut step_size) = (0, 10_u64.pow(power as u32));
-    let unit = loop {
-        let (whole, unit) = ((rest >> bits) as u64, u128::from(step_size) << bits);
-        let digit = if power > 0 { whole / step_size } else { whole };
-        (digits, rest) = (digits * 10 + digit, rest - u128::from(digit) * unit);
-        if rest < width || rest == width && power >= 0 {
-            break unit;
-        }
-        if power > 0 {
-            step_size /= 10;
-        } else {
-            (rest, width, distance) = (rest * 10, width * 10, distance * 10);
-        }
-        power -= 1;
-    };
-    // Lower the last digit while that brings the number nearer to the value.
-    while rest < distance && width - rest >= unit && 2 * rest + unit < 2 * distance {
-        (digits, rest) = (digits - 1, rest + unit);
-    }
-    (digits, power - (FIRST_POWER + step as i64 * POWER_STEP))
+    let interval = Interval::around(value);
+    let (digits, places) = interval.shortest();
+    (digits, -places - interval.power)
 }
 
 #[cfg(test)]
@@ -117,7 +145,37 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    /// The method of the paper.
+    fn digit_by_digit(Interval { upper, width, distance, bits, .. }: Interval) -> (u64, i64) {
+        let [mut rest, mut width, mut distance] = [upper, width, distance].map(u128::from);
+        let (mut digits, mut power) = (0, i64::from((upper >> bits).checked_ilog10().unwrap_or(0)));
+        let unit = loop {
+            let unit = 10_u128.pow(power.max(0) as u32) << bits;
+            (digits, rest) = (digits * 10 + (rest / unit) as u64, rest % unit);
+            if rest < width || rest == width && power >= 0 {
+                break unit;
+            }
+            if power <= 0 {
+                (rest, width, distance) = (rest * 10, width * 10, distance * 10);
+            }
+            power -= 1;
+        };
+        while rest < distance && width - rest >= unit && 2 * rest + unit < 2 * distance {
+            (digits, rest) = (digits - 1, rest + unit);
+        }
+        (digits, -power)
+    }
+
     proptest! {
+        #[test]
+        fn digits_are_those_of_the_paper(bits in 1..f64::MAX.to_bits(), short in 1..99_999_u32, power in -30..30) {
+            let short = format!("{short}e{power}").parse().unwrap();
+            for value in [f64::from_bits(bits), f64::from_bits(1 + bits % 9999), short] {
+                let interval = Interval::around(value);
+                prop_assert_eq!(interval.shortest(), digit_by_digit(interval));
+            }
+        }
+
         #[test]
         fn each_text_gives_its_double_again(bits: u64) {
             let value = f64::from_bits(bits);

@@ -47,42 +47,66 @@ fn decimal(number: u128, decimals: usize) -> Option<Kind> {
 #[inline]
 pub(super) fn short_decimal(number: u64, decimals: usize) -> Option<Kind> {
     let power = *POWERS_OF_TEN.get(decimals)?;
-    let (up, down) = (number.leading_zeros().min(63), power.leading_zeros());
-    let (number, power) = (u128::from(number << up), u128::from(power << down));
-    // The quotient has 64 bits. Two more say how the remainder compares with a half.
+    if number == 0 {
+        return Some(finite(0, 0));
+    }
+    let (up, down) = (number.leading_zeros(), power.leading_zeros());
+    let (number, power) = (number << up, power << down);
+    // With this shift, the quotient has exactly 64 bits.
     let shift = 63 + u32::from(number < power);
-    let quotient = (number << shift) / power;
-    let twice = 2 * ((number << shift) - quotient * power);
-    let bits = quotient << 2 | u128::from(twice >= power) << 1 | u128::from(twice != 0 && twice != power);
-    Some(finite(bits, i64::from(down) - i64::from(up + shift + 2)))
+    let shifted = u128::from(number) << shift;
+    let quotient = (shifted / u128::from(power)) as u64;
+    let rest = (shifted as u64).wrapping_sub(quotient.wrapping_mul(power));
+    let exponent = i64::from(down) - i64::from(up + shift);
+    let rounded = quotient.checked_add(u64::from(rest + (quotient & 1) > power - rest));
+    let (mantissa, exponent) = rounded.map_or((1 << 63, exponent + 1), |mantissa| (mantissa, exponent));
+    Some(Kind::Finite { mantissa, exponent })
 }
 
+#[inline]
 pub(super) fn sum(left: &LongDouble, right: &LongDouble) -> Option<LongDouble> {
-    let shortest = |number: &LongDouble| match number.kind {
-        Kind::Finite { mantissa: 0, .. } => Some((0, 0)),
+    let parts = |number: &LongDouble| match number.kind {
         Kind::Finite { mantissa, exponent } if exponent.abs() < EXPONENT_BOUND => {
-            let zeros = mantissa.trailing_zeros();
-            let size = i128::from(mantissa >> zeros);
-            Some((if number.negative { -size } else { size }, exponent + i64::from(zeros)))
+            Some((mantissa, exponent, number.negative))
         }
         _ => None,
     };
-    let (left, right) = (shortest(left)?, shortest(right)?);
-    let lowest = left.1.min(right.1);
-    let align = |(number, exponent): (i128, i64)| {
-        let shift = (exponent - lowest) as u32;
-        (shift + 1 < number.unsigned_abs().leading_zeros()).then(|| number << shift)
-    };
-    let sum = align(left)?.checked_add(align(right)?)?;
-    Some(LongDouble { negative: sum < 0, kind: finite(sum.unsigned_abs(), lowest) })
+    let (left, right) = (parts(left)?, parts(right)?);
+    let (high, low) = if left.1 < right.1 { (right, left) } else { (left, right) };
+    let shift = (high.1 - low.1) as u32;
+    if shift + 2 > u64::BITS + high.0.leading_zeros() {
+        return None;
+    }
+    let low_part = if high.2 == low.2 { i128::from(low.0) } else { -i128::from(low.0) };
+    let sum = (i128::from(high.0) << shift) + low_part;
+    Some(LongDouble { negative: sum != 0 && (sum < 0) != high.2, kind: finite(sum.unsigned_abs(), low.1) })
 }
 
+/// `digits / 10^decimals` as a multiple of `2^-decimals`, if it is one.
+#[inline]
+pub fn binary_fraction(digits: u64, decimals: usize) -> Option<u64> {
+    /// For each power of five: its inverse modulo `2^64`, and the greatest quotient. They replace a division.
+    const INVERSES: [(u64, u64); POWERS_OF_TEN.len()] = {
+        const INVERSE_OF_FIVE: u64 = 0xCCCC_CCCC_CCCC_CCCD;
+        let (mut inverses, mut at) = ([(1_u64, u64::MAX); POWERS_OF_TEN.len()], 1);
+        while at < inverses.len() {
+            inverses[at] = (inverses[at - 1].0.wrapping_mul(INVERSE_OF_FIVE), inverses[at - 1].1 / 5);
+            at += 1;
+        }
+        inverses
+    };
+    let &(inverse, greatest) = INVERSES.get(decimals)?;
+    Some(digits.wrapping_mul(inverse)).filter(|&quotient| quotient <= greatest)
+}
+
+#[inline]
 fn finite(number: u128, exponent: i64) -> Kind {
     let (mantissa, exponent) = round(number, exponent);
     Kind::Finite { mantissa, exponent }
 }
 
 /// Returns the mantissa and the exponent of the nearest number to `number * 2^exponent`, ties to even.
+#[inline]
 pub(super) fn round(number: u128, exponent: i64) -> (u64, i64) {
     if number == 0 {
         return (0, 0);
@@ -108,6 +132,12 @@ mod tests {
         fn one_division_is_enough(number: u64, shift in 0..=64_u32, decimals in 0..=FRACTION_DIGITS_MAX) {
             let number = number.checked_shr(shift).unwrap_or(0);
             prop_assert_eq!(short_decimal(number, decimals), decimal(number.into(), decimals));
+        }
+
+        #[test]
+        fn inverses_divide(number: u64, factors in 0..20_u32, decimals in 0..=FRACTION_DIGITS_MAX) {
+            let (number, fives) = (number - number % 5_u64.pow(factors), 5_u64.pow(decimals as u32));
+            prop_assert_eq!(binary_fraction(number, decimals), number.is_multiple_of(fives).then_some(number / fives));
         }
 
         #[test]

@@ -15,6 +15,7 @@
 //! | `{n}`, `{member}` | the number of an element, from 1, and its name. A fresh value gets each number at most once |
 //! | `{new}` | the name of an element that the value lacks |
 //! | `{longitude}`, `{latitude}`, `{noise}` | a place and a number that belong to the element |
+//! | `{half}`, `{double}` | such a number that ends with `.5`, and one with all digits of a double |
 //! | `{value}`, `{digits}`, `{bytes}` | a string and a number of the row's size, and their length |
 //! | `{dump}` | the server's own reply to `DUMP` of the value |
 
@@ -113,6 +114,8 @@ static FIXTURES: &[Fixture] = &[
     collection("array", "ARSET {key} {n} {member}"),
     collection("number-array", "ARSET {key} {n} {noise}"),
     collection("decimal-array", "ARSET {key} {n} 0.{noise}"),
+    collection("half-array", "ARSET {key} {n} {half}"),
+    collection("double-array", "ARSET {key} {n} {double}"),
     collection("sparse-array", "ARSET {key} {noise} {member}"),
     Fixture { finish: &[XGROUP], ..collection("stream", XADD) },
     Fixture {
@@ -172,6 +175,8 @@ impl Meanings<'_> {
             "target" => format!("target:{}", self.key),
             "n" => element.to_string(),
             "noise" => (element * 7919 % 10_007).to_string(),
+            "half" => format!("{}.5", element * 7919 % 10_007),
+            "double" => ((element * 7919 % 10_007) as f64 / 10_007.0).to_string(),
             "member" => format!("member:{element:06}"),
             "new" => format!("member:{element:05}+"),
             // The places form a grid with steps of about 100 metres.

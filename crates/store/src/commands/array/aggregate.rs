@@ -16,6 +16,14 @@ const EXACT_MAX: u64 = 1 << f64::MANTISSA_DIGITS;
 const UNIT_BITS: usize = 4;
 /// Two numbers have the order of their estimates if those differ by more than this share.
 const ESTIMATE_ERROR_MAX: f64 = 1e-14;
+/// The negative powers of ten, for estimates.
+const TENTHS: [f64; POWERS_OF_TEN.len()] = {
+    let (mut tenths, mut at) = ([1.0; POWERS_OF_TEN.len()], 0);
+    while at < tenths.len() {
+        (tenths[at], at) = (1.0 / POWERS_OF_TEN[at] as f64, at + 1);
+    }
+    tenths
+};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -89,21 +97,21 @@ impl Cells<'_> {
     }
 
     /// The greatest number if `sign` is 1, and the least if it is -1. Only the candidates need their exact values.
-    fn extreme(self, sign: f64, combine: impl Fn(&mut Number, Number)) -> Option<Number> {
-        let mut bound = f64::NEG_INFINITY;
-        let value_of = |cell: &Cell| {
-            if let Some(estimate) = estimate_of(cell).map(|estimate| estimate * sign) {
-                if estimate < bound {
-                    return None;
-                }
-                bound = estimate - estimate.abs() * ESTIMATE_ERROR_MAX;
+    fn extreme(self, sign: f64, combine: fn(&mut Number, Number)) -> Option<Number> {
+        let (mut bound, mut best) = (f64::NEG_INFINITY, None);
+        self.array?.walk(self.range, false, |_, cell| {
+            match estimate_of(cell).map(|estimate| estimate * sign) {
+                Some(estimate) if estimate < bound => return ControlFlow::Continue(()),
+                Some(estimate) => bound = estimate - estimate.abs() * ESTIMATE_ERROR_MAX,
+                None => {}
             }
-            Number::of(cell)
-        };
-        self.reduce(value_of, combine)
+            consider(&mut best, cell, combine);
+            ControlFlow::Continue(())
+        });
+        best
     }
 
-    fn reduce<T>(self, value_of: impl FnMut(&Cell) -> Option<T>, combine: impl Fn(&mut T, T)) -> Option<T> {
+    fn reduce<T>(self, value_of: impl Fn(&Cell) -> Option<T>, combine: impl Fn(&mut T, T)) -> Option<T> {
         self.continued(None, value_of, combine)
     }
 
@@ -111,18 +119,29 @@ impl Cells<'_> {
     fn continued<T>(
         self,
         mut result: Option<T>,
-        mut value_of: impl FnMut(&Cell) -> Option<T>,
+        value_of: impl Fn(&Cell) -> Option<T>,
         combine: impl Fn(&mut T, T),
     ) -> Option<T> {
         self.array?.walk(self.range, false, |_, cell| {
-            match (&mut result, value_of(cell)) {
-                (Some(earlier), Some(value)) => combine(earlier, value),
-                (None, value) => result = value,
-                (_, None) => {}
-            }
+            merge(&mut result, value_of(cell), &combine);
             ControlFlow::Continue(())
         });
         result
+    }
+}
+
+/// Few elements come here. The loop over all others is faster without this code.
+#[inline(never)]
+fn consider(best: &mut Option<Number>, cell: &Cell, combine: fn(&mut Number, Number)) {
+    merge(best, Number::of(cell), combine);
+}
+
+#[inline]
+fn merge<T>(result: &mut Option<T>, value: Option<T>, combine: impl Fn(&mut T, T)) {
+    match (result, value) {
+        (Some(earlier), Some(value)) => combine(earlier, value),
+        (result @ None, value) => *result = value,
+        (_, None) => {}
     }
 }
 
@@ -144,11 +163,9 @@ fn units_of(cell: &Cell) -> Option<i64> {
     match cell.content() {
         Content::Integer(integer) => integer.checked_mul(1 << UNIT_BITS),
         Content::Fraction(Fraction { is_negative, digits, decimals }) => {
-            const FIVES: u64 = POWERS_OF_TEN[UNIT_BITS] >> UNIT_BITS;
-            let scaled = digits.checked_mul(POWERS_OF_TEN[UNIT_BITS.checked_sub(decimals)?])?;
-            let size = (scaled / FIVES).cast_signed();
-            let is_exact = scaled.is_multiple_of(FIVES) && (digits > 0 || !is_negative);
-            is_exact.then_some(if is_negative { -size } else { size })
+            let unit = 1 << UNIT_BITS.checked_sub(decimals)?;
+            let size = general::binary_fraction(digits, decimals)?.cast_signed() * unit;
+            (size > 0 || !is_negative).then_some(if is_negative { -size } else { size })
         }
         Content::Bytes(_) => None,
     }
@@ -159,7 +176,7 @@ fn estimate_of(cell: &Cell) -> Option<f64> {
     match cell.content() {
         Content::Integer(integer) => Some(integer as f64),
         Content::Fraction(Fraction { is_negative, digits, decimals }) => {
-            let size = digits.cast_signed() as f64 / *POWERS_OF_TEN.get(decimals)? as f64;
+            let size = digits.cast_signed() as f64 * TENTHS.get(decimals)?;
             Some(if is_negative { -size } else { size })
         }
         Content::Bytes(_) => None,
@@ -279,9 +296,9 @@ impl Number {
 /// The fraction as a double, if that needs no rounding.
 #[inline]
 fn exactly(Fraction { is_negative, digits, decimals }: Fraction) -> Option<f64> {
-    let fives = POWERS_OF_TEN.get(decimals)? >> decimals;
-    let size = (digits / fives) as f64 / f64::from(1 << decimals);
-    (digits <= EXACT_MAX && digits.is_multiple_of(fives)).then_some(if is_negative { -size } else { size })
+    let multiple = general::binary_fraction(digits, decimals).filter(|&multiple| multiple <= EXACT_MAX)?;
+    let size = multiple as f64 / f64::from(1 << decimals);
+    Some(if is_negative { -size } else { size })
 }
 
 #[cfg(test)]
