@@ -98,6 +98,17 @@ impl SlotSet {
         })
     }
 
+    /// The first slot from `slot` on that is not in the set, or [`SLOT_COUNT`].
+    pub fn next_gap(&self, slot: u16) -> u16 {
+        let mut before = (1 << (slot % 64)) - 1;
+        let mut words = (0..).zip(self.words.iter()).skip(usize::from(slot / 64));
+        let gap = words.find_map(|(index, word): (u16, _)| {
+            let word = word | std::mem::take(&mut before);
+            (word != u64::MAX).then(|| index * 64 + word.trailing_ones() as u16)
+        });
+        gap.unwrap_or(SLOT_COUNT)
+    }
+
     pub fn minus(&self, other: &Self) -> Self {
         self.combine(other, |mine, theirs| mine & !theirs)
     }
@@ -246,6 +257,13 @@ mod tests {
         assert!(!set.insert(16384) && !set.contains(16384) && !set.remove(u16::MAX));
         assert!(set.minus(&SlotSet::full()).is_empty());
         assert_eq!(SlotSet::full().ranges().to_string(), "0-16383");
+    }
+
+    #[test]
+    fn gaps_are_found_across_words() {
+        let set: SlotSet = (3..200).chain(201..SLOT_COUNT).collect();
+        let gaps = [0, 3, 63, 64, 200, 201, 16383, SLOT_COUNT].map(|slot| set.next_gap(slot));
+        assert_eq!(gaps, [0, 200, 200, 200, 200, SLOT_COUNT, SLOT_COUNT, SLOT_COUNT]);
     }
 
     #[test]

@@ -355,8 +355,8 @@ pub(super) fn scan(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     // The order of keys depends on the key of the hash, which is new at each start unless `hash-seed` is set.
     let origin = format!("{:010x}", context.keys().hasher().hash(b"origin") >> 24);
     let shard = view.my_facts().and_then(|myself| view.node(myself.primary.unwrap_or(myself.key)));
-    let is_served = |slot| shard.is_some_and(|primary| primary.slots.contains(slot));
-    context.with_store(|store| shoal_store::commands::cluster_scan(store, arguments, &origin, is_served))
+    let next_foreign = |slot| shard.map_or(slot, |primary| primary.slots.next_gap(slot));
+    context.with_store(|store| shoal_store::commands::cluster_scan(store, arguments, &origin, next_foreign))
 }
 
 /// Writes a node for CLUSTER SLOTS: its address, its port, its name, and its alternative addresses. Without alternative

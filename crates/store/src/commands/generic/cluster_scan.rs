@@ -14,7 +14,8 @@ const INVALID_SLOT: ErrorReply = ErrorReply::new("ERR Invalid or out of range sl
 const SLOT_TWICE: ErrorReply = ErrorReply::new("ERR SLOT option can only be specified once");
 const OTHER_SLOT: ErrorReply = ErrorReply::new("ERR Cursor slot mismatch with SLOT argument");
 
-/// Runs CLUSTERSCAN. `origin` identifies this server's order of keys. `is_served` tells whether it has the keys of a slot.
+/// Runs CLUSTERSCAN. `origin` identifies this server's order of keys. `next_foreign` returns the first slot from a given
+/// one on that it does not serve.
 ///
 /// # Errors
 /// The cursor or an option is invalid.
@@ -22,7 +23,7 @@ pub fn cluster_scan(
     context: &mut KeyContext<'_, '_>,
     mut arguments: Arguments<'_>,
     origin: &str,
-    is_served: impl Fn(u16) -> bool,
+    next_foreign: impl Fn(u16) -> u16,
 ) -> Outcome {
     let cursor = arguments.take()?;
     let (options, named) = parse_options(arguments)?;
@@ -38,8 +39,7 @@ pub fn cluster_scan(
         if named.is_some_and(|slot| slot != first) {
             return Err(OTHER_SLOT);
         }
-        let served = (first + 1..SLOT_COUNT).take_while(|&slot| only.is_none() && is_served(slot));
-        let last = served.last().unwrap_or(first);
+        let last = if only.is_some() { first } else { next_foreign(first + 1) - 1 };
         let (next, keys) = find_keys(context, &options, |database, visit| {
             database.scan_slots((first, position), last, options.count, visit)
         });
