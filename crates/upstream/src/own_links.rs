@@ -1,7 +1,7 @@
 //! Connections that one client has for itself: for a transaction, a command that waits, subscriptions or client-side caching.
 
 use crate::clients::Messages;
-use crate::links::{Expected, Link, LinkKind, Purpose, Task};
+use crate::links::{Expected, Link, LinkKind, Purpose, State, Task};
 use crate::replies::{Answer, error};
 use crate::upstream::Upstream;
 use shoal_protocol::CommandId;
@@ -159,9 +159,11 @@ impl Upstream {
             self.send_own(core, now, index, &request, 0);
         }
         // If the server refuses SELECT, the next requests would run in the old database. So they wait for its reply.
-        let link = &mut self.links[index];
-        if old.database != new.database && link.is_ready() {
-            link.setup_missing = link.expected.len();
+        if old.database != new.database && matches!(self.links[index].state, State::Open(_)) {
+            // The client has no open requests, so only those of the proxy can still wait here.
+            self.links[index].setup_missing = 0;
+            self.send_waiting(core, index);
+            self.links[index].setup_missing = self.links[index].expected.len();
         }
     }
 

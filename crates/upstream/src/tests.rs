@@ -160,6 +160,23 @@ fn the_owner_gets_messages_and_learns_of_lost_connections() {
     assert_eq!(fixture.upstream.binding(client).fault, Some(Fault::Unwatched));
 }
 
+#[test]
+fn no_write_passes_a_select_on_a_connection_that_is_being_prepared() {
+    let mut fixture = Fixture::new();
+    let Fixture { upstream, core, now, client, .. } = &mut fixture;
+    upstream.select(*client, 1);
+    let link = upstream.begin_tracking(core, *client, 0, Vec::new(), false);
+    upstream.send_ignored(core, *now, link, b"CLIENT TRACKING ON\r\n");
+    fixture.wait_ms(0);
+    fixture.upstream.select(fixture.client, 2);
+    fixture.upstream.follow_session(&mut fixture.core, fixture.now, fixture.client);
+    fixture.ask("SET k2 v");
+    fixture.answer(1, "+OK\r\n+OK\r\n");
+    assert_eq!(fixture.output(1), "SELECT 1 CLIENT TRACKING ON SELECT 2");
+    fixture.answer(1, "+OK\r\n");
+    assert_eq!(fixture.output(1), "SET k2 v");
+}
+
 const MOVED: &str = "-MOVED 12706 :3\r\n";
 
 #[test]
