@@ -40,6 +40,7 @@ pub(super) fn trim_slots(context: &mut NodeContext<'_>, mut arguments: Arguments
     }
     let slots = distinct_slots(context, &mut arguments)?;
     if let Some(view) = view {
+        let shard = view.my_facts().map(|myself| myself.shard_id);
         for slot in slots.iter() {
             let route = view.route(slot);
             if route.is_mine || route.is_my_primarys {
@@ -48,8 +49,10 @@ pub(super) fn trim_slots(context: &mut NodeContext<'_>, mut arguments: Arguments
             if route.importing_from.is_some() || context.node.cluster.migrations.may_get(slot) {
                 return Err(format!("ERR the slot {slot} is being imported by this node").into());
             }
-            if context.node.cluster.migrations.keeps(slot) {
-                return Err(format!("ERR the slot {slot} may still return to this shard").into());
+            // A successor in this shard may still read the stream of this node.
+            let is_successors = route.owner.is_some_and(|owner| Some(owner.shard_id) == shard);
+            if is_successors || context.node.cluster.migrations.keeps(slot) {
+                return Err(format!("ERR this shard may still need the keys of the slot {slot}").into());
             }
         }
     }

@@ -289,6 +289,18 @@ fn keys_of_all_types_move_with_what_changes_meanwhile() {
     }
 }
 
+const TRIM: &str = "TRIMSLOTS RANGES 1 15495 15495";
+const STILL_NEEDED: &str = "-ERR this shard may still need the keys of the slot 15495";
+
+#[test]
+fn keys_that_stay_for_a_replica_cannot_be_trimmed() {
+    let mut source = Pair::new().source;
+    source.run("SET {a}key value");
+    source.node.base.set_view(Arc::new(view(SOURCE, TARGET)));
+    source.node.cluster.migrations.keep_hidden(&mut source.node.base, &[SLOT].into_iter().collect());
+    source.check(TRIM, STILL_NEEDED);
+}
+
 /// A replaced primary that still has a granted slot does not follow at once. Its deletions would reach the candidate.
 #[test]
 fn a_durable_primary_keeps_the_keys_that_its_successor_has_taken() {
@@ -303,6 +315,7 @@ fn a_durable_primary_keeps_the_keys_that_its_successor_has_taken() {
         source.node.base.set_view(Arc::new(replaced));
         source.node.cluster.migrations.drop_slots(&mut source.node.base, &[SLOT].into_iter().collect());
         Pair::drop_keys(&mut source);
+        source.check(TRIM, if is_same_shard { STILL_NEEDED } else { "+OK" });
         assert_eq!(source.node.keyspace().len(), count);
     }
 }
