@@ -422,7 +422,7 @@ directives! {
     active_expire_effort: u32 = 1, "active-expire-effort", integer(1, 10), [];
     /// The seed of the hash function (Valkey 9). With one seed, a cursor of `SCAN` stays valid after a restart and on replicas. Keep
     /// it secret, because keys that collide slow the server down.
-    hash_seed: String = String::new(), "hash-seed", OPTIONAL, [IMMUTABLE NEWER];
+    hash_seed: String = String::new(), "hash-seed", OPTIONAL, [IMMUTABLE SENSITIVE NEWER];
     /// Whether expiry and eviction pause while a tool copies the data of another server (Valkey 8). See `CLIENT IMPORT-SOURCE`.
     import_mode: bool = false, "import-mode", Kind::Bool, [NEWER];
     /// Whether jemalloc frees in the background.

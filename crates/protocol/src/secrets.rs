@@ -3,8 +3,9 @@
 use crate::{Command, CommandId};
 
 /// The directives whose values are secret.
-pub const SECRET_DIRECTIVES: [&str; 8] = [
+pub const SECRET_DIRECTIVES: [&str; 9] = [
     "cluster-secret",
+    "hash-seed",
     "masterauth",
     "masteruser",
     "primaryauth",
