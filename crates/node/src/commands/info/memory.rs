@@ -158,6 +158,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_cluster_slot_import", found.import_bytes);
     lines.field("mem_cluster_slot_export", found.export_bytes);
     lines.field("mem_cluster_slot_migration_output_buffer", found.export_bytes);
+    lines.field("mem_cluster_slot_migration_input_buffer", found.import_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
     lines.field("mem_allocator", &process.allocator);
     // Tables grow without a second table.
