@@ -1,9 +1,9 @@
 //! The databases that a selector allows. Source of the rules: Valkey 9.1.
 
 use crate::RuleError;
-use shoal_protocol::Request;
 use shoal_protocol::command::{Categories, Command, CommandId, KeyFlags};
 use shoal_protocol::number::parse_i64;
+use shoal_protocol::{Request, keys};
 use std::collections::BTreeSet;
 
 /// The numbers of the allowed databases.
@@ -41,13 +41,8 @@ impl Databases {
         let named = match command.id {
             CommandId::Select => return Some(1).filter(is_forbidden),
             CommandId::Swapdb => return [1, 2].into_iter().find(is_forbidden),
-            CommandId::Move => Some(2).filter(is_forbidden),
-            CommandId::Copy => {
-                let follows_option = |&at: &usize| request.argument(at - 1).eq_ignore_ascii_case(b"db");
-                (4..request.len()).filter(follows_option).find(is_forbidden)
-            }
             _ if uses_all_databases(command) => Some(0),
-            _ => None,
+            _ => keys::target_databases(command, request).find(is_forbidden),
         };
         named.or((uses_selected_database(command) && !self.0.contains(&selected)).then_some(0))
     }

@@ -75,6 +75,16 @@ pub fn for_each<'a>(command: &Command, request: &Request<'a>, mut visit: impl Fn
     }
 }
 
+/// The positions of the words that name the target database of MOVE or COPY.
+pub fn target_databases(command: &Command, request: &Request<'_>) -> impl Iterator<Item = usize> {
+    let (candidates, is_option) = match command.id {
+        CommandId::Move => (2..3, false),
+        CommandId::Copy => (4..request.len(), true),
+        _ => (0..0, false),
+    };
+    candidates.filter(move |&at| !is_option || request.argument(at - 1).eq_ignore_ascii_case(b"db"))
+}
+
 fn find_by_spec(spec: &KeySpec, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
     if spec.flags.contains(KeyFlags::NOT_KEY) {
         return true;
@@ -341,6 +351,8 @@ mod tests {
         for (line, expected) in [
             ("SET a 1", vec!["OW", "update"]),
             ("SET a 1 EX 5 GET", vec!["RW", "access", "update"]),
+            ("SET a 1 IFEQ 2", vec!["RW", "update"]),
+            ("SET a 1 IFDNE 2 GET", vec!["RW", "access", "update"]),
             ("DELEX a", vec!["RM", "delete"]),
             ("DELEX a IFEQ b", vec!["RW", "delete"]),
             ("BITFIELD a GET u8 0", vec!["RO", "access"]),

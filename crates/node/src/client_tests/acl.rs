@@ -252,6 +252,7 @@ fn users_are_limited_to_their_databases() {
         ("COPY k other REPLACE DB 1", DENIED),
         ("SWAPDB 2 1", DENIED),
         ("FLUSHALL", DENIED),
+        ("CLUSTER SYNCSLOTS ACK", DENIED),
         ("MOVE k 3", ":1"),
         ("SWAPDB 2 3", "+OK"),
         ("GET k", "\"v\""),
@@ -263,7 +264,7 @@ fn users_are_limited_to_their_databases() {
         "ACL LOG 1",
         "[[\"count\", :1, \"reason\", \"database\", \"context\", \"lua\", \"object\", \"1\"",
     );
-    assert!(fixture.text("INFO stats").contains("acl_access_denied_db:8\r\n"));
+    assert!(fixture.text("INFO stats").contains("acl_access_denied_db:9\r\n"));
     fixture.check("ACL SETUSER u resetdbs", "+OK");
     assert!(fixture.run("ACL LIST").contains("resetchannels resetdbs +@all"));
     fixture.check_as(client, "GET k", DENIED);

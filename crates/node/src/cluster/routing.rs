@@ -224,12 +224,7 @@ impl Presence {
         }
         let is_other =
             |at| database_named(keyspace, request.argument(at)).is_some_and(|other| other != index);
-        self.crosses_databases |= match command.id {
-            CommandId::Move => is_other(2),
-            CommandId::Copy => (4..request.len())
-                .any(|at| request.argument(at - 1).eq_ignore_ascii_case(b"DB") && is_other(at)),
-            _ => false,
-        };
+        self.crosses_databases |= keys::target_databases(command, request).any(is_other);
         let database = keyspace.database(index);
         for_each_key(command, request, |key| {
             match database.find(key).map(|found| database.entry(found).expiry_ms()) {
