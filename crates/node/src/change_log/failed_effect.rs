@@ -66,3 +66,24 @@ impl fmt::Display for FailedEffect {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_protocol::OwnedRequest;
+
+    #[test]
+    fn only_a_missing_database_gets_the_advice_to_add_more() {
+        for (name, error, has_advice) in [
+            ("MOVE", errors::DB_OUT_OF_RANGE, true),
+            ("MOVE", ErrorReply::new("ERR MOVE is not allowed in cluster mode"), true),
+            ("SWAPDB", ErrorReply::new("ERR SWAPDB is not allowed in cluster mode"), false),
+            ("COPY", errors::SYNTAX, false),
+        ] {
+            let request = OwnedRequest::new([name]);
+            let failure =
+                FailedEffect::of(Command::lookup(name.as_bytes()), &request.as_request(), &error).unwrap();
+            assert_eq!(failure.to_string().contains("raise `databases`"), has_advice, "{failure}");
+        }
+    }
+}

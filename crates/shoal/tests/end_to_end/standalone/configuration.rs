@@ -360,20 +360,37 @@ fn servers_with_one_hash_seed_share_their_cursors() {
     assert_ne!(page("hash-seed one"), page("hash-seed two"));
 }
 
+/// The processors on which a process or a thread may run.
+fn processors_of(task: &Path) -> String {
+    let status = fs::read_to_string(task.join("status")).unwrap_or_default();
+    status
+        .lines()
+        .find_map(|line| line.strip_prefix("Cpus_allowed_list:"))
+        .unwrap_or_default()
+        .trim()
+        .to_owned()
+}
+
+/// All processors of this test, the first one and the last one.
+fn own_processors() -> [String; 3] {
+    let all = processors_of(Path::new("/proc/self"));
+    [&all, all.split(['-', ',']).next().unwrap(), all.rsplit(['-', ',']).next().unwrap()].map(str::to_owned)
+}
+
+fn wait_for_thread(server: &Server, name: &str, processors: &str) {
+    let tasks = format!("/proc/{}/task", server.pid());
+    wait_for(name, SOON, || {
+        fs::read_dir(&tasks).unwrap().map(|entry| entry.unwrap().path()).any(|task| {
+            fs::read_to_string(task.join("comm")).is_ok_and(|own| own.trim() == name)
+                && processors_of(&task) == processors
+        })
+    });
+}
+
 #[test]
 #[cfg(target_os = "linux")]
 fn threads_run_on_their_processors() {
-    let allowed = |task: &Path| {
-        let status = fs::read_to_string(task.join("status")).unwrap_or_default();
-        status
-            .lines()
-            .find_map(|line| line.strip_prefix("Cpus_allowed_list:"))
-            .unwrap_or_default()
-            .trim()
-            .to_owned()
-    };
-    let all = allowed(Path::new("/proc/self"));
-    let (first, last) = (all.split(['-', ',']).next().unwrap(), all.rsplit(['-', ',']).next().unwrap());
+    let [all, first, last] = own_processors();
     let lines = format!(
         "server_cpulist {first}\nbio_cpulist {last}\naof_rewrite_cpulist 9-1\nrdb-key-save-delay 5000000"
     );
@@ -381,17 +398,23 @@ fn threads_run_on_their_processors() {
     server.wait_for_log("aof_rewrite_cpulist 9-1 has no effect");
     server.call(&["SET", "k", "v"]);
     server.call(&["BGSAVE"]);
-    let process = Path::new("/proc").join(server.pid().to_string());
-    assert_eq!(allowed(&process), first);
-    for (name, expected) in [("freeing\n", last), ("snapshot\n", &all)] {
-        wait_for(name, SOON, || {
-            let mut tasks = fs::read_dir(process.join("task")).unwrap().map(|entry| entry.unwrap().path());
-            tasks.any(|task| {
-                fs::read_to_string(task.join("comm")).is_ok_and(|own| own == name)
-                    && allowed(&task) == expected
-            })
-        });
-    }
+    assert_eq!(processors_of(&Path::new("/proc").join(server.pid().to_string())), first);
+    wait_for_thread(&server, "freeing", &last);
+    wait_for_thread(&server, "snapshot", &all);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn io_threads_that_start_during_a_load_run_on_their_processors() {
+    let [_, first, _] = own_processors();
+    let mut server = Server::shoal(&format!(
+        "server_cpulist {first}\nio-threads 2\nio-threads-beyond-cores yes\nsave 3600 1\n\
+         key-load-delay 2000\nloading-process-events-interval-bytes 1024"
+    ));
+    server.call(&["EVAL", "for i = 1, 200 do redis.call('SET', i, redis.sha1hex(i)) end", "0"]);
+    server.stop();
+    server.start();
+    wait_for_thread(&server, "io-1", &first);
 }
 
 #[test]

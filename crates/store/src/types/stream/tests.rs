@@ -241,3 +241,14 @@ fn full_nodes_share_blocks() {
     assert!(packed(&log) >= 18, "{}", packed(&log));
     assert_eq!(packed(&reloaded(&log)), packed(&log), "nodes of files are packed too");
 }
+
+/// Each write of a stream searches this list, so it must not grow with the number of groups.
+#[test]
+fn groups_without_unowned_entries_leave_their_list() {
+    let mut stream = Stream::default();
+    for name in (0..100).map(|number| format!("group {number:02}")) {
+        stream.add_group(name.as_bytes(), Group::new(StreamId::MIN, None));
+        assert!(stream.log_and_group_to_give_back(name.as_bytes()).is_some());
+    }
+    assert_eq!(stream.0.giving_back.len(), 1);
+}
