@@ -47,7 +47,8 @@ use crate::options::Options;
 use crate::session::{Complaints, Session};
 use std::ffi::OsString;
 
-const REDIS_VERSION: &str = "7.2.4";
+/// The version of `redis-cli` whose options and output this client follows.
+const REDIS_CLI_VERSION: &str = "7.2.4";
 
 /// Runs the client, as `redis-cli` and `shoal cli`. `args` are the arguments after the program's name. Returns the exit
 /// code. The first interrupt signal may end the process directly, as in `redis-cli`.
@@ -78,7 +79,7 @@ pub fn benchmark_main(args: Vec<OsString>) -> i32 {
 }
 
 fn version() -> String {
-    format!("{REDIS_VERSION} (shoal {})", env!("CARGO_PKG_VERSION"))
+    format!("{REDIS_CLI_VERSION} (shoal {})", env!("CARGO_PKG_VERSION"))
 }
 
 fn run(arguments: &[Vec<u8>]) -> Step<i32> {

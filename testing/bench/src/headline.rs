@@ -6,7 +6,8 @@
 //!
 //! All servers have one thread for I/O, no persistence, and otherwise their defaults. `shoal benchmark` sends the requests
 //! to all of them, on 50 connections and as fast as the server answers. The server that begins a round changes from round
-//! to round. The memory is that of the whole process, after the allocator has returned unused pages.
+//! to round. The memory is that of the whole process, after the allocator has returned unused pages. It includes the pages of
+//! the program, whose number depends on the cache of the system.
 
 use super::commands::{self, Figures, GET, SET};
 use super::elements::wait_until_settled;

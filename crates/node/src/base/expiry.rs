@@ -151,8 +151,9 @@ fn delete_expired(below: &mut Below<'_>, database: usize, key: &[u8]) {
     below.end_nested(outer);
 }
 
-/// Whether a running snapshot still needs a large collection. A change would copy it, so a later round does the work.
-fn is_in_snapshot(keys: &mut Database, key: &[u8]) -> bool {
+/// Asks a running snapshot to write a large collection next, if it still needs it. A change would copy the collection, so a later
+/// round does the work.
+fn waits_for_snapshot(keys: &mut Database, key: &[u8]) -> bool {
     keys.prepare_change(key) == ChangeCost::Delay
 }
 
@@ -165,7 +166,7 @@ fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
     let mut due = Vec::new();
     let mut is_done = keys.find_due_hashes(now.unix_ms(), HASHES_PER_STEP, |key| due.push(key.to_vec()));
     // The keys of hidden slots expire at the node that owns the slots.
-    due.retain(|key| !keys.is_hidden(key_slot(key)) && !is_in_snapshot(keys, key));
+    due.retain(|key| !keys.is_hidden(key_slot(key)) && !waits_for_snapshot(keys, key));
     for key in &due {
         let count = below.change(now, Cause::Server, None, |context| {
             context.database_index = database;
@@ -183,7 +184,7 @@ fn expire_stream_records(below: &mut Below<'_>) -> bool {
     for database in 0..below.dataset.keys().database_count() {
         let (keys, mut due) = (below.dataset.keys_mut().database_mut(database), Vec::new());
         is_done &= keys.find_due_streams(now.unix_ms(), STREAMS_PER_STEP, |key| due.push(key.to_vec()));
-        due.retain(|key| !keys.is_hidden(key_slot(key)) && !is_in_snapshot(keys, key));
+        due.retain(|key| !keys.is_hidden(key_slot(key)) && !waits_for_snapshot(keys, key));
         for key in &due {
             is_done &= below.change(now, Cause::Server, None, |context| {
                 context.database_index = database;

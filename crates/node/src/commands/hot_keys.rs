@@ -85,9 +85,7 @@ fn take_slots(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Resul
         .map_err(|_| ErrorReply::new("ERR not enough slot numbers provided"))?;
     let (served, mut slots) = (context.view()?.shard_slots().to_set(), Box::<SlotSet>::default());
     for word in words {
-        let slot =
-            parse_i64(word).and_then(|slot| u16::try_from(slot).ok()).filter(|slot| *slot < SLOT_COUNT);
-        let slot = slot.ok_or(ErrorReply::new("ERR Invalid or out of range slot"))?;
+        let slot = super::cluster::parse_slot(word)?;
         if !served.contains(slot) {
             return Err(format!("ERR slot {slot} not handled by this node").into());
         }

@@ -30,7 +30,7 @@ use shoal_formats::rdb::{
 use shoal_state_machine::Now;
 
 /// The Redis version in the header of files. Clients and tools know it.
-const REDIS_VERSION: &[u8] = b"7.2.4";
+const HEADER_VERSION: &[u8] = b"7.2.4";
 /// A chunk is complete when it has at least this size.
 pub const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -237,7 +237,7 @@ impl<'a> Snapshot<'a> {
 
     fn write_aux(&self, writer: &mut RdbWriter) {
         let options = self.options;
-        writer.aux("redis-ver", RdbString::Bytes(REDIS_VERSION));
+        writer.aux("redis-ver", RdbString::Bytes(HEADER_VERSION));
         writer.aux("redis-bits", RdbString::Integer(64));
         writer.aux("ctime", RdbString::Integer(options.now.unix_s() as i64));
         writer.aux("used-mem", RdbString::Integer(options.used_memory_bytes as i64));

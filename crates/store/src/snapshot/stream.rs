@@ -105,8 +105,8 @@ pub(super) struct Builder {
 struct OpenGroup {
     name: Box<[u8]>,
     group: Group,
-    /// Pending entries without a consumer so far, with the time and number of their deliveries.
-    unowned: BTreeMap<StreamId, (i64, u64)>,
+    /// Pending entries whose consumer has not been read yet, with the time and number of their deliveries.
+    unassigned: BTreeMap<StreamId, (i64, u64)>,
     consumer: Option<ConsumerId>,
 }
 
@@ -137,7 +137,7 @@ impl Builder {
                 *group = Some(OpenGroup {
                     name: name.into(),
                     group: Group::new(last_id, entries_read),
-                    unowned: BTreeMap::new(),
+                    unassigned: BTreeMap::new(),
                     consumer: None,
                 });
                 Ok(())
@@ -187,12 +187,12 @@ impl OpenGroup {
     fn element(&mut self, element: RdbElement<'_>) -> Result<(), BadValue> {
         match (element, self.consumer) {
             (Element::GroupPending { id, delivered_ms, deliveries }, None) => {
-                let before = self.unowned.insert(id, (delivered_ms, deliveries));
+                let before = self.unassigned.insert(id, (delivered_ms, deliveries));
                 before.map_or(Ok(()), |_| Err(DUPLICATE_PENDING))
             }
             (Element::Consumers { .. }, None) | (Element::Unowned { .. }, _) => Ok(()),
             (Element::UnownedPending { id }, _) => {
-                let (_, deliveries) = self.unowned.remove(&id).ok_or(NOT_PENDING)?;
+                let (_, deliveries) = self.unassigned.remove(&id).ok_or(NOT_PENDING)?;
                 self.group.deliver(id, Pending { consumer: None, delivered_ms: 0, deliveries });
                 Ok(())
             }
@@ -205,7 +205,7 @@ impl OpenGroup {
                 Ok(())
             }
             (Element::ConsumerPending { id }, Some(consumer)) => {
-                let (delivered_ms, deliveries) = self.unowned.remove(&id).ok_or(NOT_PENDING)?;
+                let (delivered_ms, deliveries) = self.unassigned.remove(&id).ok_or(NOT_PENDING)?;
                 self.group.deliver(id, Pending { consumer: Some(consumer), delivered_ms, deliveries });
                 Ok(())
             }
@@ -215,8 +215,8 @@ impl OpenGroup {
 }
 
 fn close_group(stream: &mut Stream, group: Option<OpenGroup>) -> Result<(), BadValue> {
-    let Some(OpenGroup { name, group, unowned, .. }) = group else { return Ok(()) };
-    if !unowned.is_empty() {
+    let Some(OpenGroup { name, group, unassigned, .. }) = group else { return Ok(()) };
+    if !unassigned.is_empty() {
         return Err(WITHOUT_CONSUMER);
     }
     if stream.add_group(&name, group) { Ok(()) } else { Err(DUPLICATE_GROUP) }
