@@ -44,7 +44,9 @@ pub fn stored_double(string: &[u8]) -> Option<f64> {
 pub fn is_stored(double: f64, all_digits: u64, decimals: usize) -> Option<bool> {
     /// Smaller numbers may have an exponent in their text.
     const PLAIN_MIN: f64 = 1e-3;
-    if !double.to_bits().is_multiple_of(4) {
+    /// From this size on, a number with more decimals than these has an exponent in its text.
+    const LARGE: (f64, usize) = (1e4, 6);
+    if !double.to_bits().is_multiple_of(4) || double.abs() >= LARGE.0 && decimals > LARGE.1 {
         return Some(false);
     }
     (double.abs() >= PLAIN_MIN && whole(double).is_none())
