@@ -421,14 +421,16 @@ fn tls_protects_every_connection() {
 
 #[test]
 fn connections_can_occupy_the_bus_ports() {
-    let mut place = Place::new("--nodes 3 --replicas 0 --detach");
-    place.ports.iter_mut().for_each(Port::open_to_exclusive_use);
-    let _occupied = [0, 1, 2].map(|index| {
+    let occupy = |port: &mut Port| {
+        port.open_to_exclusive_use();
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-        socket
-            .bind(&std::net::SocketAddr::from(([127, 0, 0, 1], place.port + 10_000 + index)).into())
-            .unwrap();
-        socket
+        socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], port.bus())).into()).ok().map(|()| socket)
+    };
+    // A port can still be held by a closed connection, or by a process that another test is just starting.
+    let (place, _occupied) = wait_for("three unused bus ports", LATER, || {
+        let mut place = Place::new("--nodes 3 --replicas 0 --detach");
+        let occupied: Option<Vec<_>> = place.ports[..3].iter_mut().map(occupy).collect();
+        Some((place, occupied?))
     });
     for expected in ["1", "2"] {
         let output = place.up("").output().unwrap();
