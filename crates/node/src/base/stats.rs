@@ -16,6 +16,8 @@ pub struct NodeStats {
     /// Bytes read from the sources of slot migrations, and written to their targets.
     pub slot_import_bytes: u64,
     pub slot_export_bytes: u64,
+    /// The most memory that the connection of such a source has used.
+    pub slot_import_peak_bytes: u64,
     /// Keys found by reads.
     pub keyspace_hits: u64,
     /// Keys not found by reads.

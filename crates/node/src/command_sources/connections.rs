@@ -11,7 +11,7 @@ use crate::node::Node;
 use crate::requests::Path;
 use shoal_config::{LogLevel, PropagationErrorBehavior};
 use shoal_protocol::{CommandId, Request};
-use shoal_server_core::{ClientKind, Close, Handle, RequestStatus, Session};
+use shoal_server_core::{ClientKind, Close, Handle, RequestStatus, Session, held_bytes};
 use shoal_state_machine::Now;
 
 /// The maximum length of an error in the log.
@@ -169,7 +169,9 @@ impl Node {
         if status == RequestStatus::Deferred {
             return status;
         }
-        self.base.stats.slot_import_bytes += size_bytes;
+        let stats = &mut self.base.stats;
+        stats.slot_import_bytes += size_bytes;
+        stats.slot_import_peak_bytes = stats.slot_import_peak_bytes.max(held_bytes(session) as u64);
         let Some(facts) = self.cluster.migrations.import_of(handle) else { return status };
         facts.progress.bytes += size_bytes;
         let name = facts.name;

@@ -159,6 +159,8 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_cluster_slot_export", found.export_bytes);
     lines.field("mem_cluster_slot_migration_output_buffer", found.export_bytes);
     lines.field("mem_cluster_slot_migration_input_buffer", found.import_bytes);
+    let import_peak_bytes = node.base.stats.slot_import_peak_bytes.max(found.import_bytes);
+    lines.field("mem_cluster_slot_migration_input_buffer_peak", import_peak_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
     lines.field("mem_allocator", &process.allocator);
     // Tables grow without a second table.

@@ -53,6 +53,9 @@ fn the_target_begins_and_cancels_a_migration() {
     assert_eq!(target.call(&["GET", "b"]), "kept");
     assert_ne!(source.info("stats", "total_net_cluster_slot_export_bytes").unwrap(), "0");
     assert_ne!(target.info("stats", "total_net_cluster_slot_import_bytes").unwrap(), "0");
+    let buffer = "mem_cluster_slot_migration_input_buffer";
+    wait_for("the buffer is freed", LATER, || target.info("memory", buffer).unwrap() == "0");
+    assert_ne!(target.info("memory", &format!("{buffer}_peak")).unwrap(), "0");
 }
 
 #[test]
