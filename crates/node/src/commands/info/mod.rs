@@ -103,7 +103,9 @@ pub(crate) fn info(
     session: &Session,
     wanted: &[&[u8]],
 ) -> String {
-    let mut facts = Facts { node, host, session, now, process: None };
+    // The memory is measured before the text takes some.
+    let process = is_wanted(wanted, "memory", true).then(|| host.process().stats());
+    let mut facts = Facts { node, host, session, now, process };
     let mut lines = Lines(String::with_capacity(USUAL_BYTES));
     for section in SECTIONS {
         // Without TLS, its section is missing, as in Redis 7.2.

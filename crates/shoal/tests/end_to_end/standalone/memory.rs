@@ -1,6 +1,6 @@
 //! Memory that returns to the system.
 
-use crate::support::{SOON, Server, wait_for};
+use crate::support::{SOON, Server, field, wait_for};
 
 #[test]
 fn defragmentation_frees_pages_and_keeps_the_data() {
@@ -24,6 +24,20 @@ fn defragmentation_frees_pages_and_keeps_the_data() {
     assert_eq!(server.call(&["CONFIG", "SET", "activedefrag", "yes"]), "OK");
     wait_for("the gaps are closed", SOON, || waste_mib() < 4);
     assert_eq!(server.call(&["DEBUG", "DIGEST"]), digest);
+}
+
+#[test]
+fn info_does_not_count_its_own_text() {
+    let server = Server::shoal("maxmemory-policy allkeys-random");
+    let mut client = server.connect();
+    let used = |text: String| field(&text, "used_memory").unwrap().parse::<u64>().unwrap();
+    let limit = used(client.text(&["INFO"])) + 100_000;
+    assert_eq!(client.text(&["CONFIG", "SET", "maxmemory", &limit.to_string()]), "OK");
+    for key in 0..5000 {
+        assert_eq!(client.text(&["SET", &key.to_string(), "a value of a full cache"]), "OK");
+    }
+    let shown = used(client.text(&["INFO"]));
+    assert!((limit - 50_000..limit + 4096).contains(&shown), "{shown} of {limit}");
 }
 
 #[test]
