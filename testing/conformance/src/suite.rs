@@ -48,6 +48,12 @@ const NEW_TEXTS: &[(&str, &str)] = &[
     ("{user hpuser on nopass resetchannels", "{user hpuser on nopass sanitize-payload resetchannels"),
     ("assert_equal {+@all} $cmdstr", "assert_equal {+@all +client|id} $cmdstr"),
 ];
+/// Files that expect `SELECT` before `MULTI` in the replication stream. 7.2 sends it after `MULTI`.
+const WITH_OLD_ORDER: &[&str] = &["unit/maxmemory", "unit/multi"];
+const NEW_ORDER: (&str, &str) = (
+    "$repl {\n            {select *}\n            {multi}\n",
+    "$repl {\n            {multi}\n            {select *}\n",
+);
 /// The parts of the suite with their own runner. It starts several servers, and a file uses them all. The names of these files
 /// begin with the directory of the part.
 const WITH_INSTANCES: &[&str] = &["cluster", "sentinel"];
@@ -165,6 +171,7 @@ fn adapt(path: &Path, file: &str) -> Outcome<()> {
     let changes = match file {
         WITH_DEBUGGER => &[(DEBUGGER_BLOCK, "")],
         _ if WITH_OLD_TEXTS.contains(&file) => NEW_TEXTS,
+        _ if WITH_OLD_ORDER.contains(&file) => &[NEW_ORDER],
         _ => return Ok(()),
     };
     let original = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
