@@ -8,7 +8,7 @@ use crate::turn_time::TurnTime;
 use mio::event::Event;
 use shoal_protocol::RequestReader;
 use shoal_protocol::request::Limits;
-use shoal_server_core::{ClientService, CoreHost, Handle, RequestStatus};
+use shoal_server_core::{ClientService, Close, CoreHost, Handle, RequestStatus};
 use std::io;
 
 const READS_PER_TURN: usize = 1;
@@ -93,7 +93,11 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         if service.is_waiting(handle) {
             // A client that waits is not read. If it has disconnected, it need not wait any more, unless a request has arrived before.
             if is_read_closed && !service.has_deferred_request(handle) {
-                self.close(service, host, handle);
+                let awaits_last_replies =
+                    service.core().close_of(handle) == Close::AfterReply && service.input_ended(handle);
+                if !awaits_last_replies {
+                    self.close(service, host, handle);
+                }
             }
             return;
         }

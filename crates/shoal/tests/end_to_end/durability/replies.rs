@@ -80,6 +80,23 @@ fn a_client_that_has_ended_its_input_gets_its_replies() {
 }
 
 #[test]
+fn held_replies_reach_a_client_that_ends_its_input_after_quit() {
+    let servers = group(2, "durability-timeout 60000");
+    pause_replicas(&servers, &["CLIENT", "PAUSE", "60000", "WRITE"]);
+    let mut stream = std::net::TcpStream::connect(servers[0].address()).unwrap();
+    stream.set_read_timeout(Some(LATER)).unwrap();
+    stream.write_all(b"SET key 1\r\nQUIT\r\n").unwrap();
+    wait_for("QUIT has run", LATER, || servers[0].call(&["INFO", "commandstats"]).contains("cmdstat_quit"));
+    stream.shutdown(std::net::Shutdown::Write).unwrap();
+    // The server sees the end of the input before it answers a new connection.
+    assert_eq!(servers[0].call(&["PING"]), "PONG");
+    assert_eq!(servers[1].call(&["CLIENT", "UNPAUSE"]), "OK");
+    let mut replies = String::new();
+    stream.read_to_string(&mut replies).unwrap();
+    assert_eq!(replies, "+OK\r\n+OK\r\n");
+}
+
+#[test]
 fn the_directive_changes_in_a_running_group_without_an_error() {
     let servers = [(); 3].map(|()| Server::shoal("repl-diskless-sync-delay 0"));
     servers[1..].iter().for_each(|replica| follow(replica, &servers[0]));
