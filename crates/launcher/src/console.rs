@@ -15,6 +15,7 @@ use super::directory::DataDirectory;
 use super::options::ConsoleOptions;
 use super::plan::Plan;
 use rustix::process::{Pid, Signal, kill_process};
+use shoal_system::facts::is_ending;
 
 const PID_FILE: &str = "pid";
 const OUTPUT_FILE: &str = "output";
@@ -62,7 +63,8 @@ pub(super) fn stop(directory: &DataDirectory) {
         // An error means that the console has just ended by itself.
         let _ = kill_process(process, signal);
         let start = Instant::now();
-        while process_in(&path).is_some() && start.elapsed() < STOP_TIMEOUT {
+        let is_there = || process_in(&path).is_some() || is_ending(process.as_raw_pid());
+        while is_there() && start.elapsed() < STOP_TIMEOUT {
             std::thread::sleep(POLL_INTERVAL);
         }
     }

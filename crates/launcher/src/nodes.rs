@@ -106,7 +106,8 @@ fn stop_together(
             nodes.reap();
         }
         let left = find(nodes.as_deref());
-        if left.is_empty() || start.elapsed() > STOP_TIMEOUT {
+        let have_ended = left.is_empty() && !interrupted.iter().copied().any(shoal_system::facts::is_ending);
+        if have_ended || start.elapsed() > STOP_TIMEOUT {
             return left;
         }
         // Each process gets one signal. After a second one, Redis would end without its last snapshot.

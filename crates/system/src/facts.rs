@@ -37,6 +37,13 @@ pub fn is_zombie(process: u32) -> bool {
     read(&format!("/proc/{process}/status")).is_some_and(|text| text.contains("\nState:\tZ"))
 }
 
+/// Whether a process of this user has begun to end, but may still hold its ports. The last of its threads closes them.
+pub fn is_ending(process: i32) -> bool {
+    let has_ended = |status: &str| status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n");
+    read(&format!("/proc/{process}/status")).is_some_and(|status| !has_ended(&status))
+        && crate::working_directory(process).is_none()
+}
+
 pub fn oom_score() -> i32 {
     read(OOM_SCORE).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
