@@ -7,11 +7,13 @@ use crate::sockets::{FIRST_CONNECTION, FIRST_LISTENER, FIRST_OPENING, OwnTokens,
 use crate::turn_time::TurnTime;
 use mio::event::Event;
 use shoal_protocol::RequestReader;
-use shoal_protocol::request::Limits;
+
 use shoal_server_core::{ClientService, Close, CoreHost, Handle, RequestStatus};
 use std::io;
 
 const READS_PER_TURN: usize = 1;
+/// A link shows its purpose within this number of commands, and then has other limits.
+const GREETING_COMMANDS: u64 = 4;
 /// The number of requests between two looks at the stopwatch, if the service does not measure them itself.
 const UNTIMED_REQUESTS: usize = 16;
 /// Reads in one turn from a connection that is in the middle of a large argument, which needs no copying.
@@ -297,12 +299,9 @@ fn run_requests<S: ClientService>(
     connection: &mut Connection<S::Link>,
 ) {
     let handle = connection.handle;
-    let core = service.core();
-    let mut limits = Limits {
-        max_bulk_bytes: i64::try_from(core.config.proto_max_bulk_len_bytes).unwrap_or(i64::MAX),
-        max_buffer_bytes: usize::try_from(core.config.client_query_buffer_limit_bytes).unwrap_or(usize::MAX),
-        authenticated: core.is_authenticated(handle),
-    };
+    let mut limits = service.core().input_limits(handle);
+    let session = service.core().clients.session(handle);
+    let is_new = session.is_some_and(|session| session.traffic.commands < GREETING_COMMANDS);
     let mut slice = shares.slice(host.stopwatch_us());
     let now = slice.began;
     service.requests_begin(now, host, handle);
@@ -328,8 +327,8 @@ fn run_requests<S: ClientService>(
             }
         };
         match status {
-            RequestStatus::Done if limits.authenticated => {}
-            RequestStatus::Done => limits.authenticated = service.core().is_authenticated(handle),
+            RequestStatus::Done if limits.authenticated && !is_new => {}
+            RequestStatus::Done => limits = service.core().input_limits(handle),
             RequestStatus::Blocked => break,
             RequestStatus::Deferred => {
                 connection.reader.put_back();

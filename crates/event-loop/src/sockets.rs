@@ -14,7 +14,7 @@ use crate::shared_listeners::SharedListeners;
 use crate::shares::Shares;
 use crate::turn_time::TurnTime;
 use mio::{Events, Poll, Registry, Token, Waker};
-use shoal_server_core::{ClientService, Close, CoreHost, Handle, Identity, LogLevel, Turn};
+use shoal_server_core::{ClientService, Close, CoreHost, Handle, LogLevel, Turn};
 use shoal_state_machine::Monotonic;
 use std::io;
 use std::sync::Arc;
@@ -32,6 +32,8 @@ pub(crate) const FIRST_CONNECTION: usize = 64;
 pub(crate) const FIRST_OPENING: usize = usize::MAX / 2;
 
 const EVENTS_PER_TURN: usize = 1024;
+/// The descriptors that connections beyond `maxclients` leave to the files of the server.
+const KEPT_FILES: u64 = 8;
 /// Waking up a little late is better than too early. A poll that ends before the deadline would only cause another turn.
 const LATENESS: Duration = Duration::from_micros(500);
 
@@ -237,10 +239,11 @@ impl<L: Copy + Send + 'static> Sockets<L> {
 
     pub(crate) fn welcome<S: ClientService<Link = L>>(&mut self, service: &mut S, mut stream: Stream) {
         stream.configure(service.core().config.tcp_keepalive_seconds);
-        let identity = Identity {
-            certificate_names: stream.certificate_names(service.core().config.tls_auth_clients_user),
-            ..stream.identity(&self.unix_path)
-        };
+        let mut identity = stream.identity(&self.unix_path);
+        identity.certificate_names = stream.certificate_names(service.core().config.tls_auth_clients_user);
+        // The system gives out the lowest free descriptor.
+        identity.takes_last_files = service.core().needs_spare_file()
+            && u64::from(identity.descriptor.unsigned_abs()) + KEPT_FILES >= shoal_system::file_limit();
         match service.core_mut().connect(self.clock.now(), identity) {
             Ok(handle) => {
                 self.add(stream, handle, None);

@@ -395,7 +395,7 @@ mod tests {
         fixture.check("AUTH secret", "+OK");
         fixture.check("PING", "+PONG");
         fixture.connect();
-        let refused = fixture.connect_from("10.0.0.1:1", false);
-        assert_eq!(refused.unwrap_err().to_string(), "ERR max number of clients reached");
+        let refused = fixture.connect_from("10.0.0.1:1", false).unwrap();
+        fixture.check_as(refused, "GET k", "-ERR max number of clients reached");
     }
 }

@@ -342,6 +342,7 @@ impl Node {
         let NodeSettings { config, identity, seed, hash_key } = settings;
         let hash_key = if config.hash_seed.is_empty() { hash_key } else { key_of_seed(&config.hash_seed) };
         let mut core = ClientCore::new(config, identity, is_implemented, now)?;
+        core.has_links = true;
         if core.config.cluster_enabled {
             core.mode = "cluster";
         }

@@ -151,13 +151,24 @@ impl Handshake {
     /// Handles the reply to PING. A primary with a password refuses PING before the login, which is not an error.
     fn handle_pong(&mut self, line: &[u8], outputs: &mut Vec<Output>) {
         // A primary that cannot save its data also refuses PING. Such a primary especially needs a replica.
-        let accepted: [&[u8]; 5] =
-            [b"+", b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted", b"-MISCONF"];
+        // A full server of Shoal gives a place to the REPLCONF that follows.
+        let accepted: [&[u8]; 6] = [
+            b"+",
+            b"-NOAUTH",
+            b"-NOPERM",
+            b"-ERR operation not permitted",
+            b"-MISCONF",
+            b"-ERR max number of clients",
+        ];
         if !accepted.iter().any(|start| line.starts_with(start)) {
             warn(outputs, format!("Error reply to PING from master: '{}'", show(line)));
             return self.fail(Failure::Refused, outputs);
         }
-        notice(outputs, "Master replied to PING, replication can continue...".to_owned());
+        if line.starts_with(b"-ERR max") {
+            notice(outputs, format!("Master has no place for clients: '{}'", show(line)));
+        } else {
+            notice(outputs, "Master replied to PING, replication can continue...".to_owned());
+        }
         let settings = &self.settings;
         let mut bytes = settings.encode_auth();
         self.phase = if bytes.is_empty() { Phase::AwaitPort } else { Phase::AwaitAuth };

@@ -6,7 +6,7 @@ use crate::clients::{Clients, Handle};
 use crate::command_log::CommandLogs;
 use crate::latency::LatencyMonitor;
 use crate::names::Names;
-use crate::reserve::TOO_MANY_CLIENTS;
+use crate::places::Place;
 use crate::session::{Close, Identity, Session};
 use crate::stats::Stats;
 use crate::subscriptions::Subscribers;
@@ -15,6 +15,7 @@ use shoal_config::Config;
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer};
 use shoal_state_machine::Now;
+use std::collections::VecDeque;
 
 /// The facts that identify a running server.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +43,10 @@ pub struct ClientCore {
     /// The role in the reply of HELLO. `None` if the program has no role.
     pub role: Option<&'static str>,
     pub clients: Clients,
+    /// Whether nodes or Sentinels connect to this program.
+    pub has_links: bool,
+    /// The recent connections that came to a full server, the oldest first.
+    pub(crate) undecided: VecDeque<Handle>,
     pub names: Names,
     pub users: Users,
     /// The refused requests and logins, for ACL LOG.
@@ -83,6 +88,8 @@ impl ClientCore {
             mode: "standalone",
             role: None,
             clients: Clients::default(),
+            has_links: false,
+            undecided: VecDeque::new(),
             subscribers: Subscribers::default(),
             stats: Stats::default(),
             started_at: now,
@@ -106,20 +113,20 @@ impl ClientCore {
             identity.is_forwarding = identity.local_address.ends_with(&format!(":{port}"));
         }
         self.stats.connections += 1;
-        let is_in_reserve = self.is_full();
-        if is_in_reserve && !self.has_reserved_place(&identity) {
-            self.stats.rejected_connections += 1;
-            return Err(TOO_MANY_CLIENTS);
-        }
+        let place = self.find_place(&identity).inspect_err(|_| self.stats.rejected_connections += 1)?;
         if self.is_protected() && !identity.is_local {
             self.stats.rejected_connections += 1;
             return Err(ErrorReply::new(PROTECTED_MODE));
         }
         let mut session = self.new_session(now, identity);
         session.is_authenticated = self.users.is_open();
-        session.is_in_reserve = is_in_reserve;
+        session.place = place;
         self.log_in_by_certificate(now, &mut session);
-        Ok(self.clients.insert(session))
+        let handle = self.clients.insert(session);
+        if !place.is_granted() {
+            self.await_purpose(handle);
+        }
+        Ok(handle)
     }
 
     /// The mode that a client sees.
@@ -267,6 +274,7 @@ impl ClientCore {
         }
         let is_idle = |session: &Session| {
             session.kind == crate::ClientKind::Normal
+                && session.place != Place::Link
                 && !session.is_blocked
                 && session.subscriptions.is_empty()
                 && now.monotonic.ms_since(session.last_input_at) > timeout_ms
@@ -280,6 +288,7 @@ impl ClientCore {
 
     /// Forgets a client that has disconnected.
     pub fn forget(&mut self, handle: Handle, session: &mut Session) {
+        self.leave_place(handle, session);
         self.client_memory.forget(session);
         self.subscribers.remove(handle, &mut session.subscriptions);
         self.over_output_limit.retain(|&other| other != handle);

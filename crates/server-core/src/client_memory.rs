@@ -11,7 +11,7 @@
 use crate::client_core::ClientCore;
 use crate::client_line::{self, ClientType, IDLE_BYTES, memory_bytes, own_bytes};
 use crate::host::{CoreHost, LogLevel};
-use crate::{Close, Handle, Session};
+use crate::{Close, Handle, Place, Session};
 use shoal_state_machine::{Monotonic, Now};
 
 /// The smallest effective limit. With a smaller limit no client could send a command.
@@ -26,7 +26,7 @@ const MEASUREMENT_MS: u64 = 100;
 #[derive(Debug, Default)]
 pub struct ClientMemory {
     total_bytes: u64,
-    /// The part of `total_bytes` that idle clients would not use. Values that clients share with keys count in full.
+    /// The memory that idle connections would not use. Values that clients share with keys count in full.
     data_bytes: u64,
     /// The last measurement of the data that only clients use.
     measured: Option<Measured>,
@@ -45,6 +45,8 @@ pub struct ClientMemory {
 struct Measured {
     at: Monotonic,
     own_bytes: u64,
+    /// The part of `own_bytes` in links between nodes. It costs neither keys nor clients.
+    link_bytes: u64,
 }
 
 /// The limit for the memory of clients.
@@ -188,7 +190,10 @@ impl ClientCore {
         match limit {
             Limit::None => false,
             Limit::Total(bytes) => self.client_memory.total_bytes > bytes,
-            Limit::Data(bytes) => self.client_data_bytes() > bytes,
+            Limit::Data(bytes) => {
+                let link_bytes = self.client_memory.measured.map_or(0, |measured| measured.link_bytes);
+                self.client_data_bytes().saturating_sub(link_bytes) > bytes
+            }
         }
     }
 
@@ -205,6 +210,7 @@ impl ClientCore {
         self.client_memory.data_bytes = 0;
         self.client_memory.is_outdated = false;
         let mut all_own_bytes = 0;
+        let mut link_bytes = 0;
         let mut count = |memory: &mut ClientMemory, handle, session: &mut Session| {
             session.counted_bytes = 0;
             memory.count(session);
@@ -213,7 +219,9 @@ impl ClientCore {
             }
             let own_bytes = own_bytes(session);
             all_own_bytes += own_bytes as u64;
-            if !session.no_evict && session.close == Close::No {
+            if session.place == Place::Link {
+                link_bytes += own_bytes as u64;
+            } else if !session.no_evict && session.close == Close::No {
                 evictable.push((if counts_data { own_bytes } else { session.counted_bytes }, handle));
             }
         };
@@ -225,7 +233,8 @@ impl ClientCore {
         if let Some((handle, session)) = own {
             count(&mut self.client_memory, *handle, session);
         }
-        self.client_memory.measured = Some(Measured { at: now.monotonic, own_bytes: all_own_bytes });
+        self.client_memory.measured =
+            Some(Measured { at: now.monotonic, own_bytes: all_own_bytes, link_bytes });
         self.client_memory.grown_bytes = 0;
         evictable
     }
@@ -260,10 +269,12 @@ impl ClientMemory {
         self.set(session, bytes);
     }
 
-    fn set(&mut self, session: &mut Session, bytes: usize) {
+    pub(crate) fn set(&mut self, session: &mut Session, bytes: usize) {
         let before = std::mem::replace(&mut session.counted_bytes, bytes);
         let data = |bytes: usize| bytes.saturating_sub(IDLE_BYTES) as u64;
-        self.total_bytes = (self.total_bytes + bytes as u64).saturating_sub(before as u64);
+        if session.place != Place::Link {
+            self.total_bytes = (self.total_bytes + bytes as u64).saturating_sub(before as u64);
+        }
         self.data_bytes = (self.data_bytes + data(bytes)).saturating_sub(data(before));
         self.grown_bytes += data(bytes).saturating_sub(data(before));
     }

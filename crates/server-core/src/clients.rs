@@ -1,5 +1,6 @@
 //! The table of connections.
 
+use crate::places::Place;
 use crate::session::{ClientKind, Close, Session};
 
 /// A connection's place in the table. It is used again after the connection has ended.
@@ -7,7 +8,7 @@ use crate::session::{ClientKind, Close, Session};
 pub struct Handle(pub u32);
 
 #[derive(Debug)]
-enum Place {
+enum Entry {
     Vacant,
     Present(Box<Session>),
     /// The command of this connection is running. The dispatcher holds the session.
@@ -16,11 +17,12 @@ enum Place {
 
 #[derive(Debug, Default)]
 pub struct Clients {
-    places: Vec<Place>,
+    places: Vec<Entry>,
     vacant: Vec<u32>,
     /// Connections that have pending output or must be closed.
     pending: Vec<Handle>,
     count: usize,
+    limited_count: usize,
 }
 
 impl Clients {
@@ -29,10 +31,25 @@ impl Clients {
         self.count
     }
 
+    /// The number of connections that count for `maxclients`.
+    pub(crate) fn limited_count(&self) -> usize {
+        self.limited_count
+    }
+
+    pub(crate) fn assign(&mut self, session: &mut Session, place: Place) {
+        self.limited_count -= usize::from(session.place.is_limited());
+        self.limited_count += usize::from(place.is_limited());
+        session.place = place;
+    }
+
     /// Adds a connection.
-    pub fn insert(&mut self, session: Session) -> Handle {
+    pub fn insert(&mut self, mut session: Session) -> Handle {
+        if session.kind != ClientKind::Normal {
+            session.place = Place::Link;
+        }
+        self.limited_count += usize::from(session.place.is_limited());
         self.count += usize::from(session.kind != ClientKind::Server);
-        let place = Place::Present(Box::new(session));
+        let place = Entry::Present(Box::new(session));
         match self.vacant.pop() {
             Some(index) => {
                 self.places[index as usize] = place;
@@ -47,8 +64,9 @@ impl Clients {
 
     pub fn remove(&mut self, handle: Handle) -> Option<Box<Session>> {
         let place = self.places.get_mut(handle.0 as usize)?;
-        let Place::Present(session) = std::mem::replace(place, Place::Vacant) else { return None };
+        let Entry::Present(session) = std::mem::replace(place, Entry::Vacant) else { return None };
         self.count -= usize::from(session.kind != ClientKind::Server);
+        self.limited_count -= usize::from(session.place.is_limited());
         self.vacant.push(handle.0);
         Some(session)
     }
@@ -57,7 +75,7 @@ impl Clients {
     #[inline]
     pub fn session(&self, handle: Handle) -> Option<&Session> {
         match self.places.get(handle.0 as usize) {
-            Some(Place::Present(session)) => Some(session),
+            Some(Entry::Present(session)) => Some(session),
             _ => None,
         }
     }
@@ -66,20 +84,20 @@ impl Clients {
     #[inline]
     pub fn session_mut(&mut self, handle: Handle) -> Option<&mut Session> {
         match self.places.get_mut(handle.0 as usize) {
-            Some(Place::Present(session)) => Some(session),
+            Some(Entry::Present(session)) => Some(session),
             _ => None,
         }
     }
 
     /// Whether a connection's command is running.
     pub fn is_running(&self, handle: Handle) -> bool {
-        matches!(self.places.get(handle.0 as usize), Some(Place::Running))
+        matches!(self.places.get(handle.0 as usize), Some(Entry::Running))
     }
 
     /// All connections except the one whose command is running.
     pub fn iter(&self) -> impl Iterator<Item = (Handle, &Session)> {
         self.places.iter().enumerate().filter_map(|(index, place)| match place {
-            Place::Present(session) => Some((Handle(index as u32), &**session)),
+            Entry::Present(session) => Some((Handle(index as u32), &**session)),
             _ => None,
         })
     }
@@ -96,7 +114,7 @@ impl Clients {
     /// Visits all connections except the one whose command is running.
     pub fn for_each_mut(&mut self, mut visit: impl FnMut(&mut Session)) {
         for place in &mut self.places {
-            if let Place::Present(session) = place {
+            if let Entry::Present(session) = place {
                 visit(session);
             }
         }
@@ -106,8 +124,8 @@ impl Clients {
     #[inline]
     pub fn take(&mut self, handle: Handle) -> Option<Box<Session>> {
         let place = self.places.get_mut(handle.0 as usize)?;
-        match std::mem::replace(place, Place::Running) {
-            Place::Present(session) => Some(session),
+        match std::mem::replace(place, Entry::Running) {
+            Entry::Present(session) => Some(session),
             other => {
                 *place = other;
                 None
@@ -123,7 +141,7 @@ impl Clients {
             self.pending.push(handle);
         }
         if let Some(place) = self.places.get_mut(handle.0 as usize) {
-            *place = Place::Present(session);
+            *place = Entry::Present(session);
         }
     }
 
@@ -147,7 +165,7 @@ impl Clients {
     /// Visits the connections that have new output or must be closed.
     pub fn for_each_pending(&mut self, mut visit: impl FnMut(Handle, &mut Session)) {
         for &handle in &self.pending {
-            if let Some(Place::Present(session)) = self.places.get_mut(handle.0 as usize) {
+            if let Some(Entry::Present(session)) = self.places.get_mut(handle.0 as usize) {
                 visit(handle, session);
             }
         }

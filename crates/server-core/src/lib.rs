@@ -16,9 +16,9 @@ mod latency;
 mod limits;
 mod monitor;
 mod names;
+mod places;
 mod publish;
 mod requests;
-mod reserve;
 mod service;
 mod session;
 mod stats;
@@ -34,8 +34,9 @@ pub use context::{ConnectionContext, ConnectionHandler, all_clients, reply_help,
 pub use histogram::Histogram;
 pub use host::{AclHost, CoreHost, LogLevel};
 pub use latency::{LatencyEvent, LatencyMonitor};
-pub use limits::{UNCHECKED_OUTPUT_BYTES, is_over_limit};
+pub use limits::{LINK_BUFFER_MAX_BYTES, UNCHECKED_OUTPUT_BYTES, is_over_limit};
 pub use names::Names;
+pub use places::{LINK_NAME, Place};
 pub use requests::{check_subscriber, not_for_subscribers};
 pub use service::{ClientService, LinkFailure, RequestStatus, ShutdownRequest};
 pub use session::{

@@ -6,13 +6,19 @@
 use crate::client_core::ClientCore;
 use crate::client_line::ClientType;
 use crate::host::{CoreHost, LogLevel};
-use crate::{ClientKind, Close, Handle, Session};
+use crate::{ClientKind, Close, Handle, Place, Session};
 use shoal_config::{ClientClass, OutputBufferLimit};
+use shoal_protocol::request::Limits;
 use shoal_state_machine::{Monotonic, Now};
 
 /// The node does not check the limits for less output than this. Redis also gives every client a buffer of this size.
 pub const UNCHECKED_OUTPUT_BYTES: usize = 16 * 1024;
 
+/// The limit for the input and the output of a link between nodes. It carries the requests of many clients,
+/// whose own limits apply on the other node.
+pub const LINK_BUFFER_MAX_BYTES: u64 = 4 << 30;
+const OF_LINKS: OutputBufferLimit =
+    OutputBufferLimit { hard_bytes: LINK_BUFFER_MAX_BYTES, soft_bytes: 0, soft_seconds: 0 };
 /// The limit for clients that have not logged in. They could otherwise fill the memory with replies that they never read.
 const BEFORE_LOGIN: OutputBufferLimit =
     OutputBufferLimit { hard_bytes: UNCHECKED_OUTPUT_BYTES as u64, soft_bytes: 0, soft_seconds: 0 };
@@ -93,14 +99,32 @@ impl ClientCore {
         match limits.of(class) {
             // The requests of others cause its output. So it needs a limit, like a subscriber.
             limit if session.is_monitor && limit.hard_bytes == 0 => limits.of(ClientClass::Pubsub),
+            _ if session.place == Place::Link && class == ClientClass::Normal && !session.is_monitor => {
+                OF_LINKS
+            }
             limit => limit,
+        }
+    }
+
+    /// The limits for the next request on a connection.
+    #[inline]
+    pub fn input_limits(&self, handle: Handle) -> Limits {
+        let session = self.clients.session(handle);
+        let least_bytes = session.map_or(0, least_input_bytes);
+        let bulk_bytes = self.config.proto_max_bulk_len_bytes.max(least_bytes);
+        let buffer_bytes = self.config.client_query_buffer_limit_bytes.max(least_bytes);
+        Limits {
+            max_bulk_bytes: i64::try_from(bulk_bytes).unwrap_or(i64::MAX),
+            max_buffer_bytes: usize::try_from(buffer_bytes).unwrap_or(usize::MAX),
+            authenticated: session.is_some_and(|session| self.is_admitted(session)),
         }
     }
 
     /// Disconnects a client whose transaction needs more memory than `client-query-buffer-limit` allows.
     pub fn check_queue(&mut self, now: Now, host: &mut dyn CoreHost, session: &mut Session) {
         let queued_bytes = session.transaction.as_ref().map_or(0, |transaction| transaction.size_bytes);
-        if queued_bytes as u64 <= self.config.client_query_buffer_limit_bytes || session.is_internal {
+        let limit_bytes = self.config.client_query_buffer_limit_bytes.max(least_input_bytes(session));
+        if queued_bytes as u64 <= limit_bytes || session.is_internal {
             return;
         }
         let line = String::from_utf8_lossy(&self.line_for_log(now, session)).into_owned();
@@ -115,6 +139,11 @@ impl ClientCore {
         let waiting_bytes = session.output.len() as u64;
         is_over_limit(limit, waiting_bytes, &mut session.over_soft_limit_since, now.monotonic)
     }
+}
+
+#[inline]
+fn least_input_bytes(session: &Session) -> u64 {
+    if session.place == Place::Link { LINK_BUFFER_MAX_BYTES } else { 0 }
 }
 
 #[cfg(test)]

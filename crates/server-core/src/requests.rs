@@ -21,7 +21,7 @@ impl ClientCore {
         let (command, refusal) = match self.names.find(request) {
             Ok(command) => {
                 session.last_command = Some(command);
-                let checked = self.check_place(session, command);
+                let checked = self.check_place(session, command, request);
                 let checked = checked.and_then(|()| self.check_client(now, session, command, request));
                 (Some(command), checked.err())
             }

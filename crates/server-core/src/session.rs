@@ -1,5 +1,6 @@
 //! The state of a client connection, without its socket.
 
+use crate::places::Place;
 use crate::stats::Pipelines;
 use crate::subscriptions::Subscriptions;
 use shoal_acl::{User, UserId};
@@ -69,6 +70,8 @@ pub struct Identity {
     pub certificate_names: Vec<String>,
     /// The number of the file descriptor, for `CLIENT LIST`.
     pub descriptor: i32,
+    /// The process has few file descriptors left, and needs them for its data.
+    pub takes_last_files: bool,
 }
 
 /// The user of another node for which a transaction runs. It only takes rights away, so it needs no proof.
@@ -169,8 +172,7 @@ pub struct Session {
     /// The client speaks RESP3.
     pub is_resp3: bool,
     pub is_authenticated: bool,
-    /// The client has one of the places for administrators (`maxclients-admin-reserve`).
-    pub is_in_reserve: bool,
+    pub(crate) place: Place,
     /// The user whose rights the client has.
     pub user: UserId,
     /// A second user that must also allow the commands of the running transaction or script.
@@ -254,7 +256,7 @@ impl Session {
             knows_databases: false,
             is_resp3: false,
             is_authenticated: false,
-            is_in_reserve: false,
+            place: Place::Client,
             user: UserId::DEFAULT,
             restriction: None,
             output: OutputBuffer::new(),
@@ -292,6 +294,11 @@ impl Session {
         }
     }
 
+    #[inline]
+    pub fn place(&self) -> Place {
+        self.place
+    }
+
     /// A writer of replies in this client's protocol.
     pub fn reply(&mut self) -> Reply<'_> {
         Reply::new(&mut self.output, self.is_resp3)
@@ -314,7 +321,7 @@ impl Session {
     #[rustfmt::skip]
     pub fn is_idle(&self) -> bool {
         let Self {
-            kind, is_internal, is_in_reserve, transaction, subscriptions, reply_mode, close, is_asking, is_monitor,
+            kind, is_internal, place, transaction, subscriptions, reply_mode, close, is_asking, is_monitor,
             // The node checks rights, watches and tracking in its own tables.
             is_authenticated: _, user: _, watched: _, watched_bytes: _, watched_expired: _, is_watch_broken: _,
             tracked_prefix_bytes: _, tracking: _, restriction: _,
@@ -329,7 +336,8 @@ impl Session {
         (*kind, *reply_mode, *close) == (ClientKind::Normal, ReplyMode::On, Close::No)
             && transaction.is_none()
             && subscriptions.is_empty()
-            && !(*is_asking || *is_monitor || *is_internal || *is_in_reserve)
+            && !(*is_asking || *is_monitor || *is_internal)
+            && place.is_granted()
     }
 
     /// Marks the open transaction as failed, if there is one.

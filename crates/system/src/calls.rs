@@ -6,6 +6,11 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 
+/// The present limit of open files.
+pub fn file_limit() -> u64 {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
 /// A point in time on the wall clock of this machine.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LocalTime {

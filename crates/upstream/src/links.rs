@@ -524,9 +524,10 @@ impl Upstream {
         // The server must answer these in the time of the requests behind them.
         let limits = link.expected.front().map(|first| (first.since, first.limit_ms));
         let (since, limit_ms) = limits.unwrap_or((now.monotonic, 0));
-        for request in &setup {
+        for (place, (request, task)) in setup.iter().enumerate() {
             session.output.extend(request);
-            link.expected.push_front(Expected { since, ..Expected::unanswered(now, limit_ms) });
+            link.expected
+                .insert(place, Expected { since, task: *task, ..Expected::unanswered(now, limit_ms) });
         }
         if let Some(server) = link.server {
             let server = &mut self.pool.servers[server];
@@ -550,7 +551,7 @@ impl Upstream {
     }
 
     /// The requests that prepare a connection.
-    fn setup_requests(&self, index: usize) -> Vec<Vec<u8>> {
+    fn setup_requests(&self, index: usize) -> Vec<(Vec<u8>, Task)> {
         let Link { kind, server, purpose, .. } = self.links[index];
         let Settings { password, dialect, .. } = &self.settings;
         let server = server.map(|server| &self.pool.servers[server]);
@@ -571,7 +572,8 @@ impl Upstream {
         let reads_replica =
             purpose != Purpose::Discovery && matches!(role, Role::ListedReplica | Role::FoundReplica);
         let readonly = (reads_replica && self.pool.is_cluster()).then(|| request(&["READONLY"]));
-        self.greeting.iter().cloned().chain([auth, hello, select, readonly].into_iter().flatten()).collect()
+        let own = [auth, hello, select, readonly].into_iter().flatten().map(|request| (request, Task::Usual));
+        self.greeting.iter().cloned().chain(own).collect()
     }
 
     pub(crate) fn disconnect(&mut self, core: &mut ClientCore, index: usize) {

@@ -4,6 +4,7 @@ use crate::clients::Client;
 use crate::dialect::LinkDialect;
 use crate::latency::{LatencyMonitor, SlowLines, Steps};
 use crate::layout::{Address, ServersConfig};
+use crate::links::Task;
 use crate::links::{Link, LinkId};
 use crate::pool::Pool;
 use crate::replies::error;
@@ -70,7 +71,7 @@ pub struct Counters {
 pub struct Upstream {
     pub(crate) settings: Settings,
     /// See [`Upstream::set_greeting`].
-    pub(crate) greeting: Vec<Vec<u8>>,
+    pub(crate) greeting: Vec<(Vec<u8>, Task)>,
     pub(crate) pool: Pool,
     /// `None` if the servers never change.
     pub(crate) views: Option<Views>,
@@ -146,7 +147,7 @@ impl Upstream {
     }
 
     /// Begins each new connection with these encoded requests. All of them must succeed.
-    pub fn set_greeting(&mut self, requests: Vec<Vec<u8>>) {
+    pub fn set_greeting(&mut self, requests: Vec<(Vec<u8>, Task)>) {
         self.greeting = requests;
     }
 

@@ -53,14 +53,20 @@ fn endless_replies_are_stopped() {
 #[test]
 fn administrators_have_further_places() {
     const FULL: &str = "-ERR max number of clients reached";
-    let mut fixture = Fixture::with_configuration(&[("maxclients", "2"), ("maxclients-admin-reserve", "2")]);
+    let mut fixture = Fixture::with_configuration(&[
+        ("maxclients", "2"),
+        ("maxclients-admin-reserve", "2"),
+        ("protected-mode", "no"),
+    ]);
     let ordinary = fixture.connect();
     let (administrator, program) = (fixture.connect(), fixture.connect());
-    assert!(fixture.connect_from("127.0.0.1:9", true).is_err(), "all places are taken");
+    let late = fixture.connect();
+    fixture.check_as(late, "CLIENT ID", FULL);
     fixture.check_as(program, "PING", "+PONG");
     fixture.check_as(program, "GET k", FULL);
     assert!(!fixture.is_connected(program));
-    assert!(fixture.connect_from("10.0.0.1:9", false).is_err(), "the free place is for local clients");
+    let remote = fixture.connect_from("10.0.0.1:9", false).unwrap();
+    fixture.check_as(remote, "CLIENT ID", FULL);
     fixture.check_as(administrator, "CLIENT SETNAME admin", "+OK");
     fixture.check_as(administrator, "CLIENT KILL ADDR 10.0.0.1:1 SKIPME yes", ":0");
     fixture.disconnect(ordinary);

@@ -7,6 +7,7 @@ mod command;
 mod import_mode;
 mod latency;
 mod limits;
+mod links;
 mod logs;
 mod pubsub;
 mod redirects;

@@ -32,7 +32,7 @@ impl Node {
         let core = &mut self.base.core;
         let known = self.requests.fast_path_command(&core.names, &request);
         let needs_no_checks = self.cluster.knowledge() == Knowledge::Informed
-            && !session.is_in_reserve
+            && session.place().is_granted()
             && core.is_admitted(&session)
             && core.is_unrestricted(&session);
         let plain = known.filter(|command| needs_no_checks && has_one_key(command, &request));

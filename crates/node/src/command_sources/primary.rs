@@ -19,7 +19,8 @@ impl Node {
         let lent = self.with_upstream(now, host, Upstream::lend_reader);
         let Some((handle, mut reader)) = lent.flatten() else { return };
         self.requests.interrupt();
-        let max_bulk_bytes = i64::try_from(self.config().proto_max_bulk_len_bytes).unwrap_or(i64::MAX);
+        let bulk_bytes = self.config().proto_max_bulk_len_bytes.max(shoal_server_core::LINK_BUFFER_MAX_BYTES);
+        let max_bulk_bytes = i64::try_from(bulk_bytes).unwrap_or(i64::MAX);
         let limits = Limits { max_bulk_bytes, max_buffer_bytes: usize::MAX, authenticated: true };
         // The number of bytes that were left after the last complete request or transaction.
         let mut incomplete = None;

@@ -248,7 +248,8 @@ mod tests {
         assert!(info.contains("\r\nlistener0:name=tcp,bind=127.0.0.1,bind=::1,port=7000\r\n"), "{info}");
         fixture.check("PING", "+PONG");
         fixture.check_as(other, "PING", "-NOAUTH Authentication required.");
-        assert!(fixture.connect_from("10.0.0.1:9", false).is_err());
+        let late = fixture.connect_from("10.0.0.1:9", false).unwrap();
+        fixture.check_as(late, "PING", "-ERR max number of clients reached");
         fixture.check("CONFIG SET requirepass \"\"", "+OK");
         fixture.check_as(other, "PING", "+PONG");
     }

@@ -13,11 +13,12 @@
 
 use crate::context::NodeContext;
 use crate::host::{Host, RemoteFailure, RemoteReplies, RemoteRequest};
+use shoal_cluster::view::NodeFacts;
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, VERSION_OF_REDIS_7_4};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::value::{Value, encode_request};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
-use shoal_server_core::{ClientKind, Session};
+use shoal_server_core::{ClientKind, LINK_NAME, Session};
 use shoal_store::context::{Change, StoreOptions};
 use shoal_store::snapshot::dump;
 use shoal_store::{KeyContext, Value as StoredValue};
@@ -90,6 +91,16 @@ impl<'a> Order<'a> {
         parse_i64(self.port).and_then(|port| u16::try_from(port).ok()).filter(|&port| port != 0)
     }
 
+    /// Whether the target is a node of this cluster.
+    fn is_for_node(&self, context: &NodeContext<'_>) -> bool {
+        let is_target = |node: &NodeFacts| {
+            let is_local = self.host == "localhost" && matches!(&*node.host, "127.0.0.1" | "::1");
+            self.port_number() == Some(node.client_port(false))
+                && (is_local || *node.host == *self.host || node.hostname.as_deref() == Some(&self.host))
+        };
+        context.node.base.view().is_some_and(|view| view.nodes.iter().any(is_target))
+    }
+
     fn target(&self) -> String {
         format!("{}:{}", self.host, String::from_utf8_lossy(self.port))
     }
@@ -100,6 +111,8 @@ struct Batch {
     bytes: Vec<u8>,
     /// The number of replies before the replies to RESTORE.
     preamble_count: usize,
+    /// The position of a further reply, to the name of a link. An error there does not matter.
+    name_at: Option<usize>,
     selects: bool,
     /// The keys that are restored, in this order.
     keys: Vec<Vec<u8>>,
@@ -214,17 +227,7 @@ fn attempt(
     context.now = context.host.now();
     let selects = !context.node.cluster.targets.is_selected(&target, order.database);
     let batch = put_together(context, order, keys, selects, rdb_version);
-    let RemoteReplies { replies, failure } = context.host.remote().exchange(RemoteRequest {
-        host: &order.host,
-        port,
-        requests: &batch.bytes,
-        reply_count: batch.preamble_count + batch.keys.len(),
-        timeout_ms: order.timeout_ms,
-    });
-    if failure.is_some() {
-        context.host.remote().close(&order.host, port);
-        context.node.cluster.targets.unselect(&target);
-    }
+    let RemoteReplies { replies, failure } = send(context, order, port, &batch);
     let (preamble, answers) = replies.split_at(batch.preamble_count.min(replies.len()));
     if let Some(failure) = failure
         && answers.is_empty()
@@ -256,6 +259,25 @@ fn attempt(
         context.node.cluster.targets.select(&target, order.database);
     }
     Ok(())
+}
+
+fn send(context: &mut NodeContext<'_>, order: &Order<'_>, port: u16, batch: &Batch) -> RemoteReplies {
+    let mut result = context.host.remote().exchange(RemoteRequest {
+        host: &order.host,
+        port,
+        requests: &batch.bytes,
+        reply_count: batch.preamble_count + usize::from(batch.name_at.is_some()) + batch.keys.len(),
+        timeout_ms: order.timeout_ms,
+    });
+    if result.failure.is_some() {
+        context.host.remote().close(&order.host, port);
+        context.node.cluster.targets.unselect(&order.target());
+    }
+    // A server that refuses the connection sends only its reason.
+    if let Some(at) = batch.name_at.filter(|at| at + 1 < result.replies.len()) {
+        result.replies.remove(at);
+    }
+    result
 }
 
 /// The results of the RESTORE commands.
@@ -304,10 +326,14 @@ fn put_together(
     rdb_version: u16,
 ) -> Batch {
     let is_clustered = context.node.base.is_cluster();
-    let mut batch = Batch { bytes: Vec::new(), preamble_count: 0, selects, keys: Vec::new() };
+    let mut batch = Batch { bytes: Vec::new(), preamble_count: 0, name_at: None, selects, keys: Vec::new() };
     if !order.credentials.is_empty() {
         encode_request(&order.credentials, &mut batch.bytes);
         batch.preamble_count += 1;
+    }
+    if selects && order.is_for_node(context) {
+        encode_request(&["CLIENT", "SETNAME", LINK_NAME], &mut batch.bytes);
+        batch.name_at = Some(batch.preamble_count);
     }
     let mut digits = itoa::Buffer::new();
     if selects {

@@ -54,7 +54,7 @@ impl Node {
         keys: &RequestKeys<'_>,
     ) -> Result<Admission, Refusal> {
         let (command, base) = (keys.command, &mut self.base);
-        base.core.check_place(session, command)?;
+        base.core.check_place(session, command, &keys.request)?;
         if !limit_clients(base, now, host, (handle, session), true) {
             return Ok(Admission::Closed);
         }

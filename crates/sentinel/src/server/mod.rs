@@ -125,6 +125,7 @@ impl SentinelServer {
     ) -> Result<Self, String> {
         let mut core = ClientCore::new(config, identity, has_handler, now)?;
         core.mode = "sentinel";
+        core.has_links = true;
         let log_level = state.settings.log_level;
         Ok(Self {
             log_level,

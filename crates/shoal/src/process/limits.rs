@@ -7,6 +7,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The number of files that the server itself needs for listeners, logs, data files and the bus.
 pub const RESERVED_FILES: u64 = 32;
+/// Further files for links between nodes, as far as they need no privileges.
+const LINK_FILES: u64 = 4096;
 /// The step by which the requested limit is lowered until the operating system accepts it.
 const STEP: u64 = 16;
 
@@ -20,6 +22,13 @@ pub struct TooFewFiles;
 /// # Errors
 /// [`TooFewFiles`] if not even one client is possible.
 pub fn raise_file_limit(maxclients: u32) -> Result<u32, TooFewFiles> {
+    let possible = raise_for_clients(maxclients)?;
+    let (current, highest) = file_limits();
+    raise(current, highest, highest.min(u64::from(possible) + RESERVED_FILES + LINK_FILES));
+    Ok(possible)
+}
+
+fn raise_for_clients(maxclients: u32) -> Result<u32, TooFewFiles> {
     let needed = u64::from(maxclients) + RESERVED_FILES;
     let (current, highest) = file_limits();
     if current >= needed {

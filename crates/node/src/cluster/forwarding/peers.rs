@@ -1,12 +1,13 @@
 //! The nodes that get forwarded requests: their addresses, and the beginning of each connection to them.
 
+use crate::change_log::encoded;
 use crate::cluster::endpoint;
 use shoal_cluster::view::{NodeFacts, NodeKey, SlotOwners};
 use shoal_cluster::{ClientNetwork, ClusterView};
 use shoal_config::Config;
-use shoal_protocol::value::encode_request;
+use shoal_server_core::LINK_NAME;
 use shoal_upstream::layout::{Address, Layout, ReadPolicy, ServersConfig, ShardsConfig};
-use shoal_upstream::{HOLD_LIMIT_MS, LinkDialect, NamedShard, Settings, View};
+use shoal_upstream::{HOLD_LIMIT_MS, LinkDialect, NamedShard, Settings, Task, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -87,17 +88,15 @@ pub(super) fn settings(config: &Config) -> Settings {
 
 /// The first requests on a connection. A forwarding port refuses READWRITE, so wrong addresses cannot cause a circle. If MULTI
 /// were refused later, a script would run without its restriction.
-pub(super) fn greeting(config: &Config) -> Vec<Vec<u8>> {
+pub(super) fn greeting(config: &Config) -> Vec<(Vec<u8>, Task)> {
     let mut login: Vec<&[u8]> = vec![b"AUTH", &config.primary_user, &config.primary_auth];
     login.retain(|word| !word.is_empty());
     let login = (!config.primary_auth.is_empty()).then_some(login);
     let checks = ["READWRITE", "MULTI", "DISCARD"].map(|name| vec![name.as_bytes()]);
-    let encode = |words: Vec<&[u8]>| {
-        let mut bytes = Vec::new();
-        encode_request(&words, &mut bytes);
-        bytes
-    };
-    login.into_iter().chain(checks).map(encode).collect()
+    let needed = |words: Vec<&[u8]>| (encoded(&words), Task::Usual);
+    // The user may lack this right.
+    let name = (encoded(&["CLIENT", "SETNAME", LINK_NAME]), Task::Ignored);
+    login.map(needed).into_iter().chain([name]).chain(checks.map(needed)).collect()
 }
 
 /// The address for nodes of the node that an address means. Redirections name the addresses for clients. No other server may

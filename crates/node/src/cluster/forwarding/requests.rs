@@ -211,7 +211,7 @@ impl Forwarding {
             return Err(shoal_protocol::errors::NO_AUTH);
         };
         let allowed = core
-            .check_place(&mut session, command)
+            .check_place(&mut session, command, request)
             .and_then(|()| core.check_login(&session, command.flags))
             .and_then(|()| core.check_rights(now, &session, command, request));
         let may_run_scripts = command.has(Properties::SCRIPT) || command.id == CommandId::Exec;

@@ -136,7 +136,7 @@ fn commands_for_all_keys_leave_the_fast_path() {
 fn only_nodes_of_the_cluster_get_the_password() {
     let mut peers = Peers::new(&[("primaryuser", "node"), ("primaryauth", "secret")]);
     peers.ask("GET k1");
-    assert_eq!(peers.greeting, "AUTH node secret READWRITE MULTI DISCARD");
+    assert_eq!(peers.greeting, "AUTH node secret CLIENT SETNAME shoal-node READWRITE MULTI DISCARD");
     peers.answer(OTHER, "-ASK 12706 127.0.0.1:7002\r\n");
     assert_eq!(Vec::from_iter(peers.links.keys()), [&OTHER]);
 }

@@ -136,7 +136,7 @@ fn check_file_limit(server: &Server, log: &str) {
     let line = limits.lines().find(|line| line.starts_with("Max open files")).unwrap();
     let limit: u32 = line.split_whitespace().nth(3).unwrap().parse().unwrap();
     let clients = server.cli(&["CONFIG", "GET", "maxclients"]);
-    if limit == 65_567 {
+    if limit >= 65_567 {
         let text = "* Increased maximum number of open files to 65567 (it was originally set to 1024).";
         assert!(log.contains(text), "{log}");
         assert_eq!(clients, "maxclients\n65535");

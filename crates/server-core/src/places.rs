@@ -1,0 +1,200 @@
+//! The places of connections. `maxclients` limits only those of clients.
+//!
+//! A new connection has not shown its purpose yet. So a full server keeps it for a moment:
+//!
+//! ```text
+//!  local, within maxclients-admin-reserve ─▶ Reserve ─┬─ begins a link between nodes ─▶ Link
+//!  otherwise ──────────────────────────────▶ Waiting ─┼─ other clients have left ─────▶ Client
+//!                                                     └─ other command, or silence ───▶ the error, and the end
+//! ```
+
+use crate::client_core::ClientCore;
+use crate::clients::Handle;
+use crate::session::{Close, Identity, Session};
+use shoal_protocol::command::{Categories, Flags};
+use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request};
+use shoal_state_machine::Now;
+
+/// The name that a node gives its connections for forwarding and MIGRATE.
+pub const LINK_NAME: &str = "shoal-node";
+/// The time in which a connection must show its purpose.
+const UNUSED_MS: u64 = 1000;
+/// A further waiting connection replaces the oldest, so silent clients cannot keep nodes out.
+const WAITING_MAX: usize = 256;
+
+const TOO_MANY_CLIENTS: ErrorReply = ErrorReply::new("ERR max number of clients reached");
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    Client,
+    /// The client can only manage the server (`maxclients-admin-reserve`).
+    Reserve,
+    /// The connection can only log in and begin a link.
+    Waiting,
+    /// The other side is a node or a Sentinel. The limits of clients do not apply.
+    Link,
+}
+
+impl Place {
+    /// Whether the connection can use all commands.
+    #[inline]
+    pub fn is_granted(self) -> bool {
+        matches!(self, Self::Client | Self::Link)
+    }
+
+    pub(crate) fn is_limited(self) -> bool {
+        matches!(self, Self::Client | Self::Reserve)
+    }
+}
+
+impl ClientCore {
+    /// Whether a further connection needs a file descriptor beyond those for `maxclients`.
+    pub fn needs_spare_file(&self) -> bool {
+        self.clients.count() >= self.config.maxclients as usize
+    }
+
+    pub(crate) fn find_place(&self, identity: &Identity) -> Result<Place, ErrorReply> {
+        let count =
+            if identity.takes_last_files { self.clients.count() } else { self.clients.limited_count() };
+        match count.checked_sub(self.config.maxclients as usize) {
+            None => Ok(Place::Client),
+            Some(over) if identity.is_local && over < self.config.maxclients_admin_reserve as usize => {
+                Ok(Place::Reserve)
+            }
+            Some(_) if self.accepts_links(identity) && !identity.takes_last_files => Ok(Place::Waiting),
+            Some(_) => Err(TOO_MANY_CLIENTS),
+        }
+    }
+
+    /// Records a new connection whose place is not granted.
+    pub(crate) fn await_purpose(&mut self, handle: Handle) {
+        if self.undecided.len() >= WAITING_MAX
+            && let Some(oldest) = self.undecided.pop_front()
+        {
+            self.end_wait(oldest);
+        }
+        self.undecided.push_back(handle);
+    }
+
+    /// Disconnects the connections that have not shown their purpose in time.
+    pub(crate) fn free_unused_places(&mut self, now: Now) {
+        while let Some(&oldest) = self.undecided.front()
+            && let Some(session) = self.clients.session(oldest)
+            && now.monotonic.ms_since(session.created_at.monotonic) >= UNUSED_MS
+        {
+            self.undecided.pop_front();
+            self.end_wait(oldest);
+        }
+    }
+
+    /// Recognises links. Refuses a command that needs an ordinary place, if the client has none.
+    ///
+    /// # Errors
+    /// The error for the client.
+    #[inline]
+    pub fn check_place(
+        &mut self,
+        session: &mut Session,
+        command: &Command,
+        request: &Request<'_>,
+    ) -> Outcome {
+        if begins_link(command, request) && self.may_link(session, command) {
+            self.assign(session, Place::Link);
+        }
+        if session.place.is_granted() { Ok(()) } else { self.check_without_place(session, command) }
+    }
+
+    #[cold]
+    fn check_without_place(&mut self, session: &mut Session, command: &Command) -> Outcome {
+        if self.take_free_place(session)
+            || command.id == CommandId::Auth
+            || session.place == Place::Reserve && manages(command)
+        {
+            return Ok(());
+        }
+        // A replica begins with PING, and continues after this error.
+        if command.id != CommandId::Ping {
+            session.close = Close::AfterReply;
+        }
+        Err(TOO_MANY_CLIENTS)
+    }
+
+    /// Counts a connection that ends without having got a place.
+    pub(crate) fn leave_place(&mut self, handle: Handle, session: &Session) {
+        self.undecided.retain(|&other| other != handle);
+        let has_quit = session.last_command.is_some_and(manages);
+        let was_refused = match session.place {
+            Place::Waiting => true,
+            Place::Reserve => session.close == Close::AfterReply && !has_quit,
+            Place::Client | Place::Link => false,
+        };
+        self.stats.rejected_connections += u64::from(was_refused);
+    }
+
+    fn end_wait(&mut self, handle: Handle) {
+        let Some(mut session) = self.clients.take(handle) else { return };
+        let is_used =
+            session.place.is_granted() || session.place == Place::Reserve && session.traffic.commands > 0;
+        if !is_used && session.close == Close::No && !self.take_free_place(&mut session) {
+            session.reply().error(&TOO_MANY_CLIENTS);
+            session.close = Close::AfterReply;
+        }
+        self.clients.put_back(handle, session);
+    }
+
+    fn take_free_place(&mut self, session: &mut Session) -> bool {
+        let others = self.clients.limited_count() - usize::from(session.place.is_limited());
+        let is_free = others < self.config.maxclients as usize;
+        if is_free {
+            self.assign(session, Place::Client);
+        }
+        is_free
+    }
+
+    fn assign(&mut self, session: &mut Session, place: Place) {
+        self.client_memory.set(session, 0);
+        self.clients.assign(session, place);
+    }
+
+    fn accepts_links(&self, identity: &Identity) -> bool {
+        self.has_links && !identity.is_forwarding
+    }
+
+    /// Any client can choose a name. So its user also needs a right that only nodes and administrators have.
+    fn may_link(&self, session: &Session, command: &Command) -> bool {
+        use CommandId as Id;
+        let proofs: &[Id] = match command.id {
+            Id::ClientSetname => &[Id::Psync, Id::Replicaof, Id::Slaveof, Id::RestoreAsking],
+            _ => &[command.id],
+        };
+        let allows = |id: &Id| {
+            self.users.user(session.user).is_some_and(|user| user.root().commands.allows(id.row(), || None))
+        };
+        session.place != Place::Link
+            && self.accepts_links(&session.identity)
+            && self.is_admitted(session)
+            && proofs.iter().any(allows)
+    }
+}
+
+/// Whether replicas, members, Sentinels or the nodes of a cluster send this request after their login.
+#[inline]
+fn begins_link(command: &Command, request: &Request<'_>) -> bool {
+    match command.id {
+        CommandId::Replconf | CommandId::Psync | CommandId::ClusterSyncslots => true,
+        CommandId::ClientSetname => {
+            let name = request.argument(2);
+            name == LINK_NAME.as_bytes()
+                || name.starts_with(b"sentinel-") && (name.ends_with(b"-cmd") || name.ends_with(b"-pubsub"))
+        }
+        _ => false,
+    }
+}
+
+/// Whether administrators need a command.
+fn manages(command: &Command) -> bool {
+    let id = command.parent.unwrap_or(command.id);
+    command.flags.contains(Flags::NO_AUTH)
+        || command.categories.0 & (Categories::ADMIN.0 | Categories::DANGEROUS.0) != 0
+        || matches!(id, CommandId::Ping | CommandId::Client | CommandId::Command)
+}
