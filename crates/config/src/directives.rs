@@ -482,6 +482,8 @@ directives! {
     // Append-only file
     /// Whether the files of earlier rewrites are kept, for tests.
     aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Kind::Bool, [HIDDEN] => aof_history;
+    /// Whether the append-only file gets checksums, and whether a start checks them. With `durability`, it always gets them.
+    aof_checksums: bool = true, "aof-checksums", Kind::Bool, [NEWER];
     /// The largest damaged end of the last file that is cut off at the start, in bytes (Redis 8). Its commands are lost.
     aof_load_corrupt_tail_max_size_bytes: u64 = 0, "aof-load-corrupt-tail-max-size", integer(0, LONG), [NEWER];
     /// Whether an incomplete end of the file is cut off when it is loaded.

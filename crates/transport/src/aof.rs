@@ -310,6 +310,10 @@ impl AppendOnlyFiles for AofFiles {
             let file = self.disk.append(&path)?;
             self.disk.sync_directory(&self.directory)?;
             let size = file.size()?;
+            // The last process may have left unsynced bytes, and this one relies on all that it has loaded.
+            if size > 0 {
+                file.sync()?;
+            }
             Ok((file, size))
         };
         let (file, size) = attempt().map_err(|error| error_text(&error))?;

@@ -25,6 +25,7 @@ use shoal_store::mover::Heap;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -274,6 +275,21 @@ impl Configuration for ShellHost {
         // A symbolic link stays, and the file behind it changes.
         let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
         disk::replace(&*self.disk, &target, text).map_err(|error| format!("{}: {error}", target.display()))
+    }
+
+    fn overwrite(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
+        let file = std::fs::File::options().write(true).create(true).truncate(false).open(path);
+        file.and_then(|mut file| file.write_all(text)).map_err(|error| format!("{path}: {error}"))
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
+        let renamed = self.disk.rename(Path::new(from), Path::new(to));
+        let synced = renamed.and_then(|()| self.disk.sync_directory(disk::directory_of(Path::new(to))));
+        synced.map_err(|error| format!("{from}: {error}"))
+    }
+
+    fn names(&mut self) -> Result<Vec<String>, String> {
+        self.disk.list(Path::new(".")).map_err(|error| error.to_string())
     }
 
     fn write_private(&mut self, path: &str, text: &[u8]) -> Result<(), String> {

@@ -1,12 +1,16 @@
 //! A reader for the commands of an append-only file. Commands have the form that clients send. Lines between them that begin
 //! with `#` are annotations.
 
+use super::block::{BlockHead, Flaw, has_empty_sector};
 use crate::ReplicationPlace;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::number::parse_i64;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+
+/// Begins the annotation with the size of the previous file of commands.
+pub const PREVIOUS_SIZE_PREFIX: &str = "#AFTER:";
 
 /// The maximum length of a line. A line holds an annotation, a number of words, or the length of a word.
 const LINE_MAX_BYTES: usize = 1024;
@@ -24,11 +28,26 @@ pub struct MalformedCommand {
     pub offset: u64,
     /// Bytes before the first unexpected byte.
     pub position: u64,
+    pub flaw: Flaw,
+}
+
+/// A block in which its file ends.
+#[derive(Debug)]
+pub struct ShortBlock {
+    pub head_offset: u64,
+    /// The offset of `bytes`, behind the head.
+    pub offset: u64,
+    pub bytes: Vec<u8>,
 }
 
 impl fmt::Display for MalformedCommand {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "malformed command at offset {}", self.offset)
+        let Self { offset, position, flaw } = self;
+        match flaw {
+            Flaw::NotACommand => write!(formatter, "malformed command at offset {offset}"),
+            Flaw::Changed => write!(formatter, "wrong checksum between offset {offset} and {position}"),
+            Flaw::Zeroed => write!(formatter, "lost sectors between offset {offset} and {position}"),
+        }
     }
 }
 
@@ -51,12 +70,45 @@ pub struct CommandReader {
     place: Option<ReplicationPlace>,
     /// The position comes from an annotation in this file, so the commands after it advance the offset.
     is_place_stated: bool,
+    /// The offset at which the last block ends. `None` before the first one.
+    block_end: Option<u64>,
+    ignores_checksums: bool,
+    previous_size: Option<u64>,
 }
 
 impl CommandReader {
     /// Creates a reader that starts at this offset of the file. `place` is the position of the data before the commands.
     pub fn new(offset: u64, place: Option<ReplicationPlace>) -> Self {
         Self { offset, place, ..Self::default() }
+    }
+
+    /// Chooses whether a wrong checksum is an error.
+    #[must_use]
+    pub fn checking(self, checks: bool) -> Self {
+        Self { ignores_checksums: !checks, ..self }
+    }
+
+    /// Whether all commands so far are in blocks that were written completely.
+    pub fn is_between_blocks(&self) -> bool {
+        self.block_end.unwrap_or(0) == self.offset()
+    }
+
+    /// The size that the previous file of commands must have, if this one states it.
+    pub fn previous_size(&self) -> Option<u64> {
+        self.previous_size.filter(|_| !self.ignores_checksums)
+    }
+
+    /// Continues without a check in the block in which the file ends. Returns `None` if there is no such block, or if
+    /// it may have lost a sector.
+    pub fn enter_short_block(&mut self) -> Option<ShortBlock> {
+        let (line, next) = self.line().ok()??;
+        BlockHead::parse(line)?;
+        let offset = self.offset + next as u64;
+        let bytes = Some(&self.buffer[next..]).filter(|bytes| !has_empty_sector(bytes, offset))?.to_vec();
+        let block = ShortBlock { head_offset: self.offset(), offset, bytes };
+        self.block_end = Some(u64::MAX);
+        self.skip_to(next);
+        Some(block)
     }
 
     /// Takes more bytes.
@@ -116,7 +168,16 @@ impl CommandReader {
     }
 
     fn malformed_at(&self, position: usize) -> MalformedCommand {
-        MalformedCommand { offset: self.offset(), position: self.offset + position as u64 }
+        MalformedCommand {
+            offset: self.offset(),
+            position: self.offset + position as u64,
+            flaw: Flaw::NotACommand,
+        }
+    }
+
+    fn skip_to(&mut self, position: usize) {
+        self.position = position;
+        self.start = position;
     }
 
     /// Returns the line at the position without its line end, and the position of the next line.
@@ -148,14 +209,39 @@ impl CommandReader {
             self.missing = Some(count);
             self.words.reserve(count.min(RESERVED_WORDS));
             self.position = next;
-        } else {
-            if ReplicationPlace::is_stated_in(line) {
-                self.place = ReplicationPlace::parse(line);
-                self.is_place_stated = true;
-            }
-            self.position = next;
-            self.start = next;
+            return Ok(true);
         }
+        if line.contains(&0) {
+            return Err(MalformedCommand { flaw: Flaw::Zeroed, ..self.malformed_at(next) });
+        } else if BlockHead::is_stated_in(line) {
+            if !self.check_block(BlockHead::parse(line), next)? {
+                return Ok(false);
+            }
+        } else if ReplicationPlace::is_stated_in(line) {
+            self.place = ReplicationPlace::parse(line);
+            self.is_place_stated = true;
+        } else if let Some(size) = line.strip_prefix(PREVIOUS_SIZE_PREFIX.as_bytes()) {
+            self.previous_size = parse_i64(size).map(i64::unsigned_abs);
+        }
+        self.skip_to(next);
+        Ok(true)
+    }
+
+    /// Checks the block at this position of the buffer. Returns false until all of it has arrived.
+    fn check_block(&mut self, head: Option<BlockHead>, position: usize) -> Result<bool, MalformedCommand> {
+        // A head inside a block shows that bytes were removed.
+        let Some(head) = head.filter(|_| self.block_end <= Some(self.offset())) else {
+            let error = MalformedCommand { flaw: Flaw::Changed, ..self.malformed_at(position) };
+            return if self.ignores_checksums { Ok(true) } else { Err(error) };
+        };
+        let length = usize::try_from(head.length_bytes).unwrap_or(usize::MAX);
+        let Some(block) = self.buffer[position..].get(..length) else { return Ok(false) };
+        let offset = self.offset + position as u64;
+        if !self.ignores_checksums {
+            head.check(block, offset)
+                .map_err(|flaw| MalformedCommand { flaw, ..self.malformed_at(position + length) })?;
+        }
+        self.block_end = Some(offset + head.length_bytes);
         Ok(true)
     }
 

@@ -9,9 +9,11 @@
 //!
 //! Source of the format: files written by Redis 7.0.
 
+mod block;
 mod commands;
 mod manifest;
 mod place;
 
-pub use commands::{CommandReader, MalformedCommand, fuzz_aof};
+pub use block::{BlockHead, Flaw, SECTOR_BYTES, is_start_synced};
+pub use commands::{CommandReader, MalformedCommand, PREVIOUS_SIZE_PREFIX, ShortBlock, fuzz_aof};
 pub use manifest::{BaseForm, Manifest, ManifestError, ManifestFile};

@@ -3,6 +3,7 @@
 use super::encoded;
 use shoal_config::Config;
 use shoal_formats::ReplicationPlace;
+use shoal_formats::aof::{BlockHead, PREVIOUS_SIZE_PREFIX};
 use shoal_state_machine::Now;
 
 /// The maximum capacity that the buffer keeps after a flush.
@@ -13,6 +14,10 @@ pub(crate) struct AofBuffer {
     /// A file is open and receives the effects.
     is_open: bool,
     buffer: Vec<u8>,
+    /// The length of the timestamp at the start of the buffer. Tools cut a file there, so it stays outside of the block.
+    timestamp_bytes: usize,
+    /// The size of the previous file of commands, until the open one states it.
+    previous_size: Option<u64>,
     /// The total number of bytes that were taken from the buffer.
     taken_bytes: u64,
     /// The bytes among them that wait for the disk.
@@ -67,9 +72,10 @@ impl AofBuffer {
         self.has_old_place = has_old_place;
     }
 
-    /// Takes effects for an empty file.
-    pub fn open_empty(&mut self) {
+    /// Takes effects for an empty file, which may follow a file of commands with this size.
+    pub fn open_empty(&mut self, previous_size: Option<u64>) {
         self.close();
+        self.previous_size = previous_size;
         (self.is_open, self.noted_s) = (true, 0);
     }
 
@@ -77,12 +83,28 @@ impl AofBuffer {
     pub fn close(&mut self) -> bool {
         (self.buffer, self.selected_database, self.place, self.has_old_place) =
             (Vec::new(), None, None, false);
+        self.timestamp_bytes = 0;
         std::mem::take(&mut self.is_open)
+    }
+
+    /// Adds loaded commands that were cut off the file, because their checksum had covered lost bytes.
+    pub fn append_again(&mut self, commands: &[u8]) {
+        self.buffer.extend_from_slice(commands);
+    }
+
+    /// Makes the buffer a block with a checksum. The disk has all bytes up to the position `synced_bytes`.
+    pub fn seal(&mut self, synced_bytes: u64) {
+        if let Some(size) = self.previous_size.take() {
+            self.insert(format!("{PREVIOUS_SIZE_PREFIX}{size}\r\n").as_bytes());
+        }
+        let unsynced_bytes = self.taken_bytes.saturating_sub(synced_bytes) + self.timestamp_bytes as u64;
+        self.insert(&BlockHead::of(&[&self.buffer[self.timestamp_bytes..]], unsynced_bytes).to_line());
     }
 
     /// Removes the bytes for the shell. The caller returns them with [`AofBuffer::written`].
     pub fn take(&mut self) -> Vec<u8> {
         self.taken_bytes = self.position();
+        self.timestamp_bytes = 0;
         std::mem::take(&mut self.buffer)
     }
 
@@ -97,9 +119,10 @@ impl AofBuffer {
 
     /// Adds a command to the buffer. `command` is the command in the format of the file.
     pub(super) fn append(&mut self, database: usize, command: &[u8]) {
-        if let Some(now_s) = self.now_s.filter(|now_s| *now_s > self.noted_s) {
+        if let Some(now_s) = self.now_s.filter(|now_s| *now_s > self.noted_s && self.is_empty()) {
             self.noted_s = now_s;
             self.buffer.extend_from_slice(format!("#TS:{now_s}\r\n").as_bytes());
+            self.timestamp_bytes = self.buffer.len();
         }
         let start = self.buffer.len();
         if self.selected_database != Some(database) {
@@ -127,10 +150,15 @@ impl AofBuffer {
         let is_replaced = self.buffer.is_empty() && place.is_some();
         if (computed.is_some() || had_old_place) && !is_replaced {
             // The old position ends before the commands in the buffer, because a crash can cut the file after any of them.
-            self.buffer.splice(..0, ReplicationPlace::END.iter().copied());
+            self.insert(ReplicationPlace::END);
         }
         if let Some(place) = place {
             self.buffer.extend_from_slice(place.to_string().as_bytes());
         }
+    }
+
+    /// Puts an annotation before the buffered commands.
+    fn insert(&mut self, line: &[u8]) {
+        self.buffer.splice(self.timestamp_bytes..self.timestamp_bytes, line.iter().copied());
     }
 }

@@ -529,6 +529,26 @@ pub trait Configuration {
     /// A description of the failure.
     fn write(&mut self, path: &str, text: &[u8]) -> Result<(), String>;
 
+    /// Writes over the start of a small file, without a sync. This is cheap enough for each turn.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn overwrite(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
+        self.write(path, text)
+    }
+
+    /// Gives a file another name, so that a power cut does not undo it.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), String>;
+
+    /// The names of the files in the working directory.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn names(&mut self) -> Result<Vec<String>, String>;
+
     /// Like [`Configuration::write`], for a file that only its owner may read.
     ///
     /// # Errors

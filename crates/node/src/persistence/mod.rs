@@ -15,6 +15,7 @@ use shoal_config::Config;
 use shoal_protocol::{ErrorReply, errors};
 use shoal_server_core::info::Lines;
 use shoal_state_machine::Now;
+use shoal_store::snapshot::Loaded;
 
 pub(crate) struct Persistence {
     pub saves: Saves,
@@ -75,6 +76,28 @@ impl Persistence {
         self.startup_load = Some(load);
     }
 
+    /// Ends a load that has failed, and keeps its files. The dataset is empty afterwards.
+    ///
+    /// # Errors
+    /// The snapshot cannot be renamed, so the next one would replace it.
+    pub fn give_up_load(&mut self, below: &mut Below<'_>) -> Result<(), String> {
+        if below.core.config.appendonly {
+            self.aof.give_up();
+        } else {
+            let name = below.core.config.dbfilename.clone();
+            let kept = damaged_name(&name, below.now);
+            below.host.configuration().rename(&name, &kept)?;
+            below.warn(&format!("The file {name} is kept as {kept}. Delete it when the shard is well."));
+        }
+        self.startup_load = None;
+        let empty = below.dataset.keys().empty_like();
+        drop(below.dataset.replace_keys(empty));
+        below.keep_beside_keys(&Loaded::default(), false);
+        below.dataset.count_saved(u64::MAX);
+        below.dataset.set_loading(false);
+        Ok(())
+    }
+
     /// The load that is running. A caller that runs its commands takes it out meanwhile.
     pub fn startup_load(&mut self) -> &mut Option<StartupLoad> {
         &mut self.startup_load
@@ -85,6 +108,10 @@ impl Persistence {
         self.saves.info(below, lines);
         self.aof.info(below, lines);
     }
+}
+
+fn damaged_name(name: &str, now: Now) -> String {
+    format!("damaged-{}-{name}", now.unix_s())
 }
 
 fn status(is_good: bool) -> &'static str {

@@ -392,6 +392,17 @@ impl Configuration for TestHost {
         Ok(self.files.get(path).cloned())
     }
 
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
+        let snapshot = || from.ends_with(".rdb").then(|| std::mem::take(&mut self.snapshot_file));
+        let text = self.files.remove(from).or_else(snapshot).ok_or("no such file")?;
+        self.files.insert(to.to_owned(), text);
+        Ok(())
+    }
+
+    fn names(&mut self) -> Result<Vec<String>, String> {
+        Ok(self.files.keys().cloned().collect())
+    }
+
     fn write(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
         self.files.insert(path.to_owned(), text.to_vec());
         Ok(())

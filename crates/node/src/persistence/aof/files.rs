@@ -1,6 +1,7 @@
 //! The directory of the append-only file: its manifest, and the files that it takes over at the start.
 
 use crate::base::{Base, Below};
+use crate::persistence::damaged_name;
 use shoal_formats::aof::{BaseForm, Manifest};
 use shoal_formats::crc64::crc64;
 use shoal_store::snapshot::SavedWithoutAof;
@@ -68,19 +69,27 @@ impl AofFiles {
         }
     }
 
+    /// Renames all files, so that new ones do not replace them.
+    pub fn put_aside(&mut self, below: &mut Below<'_>) -> Result<(), String> {
+        for name in own_names(below)? {
+            let kept = damaged_name(&name, below.now);
+            below.host.aof_files().rename(&name, &kept)?;
+            below.warn(&format!("The file {name} is kept as {kept}. Delete it when the shard is well."));
+        }
+        self.manifest = Manifest::default();
+        Ok(())
+    }
+
     /// Returns an error if there are append-only files without their manifest. Without this check, the server would start empty
     /// and overwrite them.
     fn refuse_files_without_manifest(&self, below: &mut Below<'_>, manifest: &str) -> Result<(), String> {
-        let prefix = format!("{}.", below.core.config.appendfilename);
-        let mut names = below.host.aof_files().list()?;
-        names.retain(|name| name.starts_with(&prefix));
+        let names = own_names(below)?;
         // A crash in `take_over_snapshot` can leave this file.
         let leftover =
             Manifest::default().next_base_name(&below.core.config.appendfilename, BaseForm::Snapshot);
         if names.is_empty() || names == [leftover] {
             return Ok(());
         }
-        names.sort();
         Err(format!(
             "The directory {} has append-only files without their manifest {manifest}: {}. Put the manifest back, or move the \
              directory away to start without these data.",
@@ -159,16 +168,21 @@ impl AofFiles {
 
 /// A number that changes when the append-only files change. It depends on their names and sizes.
 pub(super) fn files_identity(below: &mut Below<'_>) -> u64 {
-    let prefix = format!("{}.", below.core.config.appendfilename);
-    let mut names = below.host.aof_files().list().unwrap_or_default();
-    names.retain(|name| name.starts_with(&prefix));
-    names.sort();
     let mut text = String::new();
-    for name in names {
+    for name in own_names(below).unwrap_or_default() {
         let size = below.host.aof_files().size(&name).unwrap_or(0);
         text.push_str(&format!("{name} {size}\n"));
     }
     crc64(text.as_bytes())
+}
+
+/// The sorted names of the files of this server. Other servers may share the directory.
+fn own_names(below: &mut Below<'_>) -> Result<Vec<String>, String> {
+    let prefix = format!("{}.", below.core.config.appendfilename);
+    let mut names = below.host.aof_files().list()?;
+    names.retain(|name| name.starts_with(&prefix));
+    names.sort();
+    Ok(names)
 }
 
 fn manifest_name(base: &Base) -> String {

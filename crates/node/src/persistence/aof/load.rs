@@ -1,11 +1,13 @@
 //! Loads an append-only file. The base comes first, then the commands that were recorded after it.
 
 use super::Aof;
+use super::torn_end::is_torn;
 use crate::base::{Base, Below};
 use crate::change_log::FailedEffect;
 use crate::persistence::saves::Saves;
+use shoal_config::Durability;
 use shoal_formats::ReplicationPlace;
-use shoal_formats::aof::{CommandReader, MalformedCommand, Manifest};
+use shoal_formats::aof::{CommandReader, Flaw, MalformedCommand, Manifest, ShortBlock};
 use shoal_formats::rdb::is_snapshot;
 use shoal_protocol::OwnedRequest;
 use shoal_server_core::{ClientKind, Identity, Session};
@@ -13,15 +15,8 @@ use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::{LoadOptions, Loader};
 use std::collections::VecDeque;
 
-/// The smallest unit that a disk writes completely or not at all.
-const SECTOR_BYTES: u64 = 512;
-
-/// The maximum amount of unsynced data that a power cut can damage. Damage further from the end of the file has another
-/// cause.
-const TORN_END_MAX_BYTES: u64 = 64 * 1024 * 1024;
-
-/// The maximum number of bytes of an unreadable command that are searched for lost sectors.
-const LOST_SECTORS_SOUGHT_BYTES: u64 = 1024 * 1024;
+const UNCHECKED_ADVICE: &str =
+    "To load the files as they are, start once with 'aof-checksums no', and run BGREWRITEAOF.";
 
 /// The state of an append-only file that is being loaded.
 pub(crate) struct AofLoad {
@@ -56,6 +51,10 @@ pub(crate) struct AofLoad {
     running_bytes: u64,
     /// A command has failed, and this is logged.
     has_failures: bool,
+    /// The name and the size of the last file of commands that was loaded.
+    previous: Option<(String, u64)>,
+    /// The block in which the last file ends. Its whole commands are loaded, and get a new checksum.
+    short_block: Option<ShortBlock>,
 }
 
 /// The type of the current file, as far as it is known.
@@ -95,6 +94,8 @@ impl AofLoad {
             reached_offset: None,
             running_bytes: 0,
             has_failures: false,
+            previous: None,
+            short_block: None,
         };
         for name in &load.files {
             let size = below.host.aof_files().size(name)?;
@@ -138,6 +139,9 @@ impl AofLoad {
                 format!("Unrecoverable error reading the append only file {name}: {reason}")
             })?;
         if count == 0 {
+            if self.enter_short_block(below) {
+                return Ok(false);
+            }
             self.end_aof_file(below, &name)?;
             self.files.pop_front();
             self.begin_file(below.host.now().monotonic);
@@ -203,6 +207,9 @@ impl AofLoad {
     /// stream.
     pub fn finish(self, base: &mut Base, saves: &mut Saves, aof: &mut Aof) -> Option<ReplicationPlace> {
         base.dataset.count_saved(u64::MAX);
+        if let Some(block) = self.short_block.filter(|_| base.core.config.appendonly) {
+            base.changes.aof.append_again(&block.bytes);
+        }
         base.changes.aof.set_old_place(self.reached_offset.is_some());
         // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas with more data.
         if let (None, Some(offset)) = (self.place, self.reached_offset) {
@@ -228,6 +235,24 @@ impl AofLoad {
         self.reached_offset = self.place.map(|place| place.offset).or(estimate);
     }
 
+    /// Returns true if the last file has further commands, in a block without its end. A member has not acknowledged
+    /// such a block, or gets it from the others.
+    fn enter_short_block(&mut self, base: &Base) -> bool {
+        let Part::Commands(reader) = &mut self.part else { return false };
+        if self.files.len() > 1 || self.short_block.is_some() || is_member(base) {
+            return false;
+        }
+        self.short_block = reader.enter_short_block();
+        self.short_block.is_some()
+    }
+
+    /// Continues behind the valid bytes of the current file.
+    fn commands(&self, base: &Base) -> Part {
+        Part::Commands(
+            CommandReader::new(self.valid_bytes, self.place).checking(base.core.config.aof_checksums),
+        )
+    }
+
     fn begin_file(&mut self, now: Monotonic) {
         self.position = 0;
         self.valid_bytes = 0;
@@ -249,11 +274,11 @@ impl AofLoad {
                     self.part = if is_snapshot {
                         below.notice("Reading RDB base file on AOF loading...");
                         // A later command in the files deletes the expired keys.
-                        let check_checksum = below.core.config.rdbchecksum;
+                        let check_checksum = below.core.config.rdbchecksum || is_member(below);
                         let options = LoadOptions { check_checksum, ..below.dataset.load_options(below.now) };
                         Part::Base(Box::new(Loader::new(options)))
                     } else {
-                        Part::Commands(CommandReader::new(0, self.place))
+                        self.commands(below)
                     };
                     bytes = &rest;
                 }
@@ -273,7 +298,7 @@ impl AofLoad {
                     below.keep_beside_keys(loaded, false);
                     below
                         .notice(&format!("Done loading RDB, keys loaded: {}, keys expired: 0.", loaded.keys));
-                    self.part = Part::Commands(CommandReader::new(self.valid_bytes, self.place));
+                    self.part = self.commands(below);
                     bytes = &rest;
                 }
                 Part::Commands(_) => {
@@ -296,13 +321,35 @@ impl AofLoad {
             Part::Commands(reader) => reader.is_at_boundary() && self.session.transaction.is_none(),
         };
         let is_base = self.base.as_deref() == Some(name);
+        self.check_previous_size()?;
         if !is_whole {
             self.cut_torn_file(below, name)?;
         }
+        if let Some(block) = self.short_block.as_mut().filter(|_| below.core.config.appendonly) {
+            below.warn(&format!(
+                "The AOF file {name} lacks the end of the write at offset {}.",
+                block.head_offset
+            ));
+            block.bytes.truncate(self.valid_bytes.saturating_sub(block.offset) as usize);
+            below.host.aof_files().truncate(name, block.head_offset.min(self.valid_bytes))?;
+        }
+        self.previous = (!is_base).then(|| (name.to_owned(), self.position));
         let seconds = below.now.monotonic.since(self.file_began).as_secs_f64();
         let kind = if is_base { "base" } else { "incr" };
         below.notice(&format!("DB loaded from {kind} file {name}: {seconds:.3} seconds"));
         Ok(())
+    }
+
+    fn check_previous_size(&self) -> Result<(), String> {
+        let (Part::Commands(reader), Some((name, size))) = (&self.part, &self.previous) else {
+            return Ok(());
+        };
+        match reader.previous_size().filter(|expected| expected > size) {
+            Some(expected) => Err(format!(
+                "The append only file {name} ends at offset {size}, but had {expected} bytes. {UNCHECKED_ADVICE}"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Truncates the last file if it ends in the middle of a command. A killed server leaves such an end. `aof-load-truncated`
@@ -328,7 +375,9 @@ impl AofLoad {
 
     /// Removes all that follows the last whole command. `directive` has allowed this.
     fn truncate(&mut self, below: &mut Below<'_>, name: &str, directive: &str) -> Result<(), String> {
-        self.place = None;
+        // A member compares its position with the one that it has acknowledged.
+        let is_exact = matches!(&self.part, Part::Commands(reader) if reader.is_between_blocks());
+        self.place = self.place.filter(|_| is_exact && is_member(below));
         let offset = self.valid_bytes;
         below.warn(&format!("!!! Truncating the AOF {name} at offset {offset} !!!"));
         below
@@ -341,21 +390,23 @@ impl AofLoad {
         Ok(())
     }
 
-    /// Handles bytes that are not a command. After a power cut, sectors that did not reach the disk are zeros, while later
-    /// sectors may be intact. Such an end is truncated like an incomplete command.
+    /// Handles bytes that are not a command, or have a wrong checksum. The traces of a power cut are truncated
+    /// like an incomplete command.
     fn cut_damaged_end(
         &mut self,
         below: &mut Below<'_>,
         name: &str,
         error: &MalformedCommand,
     ) -> Result<(), String> {
-        let refused = format!(
+        let mut refused = format!(
             "Bad file format reading the append only file {name}: make a backup of your AOF file, then use \
              ./redis-check-aof --fix <filename.manifest> ({error})"
         );
+        if error.flaw == Flaw::Changed {
+            refused = format!("{refused}. {UNCHECKED_ADVICE}");
+        }
         let size = below.host.aof_files().size(name)?;
         let is_last = self.files.len() == 1 && self.last_increment.as_deref() == Some(name);
-        let is_near_end = size.saturating_sub(error.offset) <= TORN_END_MAX_BYTES;
         let lost_bytes = size.saturating_sub(self.valid_bytes);
         if is_last && lost_bytes <= below.core.config.aof_load_corrupt_tail_max_size_bytes {
             below.warn(&format!(
@@ -365,21 +416,10 @@ impl AofLoad {
             self.continue_at_cut();
             return Ok(());
         }
-        if !is_last || !is_near_end || !below.core.config.aof_load_truncated {
-            return Err(refused);
-        }
-        // The range ends at a sector boundary, because zeros can continue after the position of the error.
-        let end = error.position.min(error.offset + LOST_SECTORS_SOUGHT_BYTES).next_multiple_of(SECTOR_BYTES);
-        let length = end + SECTOR_BYTES - error.offset;
-        let mut bytes = vec![0; length as usize];
-        let mut count = 0;
-        while count < bytes.len() {
-            match below.host.aof_files().read_piece(name, error.offset + count as u64, &mut bytes[count..])? {
-                0 => break,
-                more => count += more,
-            }
-        }
-        if !has_lost_sector(&bytes[..count], error.offset, size) {
+        if !is_last
+            || !below.core.config.aof_load_truncated
+            || !is_torn(below.host.aof_files(), name, size, error)?
+        {
             return Err(refused);
         }
         below.warn(&format!("Sectors of the AOF file {name} never reached the disk ({error})"));
@@ -391,8 +431,12 @@ impl AofLoad {
     fn continue_at_cut(&mut self) {
         self.position = self.valid_bytes;
         (self.session.transaction, self.running_bytes, self.fed_bytes) = (None, 0, self.piece.len());
-        self.part = Part::Commands(CommandReader::new(self.valid_bytes, None));
+        self.part = Part::Commands(CommandReader::new(self.valid_bytes, self.place));
     }
+}
+
+fn is_member(base: &Base) -> bool {
+    base.core.config.durability != Durability::Async
 }
 
 /// Returns the bytes up to the end of the next line that may state a position. A reader knows only the last position that it
@@ -401,21 +445,4 @@ fn up_to_next_place(bytes: &[u8], is_new_piece: bool) -> &[u8] {
     let start = bytes.iter().position(|&byte| is_new_piece || byte == b'#').unwrap_or(bytes.len());
     let end = bytes[start..].iter().position(|&byte| byte == b'\n').map_or(bytes.len(), |at| start + at + 1);
     &bytes[..end]
-}
-
-/// Whether `bytes` contain zeros up to the end of a sector or of the file. `offset` is the position of `bytes` in the file,
-/// and `size` is the size of the file.
-fn has_lost_sector(bytes: &[u8], offset: u64, size: u64) -> bool {
-    let ends = |end: usize| {
-        let end = offset + end as u64;
-        end.is_multiple_of(SECTOR_BYTES) || end == size
-    };
-    // Arguments can contain zeros. A few zeros at the end of a sector do not prove that a sector is lost.
-    const ZEROS_MIN: usize = 8;
-    let mut zeros = 0;
-    bytes.iter().enumerate().any(|(index, byte)| {
-        zeros = if *byte == 0 { zeros + 1 } else { 0 };
-        let is_over = bytes.get(index + 1).is_none_or(|next| *next != 0);
-        zeros > 0 && is_over && ends(index + 1) && (zeros >= ZEROS_MIN || zeros == index + 1)
-    })
 }

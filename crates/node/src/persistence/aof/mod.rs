@@ -19,11 +19,14 @@
 //! After a failure, the old base and all files of commands stay valid. From the third failure in a row on, automatic rewrites
 //! wait 1, 2, 4 … 60 minutes.
 
+#[cfg(test)]
+mod damage_tests;
 mod files;
 mod load;
 mod rewrites;
 #[cfg(test)]
 mod tests;
+mod torn_end;
 
 pub(crate) use load::AofLoad;
 
@@ -32,7 +35,7 @@ use crate::base::{Base, Below, Event};
 use crate::host::{Crash, SnapshotContext, SnapshotReport};
 use files::{AofFiles, files_identity};
 use rewrites::{Rewrite, Rewrites};
-use shoal_config::{AppendFsync, Durability};
+use shoal_config::{AppendFsync, Config, Durability};
 use shoal_formats::aof::BaseForm;
 use shoal_server_core::info::Lines;
 
@@ -61,6 +64,8 @@ pub(crate) enum RewriteAnswer {
 pub(crate) struct Aof {
     state: AofState,
     files: AofFiles,
+    /// The files could not be loaded. They stay as they are until this member has other data.
+    is_damaged: bool,
     rewrites: Rewrites,
     /// The size of the base and of the commands after it, in bytes.
     current_size: u64,
@@ -112,7 +117,8 @@ impl Aof {
     /// The settings of a snapshot that starts now. Its header says whether it is newer than the append-only file.
     pub fn snapshot_context(&self, below: &mut Below<'_>) -> SnapshotContext {
         let mut context = below.snapshot_context();
-        context.options.without_aof = (self.state != AofState::On).then(|| files_identity(below));
+        context.options.without_aof =
+            (self.state != AofState::On && !self.is_damaged).then(|| files_identity(below));
         context
     }
 
@@ -123,6 +129,15 @@ impl Aof {
     pub fn begin_load(&mut self, below: &mut Below<'_>) -> Result<Option<AofLoad>, String> {
         self.files.read(below)?;
         AofLoad::new(below, self.files.manifest())
+    }
+
+    /// Leaves files that could not be loaded closed, until [`Aof::restart`].
+    pub fn give_up(&mut self) {
+        self.is_damaged = true;
+    }
+
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
     }
 
     /// Deletes files that were replaced.
@@ -140,7 +155,7 @@ impl Aof {
     /// # Errors
     /// Returns the reason if the files cannot be opened or created. The server must not start then.
     pub fn open(&mut self, below: &mut Below<'_>) -> Result<(), String> {
-        if !below.core.config.appendonly {
+        if !below.core.config.appendonly || self.is_damaged {
             return Ok(());
         }
         let prefix = below.core.config.appendfilename.clone();
@@ -192,6 +207,13 @@ impl Aof {
         if !below.changes.aof.is_open() {
             return;
         }
+        if !below.changes.aof.is_empty() && has_checksums(&below.core.config) {
+            below.changes.aof.seal(self.synced_bytes);
+        }
+        self.pass_on(below, policy);
+    }
+
+    fn pass_on(&mut self, below: &mut Below<'_>, policy: AppendFsync) {
         let bytes = below.changes.aof.take();
         let health = below.host.aof_files().append(&bytes, policy);
         self.current_size += bytes.len() as u64;
@@ -238,7 +260,7 @@ impl Aof {
 
     /// Starts a new append-only file after the dataset was replaced. The content of the old file is obsolete.
     pub fn restart(&mut self, below: &mut Below<'_>) {
-        if self.state == AofState::Off {
+        if self.state == AofState::Off && !self.is_damaged {
             return;
         }
         self.stop(below);
@@ -253,7 +275,12 @@ impl Aof {
     pub fn finish(&mut self, below: &mut Below<'_>) {
         if below.changes.aof.is_open() {
             below.notice("Calling fsync() on the AOF file.");
-            below.changes.note_place();
+            self.sync(below);
+            if self.is_synced(0) && self.increment_size > 0 && has_checksums(&below.core.config) {
+                // An empty block states that no power cut can explain damage before it.
+                below.changes.aof.seal(self.synced_bytes);
+                self.pass_on(below, AppendFsync::No);
+            }
             self.close_file(below);
         }
     }
@@ -467,6 +494,7 @@ impl Aof {
         let mut context = self.snapshot_context(below);
         let (options, config) = (&mut context.options, &below.core.config);
         options.aof_base = true;
+        options.checksum |= config.durability != Durability::Async;
         // A snapshot also keeps libraries that cannot be loaded here, and the offset that a member needs.
         options.as_commands = !config.aof_use_rdb_preamble
             && options.functions.is_empty()
@@ -495,6 +523,11 @@ impl Aof {
     /// Opens the file that receives the commands after the fork.
     fn open_next_file(&mut self, below: &mut Below<'_>) -> Result<(), String> {
         self.flush(below);
+        if self.is_damaged {
+            self.files.put_aside(below)?;
+            self.is_damaged = false;
+        }
+        let last = self.files.manifest().increments.last().filter(|_| self.state == AofState::On).cloned();
         match self.state {
             AofState::Off => return Ok(()),
             AofState::Starting => {
@@ -509,22 +542,29 @@ impl Aof {
                 below.notice(&format!("Creating AOF incr file {name} on background rewrite"));
                 if let Err(reason) = self.files.save(below, manifest) {
                     // The manifest does not name the new file, so commands in it would be lost. The old file is opened again.
-                    let old = self.files.manifest().increments.last().map(|file| file.name.clone());
-                    if let Some(old) = old {
-                        below.host.aof_files().open(&old, false)?;
+                    if let Some(old) = last {
+                        below.host.aof_files().open(&old.name, false)?;
                     }
                     below.host.aof_files().remove(&name);
                     return Err(reason);
                 }
             }
         }
-        below.changes.aof.open_empty();
+        let previous_size = last.and_then(|file| below.host.aof_files().size(&file.name).ok());
+        below.changes.aof.open_empty(previous_size);
         self.increment_size = 0;
         Ok(())
     }
 
     /// Installs the file of the child as the new base.
     fn take_new_base(&mut self, below: &mut Below<'_>, rewrite: Rewrite) -> Result<(), String> {
+        if rewrite.form == BaseForm::Commands {
+            // Such a base states no offset, so the commands behind it must.
+            self.sync(below);
+            if self.state != AofState::Off && !below.changes.aof.is_open() {
+                return Err("The commands behind the new base cannot be synced".to_owned());
+            }
+        }
         let prefix = below.core.config.appendfilename.clone();
         let mut manifest = self.files.manifest().clone();
         let name = manifest.next_base_name(&prefix, rewrite.form);
@@ -555,6 +595,10 @@ impl Aof {
         self.delete_history(below);
         Ok(())
     }
+}
+
+fn has_checksums(config: &Config) -> bool {
+    config.aof_checksums || config.durability != Durability::Async
 }
 
 /// Deletes the temporary file of commands. Without a base, its commands are useless.

@@ -7,7 +7,7 @@ use shoal_config::AppendFsync;
 use shoal_formats::aof::CommandReader;
 
 /// A server that has started with an append-only file.
-fn started(directives: &[(&str, &str)]) -> Fixture {
+pub(super) fn started(directives: &[(&str, &str)]) -> Fixture {
     let directives: Vec<_> =
         [("appendonly", "yes"), ("save", "\"\"")].iter().chain(directives).copied().collect();
     let mut fixture = Fixture::with_configuration(&directives);
@@ -53,7 +53,7 @@ fn manifest(fixture: &Fixture) -> String {
     String::from_utf8(fixture.host.aof.files["appendonly.aof.manifest"].clone()).unwrap()
 }
 
-const FIRST: &str = "appendonly.aof.1.incr.aof";
+pub(super) const FIRST: &str = "appendonly.aof.1.incr.aof";
 
 #[test]
 fn effects_go_into_the_file() {

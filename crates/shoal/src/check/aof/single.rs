@@ -4,6 +4,7 @@ use super::{Aborted, Finding, Repair, Report};
 use crate::check::rdb;
 use serde_json::json;
 use shoal_event_loop::error_text;
+use shoal_formats::aof::BlockHead;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -125,6 +126,9 @@ impl Checker {
             let path = target.path.display();
             return Err(report.abort(&format!("Failed to read annotations from AOF {path}, aborting...")));
         };
+        if BlockHead::is_stated_in(&line) {
+            return Ok(self.block(&line, source).err());
+        }
         let Some((wanted, text)) = self.repair.to_timestamp.zip(line.strip_prefix(b"#TS:")) else {
             return Ok(None);
         };
@@ -151,6 +155,18 @@ impl Checker {
             ));
         }
         Ok(Some(Stop::TooYoung(self.began)))
+    }
+
+    /// Compares the bytes behind this line with its checksum. A block without its end is checked as commands.
+    fn block(&mut self, line: &[u8], source: &mut Source<'_>) -> Result<(), Stop> {
+        let Some(head) = line.strip_suffix(b"\r\n").and_then(BlockHead::parse) else {
+            return Err(self.complain("Damaged checksum"));
+        };
+        let block = source.look_ahead(head.length_bytes)?;
+        if block.len() as u64 == head.length_bytes && head.check(&block, source.position).is_err() {
+            return Err(self.complain(&format!("Wrong checksum of the next {} bytes", head.length_bytes)));
+        }
+        Ok(())
     }
 
     fn command(
@@ -336,6 +352,14 @@ impl<'a> Source<'a> {
 
     fn peek(&mut self) -> io::Result<Option<u8>> {
         Ok(self.reader.fill_buf()?.first().copied())
+    }
+
+    /// Returns at most `max_bytes`, and stays at the position.
+    fn look_ahead(&mut self, max_bytes: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let count = self.reader.by_ref().take(max_bytes).read_to_end(&mut bytes)?;
+        self.reader.seek_relative(-(count as i64))?;
+        Ok(bytes)
     }
 
     /// Reads up to the end of the line, but at most `max_bytes`.
