@@ -19,6 +19,12 @@ use shoal_store::commands::timeout::timeout_given_in_ms;
 const ADDRESS_MAX_BYTES: usize = 255;
 
 pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+    let (address, port) = (arguments.take()?, arguments.take()?);
+    let is_promotion = address.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one");
+    let is_forced = is_promotion && arguments.take_keyword("force");
+    if !arguments.is_empty() {
+        return Err(errors::wrong_arity(context.command.name));
+    }
     if context.node.base.is_cluster() {
         return Err(ErrorReply::new("ERR REPLICAOF not allowed in cluster mode."));
     }
@@ -26,16 +32,15 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
         return Err(ErrorReply::new("ERR REPLICAOF not allowed while failing over."));
     }
     let words = arguments.request().iter().map(<[u8]>::len).sum();
-    let (address, port) = (arguments.take()?, arguments.take()?);
-    if address.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one") {
+    if is_promotion {
         if context.node.is_replica() {
             become_primary(context);
             let client = describe(context, words);
             context
                 .host
                 .log(LogLevel::Notice, &format!("MASTER MODE enabled (user request from '{client}')"));
-        } else if !context.session.is_in_exec && !context.session.name.starts_with(b"sentinel-") {
-            // All Sentinels send the command in a transaction. An operator's command to a primary gives up a lost majority.
+        }
+        if is_forced {
             context.node.replication.quorum.force(context.now.monotonic);
         }
         context.reply().ok();
