@@ -281,14 +281,17 @@ fn replication(data: &[u8]) {
 
 /// Reads the messages and the file of members. A value that was read must survive its own text.
 fn members(data: &[u8]) {
-    use shoal_replication::quorum::{Notice, Report, Saved};
+    use shoal_replication::quorum::{Notice, Receipt, Report, Stored};
     if let Some(report) = Report::parse(data) {
         assert_eq!(Report::parse(report.to_string().as_bytes()), Some(report));
     }
     if let Some(notice) = Notice::parse(&String::from_utf8_lossy(data)) {
         assert_eq!(Notice::parse(&notice.to_string()), Some(notice));
     }
-    if let Ok(saved) = Saved::parse(data) {
-        assert_eq!(Saved::parse(saved.to_string().as_bytes()), Ok(saved));
+    if let Some(receipt) = Receipt::parse(data) {
+        assert_eq!(Receipt::parse(receipt.to_string().as_bytes()), Some(receipt));
+    }
+    if let Ok(stored) = Stored::parse(data) {
+        assert_eq!(Stored::parse(stored.to_string().as_bytes()), Ok(stored));
     }
 }

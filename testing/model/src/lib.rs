@@ -238,7 +238,7 @@ impl State {
                     }
                 }
                 Verdict::Fetch(id, position) => self.fetch(index, id, position),
-                Verdict::Wait | Verdict::NoShard => {}
+                Verdict::Wait | Verdict::Damaged(_) | Verdict::NoShard => {}
             },
             Role::Replica => {}
         }

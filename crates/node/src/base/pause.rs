@@ -189,6 +189,15 @@ pub fn may_write(command: &Command, flags: Flags) -> bool {
         || command.has(Properties::SCRIPT) && !flags.contains(Flags::READONLY)
 }
 
+/// The commands that show keys or libraries, although their flags do not say so.
+const UNFLAGGED_READS: [CommandId; 5] = [
+    CommandId::ClusterCountkeysinslot,
+    CommandId::ClusterGetkeysinslot,
+    CommandId::ClusterSlotStats,
+    CommandId::FunctionDump,
+    CommandId::FunctionList,
+];
+
 /// The smallest gate that stops a command. `None` if its reply shows no data. Messages of Pub/Sub are not data.
 pub(crate) fn needed_access(session: &Session, command: &Command, flags: Flags) -> Option<Hold> {
     let of = |command: &Command, flags: Flags| {
@@ -197,7 +206,10 @@ pub(crate) fn needed_access(session: &Session, command: &Command, flags: Flags) 
         } else if may_write(command, flags) {
             Some(Hold::Writes)
         } else {
-            (flags.contains(Flags::READONLY) || !command.key_specs.is_empty()).then_some(Hold::All)
+            (flags.contains(Flags::READONLY)
+                || !command.key_specs.is_empty()
+                || UNFLAGGED_READS.contains(&command.id))
+            .then_some(Hold::All)
         }
     };
     if command.id != CommandId::Exec {

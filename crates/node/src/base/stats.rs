@@ -1,6 +1,6 @@
 //! The counters of a node that concern keys, snapshots and replication.
 
-use shoal_server_core::Rate;
+use shoal_server_core::{Histogram, Rate};
 
 /// The counters of a node in addition to [`shoal_server_core::Stats`]. `CONFIG RESETSTAT` resets them.
 #[derive(Clone, Debug, Default)]
@@ -54,6 +54,9 @@ pub struct NodeStats {
     pub unexpected_errors: u64,
     /// The clients that were disconnected because no majority had confirmed their replies.
     pub unknown_outcomes: u64,
+    /// The times for which output has waited for a majority, and their sum.
+    pub durability_waits: Histogram,
+    pub durability_wait_us: u64,
     /// Full synchronisations served.
     pub full_syncs: u64,
     /// Partial synchronisations served.

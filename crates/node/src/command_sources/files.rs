@@ -4,6 +4,7 @@ use crate::commands::replay_piece;
 use crate::host::Host;
 use crate::node::{Node, Parts};
 use crate::persistence::StartupLoad;
+use crate::replication::record_damage;
 use shoal_state_machine::Now;
 use shoal_store::snapshot::LoadError;
 
@@ -66,6 +67,24 @@ impl Node {
             // The imports are in the file already, so they must not enter the restored stream.
             cluster.migrations.read_changes(below);
             replication.restore(below, restored);
+            Ok(())
+        })
+    }
+
+    /// Handles files that cannot be loaded for this reason. A member continues without data, and gets them from its shard.
+    ///
+    /// # Errors
+    /// The reason, if no other node has the data. The server must not start then.
+    pub fn give_up_files(&mut self, now: Now, host: &mut dyn Host, reason: String) -> Result<(), String> {
+        self.with_parts(now, host, |Parts { below, persistence, cluster, .. }| {
+            if !record_damage(below) || persistence.give_up_load(below).is_err() {
+                return Err(reason);
+            }
+            cluster.migrations.read_changes(below);
+            below.warn(&reason);
+            below.warn(
+                "This member starts without its damaged files, and copies the data of the other members.",
+            );
             Ok(())
         })
     }

@@ -20,6 +20,7 @@ mod tests;
 
 pub(crate) use failover::FailoverOptions;
 pub(crate) use primary::{Primary, Replica, WithoutKeys};
+pub(crate) use quorum::record_damage;
 pub(crate) use replica::{LoadKind, Stop, Upstream};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
@@ -286,6 +287,7 @@ impl Replication {
     pub fn tick(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         self.waits.expire(below, &self.primary, &persistence.aof);
         self.advance_failover(below);
+        self.quorum.review_outage(below.now.monotonic, persistence.check_disk(&below.core.config).is_ok());
         self.primary.close_replicas_over_soft_limit(below);
         if below.now.monotonic < self.next_cron_at {
             return;

@@ -8,6 +8,8 @@ pub struct Candidate {
     wanted: Option<(u64, Epoch)>,
     /// The data that this node has copied from a voter.
     fetched: Option<Position>,
+    /// An operator has given up the writes that only damaged files had.
+    accepts_loss: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +17,8 @@ pub enum Verdict {
     /// Neither this node nor another one knows a shard.
     NoShard,
     Wait,
+    /// All members have voted. The files of some are damaged, and the others lack writes up to this position.
+    Damaged(Position),
     /// This node must get the data of a voter, and then call [`Candidate::record_fetched`].
     Fetch(MemberId, Position),
     Won(Victory),
@@ -43,6 +47,10 @@ impl Candidate {
 
     pub fn record_fetched(&mut self, position: Position) {
         self.fetched = Some(position);
+    }
+
+    pub fn accept_loss(&mut self) {
+        self.accepts_loss = true;
     }
 
     /// Counts the votes. `name` is that of this node.
@@ -89,6 +97,13 @@ impl Candidate {
         // The own report is the last one, and wins among equals.
         let best =
             sources.filter_map(|report| Some((report.id, report.position?))).max_by_key(|(_, at)| rank(*at));
+        if let Some(owed) = poll.reports().filter_map(|report| report.owed).max()
+            && !is_certain
+            && !self.accepts_loss
+            && best.is_none_or(|(_, position)| position < owed)
+        {
+            return Verdict::Damaged(owed);
+        }
         if let Some((id, position)) = best.filter(|_| Rule::NewestData.applies())
             && id != own.id
             && self
@@ -128,9 +143,9 @@ impl Poll<'_> {
 
     /// Whether no further member can vote.
     fn is_exhausted(&self, votes: impl Fn(&Report) -> bool + Copy) -> bool {
-        self.members.all().all(|member| {
-            self.has(member.id, votes) || self.others.is_gone(self.own, self.members.shard, member)
-        })
+        self.members
+            .all()
+            .all(|member| self.has(member.id, votes) || self.others.is_gone(self.own, self.members, member))
     }
 }
 

@@ -36,6 +36,7 @@ pub struct Wishes {
 impl Leader {
     /// Begins the epoch of an election. Returns `None` while a grant, the disk or the saved state delays that.
     pub fn begin(victory: &Victory, seat: &mut Seat, facts: Facts, disk: Disk<'_>) -> Option<Self> {
+        assert_eq!(victory.members.epoch.leader, seat.id(), "a node leads only its own epochs");
         let confirmed = facts.offset.filter(|_| seat.is_confirmed(facts));
         seat.accept(&victory.members, victory.resigned, facts, disk).then(|| seat.forget_confirmed())?;
         Some(Self {
@@ -88,7 +89,11 @@ impl Leader {
         let Some(members) = seat.members() else { return false };
         let report = |id| reports.iter().find(|report| report.id == id);
         let ack = |id| if id == seat.id() { own_ack } else { Self::ack_of(members, report(id)?) };
-        self.confirmed = self.confirmed.max(members.reached_by_majority(ack));
+        // A link can report any number.
+        let is_in_stream = |offset: &u64| facts.offset.is_none_or(|end| *offset <= end);
+        self.confirmed = self.confirmed.max(members.reached_by_majority(|id| ack(id).filter(is_in_stream)));
+        assert!(self.confirmed.as_ref().is_none_or(is_in_stream), "a leader has all that it has confirmed");
+        assert_eq!(members.epoch, seat.saved().promised, "a leader has promised no later epoch");
         let granted = |id| {
             let of_report = || report(id).filter(|report| report.accepted(members).is_some())?.granted;
             if id == seat.id() { Some(u64::MAX) } else { of_report().filter(|beat| *beat <= facts.now.0) }
@@ -168,7 +173,7 @@ impl Shard<'_> {
     }
 
     fn is_gone(&self, member: &Member) -> bool {
-        self.others.is_gone(self.own, self.members.shard, member)
+        self.others.is_gone(self.own, self.members, member)
     }
 
     /// Whether each set has this version and offset: with its majority, or with all members that can still act.
@@ -191,6 +196,7 @@ impl Shard<'_> {
             |old: &Member| current.iter().filter(|member| *member != old).cloned().collect::<Vec<_>>();
         let is_ready = |report: &&Report| {
             !report.is_leaving
+                && !self.others.forgotten.contains(&report.id)
                 && !self.members.contains(report.id)
                 && Leader::ack_of(self.members, report).is_some()
         };
@@ -208,8 +214,8 @@ impl Shard<'_> {
         let has_spare = is_settled && current.len() > KEPT_MEMBERS && current.len().is_multiple_of(2);
         let must_leave = |member: &&Member| {
             let has_left = self.reports().any(|report| report.is_leaving && report.name == member.name);
-            self.report(member.id).is_none()
-                && (has_spare || has_left || self.others.forgotten.contains(&member.id))
+            self.report(member.id).is_none() && (has_spare || has_left)
+                || member.id != self.own.id && self.others.forgotten.contains(&member.id)
         };
         current.iter().find(must_leave).map(without).filter(|next| !next.is_empty())
     }

@@ -32,6 +32,10 @@ pub struct Report {
     pub is_leaving: bool,
     /// The sender was the primary, and runs FAILOVER to the receiver.
     pub hands_over: bool,
+    /// The replica has acknowledged this position, and its files have lost it.
+    pub owed: Option<Position>,
+    /// The replica has not been in step since its start.
+    pub is_restarted: bool,
 }
 
 /// The state of the server that a replica is told to follow.
@@ -66,7 +70,7 @@ pub struct Lead {
 pub struct Others<'a> {
     /// The last report on each open link.
     pub reports: &'a [Report],
-    /// The members that the cluster or an operator has removed from the shard.
+    /// The nodes that the cluster or an operator has removed from the shard.
     pub forgotten: &'a [MemberId],
 }
 
@@ -76,10 +80,17 @@ impl Others<'_> {
     }
 
     /// Whether a member will never act again, because it is forgotten or another one has its name. `own` is the primary.
-    pub(super) fn is_gone(&self, own: &Report, shard: u64, member: &Member) -> bool {
+    pub(super) fn is_gone(&self, own: &Report, members: &Members, member: &Member) -> bool {
+        // Two members of one set can exchange their addresses.
+        let is_fellow = |report: &Report| {
+            members.sets().any(|set| set.contains(member) && set.iter().any(|other| other.id == report.id))
+        };
         // A node of another shard may have replaced the whole shard, and then has newer data.
-        let has_its_name =
-            |report: &Report| report.name == member.name && report.shard().is_none_or(|other| other == shard);
+        let has_its_name = |report: &Report| {
+            report.name == member.name
+                && report.shard().is_none_or(|other| other == members.shard)
+                && !is_fellow(report)
+        };
         member.id != own.id
             && !member.name.is_empty()
             && self.report(member.id).is_none()
@@ -114,6 +125,9 @@ impl Report {
             is_leaving: words.value()?,
             hands_over: words.value()?,
             members: if words.value()? { Some(Members::read(words)?) } else { None },
+            // Earlier versions end here.
+            owed: words.value::<Maybe<_>>().and_then(|owed| owed.0),
+            is_restarted: words.value().unwrap_or(false),
         })
     }
 }
@@ -129,7 +143,8 @@ impl fmt::Display for Report {
             "{id} {name} {process} {promised} {position} {is_complete} {ack} {granted} {has_file} {is_leaving} {hands_over} {}",
             members.is_some()
         )?;
-        members.iter().try_for_each(|members| write!(formatter, " {members}"))
+        members.iter().try_for_each(|members| write!(formatter, " {members}"))?;
+        write!(formatter, " {} {}", Maybe(self.owed), self.is_restarted)
     }
 }
 

@@ -14,6 +14,7 @@ mod candidate;
 mod leader;
 mod members;
 mod messages;
+mod receipt;
 mod rule;
 mod saved;
 mod seat;
@@ -25,8 +26,9 @@ pub use candidate::{Candidate, Verdict, Victory};
 pub use leader::{Leader, Wishes};
 pub use members::{Epoch, MEMBERS_MAX, Member, MemberId, Members, Position};
 pub use messages::{Lead, MESSAGE_MAX_BYTES, Notice, Others, Report};
+pub use receipt::Receipt;
 pub use rule::Rule;
-pub use saved::{Data, Saved};
+pub use saved::{Data, Saved, Stored};
 pub use seat::{Disk, Facts, Seat};
 
 /// After a heartbeat, a member confirms nothing for another leader for this time.

@@ -2,10 +2,12 @@
 
 use super::words::Words;
 use super::{Epoch, MemberId, Members};
+use shoal_formats::crc64::crc64;
 use std::fmt;
 
 const FIRST_WORD: &str = "shoal-members";
-const FORMAT_VERSION: u32 = 1;
+const FORMAT_VERSION: u32 = 2;
+const DAMAGED: &str = "it is damaged";
 
 /// Whether a member has all that it has acknowledged, and would have it after a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -33,28 +35,65 @@ pub struct Saved {
     pub data: Data,
 }
 
-impl Saved {
-    /// Parses the text of [`fmt::Display`].
+/// The contents of the file. Its text has two copies with checksums, because no other node can repair them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stored {
+    pub saved: Saved,
+    /// A number for the names of the member's data files. 0 in version 1.
+    pub owner: u64,
+    /// The member has begun its shard without asking all nodes that could know an older one.
+    pub is_presumed: bool,
+}
+
+impl Stored {
+    /// Parses the text of [`fmt::Display`], or that of version 1.
     ///
     /// # Errors
     /// The reason why the text cannot be used.
     pub fn parse(bytes: &[u8]) -> Result<Self, &'static str> {
-        const DAMAGED: &str = "it is damaged";
-        let text = std::str::from_utf8(bytes).map_err(|_| DAMAGED)?;
-        let mut words = Words::new(text.trim_start_matches('\u{feff}'));
-        match words.named(FIRST_WORD) {
-            Some(FORMAT_VERSION) => Self::read(&mut words).ok_or(DAMAGED),
-            Some(_) => Err("a newer version of Shoal has written it"),
-            None => Err(DAMAGED),
-        }
+        let text = String::from_utf8_lossy(bytes);
+        let first = Self::parse_copy(text.trim_start_matches('\u{feff}'));
+        first.or_else(|reason| Self::parse_copy(&text[text.rfind(FIRST_WORD).ok_or(reason)?..]))
     }
 
+    fn parse_copy(text: &str) -> Result<Self, &'static str> {
+        let words = &mut Words::new(text);
+        let stored = match words.named(FIRST_WORD) {
+            Some(1) => Saved::read(words).map(|saved| Self { saved, ..Self::default() }),
+            Some(FORMAT_VERSION) => Self::read(words),
+            Some(_) => return Err("a newer version of Shoal has written it"),
+            None => None,
+        };
+        stored.filter(|_| words.word() == Some("end")).ok_or(DAMAGED)
+    }
+
+    fn read(words: &mut Words<'_>) -> Option<Self> {
+        let saved = Saved::read(words)?;
+        let stored = Self { saved, owner: words.named("owner")?, is_presumed: words.named("presumed")? };
+        (words.named("checksum") == Some(crc64(stored.fields().as_bytes()))).then_some(stored)
+    }
+
+    fn fields(&self) -> String {
+        let Self { saved, owner, is_presumed } = self;
+        format!("{FIRST_WORD} {FORMAT_VERSION}\n{saved}owner {owner}\npresumed {is_presumed}\n")
+    }
+}
+
+impl fmt::Display for Stored {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fields = self.fields();
+        let copy = format!("{fields}checksum {}\nend\n", crc64(fields.as_bytes()));
+        write!(formatter, "{copy}\n{copy}")
+    }
+}
+
+impl Saved {
     fn read(words: &mut Words<'_>) -> Option<Self> {
         let (id, promised, floor) = (words.named("id")?, words.named("promised")?, words.named("floor")?);
         let data: String = words.named("data")?;
         let (data, _) = DATA_WORDS.into_iter().find(|(_, word)| *word == data)?;
         let members = if words.named("accepted")? { Some(Members::read(words)?) } else { None };
-        (words.word()? == "end").then_some(Self { id, promised, members, floor, data })
+        Some(Self { id, promised, members, floor, data })
     }
 }
 
@@ -62,12 +101,8 @@ impl fmt::Display for Saved {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, promised, members, floor, data } = self;
         let data = DATA_WORDS.iter().find(|(other, _)| other == data).map_or("", |(_, word)| word);
-        writeln!(
-            formatter,
-            "{FIRST_WORD} {FORMAT_VERSION}\nid {id}\npromised {promised}\nfloor {floor}\ndata {data}"
-        )?;
+        writeln!(formatter, "id {id}\npromised {promised}\nfloor {floor}\ndata {data}")?;
         writeln!(formatter, "accepted {}", members.is_some())?;
-        members.iter().try_for_each(|members| writeln!(formatter, "{members}"))?;
-        writeln!(formatter, "end")
+        members.iter().try_for_each(|members| writeln!(formatter, "{members}"))
     }
 }

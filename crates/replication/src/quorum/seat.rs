@@ -1,6 +1,6 @@
 //! The duties of every member: it keeps its promises, and states truly what it has.
 
-use super::{Data, Epoch, GRANT_MS, Lead, MemberId, Members, Notice, Position, Report, Rule, Saved};
+use super::{Data, Epoch, GRANT_MS, Lead, MemberId, Members, Notice, Position, Receipt, Report, Rule, Saved};
 use shoal_state_machine::Monotonic;
 
 /// Replaces the saved state, so that it survives a power cut. Returns false if that has failed.
@@ -23,12 +23,14 @@ pub struct Seat {
     grant: Option<(MemberId, Monotonic)>,
     /// An offset that this member and its leader both had, if these two are a majority.
     shared_offset: Option<u64>,
+    /// The position that this member has acknowledged, while it lacks these data.
+    owed: Option<Position>,
 }
 
 impl Seat {
     /// Creates the seat of a node without a shard.
     pub fn new(id: MemberId) -> Self {
-        Self { saved: Saved { id, ..Saved::default() }, grant: None, shared_offset: None }
+        Self { saved: Saved { id, ..Saved::default() }, grant: None, shared_offset: None, owed: None }
     }
 
     /// Continues after a restart. `facts` describes the loaded files. The caller saves the state before any other call.
@@ -40,7 +42,19 @@ impl Seat {
         };
         // The last process may have given a grant just before its end.
         let grant = saved.members.as_ref().map(|members| (members.epoch.leader, facts.now.plus_ms(GRANT_MS)));
-        Self { saved, grant, shared_offset: None }
+        Self { saved, grant, shared_offset: None, owed: None }
+    }
+
+    /// Compares the loaded files with the last receipt. Call it after [`Seat::restore`].
+    pub fn check_receipt(&mut self, receipt: Receipt, facts: Facts) {
+        if receipt.id == self.id() && self.report(facts).position < Some(receipt.position) {
+            self.saved.data = Data::Lost;
+            self.owed = Some(receipt.position);
+        }
+    }
+
+    pub fn owed(&self) -> Option<Position> {
+        self.owed
     }
 
     pub fn saved(&self) -> &Saved {
@@ -83,6 +97,7 @@ impl Seat {
             members,
             position,
             is_complete,
+            owed: self.owed,
             has_file: facts.synced.is_some(),
             ..Report::default()
         }
@@ -210,8 +225,18 @@ impl Seat {
     }
 
     fn save(&mut self, saved: Saved, disk: Disk<'_>) -> bool {
+        let is_same_member = saved.id == self.id() && self.members().is_some();
+        if is_same_member && Rule::KeepPromise.applies() {
+            assert!(saved.promised >= self.saved.promised, "the promises of a member only grow");
+            assert_eq!(
+                saved.members.as_ref().map(|members| members.shard),
+                self.members().map(|members| members.shard),
+                "a member stays in its shard"
+            );
+        }
         let is_saved = saved == self.saved || disk(&saved);
         if is_saved {
+            self.owed = self.owed.filter(|_| is_same_member && saved.data == Data::Lost);
             self.saved = saved;
         }
         is_saved

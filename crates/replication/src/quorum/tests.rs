@@ -106,15 +106,15 @@ fn texts_are_read_as_they_were_written() {
     let lead =
         lead(Members { previous: members(2).current, open_slots: vec!["5>a".to_owned()], ..members(3) });
     for seat in [Seat::new(5), follower(2, &lead)] {
-        let (saved, report) =
-            (seat.saved(), Report { name: "6379".to_owned(), ack: Some(1), ..seat.report(at(0, 100)) });
+        let report = Report { name: "6379".to_owned(), ack: Some(1), ..seat.report(at(0, 100)) };
+        let text = report.to_string();
+        assert_eq!(Report::parse(text.strip_suffix(" - false").unwrap().as_bytes()).as_ref(), Some(&report));
+        let report = Report { owed: report.position, is_restarted: true, ..report };
         assert_eq!(Report::parse(report.to_string().as_bytes()), Some(report));
-        let text = saved.to_string();
-        assert_eq!(
-            Saved::parse(format!("\u{feff}{}", text.replace('\n', "\r\n")).as_bytes()).as_ref(),
-            Ok(saved)
-        );
-        assert!((0..text.len() - 1).all(|end| Saved::parse(&text.as_bytes()[..end]).is_err()));
+        let stored = Stored { saved: seat.saved().clone(), owner: 8, is_presumed: true };
+        let text = stored.to_string();
+        assert_eq!(Stored::parse(format!("\u{feff}{}", text.replace('\n', "\r\n")).as_bytes()), Ok(stored));
+        assert!((0..text.len() / 2 - 1).all(|end| Stored::parse(&text.as_bytes()[..end]).is_err()));
     }
     let wanted = Some((7, lead.members.epoch));
     for notice in [
@@ -127,5 +127,87 @@ fn texts_are_read_as_they_were_written() {
     ] {
         assert_eq!(Notice::parse(&notice.to_string()), Some(notice));
     }
-    assert_eq!(Saved::parse(b"shoal-members 2 id 1"), Err("a newer version of Shoal has written it"));
+    assert_eq!(Stored::parse(b"shoal-members 3 id 1"), Err("a newer version of Shoal has written it"));
+}
+
+fn with_each_flipped_bit(text: String) -> impl Iterator<Item = Vec<u8>> {
+    (0..text.len() * 8).map(move |bit| {
+        let mut bytes = text.clone().into_bytes();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        bytes
+    })
+}
+
+#[test]
+fn no_flipped_bit_changes_the_state_or_the_receipt() {
+    let stored = Stored { saved: follower(2, &lead(members(3))).saved().clone(), ..Stored::default() };
+    assert!(
+        with_each_flipped_bit(stored.to_string()).all(|bytes| Stored::parse(&bytes).as_ref() == Ok(&stored))
+    );
+    let position = Position { epoch: Epoch { number: u64::MAX, leader: u64::MAX }, offset: u64::MAX };
+    let receipt = Receipt { id: u64::MAX, position, members: 9 };
+    assert_eq!(Receipt::parse(receipt.to_string().as_bytes()), Some(receipt));
+    assert_eq!(receipt.to_string().len(), Receipt::default().to_string().len());
+    let read = with_each_flipped_bit(receipt.to_string()).filter_map(|bytes| Receipt::parse(&bytes));
+    assert_eq!(read.filter(|other| *other != receipt).count(), 0);
+}
+
+/// The verdict of the first of these members. Each has acknowledged one offset, and has loaded another.
+fn elect(mut candidate: Candidate, offsets: &[(u64, u64)]) -> Verdict {
+    let lead = lead(Members { needs_disk: true, ..members(3) });
+    let restart = |(id, &(offset, loaded)): (MemberId, &(u64, u64))| {
+        let mut seat = Seat::restore(follower(id, &lead).saved().clone(), at(0, loaded));
+        let position = Position { epoch: lead.members.epoch, offset };
+        seat.check_receipt(Receipt { id, position, members: 3 }, at(0, loaded));
+        (seat, at(0, loaded))
+    };
+    let mut voters: Vec<_> = (1..).zip(offsets).map(restart).collect();
+    let (mut own, facts) = voters.remove(0);
+    let mut round = || {
+        let notice = Notice::Candidate(candidate.wanted());
+        voters.iter_mut().for_each(|(seat, _)| seat.hear(&notice, &mut |_| true));
+        let reports: Vec<_> = voters.iter().map(|(seat, facts)| seat.report(*facts)).collect();
+        candidate
+            .count(&mut own, "host:1", facts, Others { reports: &reports, forgotten: &[] }, &mut |_| true)
+    };
+    round();
+    round()
+}
+
+#[test]
+fn shortened_files_win_no_election() {
+    let position = |offset| Position { epoch: members(3).epoch, offset };
+    let cases: [(&[_], _); 4] = [
+        (&[(900, 500), (200, 200)], Verdict::Wait),
+        (&[(900, 500), (200, 200), (900, 900)], Verdict::Fetch(3, position(900))),
+        (&[(900, 500), (900, 600), (900, 900)], Verdict::Fetch(3, position(900))),
+        (&[(900, 500), (900, 600), (200, 200)], Verdict::Damaged(position(900))),
+    ];
+    for (offsets, verdict) in &cases {
+        assert_eq!(elect(Candidate::default(), offsets), *verdict, "{offsets:?}");
+    }
+    let mut forced = Candidate::default();
+    forced.accept_loss();
+    assert_eq!(elect(forced, cases[3].0), Verdict::Fetch(2, position(600)));
+}
+
+#[test]
+fn acknowledgements_beyond_the_stream_do_not_count() {
+    let mut seat = Seat::new(1);
+    let victory = Victory { members: members(3), resigned: None, is_certain: true };
+    let mut leader = Leader::begin(&victory, &mut seat, at(0, 100), &mut |_| true).unwrap();
+    let reports =
+        [2, 3].map(|id| Report { ack: Some(999), ..follower(id, &lead(members(3))).report(at(0, 100)) });
+    leader.observe(&seat, at(0, 150), &reports);
+    assert_eq!(leader.confirmed(), None);
+}
+
+#[test]
+fn a_member_at_the_address_of_another_does_not_replace_it() {
+    let members = members(3);
+    for (id, is_gone) in [(2, false), (4, true)] {
+        let reports = [Report { id, name: "host:3".to_owned(), ..Report::default() }];
+        let others = Others { reports: &reports, forgotten: &[] };
+        assert_eq!(others.is_gone(&Report::default(), &members, &members.current[2]), is_gone);
+    }
 }

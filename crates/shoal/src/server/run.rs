@@ -30,7 +30,7 @@ const TERMINATING: &str = "Terminating server after rdb file reading failure.";
 /// Runs the server until it stops. The error is the text for the log.
 pub fn serve(prepared: &mut Prepared, disk: &SharedDisk) -> Result<(), String> {
     let mut server = build(prepared, disk)?;
-    load_data(&mut server, disk, &prepared.config)?;
+    load_data(&mut server, disk, &prepared.config).or_else(|reason| server.give_up_files(reason))?;
     if !server.is_stopping() {
         server.open_aof()?;
         prepared.ready();

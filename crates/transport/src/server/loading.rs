@@ -67,6 +67,15 @@ impl Server {
         Ok(())
     }
 
+    /// Lets a member start although its files cannot be loaded for this reason.
+    ///
+    /// # Errors
+    /// The reason, if no other member has the data.
+    pub fn give_up_files(&mut self, reason: String) -> Result<(), String> {
+        self.io.host.set_working(false);
+        self.node.give_up_files(self.io.host.clock.now(), &mut self.io.host, reason)
+    }
+
     /// Runs a turn without waiting for events.
     fn serve_meanwhile(&mut self) -> io::Result<()> {
         self.io.sockets.wait(Turn { wake_at: None, has_more: true }, Monotonic(0))?;

@@ -1,12 +1,20 @@
 //! A primary before its election. Its stream stands still, like that of a replica without a link.
 
+use super::info::DAMAGED_MAJORITY;
 use super::peers::{Peers, address_of};
-use super::{Own, PATIENCE_MS, Wiring, facts_of, forgotten_members, sync_files};
+use super::{Own, PATIENCE_MS, Wiring, facts_of, sync_files};
 use crate::base::{Base, Below};
 use crate::replication::replica::{Permit, Upstream};
 use shoal_config::{Durability, ProtectData};
-use shoal_replication::quorum::{Candidate, Leader, MemberId, Others, Position, Verdict, Victory};
+use shoal_replication::quorum::{Candidate, Leader, MemberId, Members, Others, Position, Verdict, Victory};
 use shoal_state_machine::Monotonic;
+
+/// The time that an empty server waits for a Sentinel or a member before it takes itself for new. Sentinels try to
+/// connect once a second.
+const DISCOVERY_MS: u64 = 1500;
+/// The time that a victory with restarted voters waits for the other members. A voter cannot know that its whole
+/// directory is an old copy.
+const LATE_VOTERS_MS: u64 = 2000;
 
 /// Whether a candidate may begin a new shard if no node knows one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +34,13 @@ pub(super) struct Campaign {
     began_at: Monotonic,
     /// The voter whose data this node copies, and their end.
     fetch: Option<(MemberId, Position)>,
+    /// The time at which this node first had enough votes.
+    won_at: Option<Monotonic>,
+    /// The greatest number of replicas that a Sentinel has named. Each of them may know an older shard.
+    known_replicas: usize,
+    is_forced: bool,
+    /// The last verdict was [`Verdict::Damaged`].
+    is_damaged: bool,
     /// Commands wait until this time. Then they are refused.
     pub patient_until: Monotonic,
 }
@@ -33,8 +48,18 @@ pub(super) struct Campaign {
 impl Campaign {
     pub fn new(now: Monotonic, founding: Founding) -> Self {
         let patient_until =
-            now.plus_ms(if founding == Founding::IfNew { 2 * PATIENCE_MS } else { PATIENCE_MS });
-        Self { candidate: Candidate::default(), founding, began_at: now, fetch: None, patient_until }
+            now.plus_ms(if founding == Founding::IfNew { DISCOVERY_MS + PATIENCE_MS } else { PATIENCE_MS });
+        Self {
+            candidate: Candidate::default(),
+            founding,
+            began_at: now,
+            fetch: None,
+            won_at: None,
+            known_replicas: 0,
+            is_forced: false,
+            is_damaged: false,
+            patient_until,
+        }
     }
 
     pub fn candidate(&self) -> &Candidate {
@@ -45,12 +70,31 @@ impl Campaign {
         self.fetch.is_some()
     }
 
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// Whether the election waits for members that do not answer.
+    pub fn lacks_voters(&self, own: &Own, peers: &Peers) -> bool {
+        let is_absent = |id| id != own.seat.id() && peers.answering(id).is_none();
+        !self.is_fetching()
+            && self.won_at.is_none()
+            && own.seat.members().is_none_or(|members| members.all().any(|member| is_absent(member.id)))
+    }
+
+    /// Takes the best data of the voters, even if they lack writes. At this time, the node continues without votes.
+    pub fn force(&mut self, at: Monotonic) {
+        self.patient_until = at.plus_ms(PATIENCE_MS);
+        self.is_forced = true;
+        self.candidate.accept_loss();
+    }
+
     /// Counts the votes, and gets the newest data. Returns the leader when its epoch has begun.
     pub fn advance(
         &mut self,
         below: &mut Below<'_>,
         own: &mut Own,
-        peers: &Peers,
+        peers: &mut Peers,
         wiring: &mut Wiring<'_>,
     ) -> Option<Leader> {
         let facts = facts_of(below, wiring.aof);
@@ -65,7 +109,9 @@ impl Campaign {
         {
             self.candidate.record_fetched(position);
         }
-        let (name, forgotten) = (peers.own_name(below), forgotten_members(below, own));
+        let name = peers.own_name(below);
+        let forgotten = own.forgotten_nodes(below, peers);
+        peers.drop_silent(below, &forgotten);
         let others = Others { reports: peers.reports(), forgotten: &forgotten };
         let verdict =
             own.with_disk(below, |seat, disk| self.candidate.count(seat, &name, facts, others, disk));
@@ -75,14 +121,26 @@ impl Campaign {
             self.fetch =
                 fetch.filter(|(id, position)| begin_fetch(below, wiring, others, *id, *position).is_some());
         }
+        let now = below.now.monotonic;
+        if verdict == Verdict::NoShard {
+            self.known_replicas = self.known_replicas.max(replicas_known_to_sentinels(below));
+        }
+        let was_damaged = std::mem::replace(&mut self.is_damaged, matches!(verdict, Verdict::Damaged(_)));
+        self.won_at = matches!(verdict, Verdict::Won(_)).then(|| self.won_at.unwrap_or(now));
         match verdict {
+            Verdict::Won(victory) if self.awaits_late_voters(own, others, &victory.members, now) => {
+                self.patient_until = now.plus_ms(PATIENCE_MS);
+                None
+            }
             Verdict::Won(victory) => begin_epoch(below, own, wiring, victory),
             Verdict::NoShard if self.may_found(below, peers) => {
-                let leader = own.found(below, &name, wiring.aof)?;
-                own.may_be_lost = self.founding == Founding::IfNew;
-                Some(leader)
+                own.found(below, &name, wiring.aof, self.founding == Founding::IfNew)
             }
-            Verdict::NoShard | Verdict::Wait | Verdict::Fetch(..) => None,
+            Verdict::Damaged(Position { offset, .. }) if !was_damaged => {
+                below.warn(&format!("No member has the data up to offset {offset}. {DAMAGED_MAJORITY}"));
+                None
+            }
+            Verdict::NoShard | Verdict::Wait | Verdict::Damaged(_) | Verdict::Fetch(..) => None,
         }
     }
 
@@ -92,18 +150,40 @@ impl Campaign {
         }
     }
 
+    fn awaits_late_voters(&self, own: &Own, others: Others<'_>, members: &Members, now: Monotonic) -> bool {
+        let vote = |id| others.report(id).filter(|report| report.promised == members.epoch);
+        let is_sure = |id| match id == own.seat.id() {
+            true => !own.is_restarted(),
+            false => vote(id).is_some_and(|report| !report.is_restarted),
+        };
+        !self.is_forced
+            && self.won_at.is_some_and(|at| now.ms_since(at) < LATE_VOTERS_MS)
+            && !members.is_blocking(is_sure)
+            && members.all().any(|member| member.id != own.seat.id() && vote(member.id).is_none())
+    }
+
     fn may_found(&self, below: &Below<'_>, peers: &Peers) -> bool {
-        let has_waited = below.now.monotonic.ms_since(self.began_at) >= PATIENCE_MS;
+        let has_keys = !below.dataset.keys().is_empty();
+        let wait_ms = if has_keys { PATIENCE_MS } else { DISCOVERY_MS };
+        let has_waited = below.now.monotonic.ms_since(self.began_at) >= wait_ms;
+        let reports = peers.reports().len();
         let seems_new = match below.is_cluster() {
-            true => !below.dataset.keys().is_empty(),
+            true => has_keys,
             false => {
-                below.core.config.replica_protect_data != ProtectData::Yes || !peers.reports().is_empty()
+                (below.core.config.replica_protect_data != ProtectData::Yes || reports > 0)
+                    && (has_keys || reports >= self.known_replicas)
             }
         };
         self.founding == Founding::AtOnce
             || self.founding == Founding::IfNew && has_waited && seems_new
             || has_heard_whole_shard(below, peers)
     }
+}
+
+/// Shoal's Sentinels state this number as the version of their library.
+fn replicas_known_to_sentinels(base: &Base) -> usize {
+    let count = |text: &[u8]| std::str::from_utf8(text).ok()?.strip_prefix("replicas-")?.parse().ok();
+    base.core.clients.iter().filter_map(|(_, session)| count(&session.library_version)).max().unwrap_or(0)
 }
 
 fn has_heard_whole_shard(base: &Base, peers: &Peers) -> bool {
@@ -148,6 +228,9 @@ fn begin_epoch(
 ) -> Option<Leader> {
     victory.members.needs_disk &= below.core.config.durability == Durability::Disk;
     below.base.changes.stream.take_as_own(&mut below.base.rng);
+    if wiring.aof.is_damaged() {
+        wiring.aof.restart(below);
+    }
     if victory.members.needs_disk {
         sync_files(below, wiring.aof);
     }

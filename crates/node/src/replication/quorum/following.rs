@@ -1,6 +1,6 @@
 //! A replica as a member: it votes, takes only the stream of an elected leader, and acknowledges it.
 
-use super::peers::announced_name;
+use super::peers::{BEAT_MS, announced_name};
 use super::uplink::Uplink;
 use super::{Own, facts_of};
 use crate::base::Below;
@@ -12,24 +12,28 @@ use shoal_state_machine::Monotonic;
 
 /// A member waits this long for a replica to become the primary. Then it follows that replica, and leaves the shard.
 const PROMOTION_MS: u64 = 10_000;
-/// A stream that is behind and silent for this time is connected again. TCP retries rarely after a long partition.
-const STALLED_MS: u64 = 1000;
+/// A stream that is behind and silent during this number of heartbeats is connected again. TCP retries rarely after a
+/// long partition. Time would mislead, because this node may have been busy.
+const STALLED_BEATS: u32 = 10;
+/// The same number for a gap that exceeds the backlog. A new connection then needs a full synchronisation.
+const STALLED_FAR_BEATS: u32 = 100;
 
 #[derive(Debug)]
 pub(super) struct Following {
     pub link: Uplink,
     /// The last acknowledged offset.
     ack: Option<u64>,
-    /// The time since which the server has been a replica, and that since which it has been the leader.
+    /// The time since which the server has been a replica.
     replica_since: Option<Monotonic>,
-    leader_since: Option<Monotonic>,
+    /// The heartbeats since the last bytes of the stream.
+    silent_beats: u32,
     /// The last primary has made no promise, so this node can begin a shard if it is promoted.
     follows_async: bool,
 }
 
 impl Following {
     pub fn new() -> Self {
-        Self { link: Uplink::new(), ack: None, replica_since: None, leader_since: None, follows_async: false }
+        Self { link: Uplink::new(), ack: None, replica_since: None, silent_beats: 0, follows_async: false }
     }
 
     pub fn notice(&self) -> Option<&Notice> {
@@ -70,8 +74,16 @@ impl Following {
         if self.link.is_report_due() || ack.is_some() != self.ack.is_some() {
             let granted = heard.and_then(|(lead, at)| own.seat.grant(lead, at));
             let (name, process) = (announced_name(below), own.process);
-            let report =
-                Report { name, process, ack, granted, is_leaving, hands_over, ..own.seat.report(facts) };
+            let report = Report {
+                name,
+                process,
+                ack,
+                granted,
+                is_leaving,
+                hands_over,
+                is_restarted: own.is_restarted(),
+                ..own.seat.report(facts)
+            };
             self.link.send_report(below, &report);
         } else if let Some(offset) = ack.filter(|_| ack != self.ack) {
             self.link.send_ack(below, offset);
@@ -82,18 +94,20 @@ impl Following {
     /// Votes, and returns the server whose stream this node may ask for.
     fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, upstream: &mut Upstream) -> Permit {
         let (now, notice) = (below.now.monotonic, self.link.heard().map(|(notice, _)| notice));
-        let since = |time: Option<Monotonic>, is_so: bool| is_so.then(|| time.unwrap_or(now));
-        self.replica_since = since(self.replica_since, notice == Some(&Notice::Replica));
-        self.leader_since = since(self.leader_since, notice.is_some_and(|notice| notice.lead().is_some()));
+        self.replica_since = (notice == Some(&Notice::Replica)).then(|| self.replica_since.unwrap_or(now));
+        let is_silent = notice.and_then(Notice::lead).is_some() && upstream.is_silent_for(now, BEAT_MS / 2);
+        let beats = self.silent_beats.saturating_add(u32::from(self.link.is_report_due()));
+        self.silent_beats = if is_silent { beats } else { 0 };
         let Some(notice) = notice else { return Permit::Nothing };
         own.with_disk(below, |seat, disk| seat.hear(notice, disk));
         let has_waited = |time: Option<Monotonic>, ms| time.is_some_and(|time| now.ms_since(time) >= ms);
         match notice {
             Notice::Leading(lead) if own.seat.may_follow(lead) => {
                 self.follows_async = false;
-                let is_stalled = below.changes.stream.offset() < lead.target
-                    && has_waited(self.leader_since, STALLED_MS / 2)
-                    && upstream.is_silent_for(now, STALLED_MS);
+                let gap_bytes = lead.target.saturating_sub(below.changes.stream.offset());
+                let is_far = gap_bytes > below.core.config.repl_backlog_size_bytes;
+                let is_stalled = gap_bytes > 0
+                    && self.silent_beats >= if is_far { STALLED_FAR_BEATS } else { STALLED_BEATS };
                 if upstream.is_up() && (is_stalled || below.changes.stream.id() != lead.stream) {
                     upstream.reconnect(below);
                 }
@@ -136,5 +150,5 @@ fn acknowledge(below: &mut Below<'_>, own: &mut Own, lead: &Lead, facts: Facts) 
         own.leave(below, "it follows the primary of another shard");
     }
     own.with_disk(below, |seat, disk| seat.follow(lead, facts, disk));
-    own.seat.acknowledge(lead, facts)
+    own.seat.acknowledge(lead, facts).inspect(|offset| own.vouch(below, *offset, facts))
 }

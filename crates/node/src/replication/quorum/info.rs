@@ -3,8 +3,8 @@
 use super::following::Following;
 use super::leading::{Leading, is_in_step};
 use super::peers::Peers;
-use super::{Own, Role};
-use crate::base::Base;
+use super::{Own, Quorum, Role};
+use crate::base::{Base, Below};
 use shoal_config::Durability;
 use shoal_replication::quorum::{Members, Notice};
 use std::fmt::Write as _;
@@ -17,20 +17,31 @@ const FETCHING: &str =
     "This primary copies newer data from a member. If that lasts, check its masterauth and its log.";
 const ELECTING: &str = "This primary needs the votes of more members. Start them. If they are lost, send it CLUSTER FAILOVER TAKEOVER.";
 const ELECTING_ALONE: &str = "This primary needs the votes of more members. Start them, and make them its replicas. If they are \
-                              lost, send it REPLICAOF NO ONE. A new primary with 'replica-protect-data yes' waits for a replica.";
+                              lost, send it REPLICAOF NO ONE FORCE. A new primary waits for the replicas that Sentinels \
+                              know, and with 'replica-protect-data yes' for at least one.";
+const DAMAGED: &str = "The files of this member have lost confirmed writes. It copies them from the others, so \
+                       all other members must run. The log names the damage.";
+pub(super) const DAMAGED_MAJORITY: &str = "Most members have damaged files, and the others lack confirmed writes. \
+    Restore the files and restart these members. To give the writes up, send the primary CLUSTER FAILOVER TAKEOVER, \
+    or REPLICAOF NO ONE FORCE outside a cluster.";
 
-pub(super) fn write(base: &Base, role: &Role, own: Option<&Own>, peers: &Peers, text: &mut String) {
-    let level = base.core.config.durability;
+pub(super) fn write(below: &Below<'_>, quorum: &Quorum, text: &mut String) {
+    let Quorum { role, own, peers, .. } = quorum;
+    let own = own.as_ref();
+    let level = below.core.config.durability;
     let members = own.and_then(|own| own.seat.members());
     let is_member = own.is_some_and(|own| own.seat.is_complete_member());
     let (word, reason) = match (role, members) {
-        _ if own.is_some_and(|own| own.file.error().is_some()) => {
-            ("cannot_save", Some("This node cannot write its file of members. The log has the reason."))
+        _ if !quorum.has_disk => {
+            ("cannot_save", Some("This node cannot write to its disk. The log has the reason."))
         }
+        (Role::Candidate(campaign), _) if campaign.is_damaged() => ("electing", Some(DAMAGED_MAJORITY)),
+        (Role::Candidate(_), _) if quorum.is_damaged() => ("electing", Some(DAMAGED)),
+        _ if quorum.is_damaged() => ("joining", Some(DAMAGED)),
         (Role::Leader(leading), Some(members)) => leader_state(level, leading, members),
         (Role::Follower(following), _) => follower_state(following, is_member),
         (Role::Candidate(campaign), _) if campaign.is_fetching() => ("electing", Some(FETCHING)),
-        _ => ("electing", Some(if base.is_cluster() { ELECTING } else { ELECTING_ALONE })),
+        _ => ("electing", Some(if below.is_cluster() { ELECTING } else { ELECTING_ALONE })),
     };
     let holds = reason.is_none() && level != Durability::Async;
     let _ = write!(text, "durability:{}\r\ndurability_holds:{}\r\n", level.name(), u8::from(holds));
@@ -39,6 +50,8 @@ pub(super) fn write(base: &Base, role: &Role, own: Option<&Own>, peers: &Peers, 
     }
     let _ = write!(text, "durability_state:{word}\r\n");
     text.extend(reason.map(|reason| format!("durability_reason:{reason}\r\n")));
+    let outage_ms = quorum.outage_since.map_or(0, |since| below.now.monotonic.ms_since(since));
+    let _ = write!(text, "durability_outage_ms:{outage_ms}\r\n");
     let (epoch, count, votes) = members
         .map_or((0, 0, 0), |members| (members.epoch.number, members.current.len(), members.votes_needed()));
     let _ = write!(
@@ -53,7 +66,7 @@ pub(super) fn write(base: &Base, role: &Role, own: Option<&Own>, peers: &Peers, 
             names.enumerate().map(|(index, name)| format!("durability_member{index}:name={name}\r\n")),
         );
     } else {
-        write_primary(base, role, own.zip(members), peers, text);
+        write_primary(below, role, own.zip(members), peers, text);
     }
 }
 
@@ -87,6 +100,18 @@ fn write_primary(
         leading.map_or(0, |leading| leading.held_bytes()),
         base.stats.unknown_outcomes,
     );
+    let waits = &base.stats.durability_waits;
+    let steps: Vec<_> =
+        waits.cumulative().iter().map(|(up_to_us, count)| format!("{up_to_us}={count}")).collect();
+    let _ = write!(
+        text,
+        "durability_waits:{}\r\ndurability_wait_usec:{}\r\n",
+        waits.total(),
+        base.stats.durability_wait_us
+    );
+    text.extend(
+        (!steps.is_empty()).then(|| format!("durability_wait_histogram_usec:{}\r\n", steps.join(","))),
+    );
     for (index, (name, state)) in lines.into_iter().enumerate() {
         let _ = write!(text, "durability_member{index}:name={name},state={state}\r\n");
     }
@@ -97,6 +122,13 @@ fn leader_state(level: Durability, leading: &Leading, members: &Members) -> Stat
         let reason = "Too few members are in step, so commands on keys are refused. Start them. If they are lost, use CLUSTER \
                       FORGET, or REPLCONF FORGET-MEMBER outside a cluster.";
         ("no_majority", Some(reason))
+    } else if leading.is_stalled() {
+        (
+            "stalled",
+            Some(
+                "The members answer, but confirm no changes. Check their load, their disks and the network.",
+            ),
+        )
     } else if level == Durability::Disk && !members.needs_disk {
         (
             "not_on_disk",

@@ -1,15 +1,19 @@
 //! An elected primary. It holds replies until they are confirmed, and stops commands that could not be.
 
 use super::held::{HeldReplies, Need};
-use super::peers::Peers;
-use super::{Own, PATIENCE_MS, forgotten_members};
-use crate::base::{Base, Below, Event, Gate, Hold};
+use super::peers::{BEAT_MS, Peers};
+use super::{Own, PATIENCE_MS};
+use crate::base::{Below, Event, Gate, Hold};
 use shoal_config::Durability;
 use shoal_replication::quorum::{Facts, Lead, Leader, MemberId, Members, Notice, Others, Rule, Wishes};
 use shoal_state_machine::Monotonic;
 
 /// Commands wait while the held replies, or the unconfirmed changes, exceed this size.
 const HELD_MAX_BYTES: u64 = 64 * 1024 * 1024;
+/// A longer time between two turns is a slow command or a pause of this process.
+const STALL_MS: u64 = 500;
+/// The longest time that members get to repeat a slow command, beyond the usual limits.
+const REPEAT_MAX_MS: u64 = 60_000;
 
 #[derive(Debug)]
 pub(super) struct Leading {
@@ -19,6 +23,11 @@ pub(super) struct Leading {
     /// The time since which commands have been stopped.
     stopped_since: Option<Monotonic>,
     has_majority: bool,
+    last_turn: Need,
+    /// The last time at which more changes, or all of them, were confirmed.
+    progress_at: Monotonic,
+    /// Waits count only from this time, because members could not answer before it.
+    excused_until: Monotonic,
     /// A majority has the open slots.
     has_slots: bool,
     /// The open slots of the last leader, until the cluster has taken them.
@@ -36,6 +45,9 @@ impl Leading {
             began_at: now,
             stopped_since: None,
             has_majority: false,
+            last_turn: Need { offset: 0, at: now },
+            excused_until: now,
+            progress_at: now,
             has_slots: true,
             inherited_slots,
             revised,
@@ -50,8 +62,18 @@ impl Leading {
         self.has_majority
     }
 
+    /// Whether changes wait for members that answer, but do not advance.
+    pub fn is_stalled(&self) -> bool {
+        self.last_turn.at.ms_since(self.progress_at.max(self.excused_until)) > 2 * PATIENCE_MS
+    }
+
     pub fn held_bytes(&self) -> usize {
         self.held.size_bytes()
+    }
+
+    /// The time of the next turn. A leader that waits must not take its idle time for a slow command.
+    pub fn due_at(&self) -> Option<Monotonic> {
+        self.held.oldest().or(self.stopped_since).map(|_| self.last_turn.at.plus_ms(BEAT_MS))
     }
 
     pub fn take_inherited_slots(&mut self) -> Vec<String> {
@@ -63,18 +85,31 @@ impl Leading {
         self.leader = leader;
     }
 
-    /// Runs at the end of each turn, before output is sent.
-    pub fn advance(&mut self, below: &mut Below<'_>, own: &mut Own, peers: &mut Peers, facts: Facts) {
+    /// Runs at the end of each turn, before output is sent. Its commands have ended at `ran_at`.
+    pub fn advance(
+        &mut self,
+        below: &mut Below<'_>,
+        own: &mut Own,
+        peers: &mut Peers,
+        facts: Facts,
+        ran_at: Monotonic,
+    ) {
         let is_revised = self.revise(below, own, peers, facts);
         let confirmed = self.confirmed();
         self.has_slots = self.leader.observe(&own.seat, facts, peers.reports());
         if below.is_cluster() && confirmed != self.confirmed() {
             below.raise(Event::Acknowledged);
         }
-        self.sort_output(below, facts.now);
+        if confirmed != self.confirmed() || confirmed >= Some(self.last_turn.offset) {
+            self.progress_at = facts.now;
+        }
+        self.confirmed().into_iter().for_each(|offset| own.vouch(below, offset, facts));
+        self.sort_output(below, facts.now, ran_at);
+        self.excuse_stall(Need { offset: below.changes.stream.changed_until(), at: facts.now });
         let timeout_ms = u64::from(below.core.config.durability_timeout_ms);
-        if self.held.oldest().is_some_and(|at| facts.now.ms_since(at) >= timeout_ms) {
-            let count = self.held.give_up(below, |need| facts.now.ms_since(need.at) >= timeout_ms);
+        let is_overdue = |at: Monotonic| facts.now.ms_since(at.max(self.excused_until)) >= timeout_ms;
+        if self.held.oldest().is_some_and(is_overdue) {
+            let count = self.held.give_up(below, |need| is_overdue(need.at));
             below.stats.unknown_outcomes += count;
             if count > 0 {
                 below.warn(&format!(
@@ -108,8 +143,8 @@ impl Leading {
     }
 
     /// Lets all output leave, because the promise ends.
-    pub fn release_all(mut self, base: &mut Base) {
-        self.held.release(base, |_| true);
+    pub fn release_all(mut self, below: &mut Below<'_>) {
+        self.held.release(below, |_| true);
     }
 
     /// Sends the confirmed output, and disconnects the clients with other output. Another leader decides their outcome.
@@ -118,19 +153,29 @@ impl Leading {
             return self.release_all(below);
         }
         let now = below.host.now().monotonic;
-        self.sort_output(below, now);
+        self.sort_output(below, now, now);
         below.stats.unknown_outcomes += self.held.give_up(below, |_| true);
     }
 
-    fn sort_output(&mut self, base: &mut Base, now: Monotonic) {
+    /// Members cannot answer while this node stands still. After a slow write, they need about as long for it.
+    fn excuse_stall(&mut self, turn: Need) {
+        let last = std::mem::replace(&mut self.last_turn, turn);
+        let stall_ms = turn.at.ms_since(last.at);
+        if stall_ms > STALL_MS {
+            let repeat_ms = if turn.offset == last.offset { 0 } else { (2 * stall_ms).min(REPEAT_MAX_MS) };
+            self.excused_until = self.excused_until.max(turn.at.plus_ms(repeat_ms));
+        }
+    }
+
+    fn sort_output(&mut self, below: &mut Below<'_>, now: Monotonic, _ran_at: Monotonic) {
         let (confirmed, lease_until) =
             (self.confirmed().filter(|_| self.has_slots), self.leader.lease_until());
         let is_met =
             |need: Need| confirmed >= Some(need.offset) && (need.at < lease_until || !Rule::Lease.applies());
-        self.held.release(base, is_met);
-        let has_shown_data = base.pauses.gate().is_none_or(|gate| gate.stops != Hold::All);
-        let need = Need { offset: base.changes.stream.changed_until(), at: now };
-        self.held.hold(base, Some(need).filter(|need| has_shown_data && !is_met(*need)));
+        self.held.release(below, is_met);
+        let has_shown_data = below.pauses.gate().is_none_or(|gate| gate.stops != Hold::All);
+        let need = Need { offset: below.changes.stream.changed_until(), at: now };
+        self.held.hold(below, Some(need).filter(|need| has_shown_data && !is_met(*need)));
     }
 
     fn revise(&mut self, below: &mut Below<'_>, own: &mut Own, peers: &mut Peers, facts: Facts) -> bool {
@@ -151,7 +196,9 @@ impl Leading {
                 .unwrap_or_else(|| below.view().map(|view| view.open_slots()).unwrap_or_default()),
             is_settled: facts.now.ms_since(self.began_at) >= PATIENCE_MS,
         };
-        let (before, forgotten) = (own.describe_members(), forgotten_members(below, own));
+        let before = own.describe_members();
+        let forgotten = own.forgotten_nodes(below, peers);
+        peers.drop_silent(below, &forgotten);
         let others = Others { reports: peers.reports(), forgotten: &forgotten };
         let is_revised =
             own.with_disk(below, |seat, disk| self.leader.revise(seat, wishes, facts, others, disk));
@@ -190,7 +237,8 @@ impl Leading {
             !is_full && unconfirmed_bytes == Some(0) && self.has_slots && members.is_blocking(is_in_step);
         let patience_ms =
             if self.has_majority { below.core.config.durability_timeout_ms.into() } else { PATIENCE_MS };
-        let refuses = now.ms_since(*self.stopped_since.get_or_insert(now)) >= patience_ms;
+        let refuses =
+            now.ms_since(self.excused_until.max(*self.stopped_since.get_or_insert(now))) >= patience_ms;
         below.set_gate(Some(Gate { stops: if can_read { Hold::Writes } else { Hold::All }, refuses }));
     }
 }

@@ -16,8 +16,11 @@ mod following;
 mod held;
 mod info;
 mod leading;
+mod own;
 mod peers;
 mod uplink;
+
+pub(crate) use own::record_damage;
 
 use super::primary::Primary;
 use super::replica::{Guard, Permit, Upstream};
@@ -27,9 +30,10 @@ use campaign::{Campaign, Founding};
 use file::MembersFile;
 use following::Following;
 use leading::Leading;
+use own::Own;
 use peers::Peers;
 use shoal_config::{Config, Durability};
-use shoal_replication::quorum::{Disk, Facts, Leader, MemberId, Members, Notice, Report, Rule, Seat};
+use shoal_replication::quorum::{Facts, Leader, Members, Notice, Report, Rule, Seat};
 use shoal_server_core::{Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
 
@@ -59,18 +63,6 @@ pub(super) struct Wiring<'a> {
     pub hands_over: bool,
 }
 
-/// This node as a member.
-#[derive(Debug)]
-struct Own {
-    seat: Seat,
-    file: MembersFile,
-    process: u64,
-    /// This process has begun its shard without asking all nodes that could know an older one.
-    may_be_lost: bool,
-    /// The members that an operator has declared as lost.
-    forgotten: Vec<MemberId>,
-}
-
 #[derive(Debug)]
 pub(crate) struct Quorum {
     role: Role,
@@ -85,6 +77,10 @@ pub(crate) struct Quorum {
     /// The number of times that this node has lost the lead.
     abdications: u64,
     wake_at: Option<Monotonic>,
+    /// The time since which this primary has lacked its disk or its members, or this replica its primary.
+    outage_since: Option<Monotonic>,
+    /// This node can write all of its files.
+    has_disk: bool,
 }
 
 impl Quorum {
@@ -100,6 +96,8 @@ impl Quorum {
             was_replaced: false,
             abdications: 0,
             wake_at: None,
+            outage_since: None,
+            has_disk: true,
         }
     }
 
@@ -134,6 +132,21 @@ impl Quorum {
 
     pub(super) fn was_replaced(&self) -> bool {
         self.was_replaced
+    }
+
+    /// Whether this member lacks data that it has acknowledged.
+    pub fn is_damaged(&self) -> bool {
+        self.own.as_ref().is_some_and(|own| own.seat.owed().is_some())
+    }
+
+    /// Whether this node cannot do its part: as a primary without its members, or in any role without its disk.
+    pub(super) fn is_unable(&self) -> bool {
+        match self.role {
+            Role::Off => false,
+            Role::Follower(_) => !self.has_disk,
+            Role::Candidate(_) | Role::Leader(_) => self.outage_since.is_some(),
+            Role::Starting | Role::Stopped => true,
+        }
     }
 
     pub fn is_candidate(&self) -> bool {
@@ -173,9 +186,10 @@ impl Quorum {
 
     /// Reads the saved state, after the data were loaded.
     pub(super) fn open(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) -> Result<(), String> {
-        let file = MembersFile::new(&below.core.config);
-        let saved =
-            file.read(below.host).or_else(|reason| if is_on(below) { Err(reason) } else { Ok(None) })?;
+        let (file, saved) = match MembersFile::open(below) {
+            Err(_) if !is_on(below) => return Ok(()),
+            opened => opened?,
+        };
         match saved.as_ref().and_then(|saved| saved.members.as_ref()) {
             _ if is_on(below) => {}
             None => return Ok(()),
@@ -185,24 +199,22 @@ impl Quorum {
         wiring.aof.flush(below);
         let facts = facts_of(below, wiring.aof);
         let facts = Facts { synced: facts.synced.and(facts.offset), ..facts };
-        let seat = saved.map_or_else(|| Seat::new(below.rng.next_u64()), |saved| Seat::restore(saved, facts));
-        let own = self.own.insert(Own::new(seat, file, self.process));
-        if !own.file.write(below.host, own.seat.saved()) {
+        let own = self.own.insert(Own::new(below, file, self.process));
+        if let Some(saved) = saved.filter(|_| is_on(below)) {
+            own.restore(below, saved, facts)?;
+        }
+        if !own.file.write(below, own.seat.saved()) {
             return Err(format!(
                 "'durability' needs a writable directory: {}",
                 own.file.error().unwrap_or_default()
             ));
         }
-        if own.seat.members().is_some() && !own.seat.is_complete_member() {
-            below.notice(
-                "This member may have lost writes in its restart. It counts again when it has caught up.",
-            );
-        }
+        let founding = if own.file.receipt().members > 1 { Founding::Never } else { Founding::IfNew };
         if wiring.upstream.is_some() {
             self.role = Role::Follower(Box::new(Following::new()));
             below.set_gate(None);
         } else if is_on(below) {
-            self.campaign(below, Founding::IfNew);
+            self.campaign(below, founding);
         }
         self.follow_directive(below, wiring);
         Ok(())
@@ -215,9 +227,7 @@ impl Quorum {
         }
         let Some(own) = &mut self.own else { return Permit::Any };
         // A shard in which nothing has happened must not elect this node later.
-        if below.changes.stream.offset() == 0
-            && own.seat.members().is_some_and(|members| members.all().count() == 1)
-        {
+        if below.changes.stream.offset() == 0 && own.is_alone() {
             own.leave(below, "it follows another node");
         }
         self.was_replaced = matches!(self.role, Role::Candidate(_) | Role::Leader(_));
@@ -249,7 +259,7 @@ impl Quorum {
         if self.lacks_majority() {
             let at = *self.force_at.insert(now.plus_ms(PATIENCE_MS));
             if let Role::Candidate(campaign) = &mut self.role {
-                campaign.patient_until = at.plus_ms(PATIENCE_MS);
+                campaign.force(at);
             }
         }
     }
@@ -297,13 +307,32 @@ impl Quorum {
     /// Runs at the end of each turn, before output is sent.
     pub(super) fn advance(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
         self.act(below, wiring);
+        if let Some(offset) = self.own.as_mut().and_then(Own::take_relied_on) {
+            wiring.guard.record_vouched(offset);
+        }
         let (link_at, grant_at) = match (&self.role, &self.own) {
             (Role::Follower(following), Some(own)) => (following.link.due_at(), own.seat.granted_until()),
             (Role::Candidate(_), Some(own)) => (None, own.seat.granted_until()),
+            (Role::Leader(leading), _) => (leading.due_at(), None),
             _ => (None, None),
         };
         let times = [link_at, grant_at, self.peers.next_beat_at()];
         self.wake_at = times.into_iter().flatten().filter(|at| *at > below.now.monotonic).min();
+    }
+
+    /// Runs at each tick. `has_disk` is false while data files cannot be written.
+    pub(super) fn review_outage(&mut self, now: Monotonic, has_disk: bool) {
+        let Some(own) = &self.own else { return };
+        self.has_disk = has_disk && own.file.error().is_none();
+        let answers = |id| id == own.seat.id() || self.peers.answering(id).is_some();
+        let is_out = match (&self.role, own.seat.members()) {
+            (Role::Follower(following), _) => following.notice().is_none(),
+            (Role::Candidate(_) | Role::Leader(_), _) if !self.has_disk => true,
+            (Role::Leader(_), Some(members)) => !members.is_majority(answers),
+            (Role::Candidate(campaign), _) => campaign.lacks_voters(own, &self.peers),
+            _ => false,
+        };
+        self.outage_since = is_out.then(|| self.outage_since.unwrap_or(now));
     }
 
     fn act(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
@@ -322,12 +351,13 @@ impl Quorum {
             wiring.aof.flush(below);
         }
         // A sync takes time, and the lease is measured from the moment after it.
-        below.now = below.host.now();
+        let ran_at = std::mem::replace(&mut below.now, below.host.now()).monotonic;
+        self.own.iter_mut().for_each(|own| own.file.retry(below, own.seat.saved()));
         let wanted = self.elect(below, wiring);
         let notice = match (&mut self.role, &mut self.own, wiring.upstream.as_mut()) {
             (Role::Leader(leading), Some(own), _) => {
                 let facts = facts_of(below, wiring.aof);
-                return leading.advance(below, own, &mut self.peers, facts);
+                return leading.advance(below, own, &mut self.peers, facts, ran_at);
             }
             (Role::Follower(following), Some(own), Some(upstream)) => {
                 following.advance(below, own, upstream, wiring.aof, wiring.hands_over);
@@ -374,8 +404,8 @@ impl Quorum {
         self.uplink().into_iter().for_each(|link| link.ended(below, handle));
     }
 
-    pub(super) fn info(&self, base: &Base, text: &mut String) {
-        info::write(base, &self.role, self.own.as_ref(), &self.peers, text);
+    pub(super) fn info(&self, below: &Below<'_>, text: &mut String) {
+        info::write(below, self, text);
     }
 
     fn leading(&self) -> Option<&Leading> {
@@ -405,6 +435,7 @@ impl Quorum {
             }
             Role::Off | Role::Starting | Role::Candidate(_) | Role::Stopped => {}
         }
+        self.outage_since = None;
         self.peers.restart();
     }
 
@@ -426,6 +457,9 @@ impl Quorum {
         if let Role::Candidate(campaign) = &mut self.role {
             campaign.end_fetch(below, wiring);
             super::begin_own_stream(below, wiring.primary);
+            if wiring.aof.is_damaged() {
+                wiring.aof.restart(below);
+            }
         }
         let members = self.own.as_ref().and_then(|own| own.seat.members());
         let slots = members.filter(|_| below.is_cluster()).map(|members| members.open_slots.clone());
@@ -449,14 +483,12 @@ impl Quorum {
                 below.set_gate(None);
             }
         } else if matches!(self.role, Role::Off) {
-            let own = self.own.get_or_insert_with(|| {
-                let (seat, file) = (Seat::new(below.rng.next_u64()), MembersFile::new(&below.core.config));
-                Own::new(seat, file, self.process)
-            });
+            let file = MembersFile::new(&below.core.config);
+            let own = self.own.get_or_insert_with(|| Own::new(below, file, self.process));
             if wiring.upstream.is_some() {
                 return self.enter(below, Role::Follower(Box::new(Following::new())));
             }
-            match own.found(below, &self.peers.own_name(below), wiring.aof) {
+            match own.found(below, &self.peers.own_name(below), wiring.aof, false) {
                 Some(leader) => self.take_lead(below, wiring, Some(leader)),
                 None => self.step_back(below, wiring, Founding::AtOnce),
             }
@@ -478,7 +510,7 @@ impl Quorum {
                 own.describe_members(),
             ));
         }
-        let Some(leader) = own.found(below, &self.peers.own_name(below), wiring.aof) else { return };
+        let Some(leader) = own.found(below, &self.peers.own_name(below), wiring.aof, false) else { return };
         self.force_at = None;
         match &mut self.role {
             Role::Leader(leading) => {
@@ -496,17 +528,16 @@ impl Quorum {
             self.step_back(below, wiring, Founding::Never);
         }
         // This node has begun a shard only because it had lost its files, and no member had reported in time.
-        let Some(own) = self.own.as_mut().filter(|own| own.may_be_lost) else { return };
+        let is_primary = matches!(self.role, Role::Candidate(_) | Role::Leader(_));
+        let Some(own) = self.own.as_mut().filter(|own| is_primary && own.file.is_presumed) else { return };
         let name = self.peers.own_name(below);
         let knows_it = |report: &Report| {
             report.members.as_ref().is_some_and(|members| {
                 !own.seat.is_of_shard(members.shard) && members.all().any(|member| member.name == name)
             })
         };
-        own.may_be_lost = own.seat.members().is_some_and(|members| members.all().count() == 1)
-            && matches!(self.role, Role::Leader(_));
-        if own.may_be_lost && self.peers.reports().iter().any(knows_it) {
-            below.warn("This node was a member of an older shard, and had lost its files. Its writes since then are given up.");
+        if self.peers.reports().iter().any(knows_it) {
+            below.warn("This node was a member of an older shard, and had lost its files. It saves its present data, and copies those of that shard.");
             own.leave(below, "the older shard counts");
             self.step_back(below, wiring, Founding::Never);
         }
@@ -522,45 +553,10 @@ impl Quorum {
         let wanted = campaign.candidate().wanted();
         let refuses = campaign.patient_until <= below.now.monotonic;
         below.set_gate(Some(Gate { stops: Hold::All, refuses }));
-        if let Some(leader) = campaign.advance(below, own, &self.peers, wiring) {
+        if let Some(leader) = campaign.advance(below, own, &mut self.peers, wiring) {
             self.take_lead(below, wiring, Some(leader));
         }
         wanted
-    }
-}
-
-impl Own {
-    fn new(seat: Seat, file: MembersFile, process: u64) -> Self {
-        Self { seat, file, process, may_be_lost: false, forgotten: Vec::new() }
-    }
-
-    fn with_disk<R>(&mut self, below: &mut Below<'_>, act: impl FnOnce(&mut Seat, Disk<'_>) -> R) -> R {
-        act(&mut self.seat, &mut |saved| self.file.write(below.host, saved))
-    }
-
-    /// Gives up the membership. The node can join a shard again as a new member.
-    fn leave(&mut self, below: &mut Below<'_>, reason: &str) {
-        let id = below.rng.next_u64();
-        if self.with_disk(below, |seat, disk| seat.leave(id, disk)) {
-            below.notice(&format!("This node has left the members of its shard, because {reason}."));
-        }
-    }
-
-    /// Begins a new shard with the present data. Its only member is this node, under a new ID.
-    fn found(&mut self, below: &mut Below<'_>, name: &str, aof: &Aof) -> Option<Leader> {
-        below.base.changes.stream.take_as_own(&mut below.base.rng);
-        let (shard, mut seat, facts) =
-            (below.rng.next_u64(), Seat::new(below.rng.next_u64()), facts_of(below, aof));
-        let leader =
-            Leader::found(shard, name, &mut seat, facts, &mut |saved| self.file.write(below.host, saved))?;
-        (self.seat, self.may_be_lost) = (seat, false);
-        below.notice("This node begins a shard as its only member. Replicas with 'durability' join it.");
-        Some(leader)
-    }
-
-    fn describe_members(&self) -> String {
-        let members = self.seat.members().into_iter().flat_map(|members| &members.current);
-        members.map(|member| &*member.name).collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -594,26 +590,4 @@ fn sync_files(below: &mut Below<'_>, aof: &mut Aof) {
     if !below.changes.aof.is_empty() || aof.synced_offset() != Some(below.changes.stream.offset()) {
         aof.sync(below);
     }
-}
-
-/// The members that an operator or the cluster has forgotten, or that follow the owner of other slots.
-fn forgotten_members(base: &Base, own: &Own) -> Vec<MemberId> {
-    let Some((view, members)) = base.view().zip(own.seat.members()) else { return own.forgotten.clone() };
-    let has_slots = |key| view.node(key).is_some_and(|node| !node.slots.is_empty());
-    let has_left = |name: &str| {
-        view.node_by_name(name.as_bytes()).is_none_or(|node| {
-            let primary =
-                node.primary.and_then(|key| view.node(key)).filter(|primary| has_slots(primary.key));
-            has_slots(view.myself)
-                && primary
-                    .zip(view.my_facts())
-                    .is_some_and(|(primary, myself)| primary.shard_id != myself.shard_id)
-        })
-    };
-    members
-        .all()
-        .filter(|member| has_left(&member.name))
-        .map(|member| member.id)
-        .chain(own.forgotten.iter().copied())
-        .collect()
 }

@@ -6,9 +6,11 @@ use shoal_server_core::{Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 
 /// The interval between two notices. A leader's notice is its heartbeat.
-const BEAT_MS: u64 = 100;
+pub(super) const BEAT_MS: u64 = 100;
 /// A node is silent after this number of notices without a report. Time would mislead, because this node may have been busy.
 const SILENT_BEATS: u32 = 5;
+/// The link of a node is closed after this number. A machine without power closes no connection itself.
+const ABSENT_BEATS: u32 = 50;
 
 #[derive(Debug)]
 struct Link {
@@ -110,6 +112,18 @@ impl Peers {
         {
             self.forget(handle);
             base.core.close(handle, Close::Now);
+        }
+    }
+
+    /// Closes the links that have long been silent, and the silent ones of forgotten nodes.
+    pub fn drop_silent(&mut self, base: &mut Base, forgotten: &[MemberId]) {
+        for index in (0..self.links.len()).rev() {
+            let id = self.reports[index].id;
+            if self.links[index].unanswered
+                > if forgotten.contains(&id) { SILENT_BEATS } else { ABSENT_BEATS }
+            {
+                self.disconnect(base, id);
+            }
         }
     }
 

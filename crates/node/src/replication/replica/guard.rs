@@ -36,6 +36,10 @@ pub(crate) enum Permit {
 }
 
 impl Permit {
+    pub fn is_trusted(self) -> bool {
+        matches!(self, Self::Process { is_trusted: true, .. })
+    }
+
     pub fn limit(self, expectation: &mut Expectation) {
         if let Self::Process { process, is_trusted } = self {
             expectation.process = Some(process);
@@ -62,6 +66,8 @@ pub(crate) struct Guard {
     is_unrelated: bool,
     /// The first offset that differs between this replica and the server of the present attempt.
     common_end: Option<u64>,
+    /// The offset up to which a durable shard may have confirmed the data of this node.
+    vouched_until: Option<u64>,
 }
 
 impl Guard {
@@ -128,6 +134,15 @@ impl Guard {
 
     pub fn common_end(&self) -> Option<u64> {
         self.common_end
+    }
+
+    pub fn record_vouched(&mut self, offset: u64) {
+        self.vouched_until = Some(offset);
+    }
+
+    /// Whether the server of the present attempt may lack writes that were confirmed with the help of this node.
+    pub fn risks_confirmed_writes(&self) -> bool {
+        self.vouched_until.is_some_and(|offset| self.common_end.is_none_or(|from| from <= offset))
     }
 
     /// Records the order of the cluster to follow this node.
@@ -214,11 +229,20 @@ impl Guard {
     }
 
     pub fn record_link_up(&mut self) {
-        *self = Self { node: self.node, sentinel_seen_at: self.sentinel_seen_at, ..self.reset() };
+        *self = Self {
+            node: self.node,
+            sentinel_seen_at: self.sentinel_seen_at,
+            vouched_until: None,
+            ..self.reset()
+        };
     }
 
-    /// Keeps only the facts about this process.
+    /// Keeps only the facts about this process and its data.
     fn reset(&self) -> Self {
-        Self { has_started_with_keys: self.has_started_with_keys, ..Self::new(self.process) }
+        Self {
+            has_started_with_keys: self.has_started_with_keys,
+            vouched_until: self.vouched_until,
+            ..Self::new(self.process)
+        }
     }
 }

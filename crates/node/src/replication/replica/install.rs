@@ -1,10 +1,11 @@
 //! Replaces the dataset with the one received from the primary.
 
-use super::guard::Guard;
+use super::guard::{Guard, Standing};
 use super::snapshot_receive::Loaded;
 use crate::base::{Below, Event};
 use crate::persistence::Persistence;
 use crate::replication::waits::NEVER_CONFIRMED;
+use shoal_config::Durability;
 use shoal_replication::ReplicationId;
 use shoal_store::Keyspace;
 
@@ -22,36 +23,53 @@ pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
     }
 }
 
+/// Returns the name of the file. A member also keeps the last such file.
+fn save_before_sync(below: &mut Below<'_>, persistence: &mut Persistence) -> Result<String, String> {
+    persistence.save_now(below)?;
+    if below.core.config.durability != Durability::Async {
+        let last = format!("{}.before-sync", below.core.config.dbfilename);
+        // Usually there is no such file.
+        let _ = below.host.configuration().rename(&last, &format!("{last}.older"));
+    }
+    below.host.received_snapshot().keep_old()
+}
+
 /// Keeps the dataset in a file if the new one has almost no keys, or another history. A primary that has lost its data, for
-/// example after a start without its files, would otherwise delete the last copy.
-pub(super) fn keep_larger_dataset(
+/// example after a start without its files, would otherwise delete the last copy. A member also keeps data with confirmed
+/// writes that the primary may lack, as after a forced promotion.
+///
+/// # Errors
+/// Confirmed writes cannot be saved, so the dataset must stay.
+pub(super) fn keep_old_dataset(
     below: &mut Below<'_>,
     persistence: &mut Persistence,
     guard: &Guard,
     new_keys: u64,
-) {
+) -> Result<(), String> {
     let keys = below.dataset.keys().len() as u64;
-    if keys == 0 || keys <= new_keys.saturating_mul(LOSS_FACTOR) && !guard.is_unrelated() {
-        return;
+    let is_vital = guard.risks_confirmed_writes() && guard.has_keys_of_shard(below, Some(Standing::Down));
+    if keys == 0 || keys <= new_keys.saturating_mul(LOSS_FACTOR) && !guard.is_unrelated() && !is_vital {
+        return Ok(());
     }
-    let kept = persistence.save_now(below).and_then(|()| below.host.received_snapshot().keep_old());
-    let text = match kept {
-        Ok(name) => format!(
-            "The primary has {new_keys} keys, and this replica had {keys}. They are kept in the file {name}. To use them, \
-                 start a server with --dbfilename {name}."
-        ),
-        Err(reason) => {
-            format!("The primary has {new_keys} keys, and this replica had {keys}. They are lost: {reason}")
+    cancel_snapshot_for_load(below);
+    let doubt =
+        if is_vital { "This member has no proof that its primary has all confirmed writes. " } else { "" };
+    let sizes = format!("{doubt}The primary has {new_keys} keys, and this replica had {keys}.");
+    match save_before_sync(below, persistence) {
+        Ok(name) => below.warn(&format!(
+            "{sizes} They are kept in the file {name}. To use them, start a server with --dbfilename {name}."
+        )),
+        Err(reason) if is_vital => {
+            return Err(format!("{sizes} They stay until they can be saved: {reason}"));
         }
-    };
-    below.warn(&text);
+        Err(reason) => below.warn(&format!("{sizes} They are lost: {reason}")),
+    }
+    Ok(())
 }
 
 /// Installs a loaded dataset. The stream continues after the offset in `origin`.
 pub(super) fn install_dataset(
     below: &mut Below<'_>,
-    persistence: &mut Persistence,
-    guard: &Guard,
     loaded: Loaded,
     origin: Option<(ReplicationId, u64)>,
     is_hidden: bool,
@@ -64,7 +82,6 @@ pub(super) fn install_dataset(
     } else {
         below.notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
     }
-    keep_larger_dataset(below, persistence, guard, loaded.keyspace.len() as u64);
     replace_keyspace(below, loaded.keyspace);
     below.keep_beside_keys(&loaded.file, false);
     let (id, offset) = origin.unwrap_or_else(|| (ReplicationId::random(&mut below.rng), 0));

@@ -32,7 +32,7 @@ use crate::base::{Base, Below, Event};
 use crate::host::{Action, cluster_config};
 use crate::persistence::{Aof, LoadProgress, Persistence};
 use dual_channel::{DualChannel, Fault, Joined, converse};
-use install::{cancel_snapshot_for_load, install_dataset, keep_larger_dataset, replace_keyspace};
+use install::{cancel_snapshot_for_load, install_dataset, keep_old_dataset, replace_keyspace};
 use link::{Link, Single, insert_primary};
 use pause::Pause;
 use shoal_cluster::PrimaryLink;
@@ -557,10 +557,9 @@ impl Upstream {
         output: Output,
         answer: &mut Option<Answer>,
     ) -> Result<Arrival, Fault> {
-        // A leader has all writes that a client knows about.
         if matches!(output, Output::DualChannel | Output::Snapshot { .. })
             && (below.changes.stream.take_own_tail() || below.core.config.durability != Durability::Async)
-            && !matches!(self.permit, Permit::Process { is_trusted: true, .. })
+            && (!self.permit.is_trusted() || guard.risks_confirmed_writes())
         {
             guard.common_end().into_iter().for_each(|from| discarded::save(below, from));
         }
@@ -661,14 +660,10 @@ impl Upstream {
             let (main, has_kept) = (dual.main(), !kept.is_empty());
             loaded.stream_database =
                 usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
-            install_dataset(
-                below,
-                persistence,
-                guard,
-                loaded,
-                Some((end.id, end.offset)),
-                kind == LoadKind::Hidden,
-            );
+            if let Err(reason) = keep_old_dataset(below, persistence, guard, loaded.keyspace.len() as u64) {
+                return self.fail(below, Fault::Snapshot(reason));
+            }
+            install_dataset(below, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
             self.finish_synchronisation(below, &mut persistence.aof, guard, Incoming::new(main, false, kept));
             self.hold(below, main, has_kept);
             self.send_ack(below, &persistence.aof);
@@ -684,7 +679,7 @@ impl Upstream {
     ) -> Result<(), String> {
         cancel_snapshot_for_load(below);
         let Some(receiver) = self.link.snapshot_receiver_mut() else { return Ok(()) };
-        keep_larger_dataset(below, persistence, guard, receiver.check_file()?);
+        keep_old_dataset(below, persistence, guard, receiver.check_file()?)?;
         receiver.begin_file(below)?;
         below.notice("MASTER <-> REPLICA sync: Flushing old data");
         let empty = below.dataset.keys().empty_like();
@@ -703,30 +698,28 @@ impl Upstream {
         persistence: &mut Persistence,
         guard: &mut Guard,
     ) -> Result<(), Fault> {
+        let mut finish = |below: &mut Below<'_>, receiver: SnapshotReceiver| {
+            let loaded = receiver.finish()?;
+            keep_old_dataset(below, persistence, guard, loaded.keyspace.len() as u64).map(|()| loaded)
+        };
         match std::mem::replace(&mut self.link, Link::Waiting) {
             // The connection has ended. The next one can continue the stream behind the snapshot.
             Link::Loading(receiver) => {
                 let (origin, began) = (receiver.origin, receiver.began.monotonic);
-                install_dataset(
-                    below,
-                    persistence,
-                    guard,
-                    receiver.finish().map_err(Fault::Snapshot)?,
-                    origin,
-                    false,
-                );
+                let loaded = finish(below, *receiver).map_err(Fault::Snapshot)?;
+                install_dataset(below, loaded, origin, false);
                 self.record_lost_link(below, Some(began));
                 persistence.aof.restart(below);
             }
             Link::Transfer(single) => {
                 let Single { handle, receiver, early } = *single;
                 let (origin, is_marked, kind) = (receiver.origin, receiver.is_marked(), receiver.kind());
-                let loaded = receiver.finish().map_err(|reason| {
+                let loaded = finish(below, receiver).map_err(|reason| {
                     below.core.clients.remove(handle);
                     below.ask(Action::DisconnectPrimary);
                     Fault::Link(reason)
                 })?;
-                install_dataset(below, persistence, guard, loaded, origin, kind == LoadKind::Hidden);
+                install_dataset(below, loaded, origin, kind == LoadKind::Hidden);
                 let mut incoming = Incoming::new(handle, origin.is_none(), VecDeque::new());
                 if !early.is_empty() {
                     incoming.feed(&early);

@@ -1,0 +1,168 @@
+//! This node as a member, in any role: its seat, and the files that keep it.
+
+use super::facts_of;
+use super::file::MembersFile;
+use super::peers::Peers;
+use crate::base::{Base, Below};
+use crate::persistence::Aof;
+use shoal_replication::quorum::{Disk, Facts, Leader, MemberId, Position, Receipt, Saved, Seat};
+
+#[derive(Debug)]
+pub(super) struct Own {
+    pub seat: Seat,
+    pub file: MembersFile,
+    pub process: u64,
+    /// The members that an operator has declared as lost.
+    pub forgotten: Vec<MemberId>,
+    /// The state comes from the files, and no other member has compared it yet.
+    is_restarted: bool,
+    /// The offset up to which a client may rely on the data of this node, until [`Own::take_relied_on`].
+    relied_on: Option<u64>,
+}
+
+impl Own {
+    /// Creates a node without a shard.
+    pub fn new(base: &mut Base, file: MembersFile, process: u64) -> Self {
+        let seat = Seat::new(base.rng.next_u64());
+        Self { seat, file, process, forgotten: Vec::new(), is_restarted: false, relied_on: None }
+    }
+
+    /// Continues with the state of the last process. `facts` describes the loaded files.
+    ///
+    /// # Errors
+    /// The files lack confirmed writes, and no other member has them.
+    pub fn restore(&mut self, below: &mut Below<'_>, saved: Saved, facts: Facts) -> Result<(), String> {
+        let receipt = self.file.receipt();
+        self.seat = Seat::restore(saved, facts);
+        if self.seat.members().is_none() {
+            return Ok(());
+        }
+        self.seat.check_receipt(receipt, facts);
+        self.is_restarted = true;
+        self.relied_on =
+            if receipt.id == self.seat.id() { Some(receipt.position.offset) } else { facts.offset };
+        if let Some(owed) = self.seat.owed() {
+            let loss = format!(
+                "The data files have lost confirmed writes: they end at replication offset {}, and had reached {}.",
+                facts.offset.unwrap_or(0),
+                owed.offset
+            );
+            if self.is_alone() {
+                return Err(format!(
+                    "{loss} Restore the files in {}, or delete {} to start without these writes.",
+                    below.core.config.appenddirname,
+                    self.file.receipt_name()
+                ));
+            }
+            below.warn(&format!("{loss} This member counts again when it has copied them from the others."));
+        } else if !self.seat.is_complete_member() {
+            below.notice(
+                "This member may have lost writes in its restart. It counts again when it has caught up.",
+            );
+        }
+        Ok(())
+    }
+
+    pub fn is_restarted(&self) -> bool {
+        self.is_restarted
+    }
+
+    /// Whether this node is the only member of a shard.
+    pub fn is_alone(&self) -> bool {
+        self.seat.members().is_some_and(|members| members.all().count() == 1)
+    }
+
+    pub fn with_disk<R>(&mut self, below: &mut Below<'_>, act: impl FnOnce(&mut Seat, Disk<'_>) -> R) -> R {
+        act(&mut self.seat, &mut |saved| self.file.write(below, saved))
+    }
+
+    /// Records an offset that this node acknowledges or confirms. Call it before that news leaves.
+    pub fn vouch(&mut self, below: &mut Below<'_>, offset: u64, facts: Facts) {
+        let Some(members) = self.seat.members() else { return };
+        self.is_restarted = false;
+        self.relied_on = Some(offset);
+        if !members.needs_disk {
+            self.file.write_receipt(below.host, Receipt::default());
+        } else if let Some(synced) = facts.synced {
+            let position = Position { epoch: members.epoch, offset: offset.min(synced) };
+            let receipt = Receipt { id: self.seat.id(), position, members: members.current.len() };
+            self.file.write_receipt(below.host, receipt);
+        }
+    }
+
+    /// Returns the last offset for which this node has vouched, if that was after the last call.
+    pub fn take_relied_on(&mut self) -> Option<u64> {
+        self.relied_on.take()
+    }
+
+    /// Gives up the membership. The node can join a shard again as a new member.
+    pub fn leave(&mut self, below: &mut Below<'_>, reason: &str) {
+        let id = below.rng.next_u64();
+        if self.with_disk(below, |seat, disk| seat.leave(id, disk)) {
+            self.file.write_receipt(below.host, Receipt::default());
+            below.notice(&format!("This node has left the members of its shard, because {reason}."));
+        }
+    }
+
+    /// Begins a new shard with the present data. Its only member is this node, under a new ID. With `is_presumed`, it
+    /// gives way to an older shard.
+    pub fn found(
+        &mut self,
+        below: &mut Below<'_>,
+        name: &str,
+        aof: &Aof,
+        is_presumed: bool,
+    ) -> Option<Leader> {
+        below.base.changes.stream.take_as_own(&mut below.base.rng);
+        let shard = below.rng.next_u64();
+        let mut seat = Seat::new(below.rng.next_u64());
+        let facts = facts_of(below, aof);
+        self.file.is_presumed = is_presumed;
+        let leader =
+            Leader::found(shard, name, &mut seat, facts, &mut |saved| self.file.write(below, saved))?;
+        self.seat = seat;
+        below.notice("This node begins a shard as its only member. Replicas with 'durability' join it.");
+        Some(leader)
+    }
+
+    pub fn describe_members(&self) -> String {
+        let members = self.seat.members().into_iter().flat_map(|members| &members.current);
+        members.map(|member| &*member.name).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The nodes that an operator or the cluster has forgotten, and the members that follow the owner of other slots.
+    pub fn forgotten_nodes(&self, base: &Base, peers: &Peers) -> Vec<MemberId> {
+        let mut ids = self.forgotten.clone();
+        let Some((view, members)) = base.view().zip(self.seat.members()) else { return ids };
+        let has_slots = |key| view.node(key).is_some_and(|node| !node.slots.is_empty());
+        let has_left = |name: &str| {
+            view.node_by_name(name.as_bytes()).is_none_or(|node| {
+                let primary =
+                    node.primary.and_then(|key| view.node(key)).filter(|primary| has_slots(primary.key));
+                has_slots(view.myself)
+                    && primary
+                        .zip(view.my_facts())
+                        .is_some_and(|(primary, myself)| primary.shard_id != myself.shard_id)
+            })
+        };
+        let absent = members.all().filter(|member| peers.answering(member.id).is_none());
+        ids.extend(absent.filter(|member| has_left(&member.name)).map(|member| member.id));
+        let unknown =
+            peers.reports().iter().filter(|report| view.node_by_name(report.name.as_bytes()).is_none());
+        ids.extend(unknown.map(|report| report.id));
+        ids
+    }
+}
+
+/// Records that the data files cannot be loaded. Returns false unless other members can supply the data.
+pub(crate) fn record_damage(below: &mut Below<'_>) -> bool {
+    let Ok((file, Some(Saved { id, members: Some(members), floor, .. }))) = MembersFile::open(below) else {
+        return false;
+    };
+    // Without a receipt, a shard in which all files are damaged would continue empty.
+    let position = Position { epoch: members.epoch, offset: floor };
+    let receipt = Receipt { id, position, members: members.all().count() };
+    receipt.members > 1
+        && (file.receipt().id == id
+            || below.host.configuration().write(&file.receipt_name(), receipt.to_string().as_bytes()).is_ok())
+}
