@@ -219,6 +219,8 @@ pub struct NodeStatus {
     pub members: usize,
     /// The node's primary is one of these members.
     pub follows_member: bool,
+    /// The node has `durability`, and lacks its disk. Or it is a primary, and lacks its members.
+    pub is_unable: bool,
 }
 
 /// A replica's link to its primary.

@@ -33,6 +33,7 @@ mod migration;
 mod name_search;
 mod process_death;
 mod ranking;
+mod relief;
 mod restart;
 mod saved;
 mod slot_claims;
@@ -226,7 +227,7 @@ impl ClusterMachine {
                     None => links::to_all(&self.state),
                 };
                 let header =
-                    Header { current_epoch: epoch, force_ack: self.election.is_manual(), ..self.header() };
+                    Header { current_epoch: epoch, force_ack: self.election.is_forced(), ..self.header() };
                 self.send(links, header, Body::AuthRequest);
             }
             Effect::Close(link) => self.links.close(&mut self.state, link),
@@ -293,6 +294,8 @@ impl ClusterMachine {
         self.carry_out(unaware.into_iter().map(Effect::Ping));
         let ping = self.hand_over.cron(&mut self.state);
         self.carry_out(ping);
+        let news = self.election.review_relief(&mut self.state, self.health.status());
+        self.carry_out(news);
         self.election.cron(&mut self.state);
         if self.state.me().is_replica() {
             let effect = self.health.leave_replica_of_replica(&mut self.state);
@@ -607,6 +610,7 @@ impl ClusterMachine {
                 extensions.take_over = self.hand_over.asks(state, key);
                 extensions.claims = self.slot_claims.to_vote_on(state, key);
             }
+            extensions.wants_relief = self.election.wants_relief() && node.is_shoal;
             extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal);
             extensions.copy =
                 self.health.own_copy().filter(|_| node.is_shoal && target == state.my_primary());

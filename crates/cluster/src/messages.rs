@@ -145,6 +145,8 @@ pub struct Extensions {
     pub replica_priority: Option<u32>,
     /// The sender's `durability` is not `async` (Shoal).
     pub is_durable: bool,
+    /// The sender wants another primary for its durable shard (Shoal).
+    pub wants_relief: bool,
     /// The sender is a primary, and asks the receiver to take over (Shoal).
     pub take_over: bool,
     /// The sender is a primary, and pauses writes for this long so that the receiver can take over (Shoal).

@@ -2,7 +2,7 @@
 
 use crate::common::Common;
 use crate::failover::Phase;
-use crate::group::{Group, Member};
+use crate::group::{Group, Member, Server};
 use crate::info::Role;
 use crate::lineage::Standing;
 use crate::links::{Asked, LinkKey};
@@ -20,6 +20,8 @@ const ANSWER_PERIODS: u64 = 5;
 const QUICK_ASK_PERIOD_MS: u64 = 100;
 /// The time after a failure during which questions are quick.
 const QUICK_ASK_MS: u64 = 3000;
+/// The shortest outage of a durable master that leads to a failover. Members connect again within this time.
+const OUTAGE_MIN_MS: u64 = 2000;
 
 impl Group {
     /// Updates the own opinion about a member.
@@ -88,6 +90,11 @@ impl Group {
         if let Some(witness) = self.witness(common) {
             return Some(format!("the server at its address lacks data that {} has", witness.address));
         }
+        if self.needs_relief(common) {
+            return Some(
+                "it lacks its members or its disk, and a majority of the members is healthy".to_owned(),
+            );
+        }
         let master = &self.master;
         // A process that has never answered may still be starting, for example with this one.
         if link.has_answered && link.refusals >= REFUSALS_MIN && self.trusts_refusals(common) {
@@ -107,6 +114,23 @@ impl Group {
         let limit_ms = self.settings.reboot_down_after_ms;
         (limit_ms > 0 && rebooted_ms > limit_ms)
             .then(|| format!("it has restarted, and is not ready after {rebooted_ms} ms"))
+    }
+
+    /// Whether a durable master answers but cannot serve, while its replicas could do without it.
+    fn needs_relief(&self, common: &Common) -> bool {
+        let master = &self.master.sighting.report().membership;
+        let is_ready = |server: &&Server| {
+            let report = server.sighting.report();
+            server.is_reachable(common)
+                && self.is_followed_by(common, report)
+                && !report.membership.lacks_disk
+                && report.membership.votes_needed > 0
+                && (master.lacks_disk || report.membership.outage_ms > OUTAGE_MIN_MS)
+        };
+        let ready = || self.replicas.values().filter(is_ready);
+        self.master.role == Role::Master
+            && master.outage_ms > self.settings.down_after_ms.max(OUTAGE_MIN_MS)
+            && ready().any(|server| ready().count() > server.sighting.report().membership.members.len() / 2)
     }
 
     /// Whether a refused connection is enough to call the master dead. Sentinels of Redis would not agree.

@@ -111,6 +111,7 @@ pub(crate) fn is_id(text: &str) -> bool {
 /// What a server with `durability` reports about its shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
+    pub is_durable: bool,
     /// The members that must elect a promoted replica. 0 without `durability`.
     pub votes_needed: usize,
     /// The server is a member, and has kept its data.
@@ -119,6 +120,9 @@ pub struct Membership {
     /// The ID of the shard. It survives all restarts, also those that lose the replication ID.
     pub shard: Option<String>,
     pub members: Vec<Address>,
+    /// The time for which a master has lacked its members or its disk, or a replica its master.
+    pub outage_ms: u64,
+    pub lacks_disk: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -158,6 +162,9 @@ impl Report {
                 "shoal_version" => report.is_shoal = true,
                 "durability_votes_needed" => report.membership.votes_needed = value.parse().unwrap_or(0),
                 "durability_is_member" => report.membership.counts = value == "1",
+                "durability_outage_ms" => report.membership.outage_ms = value.parse().unwrap_or(0),
+                "durability_state" => report.membership.lacks_disk = value == "cannot_save",
+                "durability" => report.membership.is_durable = value != "async",
                 "durability_epoch" => report.membership.epoch = value.parse().unwrap_or(0),
                 "durability_shard" if is_id(value) => report.membership.shard = Some(value.to_owned()),
                 _ if name.starts_with("durability_member") => {

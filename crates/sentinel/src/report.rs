@@ -89,6 +89,12 @@ impl Group {
         {
             let words = self.request(&["CLIENT", "SETINFO", "LIB-NAME", "shoal-sentinel"]);
             common.links.send(server.link, vec![words], Asked::Introduction, &mut common.outputs);
+            // A durable server that has lost its files must ask these replicas before it begins a new shard.
+            let count = format!("replicas-{}", self.replicas.len());
+            let words = self.request(&["CLIENT", "SETINFO", "LIB-VER", &count]);
+            if report.membership.is_durable {
+                common.links.send(server.link, vec![words], Asked::Introduction, &mut common.outputs);
+            }
         }
     }
 

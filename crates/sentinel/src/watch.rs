@@ -90,7 +90,8 @@ impl Group {
 
     fn info_period_ms(&self, common: &Common, member: &Member) -> u64 {
         let period_ms = common.timing.info_period_ms;
-        let is_doubted = self.master.sighting.standing() != Standing::Own;
+        let is_doubted = self.master.sighting.standing() != Standing::Own
+            || self.master.sighting.report().membership.outage_ms > 0;
         let Member::Replica(address) = member else {
             // Without a known replica there is nothing to fail over to, so a new one must be found soon.
             let is_alone = matches!(member, Member::Master) && self.replicas.is_empty();

@@ -10,6 +10,7 @@
 //! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
 
 use super::effects::{Action, Check, Effect, Timer};
+use super::relief::Relief;
 use super::state::State;
 use super::vote::Voter;
 use super::{hand_over, links, ranking};
@@ -63,6 +64,7 @@ pub(super) struct Election {
     /// The primary that this node has replaced, until one of the two becomes a replica.
     replaced: Option<NodeKey>,
     voter: Voter,
+    relief: Relief,
 }
 
 /// A manual failover to this replica. [`hand_over`] has the side of the primary.
@@ -138,13 +140,14 @@ impl Election {
             status_at: state.now(),
             replaced: None,
             voter: Voter::new(state, saved),
+            relief: Relief::default(),
         }
     }
 
     /// Does the next step of an election, if there is a reason for one.
     pub fn run(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) -> Vec<Effect> {
         let is_manual = self.manual.is_some_and(|manual| manual.can_start && !manual.is_over(state));
-        if !has_reason_for_election(state, is_manual) {
+        if !has_reason_for_election(state, is_manual || self.relief.is_agreed(state, status)) {
             self.phase = Phase::Idle;
             self.quick_retries = 0;
             state.timers().clear(Timer::Election);
@@ -250,11 +253,13 @@ impl Election {
         self.never_synced |=
             state.my_primary() != Some(primary) && !(state.config().is_durable && is_same_shard);
         (self.phase, self.manual, self.replaced) = (Phase::Idle, None, None);
+        self.relief = Relief::default();
     }
 
     /// Records that this node is a primary now.
     pub fn record_promotion(&mut self, replaced: Option<NodeKey>) {
         (self.phase, self.manual, self.never_synced, self.replaced) = (Phase::Idle, None, false, replaced);
+        self.relief = Relief::default();
     }
 
     /// Takes the slots that the replaced primary had claimed without the knowledge of this node. With `durability`, this node
@@ -275,6 +280,19 @@ impl Election {
 
     pub fn is_manual(&self) -> bool {
         self.manual.is_some()
+    }
+
+    /// Whether voters must accept that the primary has not failed.
+    pub fn is_forced(&self) -> bool {
+        self.is_manual() || self.wants_relief()
+    }
+
+    pub fn wants_relief(&self) -> bool {
+        self.relief.is_wanted()
+    }
+
+    pub fn review_relief(&mut self, state: &mut State, status: &NodeStatus) -> Vec<Effect> {
+        self.relief.review(state, status, self.status_at)
     }
 
     /// Starts a manual failover. With `force`, the replica does not wait for the primary.
@@ -511,12 +529,12 @@ impl Election {
     }
 }
 
-fn has_reason_for_election(state: &State, is_manual: bool) -> bool {
+fn has_reason_for_election(state: &State, is_forced: bool) -> bool {
     if state.me().is_primary() || state.is_silent() {
         return false;
     }
     let Some(primary) = state.my_primary_node() else { return false };
-    primary.has_slots() && (is_manual || primary.is_failed())
+    primary.has_slots() && (is_forced || primary.is_failed())
 }
 
 /// Whether the primary may only be restarting, and has more data than this replica.

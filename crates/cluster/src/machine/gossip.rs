@@ -265,6 +265,7 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     node.is_shoal = header.shoal_version > 0;
     node.replica_priority = extensions.replica_priority.unwrap_or(DEFAULT_PRIORITY);
     node.is_durable = Some(extensions.is_durable);
+    node.wants_relief = extensions.wants_relief;
     let takes_slots = header.shoal_version >= crate::wire::TAKES_SLOTS_VERSION;
     let mut has_changed = node.hostname != extensions.hostname || node.takes_slots != takes_slots;
     node.takes_slots = takes_slots;

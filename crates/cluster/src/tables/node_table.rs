@@ -87,6 +87,8 @@ pub struct Node {
     pub replica_priority: u32,
     /// Whether the node has `durability`. `None` before its first message.
     pub is_durable: Option<bool>,
+    /// The node wants another primary for its durable shard.
+    pub wants_relief: bool,
 }
 
 impl Node {
@@ -126,6 +128,7 @@ impl Node {
             takes_extensions: false,
             is_shoal: false,
             is_durable: None,
+            wants_relief: false,
             replica_priority: crate::config::DEFAULT_PRIORITY,
             takes_slots: false,
             votes_on_claims: None,

@@ -4,8 +4,8 @@ use super::{
     EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORT,
     EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_COPY, EXTENSION_DURABLE,
     EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_PAUSE, EXTENSION_PRIORITY,
-    EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
-    HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE, WireError,
+    EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED,
+    GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE, WireError,
 };
 use crate::messages::{
     Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, ReplicaCopy,
@@ -195,6 +195,7 @@ fn extension_data(
         EXTENSION_CLIENT_PORTS => (client.port, client.tls_port) = (data.u16()?, data.u16()?),
         EXTENSION_PRIORITY => extensions.replica_priority = Some(data.u32()?),
         EXTENSION_DURABLE => extensions.is_durable = true,
+        EXTENSION_RELIEF => extensions.wants_relief = true,
         EXTENSION_TAKE_OVER => extensions.take_over = true,
         EXTENSION_PAUSE => extensions.pause_ms = Some(data.u64()?),
         EXTENSION_COPY => {

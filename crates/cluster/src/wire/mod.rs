@@ -72,6 +72,7 @@ const EXTENSION_CLAIM: u16 = 0x5304;
 const EXTENSION_COPY: u16 = 0x5305;
 const EXTENSION_DURABLE: u16 = 0x5306;
 const EXTENSION_PAUSE: u16 = 0x5307;
+const EXTENSION_RELIEF: u16 = 0x5308;
 
 /// The reasons why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

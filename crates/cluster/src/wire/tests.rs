@@ -76,6 +76,7 @@ fn bodies() -> Vec<Body> {
             extensions: Extensions {
                 replica_priority: Some(7),
                 is_durable: true,
+                wants_relief: true,
                 pause_ms: Some(9000),
                 claims: vec![claim(8), claim(9)],
                 ..Extensions::default()

@@ -381,6 +381,7 @@ impl Replication {
                 || !below.changes.stream.has_backlog() && below.dataset.keys().is_empty(),
             has_keys_of_shard: self.guard.has_keys_of_shard(below, standing),
             members: self.quorum.member_count(),
+            is_unable: self.quorum.is_unable(),
             follows_member: self.guard.node().is_some_and(|node| self.quorum.has_member(node.as_bytes())),
         }
     }
