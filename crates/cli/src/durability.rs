@@ -2,8 +2,8 @@
 
 use crate::modes::statistics::info_field;
 
-/// The states in which a primary refuses data commands.
-const REFUSING_STATES: [&str; 3] = ["no_majority", "electing", "cannot_save"];
+/// The states in which a primary refuses data commands, or does not answer them.
+const REFUSING_STATES: [&str; 4] = ["no_majority", "stalled", "electing", "cannot_save"];
 
 /// The report of a node whose level is not `async`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

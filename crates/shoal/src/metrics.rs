@@ -85,6 +85,8 @@ fn health(info: &str) -> Answer {
         ("cluster_state:fail", "The cluster is down."),
         ("durability_state:electing", "The primary waits for the votes of its members."),
         ("durability_state:no_majority", "The primary lacks a majority of its members."),
+        ("durability_state:stalled", "The members confirm no changes."),
+        ("durability_state:cannot_save", "The member cannot write to its disk."),
     ];
     let is_there = |wanted: &str| info.lines().any(|line| line.trim_end() == wanted);
     match faults.iter().find(|(line, _)| is_there(line)) {

@@ -50,7 +50,9 @@ impl Promise {
                 Some(report) if report.refuses_commands() => {
                     log!(Error, "[ERR] {shard}: {}\n", report.verdict());
                 }
-                Some(report) if report.holds => log!(Success, "[OK] {shard}: {}\n", report.verdict()),
+                Some(report) if report.holds && report.lagging.is_empty() => {
+                    log!(Success, "[OK] {shard}: {}\n", report.verdict())
+                }
                 Some(report) => log!(Warning, "[WARNING] {shard}: {}\n", report.verdict()),
             }
         }

@@ -4,6 +4,7 @@ use super::facts::Facts;
 use super::picture::{Picture, Row};
 use super::topology::{Form, Role, Standing};
 use serde_json::{Value as Json, json};
+use shoal_cli::Durability;
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// A limit of memory or clients is near when this share of it is used, in percent.
@@ -75,7 +76,7 @@ pub(super) fn findings(picture: &Picture<'_>) -> Vec<Finding> {
     for row in &picture.rows {
         findings.extend(absence(picture, row));
         if let Some(facts) = row.facts {
-            findings.extend(replication(row, facts));
+            findings.extend(replication(row, facts).or_else(|| promise(picture, row, facts)));
             findings.extend(resources(&row.member.address, facts));
         }
     }
@@ -139,31 +140,51 @@ fn absence(picture: &Picture<'_>, row: &Row<'_>) -> Option<Finding> {
 fn replication(row: &Row<'_>, facts: &Facts) -> Option<Finding> {
     let address = &row.member.address;
     let warning = |text, advice| Some(Finding::new(Level::Warning, text, advice));
-    match (&facts.link, &facts.durability) {
-        (Some(link), _) if link.is_copying => warning(
+    match &facts.link {
+        Some(link) if link.is_copying => warning(
             format!("{address} is copying the data of {}.", link.primary),
             "Wait. It cannot take over until then.",
         ),
         _ if facts.is_loading => {
             warning(format!("{address} is loading its data."), "Wait. It refuses requests until then.")
         }
-        (Some(link), _) if !link.is_up => warning(
+        Some(link) if !link.is_up => warning(
             format!("The replica {address} has no link to its primary {}.", link.primary),
             "If the primary runs, check masterauth and the log of the replica.",
         ),
-        (Some(_), _) => row.lag_bytes.filter(|lag| *lag > LAG_BYTES_MAX).and_then(|lag| {
+        Some(_) => row.lag_bytes.filter(|lag| *lag > LAG_BYTES_MAX).and_then(|lag| {
             warning(
                 format!("The replica {address} is {} behind its primary.", shoal_cli::shown_bytes(lag)),
                 "Check its load and the network. A failover now can lose these writes.",
             )
         }),
-        (None, Some(durability)) if !durability.holds => Some(Finding::new(
-            if durability.refuses_commands() { Level::Critical } else { Level::Warning },
-            format!("At {address}, {}", durability.verdict()),
-            "Start the missing members of the shard, or add a replica with the same durability.",
-        )),
-        (None, _) => None,
+        None => None,
     }
+}
+
+/// A durable primary that cannot keep its promise, or survives fewer failures than its replicas suggest.
+fn promise(picture: &Picture<'_>, row: &Row<'_>, facts: &Facts) -> Option<Finding> {
+    const ADVICE: &str = "Start the missing members of the shard, or add a replica with the same durability.";
+    let address = &row.member.address;
+    let mut replicas =
+        picture.replicas_of(row).filter_map(|replica| Some((&replica.member.address, replica.facts?)));
+    let Some(durability) = facts.durability.as_ref().filter(|_| facts.link.is_none()) else {
+        let (replica, _) = replicas.find(|(_, own)| facts.link.is_none() && own.durability.is_some())?;
+        let text = format!("{replica} is durable, but its primary {address} can lose confirmed writes.");
+        return Some(Finding::new(Level::Warning, text, "Set the same durability on all nodes."));
+    };
+    if !durability.holds || !durability.lagging.is_empty() {
+        let level = if durability.refuses_commands() { Level::Critical } else { Level::Warning };
+        return Some(Finding::new(level, format!("At {address}, {}", durability.verdict()), ADVICE));
+    }
+    replicas.find_map(|(replica, own)| {
+        let cause = Durability::why_not_counted(own.durability.as_ref())?;
+        // A shard with enough members can have further replicas for reads.
+        let level =
+            if own.durability.is_none() && durability.members > 2 { Level::Note } else { Level::Warning };
+        let text = format!("The replica {replica} does not count for {address}, because {cause}.");
+        Some(Finding::new(level, text, "Give it the durability of its primary, and check its log."))
+    })
 }
 
 fn resources(address: &str, facts: &Facts) -> Vec<Finding> {

@@ -2,7 +2,7 @@
 
 use crate::text::{bytes_of, count, elements, property};
 use serde_json::{Value as Json, json};
-use shoal_cli::info_number;
+use shoal_cli::{info_field, info_number};
 use shoal_protocol::Command;
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::value::Value;
@@ -24,6 +24,9 @@ pub(crate) struct Load {
     hits: f64,
     misses: f64,
     latencies: [f64; BUCKETS],
+    /// The times for which replies have waited for the members of a durable shard, and their sum.
+    waits: [f64; BUCKETS],
+    waited_us: f64,
 }
 
 impl Load {
@@ -40,14 +43,16 @@ impl Load {
             load.busy_us += number("usec") as f64;
         }
         for pair in histograms.chunks_exact(2).filter(|pair| is_request(bytes_of(&pair[0]), is_replica)) {
-            // Each step has a time, and the number of all calls up to that time.
-            let mut below = 0;
-            for step in pair[1].field("histogram_usec").map(elements).unwrap_or_default().chunks_exact(2) {
-                let (bucket, calls) = (count(step.first()).max(1).ilog2() as usize, count(step.get(1)));
-                load.latencies[bucket.min(BUCKETS - 1)] += calls.saturating_sub(below) as f64;
-                below = calls;
-            }
+            let steps = pair[1].field("histogram_usec").map(elements).unwrap_or_default().chunks_exact(2);
+            add_steps(&mut load.latencies, steps.map(|step| (count(step.first()), count(step.get(1)))));
         }
+        let steps = info_field(info, "durability_wait_histogram_usec").unwrap_or_default().split(',');
+        let steps = steps.filter_map(|step| step.split_once('='));
+        add_steps(
+            &mut load.waits,
+            steps.filter_map(|(time, calls)| time.parse().ok().zip(calls.parse().ok())),
+        );
+        load.waited_us = number("durability_wait_usec");
         load
     }
 
@@ -63,21 +68,15 @@ impl Load {
     /// Describes a rate. A figure without requests is null.
     pub fn to_json(&self) -> Json {
         let ratio = |part: f64, all: f64| (all > 0.0).then(|| (part / all * 100.0).round() / 100.0);
+        // The replies of a pipeline wait together, so their number is not known. Each request counts as one that waits.
+        let mean_wait_us = ratio(self.waited_us, self.waits.iter().sum()).unwrap_or(0.0);
+        let long_wait_us = percentile_us(&self.waits, 0.99).unwrap_or(0);
         json!({
             "requests_per_s": self.requests.round(),
-            "latency_mean_us": ratio(self.busy_us, self.requests),
-            "latency_p99_us": self.percentile_us(0.99),
+            "latency_mean_us": ratio(self.busy_us + mean_wait_us * self.requests, self.requests),
+            "latency_p99_us": percentile_us(&self.latencies, 0.99).map(|run_us| run_us + long_wait_us),
             "hit_percent": ratio(self.hits * 100.0, self.hits + self.misses),
         })
-    }
-
-    fn percentile_us(&self, share: f64) -> Option<u64> {
-        let (wanted, mut seen) = (self.latencies.iter().sum::<f64>() * share, 0.0);
-        let bucket = self.latencies.iter().position(|calls| {
-            seen += calls;
-            seen > wanted
-        });
-        bucket.map(|bucket| 1 << bucket)
     }
 
     fn combine(&self, other: &Self, combine: impl Fn(f64, f64) -> f64) -> Self {
@@ -86,9 +85,30 @@ impl Load {
             busy_us: combine(self.busy_us, other.busy_us),
             hits: combine(self.hits, other.hits),
             misses: combine(self.misses, other.misses),
+            waits: std::array::from_fn(|index| combine(self.waits[index], other.waits[index])),
+            waited_us: combine(self.waited_us, other.waited_us),
             latencies: std::array::from_fn(|index| combine(self.latencies[index], other.latencies[index])),
         }
     }
+}
+
+/// Each step has a time in microseconds, and the number of all calls up to that time.
+fn add_steps(buckets: &mut [f64; BUCKETS], steps: impl Iterator<Item = (u64, u64)>) {
+    let mut below = 0;
+    for (time_us, calls) in steps {
+        buckets[(time_us.max(1).ilog2() as usize).min(BUCKETS - 1)] += calls.saturating_sub(below) as f64;
+        below = calls;
+    }
+}
+
+fn percentile_us(buckets: &[f64; BUCKETS], share: f64) -> Option<u64> {
+    let wanted = buckets.iter().sum::<f64>() * share;
+    let mut seen = 0.0;
+    let bucket = buckets.iter().position(|calls| {
+        seen += calls;
+        seen > wanted
+    });
+    bucket.map(|bucket| 1 << bucket)
 }
 
 /// Whether an application sends the command with this name, such as `get` or `client|list`, to this node.
@@ -108,6 +128,15 @@ mod tests {
     fn histogram(name: &str, steps: &[i64]) -> [Value; 2] {
         let steps = Value::Array(steps.iter().copied().map(Value::Integer).collect());
         [Value::Bulk(name.into()), Value::Array(vec![Value::Bulk("histogram_usec".into()), steps])]
+    }
+
+    #[test]
+    fn latency_includes_the_wait_for_members() {
+        let info = "durability_wait_usec:20000\r\ndurability_wait_histogram_usec:1024=9,16384=10\r\n";
+        let mut load = Load::read(info, "cmdstat_set:calls=10,usec=50\r\n", &[], false);
+        load.latencies[3] = 10.0;
+        assert_eq!(load.to_json()["latency_mean_us"], 2005.0);
+        assert_eq!(load.to_json()["latency_p99_us"], 16384 + 8);
     }
 
     #[test]

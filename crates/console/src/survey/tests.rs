@@ -140,6 +140,12 @@ fn faults_of_a_server_are_found() {
         ("rdb_last_bgsave_status:err".into(), "critical", "cannot save a snapshot"),
         ("loading:1".into(), "warning", "is loading"),
         ("durability:disk\ndurability_state:no_majority".into(), "critical", "durability disk does not hold"),
+        ("durability:disk\ndurability_state:stalled".into(), "critical", "its state is stalled"),
+        (
+            "durability:disk\ndurability_holds:1\ndurability_member0:name=a,state=absent".into(),
+            "warning",
+            "in step",
+        ),
     ] {
         let mut survey = Survey::new("h:1".to_owned());
         give(&mut survey, "h:1", Ok(of_server("h:1", &info)), 0);
