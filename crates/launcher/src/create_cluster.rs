@@ -25,12 +25,13 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of lines of CLUSTER NODES that `watch` shows.
 const WATCH_LINES: usize = 30;
 /// The files of a node, except its log.
-const DATA_FILES: [&str; 6] = [
+const DATA_FILES: [&str; 7] = [
     "appendonlydir-PORT",
     "dump-PORT.rdb",
     "nodes-PORT.conf",
     "nodes-PORT.conf-journal",
     "nodes-PORT.conf.members",
+    "nodes-PORT.conf.members.offset",
     "discarded-writes.resp",
 ];
 

@@ -519,7 +519,7 @@ mod tests {
         directory.restore(&plan).unwrap();
         for port in plan.ports() {
             let text = fs::read_to_string(directory.config_path(port)).unwrap();
-            assert_eq!(text.contains("\ndurability replicated\n"), !plan.is_sentinel(port), "{text}");
+            assert_eq!(text.contains("\ndurability disk\n"), !plan.is_sentinel(port), "{text}");
         }
     }
 

@@ -13,10 +13,11 @@ use super::plan::Plan;
 use shoal_cluster::nodes_conf::NodesConf;
 
 /// The files with the identity and the data of a node.
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "nodes.conf",
     "nodes.conf-journal",
     "nodes.conf.members",
+    "nodes.conf.members.offset",
     "dump.rdb",
     "appendonlydir",
     "discarded-writes.resp",

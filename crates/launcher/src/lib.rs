@@ -287,7 +287,7 @@ fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) 
     }
     if options.durable && !plan.is_durable {
         return Err(format!(
-            "{shown} was created without --durable. To keep its data, add `durability replicated` to {shown}/PORT/redis.conf \
+            "{shown} was created without --durable. To keep its data, add `durability disk` to {shown}/PORT/redis.conf \
              of each server, and start it again without --durable. `shoal up --durable --fresh{}{}` erases it and begins again.",
             if plan.is_cluster() { "" } else { " --sentinel" },
             directory.option(),

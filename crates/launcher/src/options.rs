@@ -22,7 +22,7 @@ pub(super) struct UpOptions {
     port: Option<u16>,
     /// Whether to start a primary with replicas and Sentinels instead of a cluster.
     sentinel: bool,
-    /// Whether new servers get `durability replicated`.
+    /// Whether new servers get `durability disk`.
     pub durable: bool,
     /// Whether a new cluster uses TLS for all connections.
     pub tls: bool,
@@ -136,7 +136,7 @@ fn up_command() -> Command {
         .arg(
             flag("durable")
                 .conflicts_with("server-binary")
-                .help("Loses no confirmed write: sets `durability replicated`, by default on 9 nodes with 2 replicas per primary"),
+                .help("Loses no confirmed write: sets `durability disk`, by default on 9 nodes with 2 replicas per primary"),
         )
         .arg(flag("tls").help("Encrypts all connections, with certificates that it makes"))
         .arg(flag("forwarding").conflicts_with("sentinel").help("Makes the cluster act as one server for plain clients, on each node's port + 1000"))

@@ -26,7 +26,7 @@ pub(super) struct Plan {
     pub replicas: u16,
     /// The number of Sentinels after the nodes. 0 for a cluster.
     pub sentinels: u16,
-    /// Whether the servers were created with `durability replicated`.
+    /// Whether the servers were created with `durability`.
     pub is_durable: bool,
     /// The goal of an unfinished change. It is at most `nodes`, which counts new and leaving nodes too.
     pub wanted_nodes: Option<u16>,

@@ -14,7 +14,7 @@ const MEMBERS_MAX: usize = 9;
 pub(super) fn config_line(plan: &Plan, files: &[(u16, String)]) -> String {
     let level = match files.iter().find(|(port, _)| !plan.is_sentinel(*port)) {
         Some((_, text)) => text.lines().rev().find_map(level_of_line),
-        None => plan.is_durable.then_some("replicated"),
+        None => plan.is_durable.then_some("disk"),
     };
     level.map(|level| format!("durability {level}\n")).unwrap_or_default()
 }
@@ -54,7 +54,9 @@ pub(super) fn line(plan: &Plan, reports: &[NodeReport]) -> String {
         None if !(plan.is_durable && is_async) => return String::new(),
         Some(members) if !is_async => {
             let level = if durable().all(|own| own.level == "disk") { "disk" } else { "replicated" };
-            if durable().all(|own| own.holds || own.state == "alone") {
+            if durable().all(|own| own.holds) && durable().any(|own| !own.lagging.is_empty()) {
+                format!("durability {level} holds, but a member is missing or behind.")
+            } else if durable().all(|own| own.holds || own.state == "alone") {
                 format!("durability {level}. {}", Durability::explain_size(members))
             } else {
                 format!("durability {level} does not hold now in every shard.")
@@ -148,10 +150,10 @@ mod tests {
 
     #[test]
     fn a_lost_node_gets_the_level_of_the_others() {
-        assert_eq!(config_line(&PLAN, &[]), "durability replicated\n");
+        assert_eq!(config_line(&PLAN, &[]), "durability disk\n");
         assert_eq!(config_line(&Plan { is_durable: false, ..PLAN }, &[]), "");
-        let edited = "durability replicated\ndurability disk\ndurability-timeout 9\n# durability async\n";
-        assert_eq!(config_line(&PLAN, &[(2, edited.into())]), "durability disk\n");
+        let edited = "durability disk\ndurability replicated\ndurability-timeout 9\n# durability async\n";
+        assert_eq!(config_line(&PLAN, &[(2, edited.into())]), "durability replicated\n");
         assert_eq!(config_line(&PLAN, &[(2, "port 2\n".into())]), "");
     }
 }

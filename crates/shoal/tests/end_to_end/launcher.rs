@@ -476,15 +476,15 @@ fn assert_ready(place: &Place, level: &str, primaries: usize, members: usize) {
 fn a_durable_cluster_is_ready_after_each_start() {
     let place = Place::with_ports("--durable --detach", 9);
     let shown = succeed(&mut place.up(""));
-    assert_ready(&place, "replicated", 3, 3);
-    assert!(shown.contains("Promise:  durability replicated. A shard of 3 members"), "{shown}");
+    assert_ready(&place, "disk", 3, 3);
+    assert!(shown.contains("Promise:  durability disk. A shard of 3 members"), "{shown}");
     let checked = place.succeed(&format!("cli --cluster check 127.0.0.1:{}", place.port));
     assert_eq!(checked.matches("holds, with 3 of 3 members in step").count(), 3, "{checked}");
     assert_eq!(place.cli(0, "set foo bar"), "OK");
 
     place.succeed("down");
-    assert!(place.succeed("up --detach").contains("Promise:  durability replicated."));
-    assert_ready(&place, "replicated", 3, 3);
+    assert!(place.succeed("up --detach").contains("Promise:  durability disk."));
+    assert_ready(&place, "disk", 3, 3);
     assert_eq!(place.cli(0, "get foo"), "bar");
 
     // The owner of the key loses its directory. It returns as a durable replica.
@@ -494,7 +494,7 @@ fn a_durable_cluster_is_ready_after_each_start() {
     place.succeed("down");
     fs::remove_dir_all(place.directory.path().join(format!("shoal-data/{}", place.port + owner))).unwrap();
     place.succeed("up --detach");
-    assert_ready(&place, "replicated", 3, 3);
+    assert_ready(&place, "disk", 3, 3);
     assert_eq!(place.cli(0, "get foo"), "bar");
 }
 
@@ -502,7 +502,7 @@ fn a_durable_cluster_is_ready_after_each_start() {
 fn a_durable_shard_of_two_needs_both_members() {
     let place = Place::new("--durable --replicas 1 --detach");
     assert!(succeed(&mut place.up("")).contains("takes writes only with both"));
-    assert_ready(&place, "replicated", 3, 2);
+    assert_ready(&place, "disk", 3, 2);
     assert_eq!(place.cli(0, "set b kept"), "OK");
     signal(place.pid(3), "KILL");
     wait_for("the loss of the majority", LATER, || place.cli(0, "info replication").contains("no_majority"));
@@ -512,27 +512,27 @@ fn a_durable_shard_of_two_needs_both_members() {
     assert_eq!(report["durability"]["shards"][0]["state"], "no_majority", "{report}");
     assert_eq!(report["keys"], 1, "{report}");
     succeed(&mut place.up(""));
-    assert_ready(&place, "replicated", 3, 2);
+    assert_ready(&place, "disk", 3, 2);
 }
 
 #[test]
 fn a_durable_group_keeps_the_level_of_its_files() {
     let place = Place::new("--durable --sentinel --detach");
-    assert!(succeed(&mut place.up("")).contains("Promise:  durability replicated. A shard of 3 members"));
-    assert_ready(&place, "replicated", 1, 3);
+    assert!(succeed(&mut place.up("")).contains("Promise:  durability disk. A shard of 3 members"));
+    assert_ready(&place, "disk", 1, 3);
     assert_eq!(place.cli(0, "set foo bar"), "OK");
     let file = |index: u16| format!("shoal-data/{}/redis.conf", place.port + index);
     let checked = place.succeed(&format!("sentinel --check {}", file(3)));
-    assert!(checked.contains("durability replicated holds, with 3 of 3 members in step"), "{checked}");
+    assert!(checked.contains("durability disk holds, with 3 of 3 members in step"), "{checked}");
 
     place.succeed("down");
     place.succeed("up --detach");
-    assert_ready(&place, "replicated", 1, 3);
+    assert_ready(&place, "disk", 1, 3);
     wait_for("the key on all servers", LATER, || (0..3).all(|index| place.cli(index, "get foo") == "bar"));
 
     // A level in the files of the servers wins over `--durable`.
     for index in 0..3 {
-        assert_eq!(place.cli(index, "config set durability disk"), "OK");
+        assert_eq!(place.cli(index, "config set durability replicated"), "OK");
         assert_eq!(place.cli(index, "config rewrite"), "OK");
     }
     wait_for("the append-only files", LATER, || {
@@ -542,7 +542,7 @@ fn a_durable_group_keeps_the_level_of_its_files() {
         })
     });
     place.succeed("down");
-    assert!(succeed(&mut place.up("")).contains("Promise:  durability disk."));
-    assert_ready(&place, "disk", 1, 3);
+    assert!(succeed(&mut place.up("")).contains("Promise:  durability replicated."));
+    assert_ready(&place, "replicated", 1, 3);
     wait_for("the key on all servers", LATER, || (0..3).all(|index| place.cli(index, "get foo") == "bar"));
 }
