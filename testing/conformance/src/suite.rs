@@ -22,6 +22,8 @@ const DIRECTIVES: &str = "conformance/directives.conf";
 /// The files for which the suite does not check encodings when it tests Shoal. Redis 7.0 has one encoding for lists. 7.2
 /// keeps small lists as a listpack, and no directive can turn this off.
 const WITHOUT_ENCODINGS: &[&str] = &["unit/type/list", "unit/type/list-2", "unit/type/list-3", "unit/sort"];
+/// The files with tests that read an append-only file, and do not skip its annotations. They get `aof-checksums no`.
+const WITH_PLAIN_FILES: &[&str] = &["unit/expire"];
 /// The files with tests that count forks, or look for the child process. Shoal runs them with `snapshot-method fork`.
 const WITH_CHILDREN: &[&str] = &[
     "integration/aof-multi-part",
@@ -127,6 +129,9 @@ impl Suite {
         }
         if matches!(server, Server::Ours { .. }) && WITHOUT_ENCODINGS.contains(&file) {
             command.arg("--ignore-encoding");
+        }
+        if matches!(server, Server::Ours { .. }) && WITH_PLAIN_FILES.contains(&file) {
+            command.args(["--config", "aof-checksums", "no"]);
         }
         if matches!(server, Server::Ours { .. }) && WITH_CHILDREN.contains(&file) {
             command.args(["--config", "snapshot-method", "fork"]);

@@ -189,7 +189,7 @@ fn a_failed_start_is_retried() {
 
 #[test]
 fn a_torn_end_is_truncated() {
-    let mut fixture = started(&[]);
+    let mut fixture = started(&[("aof-checksums", "no")]);
     fixture.run("SET a 1");
     fixture.run("MULTI");
     fixture.run("SET b 2");
@@ -370,7 +370,7 @@ fn a_base_of_commands_holds_every_type() {
 
 #[test]
 fn sectors_lost_in_a_power_cut_are_truncated() {
-    let mut fixture = started(&[]);
+    let mut fixture = started(&[("aof-checksums", "no")]);
     for number in 0..100 {
         fixture.run(&format!("SET key:{number} {}", "v".repeat(50)));
     }

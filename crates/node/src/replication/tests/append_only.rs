@@ -75,7 +75,7 @@ fn place_in_file(net: &mut Net, index: usize) -> Option<ReplicationPlace> {
     fixture.node.flush_aof(&mut fixture.host);
     let mut reader = CommandReader::new(0, None);
     reader.feed(open_file(fixture));
-    while reader.next().unwrap().is_some() {}
+    while reader.next().unwrap().is_some() || reader.enter_short_block().is_some() {}
     reader.place()
 }
 
