@@ -108,8 +108,15 @@ impl Listpack {
     /// # Errors
     /// The bytes are not a valid listpack.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Malformed> {
-        validate(bytes)?;
-        Ok(Self { bytes: ThinBytes::new(bytes) })
+        Self::checked(bytes, |_| {})
+    }
+
+    fn checked(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<Self, Malformed> {
+        if visit_checked(bytes, &mut visit).is_ok() {
+            return Ok(Self { bytes: ThinBytes::new(bytes) });
+        }
+        let bytes = with_usual_back_lengths(bytes).ok_or(Malformed)?;
+        visit_checked(&bytes, visit).map(|_| Self { bytes: ThinBytes::new(&bytes) })
     }
 
     /// Like [`Listpack::from_bytes`], but stores strings in the canonical form of an integer as integers. Searches expect this.
@@ -119,13 +126,12 @@ impl Listpack {
     /// The bytes are not a valid listpack.
     pub fn canonical_from_bytes(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut is_canonical = true;
-        visit_checked(bytes, |entry| {
+        let listpack = Self::checked(bytes, |entry| {
             // Most short strings do not even begin like a number.
             if matches!(entry, [0x80..=0xbf, b'-' | b'0'..=b'9', ..] | [0xe0..=0xf0, ..]) {
                 is_canonical &= encoding::read(entry).canonical() == encoding::read(entry);
             }
         })?;
-        let listpack = Self { bytes: ThinBytes::new(bytes) };
         if is_canonical {
             return Ok(listpack);
         }
@@ -627,6 +633,26 @@ fn visit_checked(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<usize, Ma
         return Err(Malformed);
     }
     Ok(count)
+}
+
+/// Converts a listpack of a newer Redis (redis/redis#15151). There, the backward lengths 2^14 - 1, 2^21 - 1
+/// and 2^28 - 1 have no leading zero.
+#[cold]
+fn with_usual_back_lengths(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (header, mut rest) = bytes.split_at_checked(HEADER_BYTES)?;
+    let mut usual = header.to_vec();
+    while rest != [END] {
+        let length = encoding::checked_length(rest)?;
+        let own = length.checked_ilog2()? as usize / 7 + 1;
+        let element =
+            rest.split_off(..length + own).filter(|element| read_back_length(element) == (length, own))?;
+        usual.extend_from_slice(&element[..length]);
+        usual.extend_from_slice(encoding::write_back_length(length, &mut Default::default()));
+    }
+    usual.push(END);
+    let total = u32::from_le_bytes(*header.first_chunk()?).checked_add((usual.len() - bytes.len()) as u32)?;
+    *usual.first_chunk_mut()? = total.to_le_bytes();
+    Some(usual)
 }
 
 /// The size of the element at the start of `bytes`, with its backward length. `None` if it is malformed.

@@ -198,3 +198,16 @@ proptest! {
         fuzz_listpack(&framed);
     }
 }
+
+#[test]
+fn the_shorter_backward_lengths_of_newer_servers_are_read() {
+    for length in [(1 << 14) - 1, (1 << 21) - 1] {
+        let usual: Listpack = [&vec![b'x'; length - 5][..], b"next"].into_iter().collect();
+        let mut bytes = usual.as_bytes().to_vec();
+        bytes.splice(HEADER_BYTES + length..HEADER_BYTES + length + 2, [0x7f]);
+        assert!(Listpack::from_bytes(&bytes).is_err());
+        bytes[0] -= 1;
+        assert!(Listpack::from_bytes(&bytes).unwrap().as_bytes() == usual.as_bytes());
+        assert!(Listpack::canonical_from_bytes(&bytes).unwrap().as_bytes() == usual.as_bytes());
+    }
+}
