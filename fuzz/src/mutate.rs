@@ -30,6 +30,7 @@ const WORDS: &[&[u8]] = &[
     b"\xc3",
     b"RCmb",
     b"REDIS0011",
+    b"REDIS0015\xf2\x00\x01\x01f",
     b"REDIS9999",
     b"FULLRESYNC",
     b"CONTINUE",

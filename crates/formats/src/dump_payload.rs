@@ -4,9 +4,10 @@
 use crate::crc64::crc64;
 use crate::lzf::Compressor;
 use crate::rdb::length::write_length;
+use crate::rdb::string::{RdbString, write_string};
 use crate::rdb::{
     FormatNeed, RdbElement, RdbValue, ValueLayout, ValueReader, is_readable, timed_hash_layout,
-    version_to_write, write_element, write_timed_hash_head, write_value,
+    version_to_write, write_element, write_timed_hash_head,
 };
 use std::fmt;
 
@@ -51,7 +52,7 @@ impl PayloadWriter {
     /// Writes a whole value.
     pub fn value(&mut self, value: RdbValue<'_>) {
         self.payload.push(value.layout().byte());
-        write_value(value, self.compressor.as_mut(), &mut self.payload);
+        write_string(value.text(), self.compressor.as_mut(), &mut self.payload);
     }
 
     /// Begins a value of `count` parts. The caller writes the parts next.
@@ -75,7 +76,10 @@ impl PayloadWriter {
 
     /// Writes a part of the value.
     pub fn element(&mut self, element: &RdbElement<'_>) {
-        write_element(self.layout, self.base_ms, element, self.compressor.as_mut(), &mut self.payload);
+        let text = |bytes: &[u8], output: &mut Vec<u8>| {
+            write_string(RdbString::Bytes(bytes), self.compressor.as_mut(), output);
+        };
+        write_element(self.layout, self.base_ms, element, text, &mut self.payload);
     }
 
     /// Appends version and checksum and returns the payload.
@@ -112,7 +116,7 @@ pub fn read(payload: &[u8], check_checksum: bool) -> Result<ValueReader<'_>, Wro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rdb::{RdbProblem, RdbString, ValueEvent};
+    use crate::rdb::{RdbProblem, ValueEvent};
 
     fn dump(text: &[u8], version: u16, compress: bool) -> Vec<u8> {
         let mut writer = PayloadWriter::new(version, compress);
@@ -208,7 +212,7 @@ mod tests {
         for bytes in [&b""[..], b"\x00", b"123456789"] {
             assert_eq!(read(bytes, true).err(), Some(WrongPayload));
         }
-        let newer = seal(payload[..payload.len() - CHECKSUM_BYTES - VERSION_BYTES].to_vec(), 15);
+        let newer = seal(payload[..payload.len() - CHECKSUM_BYTES - VERSION_BYTES].to_vec(), 1000);
         assert_eq!(read(&newer, true).err(), Some(WrongPayload));
         for body in [&b"\x12\x01"[..], b"\x00\x05abc", b"\x02\x81\xff\xff\xff\xff\xff\xff\xff\xff\x01a", b""]
         {

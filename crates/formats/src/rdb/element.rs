@@ -26,9 +26,8 @@
 use super::array::{self, ArrayValue};
 use super::cursor::{Cursor, Stop};
 use super::length::{read_length, write_length};
-use super::string::{RawString, RdbString, read_string, write_string};
+use super::string::{RawString, read_string};
 use super::{Place, RdbProblem, ValueLayout};
-use crate::lzf::Compressor;
 use crate::stream_id::{ID_BYTES, StreamId};
 
 /// Marks a list node that is a single long element.
@@ -526,17 +525,14 @@ fn read_consumer(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<(Elemen
 }
 
 /// Appends a part of a value in this layout. Data that the layout does not support is omitted. Data that the layout needs
-/// but the part lacks is written as unknown. No field expires before `base_ms`.
+/// but the part lacks is written as unknown. No field expires before `base_ms`. `text` appends a string.
 pub(crate) fn write_element(
     layout: ValueLayout,
     base_ms: u64,
     element: &RdbElement<'_>,
-    mut compressor: Option<&mut Compressor>,
+    mut text: impl FnMut(&[u8], &mut Vec<u8>),
     output: &mut Vec<u8>,
 ) {
-    let mut text = |bytes: &[u8], output: &mut Vec<u8>| {
-        write_string(RdbString::Bytes(bytes), compressor.as_deref_mut(), output);
-    };
     match *element {
         Element::Member(member) => text(member, output),
         Element::Field { name, value } => {

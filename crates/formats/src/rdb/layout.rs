@@ -1,6 +1,6 @@
 //! The layouts of values. The type byte before a key selects one.
 
-use super::{RdbProblem, VALKEY_VERSION_MIN};
+use super::{RdbProblem, VALKEY_VERSION_MIN, VERSION_OF_REDIS_8_10};
 
 /// The layout of a value. Each layout belongs to one type, but a type can have several layouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -95,10 +95,19 @@ impl ValueLayout {
     /// # Errors
     /// The byte is unknown, or the layout is not supported.
     pub fn of(byte: u8, version: u16) -> Result<Self, RdbProblem> {
-        match byte {
+        /// Types count up from 0, and opcodes down from 255.
+        const TYPE_MAX: u8 = 127;
+        let is_newer = version > VERSION_OF_REDIS_8_10 && version != VALKEY_VERSION_MIN;
+        let layout = match byte {
             22 if version >= VALKEY_VERSION_MIN => Ok(L::ValkeyTimedHash),
             22.. if version >= VALKEY_VERSION_MIN => Err(RdbProblem::UnknownType(byte)),
             _ => Self::from_byte(byte),
+        };
+        match layout {
+            Err(RdbProblem::UnknownType(..=TYPE_MAX)) if is_newer => {
+                Err(RdbProblem::NewerType { byte, version })
+            }
+            other => other,
         }
     }
 

@@ -4,6 +4,7 @@
 //! REDIS0011                                  nine bytes: magic and version
 //! FA name value                              AUX: an auxiliary field with information about the file, repeatable
 //! F5 code                                    FUNCTION2: a function library
+//! F2 id count names                          HASH_TEMPLATE: the field names of later hashes
 //! FE n                                       SELECTDB: the following keys belong to database n
 //! FB keys expiring                           RESIZEDB: the number of keys in the database
 //! F4 slot keys expiring                      SLOT_INFO: the number of keys in a hash slot
@@ -25,6 +26,7 @@ mod module;
 mod place;
 mod reader;
 pub mod string;
+mod template;
 mod value_reader;
 mod writer;
 
@@ -41,12 +43,13 @@ pub use writer::{EntryNotes, RdbWriter};
 pub(crate) use cursor::Cursor;
 pub(crate) use element::write_element;
 pub(crate) use place::Place;
-pub(crate) use writer::write_value;
 
 use std::fmt;
 
-/// The newest version of Redis that is read.
-const VERSION_MAX: u16 = VERSION_OF_REDIS_8_8;
+/// The newest version of Redis whose types are known. Later versions are read up to an unknown type.
+const VERSION_OF_REDIS_8_10: u16 = 15;
+/// The greatest version that fits behind the signature of Valkey.
+const VERSION_MAX: u16 = 999;
 /// The first version number of Valkey's own format. There, types from 22 on differ from those of Redis. Files of this format
 /// begin with `VALKEY` instead of `REDIS`.
 pub const VALKEY_VERSION_MIN: u16 = 80;
@@ -70,7 +73,7 @@ pub(crate) const CHECKSUM_SINCE: u16 = 5;
 
 /// Whether files and payloads of this version can be read.
 pub(crate) fn is_readable(version: u16) -> bool {
-    (1..=VERSION_MAX).contains(&version) || version == VALKEY_VERSION_MIN
+    (1..=VERSION_MAX).contains(&version)
 }
 
 /// Whether a file that begins with these bytes is a snapshot. `None` if more bytes are needed.
@@ -117,6 +120,8 @@ pub(crate) fn write_timed_hash_head(layout: ValueLayout, base_ms: u64, count: u6
 
 /// The opcodes of records other than keys.
 pub mod opcode {
+    /// The field names of later hashes.
+    pub const HASH_TEMPLATE: u8 = 242;
     /// Size of a hash slot.
     pub const SLOT_INFO: u8 = 244;
     pub const FUNCTION2: u8 = 245;
@@ -152,7 +157,14 @@ pub enum RdbValue<'a> {
     },
 }
 
-impl RdbValue<'_> {
+impl<'a> RdbValue<'a> {
+    pub(crate) const fn text(self) -> RdbString<'a> {
+        match self {
+            Self::String(text) => text,
+            Self::Packed { bytes, .. } => RdbString::Bytes(bytes),
+        }
+    }
+
     pub const fn layout(&self) -> ValueLayout {
         match self {
             Self::String(_) => ValueLayout::String,
@@ -168,6 +180,11 @@ pub enum RdbProblem {
     WrongSignature,
     UnsupportedVersion(u16),
     UnknownType(u8),
+    /// An unknown type of value in a later version of the format.
+    NewerType {
+        byte: u8,
+        version: u16,
+    },
     /// A value of a type that cannot be loaded.
     UnsupportedType(&'static str),
     /// A module value. Modules are not supported.
@@ -185,6 +202,8 @@ pub enum RdbProblem {
     MalformedStreamId,
     /// The cursor or an element of an array has an unknown form.
     MalformedArray,
+    /// A hash template is empty, unknown or defined twice, or a hash does not fit it.
+    MalformedTemplate,
     /// Module data that violates the format.
     MalformedModuleData,
     /// A wrong checksum at the end of the file.
@@ -199,7 +218,7 @@ pub enum RdbProblem {
 impl RdbProblem {
     /// Whether the data are valid, but need a feature that Shoal lacks.
     pub const fn is_unsupported(&self) -> bool {
-        matches!(self, Self::UnsupportedType(_) | Self::ModuleValue(_))
+        matches!(self, Self::UnsupportedType(_) | Self::NewerType { .. } | Self::ModuleValue(_))
     }
 }
 
@@ -211,6 +230,10 @@ impl fmt::Display for RdbProblem {
             Self::UnknownType(byte) => {
                 write!(formatter, "unknown type or opcode {byte}: damage, or a file of a newer server")
             }
+            Self::NewerType { byte, version } => write!(
+                formatter,
+                "cannot load type {byte} of RDB version {version}, which is from a newer server"
+            ),
             Self::UnsupportedType(name) => write!(formatter, "cannot load a value of type {name}"),
             Self::ModuleValue(id) => {
                 let name = module_name(*id);
@@ -225,6 +248,7 @@ impl fmt::Display for RdbProblem {
             Self::MalformedNode => formatter.write_str("malformed node of a list"),
             Self::MalformedStreamId => formatter.write_str("malformed stream id"),
             Self::MalformedArray => formatter.write_str("malformed array"),
+            Self::MalformedTemplate => formatter.write_str("malformed or unknown hash template"),
             Self::MalformedModuleData => formatter.write_str("malformed module data"),
             Self::WrongChecksum { stored, computed } => {
                 write!(

@@ -8,10 +8,11 @@ use super::element::{Element, ElementReader, Opening, skip_to_packed};
 use super::length::read_length;
 use super::module::{skip_aux, skip_values};
 use super::string::read_string;
+use super::template::{self, Templates};
 use super::value_reader::value_of;
 use super::{
     CHECKSUM_SINCE, EntryNotes, HEADER_BYTES, Place, RdbElement, RdbError, RdbProblem, RdbValue, SIGNATURES,
-    ValueLayout, is_readable, opcode,
+    VALKEY_VERSION_MIN, ValueLayout, is_readable, opcode,
 };
 use crate::crc64::Crc64;
 
@@ -93,6 +94,8 @@ enum State {
     Header,
     Records,
     Elements(ElementReader),
+    /// The fields of a hash with a template.
+    Fields,
     Checksum,
     Done,
 }
@@ -112,6 +115,8 @@ enum Record {
     Entry { key: Place, layout: ValueLayout, value: Place },
     Open { key: Place, layout: ValueLayout, opening: Opening },
     Element { element: Element<Place>, reader: ElementReader },
+    OpenWithTemplate { key: Place, count: u64 },
+    Field(Element<Place>),
     Close,
     EndOfRecords,
     End { stored: u64 },
@@ -138,6 +143,7 @@ pub struct RdbReader {
     scratch: [Vec<u8>; 2],
     /// The key of the last stream, for errors.
     stream_key: String,
+    templates: Templates,
     failed: Option<RdbError>,
 }
 
@@ -157,6 +163,7 @@ impl RdbReader {
             skips_modules: false,
             scratch: [Vec::new(), Vec::new()],
             stream_key: String::new(),
+            templates: Templates::default(),
             failed: None,
         }
     }
@@ -250,6 +257,7 @@ impl RdbReader {
                     self.state = State::Elements(ElementReader::new(layout, opening));
                 }
                 Record::Element { reader, .. } => self.state = State::Elements(reader),
+                Record::OpenWithTemplate { .. } => self.state = State::Fields,
                 Record::Close => self.state = State::Records,
                 _ => {}
             }
@@ -284,10 +292,14 @@ impl RdbReader {
                 Some(element) => Record::Element { element, reader },
                 None => Record::Close,
             },
+            State::Fields => self
+                .templates
+                .next_field(&mut cursor, &mut self.scratch)?
+                .map_or(Record::Close, Record::Field),
             State::Records | State::Done => {
                 let context =
                     Context { notes: self.notes, version: self.version, skips_modules: self.skips_modules };
-                read_record(&mut cursor, context, &mut self.scratch)?
+                read_record(&mut cursor, context, &mut self.templates, &mut self.scratch)?
             }
         };
         let end = cursor.position();
@@ -304,9 +316,10 @@ impl RdbReader {
 
     fn event(&mut self, record: Record) -> RdbEvent<'_> {
         let notes = match record {
-            Record::Entry { .. } | Record::Open { .. } | Record::ModuleEntry { .. } => {
-                std::mem::take(&mut self.notes)
-            }
+            Record::Entry { .. }
+            | Record::Open { .. }
+            | Record::OpenWithTemplate { .. }
+            | Record::ModuleEntry { .. } => std::mem::take(&mut self.notes),
             _ => EntryNotes::default(),
         };
         let (buffer, scratch) = (&self.buffer[..], &self.scratch);
@@ -327,7 +340,10 @@ impl RdbReader {
             Record::Open { key, layout, opening } => {
                 RdbEvent::Open(RdbOpen { key: bytes(key), layout, count: opening.count, notes })
             }
-            Record::Element { element, .. } => RdbEvent::Element(element.map(bytes)),
+            Record::OpenWithTemplate { key, count } => {
+                RdbEvent::Open(RdbOpen { key: bytes(key), layout: ValueLayout::Hash, count, notes })
+            }
+            Record::Element { element, .. } | Record::Field(element) => RdbEvent::Element(element.map(bytes)),
             Record::Close => RdbEvent::Close,
             Record::End { stored } => RdbEvent::End { has_checksum: stored != 0 },
             Record::Note(_) | Record::EndOfRecords => RdbEvent::End { has_checksum: false },
@@ -341,7 +357,8 @@ fn read_header(cursor: &mut Cursor<'_>) -> Result<Record, Stop> {
     let digits =
         digits.filter(|digits| digits.iter().all(u8::is_ascii_digit)).ok_or(RdbProblem::WrongSignature)?;
     let version = digits.iter().fold(0, |version, digit| version * 10 + u16::from(digit - b'0'));
-    if !is_readable(version) {
+    // With this signature, a greater version would not have the types of Valkey.
+    if !is_readable(version) || header.starts_with(b"REDIS") && version > VALKEY_VERSION_MIN {
         return Err(RdbProblem::UnsupportedVersion(version).into());
     }
     Ok(Record::Begin { version })
@@ -358,6 +375,7 @@ struct Context {
 fn read_record(
     cursor: &mut Cursor<'_>,
     context: Context,
+    templates: &mut Templates,
     scratch: &mut [Vec<u8>; 2],
 ) -> Result<Record, Stop> {
     let notes = context.notes;
@@ -387,6 +405,13 @@ fn read_record(
         opcode::FUNCTION_PREVIEW => read_preview_function(cursor, scratch)?,
         opcode::MODULE_AUX => Record::ModuleAux { module_id: skip_aux(cursor)? },
         opcode::END => Record::EndOfRecords,
+        opcode::HASH_TEMPLATE if template::exist_in(context.version) => {
+            templates.define(cursor, scratch).map(|()| Record::Note(notes))?
+        }
+        byte if template::is_type(byte, context.version) => Record::OpenWithTemplate {
+            key: Place::of_text(cursor, scratch, 0)?,
+            count: templates.open(byte, cursor, scratch)?,
+        },
         byte @ (MODULE_VALUE_OLD | MODULE_VALUE) => {
             let start = cursor.position();
             read_string(cursor)?;

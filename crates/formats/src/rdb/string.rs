@@ -19,6 +19,8 @@ const INTEGER_TEXT_MAX: usize = 11;
 const COMPRESS_FROM_BYTES: usize = 21;
 /// The minimum number of bytes that compression must save.
 const SAVED_BYTES_MIN: usize = 4;
+/// Longer strings are written in pieces of this size.
+const PIECE_BYTES: usize = 64 * 1024;
 
 /// A string as files keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +46,66 @@ pub fn write_string(text: RdbString<'_>, compressor: Option<&mut Compressor>, ou
             if !compressor.is_some_and(|compressor| write_compressed(bytes, compressor, output)) {
                 write_plain(bytes, output);
             }
+        }
+    }
+}
+
+/// Like [`write_string`], but needs little memory for a long string. `drain` empties the output between
+/// its pieces, and returns false to stop.
+#[inline]
+pub(super) fn write_in_pieces(
+    text: RdbString<'_>,
+    compressor: Option<&mut Compressor>,
+    output: &mut Vec<u8>,
+    mut drain: impl FnMut(&mut Vec<u8>) -> bool,
+) {
+    match text {
+        RdbString::Bytes(bytes) if bytes.len() > PIECE_BYTES => {
+            write_long(bytes, compressor.is_some(), output, &mut drain)
+        }
+        _ => write_string(text, compressor, output),
+    }
+}
+
+/// Compressed pieces in a row are one compressed text. Its length comes first, so a long text is compressed
+/// twice. Two new compressors give the same bytes.
+fn write_long(
+    bytes: &[u8],
+    compresses: bool,
+    output: &mut Vec<u8>,
+    drain: &mut dyn FnMut(&mut Vec<u8>) -> bool,
+) {
+    // LZF adds at most one byte to 32.
+    const ROOM_BYTES: usize = PIECE_BYTES + PIECE_BYTES / 16;
+    let mut compressor = Compressor::new();
+    let mut dropped_bytes = 0;
+    let mut compressed = Vec::new();
+    for piece in bytes.chunks(PIECE_BYTES).filter(|_| compresses) {
+        if compressed.len() > PIECE_BYTES {
+            dropped_bytes += compressed.len();
+            compressed.clear();
+        }
+        assert!(compressor.compress(piece, ROOM_BYTES, &mut compressed));
+    }
+    let compressed_bytes = dropped_bytes + compressed.len();
+    let is_compressed = compresses && compressed_bytes + SAVED_BYTES_MIN <= bytes.len();
+    if is_compressed {
+        output.push(IS_ENCODING | ENCODING_LZF);
+        write_length(compressed_bytes as u64, output);
+    }
+    write_length(bytes.len() as u64, output);
+    if is_compressed && dropped_bytes == 0 {
+        return output.extend_from_slice(&compressed);
+    }
+    compressor = Compressor::new();
+    for piece in bytes.chunks(PIECE_BYTES) {
+        if output.len() >= PIECE_BYTES && !drain(output) {
+            return;
+        }
+        if is_compressed {
+            assert!(compressor.compress(piece, ROOM_BYTES, output));
+        } else {
+            output.extend_from_slice(piece);
         }
     }
 }

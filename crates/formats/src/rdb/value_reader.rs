@@ -4,6 +4,7 @@ use super::cursor::Cursor;
 use super::element::{ElementReader, Opening, RdbElement, skip_to_packed};
 use super::length::read_length;
 use super::reader::MODULE_VALUE;
+use super::template::{self, Templates};
 use super::{Place, RdbProblem, RdbString, RdbValue, ValueLayout};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -24,6 +25,8 @@ pub enum ValueEvent<'a> {
 enum State {
     Start,
     Elements(ElementReader),
+    /// The fields of a hash with a template.
+    Fields,
     Done,
 }
 
@@ -33,13 +36,21 @@ pub struct ValueReader<'a> {
     version: u16,
     at: usize,
     state: State,
+    templates: Templates,
     scratch: [Vec<u8>; 2],
 }
 
 impl<'a> ValueReader<'a> {
     /// Creates a reader for a type byte and the value after it, in the format of this version.
     pub fn new(bytes: &'a [u8], version: u16) -> Self {
-        Self { bytes, version, at: 0, state: State::Start, scratch: [Vec::new(), Vec::new()] }
+        Self {
+            bytes,
+            version,
+            at: 0,
+            state: State::Start,
+            templates: Templates::default(),
+            scratch: [Vec::new(), Vec::new()],
+        }
     }
 
     /// Returns the next event, or `None` after the last one.
@@ -50,7 +61,7 @@ impl<'a> ValueReader<'a> {
     #[inline]
     pub fn next(&mut self) -> Result<Option<ValueEvent<'_>>, RdbProblem> {
         let mut cursor = Cursor::new(self.bytes, self.at);
-        let state = self.state;
+        let mut state = self.state;
         // A call after an error returns `None`.
         self.state = State::Done;
         match state {
@@ -62,6 +73,15 @@ impl<'a> ValueReader<'a> {
                 {
                     return Err(RdbProblem::ModuleValue(id));
                 }
+                if template::is_type(byte, self.version) {
+                    let count = self
+                        .templates
+                        .open(byte, &mut cursor, &mut self.scratch)
+                        .map_err(|stop| stop.into_problem())?;
+                    self.at = cursor.position();
+                    self.state = State::Fields;
+                    return Ok(Some(ValueEvent::Open { layout: ValueLayout::Hash, count }));
+                }
                 let layout = ValueLayout::of(byte, self.version)?;
                 if layout == ValueLayout::String || layout.is_packed() {
                     return self.value(layout, cursor).map(|value| Some(ValueEvent::Value(value)));
@@ -71,12 +91,15 @@ impl<'a> ValueReader<'a> {
                 self.state = State::Elements(ElementReader::new(layout, opening));
                 Ok(Some(ValueEvent::Open { layout, count: opening.count }))
             }
-            State::Elements(mut reader) => {
-                let element =
-                    reader.next(&mut cursor, &mut self.scratch).map_err(|stop| stop.into_problem())?;
+            State::Elements(_) | State::Fields => {
+                let element = match &mut state {
+                    State::Elements(reader) => reader.next(&mut cursor, &mut self.scratch),
+                    _ => self.templates.next_field(&mut cursor, &mut self.scratch),
+                };
+                let element = element.map_err(|stop| stop.into_problem())?;
                 self.at = cursor.position();
                 let Some(element) = element else { return Ok(Some(ValueEvent::Close)) };
-                self.state = State::Elements(reader);
+                self.state = state;
                 let (bytes, scratch) = (self.bytes, &self.scratch);
                 Ok(Some(ValueEvent::Element(element.map(|place| place.bytes(bytes, scratch)))))
             }

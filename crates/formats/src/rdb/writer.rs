@@ -1,7 +1,7 @@
 //! An incremental writer for RDB files.
 
 use super::length::write_length;
-use super::string::write_string;
+use super::string::{write_in_pieces, write_string};
 use super::{
     CHECKSUM_SINCE, RdbElement, RdbString, RdbValue, VALKEY_VERSION_MIN, ValueLayout, opcode,
     timed_hash_layout, write_element, write_timed_hash_head,
@@ -20,13 +20,15 @@ pub struct EntryNotes {
     pub frequency: Option<u8>,
 }
 
+/// Takes bytes of the file. After it has returned false, the file is incomplete.
+type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> bool;
+
 /// Collects the bytes of a file until [`RdbWriter::drain`] takes them.
 #[derive(Debug)]
 pub struct RdbWriter {
     output: Vec<u8>,
     compressor: Option<Compressor>,
-    checksum: Option<Crc64>,
-    drained: u64,
+    drained: Drained,
     version: u16,
     layout: ValueLayout,
     /// The time to which the expiries of its fields are relative.
@@ -46,8 +48,7 @@ impl RdbWriter {
         Self {
             output: signature.into_bytes(),
             compressor,
-            checksum,
-            drained: 0,
+            drained: Drained { bytes: 0, checksum },
             version,
             layout: ValueLayout::String,
             base_ms: 0,
@@ -60,18 +61,12 @@ impl RdbWriter {
     }
 
     pub fn drained_bytes(&self) -> u64 {
-        self.drained
+        self.drained.bytes
     }
 
     /// Passes the pending bytes to `sink` and returns its result. True means that `sink` took them.
-    pub fn drain(&mut self, sink: &mut dyn FnMut(&[u8]) -> bool) -> bool {
-        if let Some(checksum) = &mut self.checksum {
-            checksum.update(&self.output);
-        }
-        self.drained += self.output.len() as u64;
-        let taken = sink(&self.output);
-        self.output.clear();
-        taken
+    pub fn drain(&mut self, sink: Sink<'_>) -> bool {
+        self.drained.add(&mut self.output, sink)
     }
 
     /// Writes an auxiliary field with information about the file.
@@ -103,7 +98,14 @@ impl RdbWriter {
     /// Writes a key with its whole value.
     pub fn entry(&mut self, key: &[u8], notes: EntryNotes, value: RdbValue<'_>) {
         self.key(key, notes, value.layout());
-        write_value(value, self.compressor.as_mut(), &mut self.output);
+        self.string(value.text());
+    }
+
+    /// Like [`RdbWriter::entry`], but drains the writer into `sink` between the pieces of a long string.
+    pub fn entry_to(&mut self, key: &[u8], notes: EntryNotes, value: RdbValue<'_>, sink: Sink<'_>) {
+        self.key(key, notes, value.layout());
+        let drain = |output: &mut Vec<u8>| self.drained.add(output, sink);
+        write_in_pieces(value.text(), self.compressor.as_mut(), &mut self.output, drain);
     }
 
     /// Begins a key with a value of `count` parts. [`RdbWriter::element`] writes the parts. Callers may drain the writer
@@ -125,7 +127,19 @@ impl RdbWriter {
 
     /// Writes a part of the current value. The parts must be in the order in which a reader returns them.
     pub fn element(&mut self, element: &RdbElement<'_>) {
-        write_element(self.layout, self.base_ms, element, self.compressor.as_mut(), &mut self.output);
+        let text = |bytes: &[u8], output: &mut Vec<u8>| {
+            write_string(RdbString::Bytes(bytes), self.compressor.as_mut(), output);
+        };
+        write_element(self.layout, self.base_ms, element, text, &mut self.output);
+    }
+
+    /// Like [`RdbWriter::element`], but drains the writer into `sink` between the pieces of a long string.
+    pub fn element_to(&mut self, element: &RdbElement<'_>, sink: Sink<'_>) {
+        let text = |bytes: &[u8], output: &mut Vec<u8>| {
+            let drain = |output: &mut Vec<u8>| self.drained.add(output, sink);
+            write_in_pieces(RdbString::Bytes(bytes), self.compressor.as_mut(), output, drain);
+        };
+        write_element(self.layout, self.base_ms, element, text, &mut self.output);
     }
 
     fn key(&mut self, key: &[u8], notes: EntryNotes, layout: ValueLayout) {
@@ -147,12 +161,12 @@ impl RdbWriter {
     /// Writes the end of the file, with the checksum of all bytes before it.
     pub fn end(&mut self) {
         self.output.push(opcode::END);
-        let mut checksum = self.checksum.unwrap_or_default();
-        if self.checksum.is_some() {
+        let mut checksum = self.drained.checksum.unwrap_or_default();
+        if self.drained.checksum.is_some() {
             checksum.update(&self.output);
         }
         self.output.extend_from_slice(&checksum.value().to_le_bytes());
-        self.checksum = None;
+        self.drained.checksum = None;
     }
 
     fn string(&mut self, text: RdbString<'_>) {
@@ -160,10 +174,21 @@ impl RdbWriter {
     }
 }
 
-/// Appends a value without its type.
-pub(crate) fn write_value(value: RdbValue<'_>, compressor: Option<&mut Compressor>, output: &mut Vec<u8>) {
-    match value {
-        RdbValue::String(text) => write_string(text, compressor, output),
-        RdbValue::Packed { bytes, .. } => write_string(RdbString::Bytes(bytes), compressor, output),
+/// The bytes that have left the writer.
+#[derive(Debug)]
+struct Drained {
+    bytes: u64,
+    checksum: Option<Crc64>,
+}
+
+impl Drained {
+    fn add(&mut self, output: &mut Vec<u8>, sink: Sink<'_>) -> bool {
+        if let Some(checksum) = &mut self.checksum {
+            checksum.update(output);
+        }
+        self.bytes += output.len() as u64;
+        let is_taken = sink(output);
+        output.clear();
+        is_taken
     }
 }
