@@ -12,8 +12,8 @@ use std::cell::Cell;
 const PATTERN_MAX_BYTES: usize = 2048;
 /// The limit for the automaton of one expression, and for its cache of states.
 const AUTOMATON_MAX_BYTES: usize = 256 * 1024;
-/// The compiler is recursive, and scripts have a small stack.
-const NESTING_MAX: u32 = 64;
+/// The compiler is recursive. A group, an alternative, a sequence and a repetition are one level each.
+const NESTING_MAX: u32 = 128;
 const REPETITIONS_MAX: u32 = 255;
 const CLASSES: [&str; 12] = [
     "alnum", "alpha", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper",
@@ -67,7 +67,12 @@ impl Regex {
             Translator { rest: source, output: String::with_capacity(2 * source.len()) }.translate()?;
         let syntax = syntax::Config::new().unicode(false).utf8(false).dot_matches_new_line(true);
         let syntax = syntax.case_insensitive(ignores_case).nest_limit(NESTING_MAX);
-        let tree = syntax::parse_with(&pattern, &syntax).map_err(|_| invalid("Invalid regexp"))?;
+        let tree = syntax::parse_with(&pattern, &syntax).map_err(|_| {
+            match syntax::parse_with(&pattern, &syntax.nest_limit(u32::MAX)) {
+                Ok(_) => invalid("Groups and repetitions are nested too deeply"),
+                Err(_) => invalid("Invalid regexp"),
+            }
+        })?;
         let limits = thompson::Config::new()
             .utf8(false)
             .which_captures(WhichCaptures::None)

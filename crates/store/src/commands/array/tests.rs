@@ -151,3 +151,16 @@ fn commands_rebuild_the_elements_and_the_cursor() {
     let words: Vec<&str> = text.lines().filter(|line| !line.starts_with(['*', '$'])).collect();
     assert_eq!(words.join(" "), "SELECT 0 ARMSET a 1 0.50 7 x ARSEEK a 3");
 }
+
+#[test]
+fn deeply_nested_expressions_match_or_name_their_depth() {
+    let mut fixture = Fixture::after(&["ARSET a 0 aaa"]);
+    let mut grep = |open: &str, close: &str, depth| {
+        fixture.run(&format!("ARGREP a - + RE {}a{}", open.repeat(depth), close.repeat(depth)))
+    };
+    for (open, close, depth) in [("(b|a", ")?", 17), ("(b|a", ")?", 31), ("(", ")", 120), ("(", ")+", 60)] {
+        assert_eq!(grep(open, close, depth), "[:0]", "{open} {depth}");
+    }
+    assert!(grep("(b|a", ")?", 300).ends_with("nested too deeply"));
+    assert!(!grep("", "+", 127).is_empty());
+}
