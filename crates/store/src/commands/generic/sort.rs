@@ -12,6 +12,7 @@ use crate::types::list::{End, NewElement, Quicklist};
 use crate::types::{Collection, Hash, List, Type};
 use shoal_formats::listpack::Element;
 use shoal_protocol::number::parse_f64;
+use shoal_protocol::slot::{hash_tag, key_slot};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -40,11 +41,16 @@ struct Request<'q> {
 impl<'q> Request<'q> {
     fn take(
         context: &KeyContext<'_, '_>,
+        key: &[u8],
         arguments: &mut Arguments<'q>,
         read_only: bool,
     ) -> Result<Self, ErrorReply> {
-        const BY_IN_CLUSTER: ErrorReply = ErrorReply::new("ERR BY option of SORT denied in Cluster mode.");
-        const GET_IN_CLUSTER: ErrorReply = ErrorReply::new("ERR GET option of SORT denied in Cluster mode.");
+        const BY_IN_CLUSTER: ErrorReply = ErrorReply::new(
+            "ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
+        );
+        const GET_IN_CLUSTER: ErrorReply = ErrorReply::new(
+            "ERR GET option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
+        );
         const BY_DENIED: ErrorReply =
             ErrorReply::new("ERR BY option of SORT denied due to insufficient ACL permissions.");
         const GET_DENIED: ErrorReply =
@@ -63,20 +69,21 @@ impl<'q> Request<'q> {
                 let pattern = Pattern::new(arguments.take()?);
                 if matches!(pattern, Pattern::Nothing | Pattern::Itself) {
                     request.keep_order = true;
-                } else if is_clustered(context) {
+                } else if is_clustered(context) && !pattern.stays_in_slot_of(key) {
                     return Err(BY_IN_CLUSTER);
                 } else if context.access.denies_other_keys {
                     return Err(BY_DENIED);
                 }
                 request.by = Some(pattern);
             } else if arguments.take_option("GET") {
-                if is_clustered(context) {
+                let pattern = Pattern::new(arguments.take()?);
+                if is_clustered(context) && !pattern.stays_in_slot_of(key) {
                     return Err(GET_IN_CLUSTER);
                 }
                 if context.access.denies_other_keys {
                     return Err(GET_DENIED);
                 }
-                request.gets.push(Pattern::new(arguments.take()?));
+                request.gets.push(pattern);
             } else {
                 return Err(errors::SYNTAX);
             }
@@ -126,6 +133,12 @@ impl<'q> Pattern<'q> {
             Some(arrow) => Self::Key { before, after: &after[..arrow], field: Some(&after[arrow + 2..]) },
             None => Self::Key { before, after, field: None },
         }
+    }
+
+    /// Whether all keys of the pattern have the slot of `key`. A whole hash tag must precede the element.
+    fn stays_in_slot_of(&self, key: &[u8]) -> bool {
+        let Self::Key { before, .. } = *self else { return true };
+        hash_tag(before).len() < before.len() && key_slot(before) == key_slot(key)
     }
 
     fn look_up<'a>(&self, context: &mut KeyContext<'_, '_>, element: &'a [u8]) -> Looked<'a>
@@ -324,7 +337,7 @@ fn score_of(text: &[u8]) -> Option<f64> {
 
 fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, read_only: bool) -> Outcome {
     let key = arguments.take()?;
-    let mut request = Request::take(context, &mut arguments, read_only)?;
+    let mut request = Request::take(context, key, &mut arguments, read_only)?;
     let found = context.find_for_read(key);
     let mut elements = Elements::default();
     let mut range = 0..0;

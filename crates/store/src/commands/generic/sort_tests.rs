@@ -145,9 +145,17 @@ fn what_is_refused() {
         ("RPUSH l 2 1", ":2"),
         ("SORT l", "[\"1\" \"2\"]"),
         ("SORT l BY nosort", "[\"2\" \"1\"]"),
-        ("SORT l BY w*", "-ERR BY option of SORT denied in Cluster mode."),
-        ("SORT l GET #", "-ERR GET option of SORT denied in Cluster mode."),
+        ("MSET {l}w1 9 {l}w2 8", "+OK"),
+        ("SORT l BY {l}w* GET # GET {l}w* GET {l}h*->f", r#"["2" "8" nil "1" "9" nil]"#),
     ]);
+    for option in ["BY", "GET"] {
+        let error = format!(
+            "-ERR {option} option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
+        );
+        for pattern in ["l*", "{other}*", "*{l}", "{l*}", "{}{l}*"] {
+            clustered.check(&format!("SORT l {option} {pattern}"), &error);
+        }
+    }
 }
 
 #[test]
