@@ -410,6 +410,7 @@ fn reply_with_history(
             pending.delivered_ms = now_ms;
             pending.deliveries = pending.next_deliveries();
             parts.group.deliver(id, pending);
+            parts.propagate_claim(&id.text(), pending);
         }
     }
 }

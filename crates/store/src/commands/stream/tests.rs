@@ -537,7 +537,11 @@ fn effects_on_groups() {
                 &["xgroup-createconsumer"],
             ),
             ("XREADGROUP GROUP g c STREAMS s >", &[], &[]),
-            ("XREADGROUP GROUP g c STREAMS s 0", &[], &[]),
+            (
+                "XREADGROUP GROUP g c STREAMS s 0",
+                &["XCLAIM s g c 0 1-0 TIME 1700000000000 RETRYCOUNT 2 FORCE JUSTID LASTID 1-0"],
+                &[],
+            ),
             ("XADD s 2 f v", &["XADD s 2 f v"], &["xadd"]),
             (
                 "XREADGROUP GROUP g d NOACK STREAMS s >",
