@@ -7,6 +7,7 @@
 //! ```
 
 use super::client::{CallError, Cluster};
+use super::costs;
 use super::log::abort;
 use super::moving::MoveOptions;
 use super::node::ranges;
@@ -257,6 +258,7 @@ fn one_by_one(
     options: &Options,
     progress: &Progress,
 ) -> Step {
+    costs::require_room(cluster, batch)?;
     for &slot in &batch.slots {
         if options.cluster.control.is_cancelled() {
             abort!("*** Interrupted: slot {slot} and the remaining slots have not moved.\n");

@@ -4,8 +4,10 @@
 //! statistics, the bytes are estimated from the size of its dataset.
 
 use super::client::{Cluster, Member};
-use super::databases;
 use super::node::ranges;
+use super::plan::slots::Transfer;
+use super::plan::step::shown_bytes;
+use super::{databases, value_types};
 use crate::exit::{Step, fail};
 use crate::modes::statistics::info_number;
 
@@ -68,6 +70,31 @@ pub(super) fn measure_at(member: &mut Member, slots: &[u16], measure: Measure) -
     let bytes = u64::try_from(info_number(&info, "used_memory_dataset")).unwrap_or(0);
     let per_key = bytes / member.size()?.max(1).unsigned_abs();
     Ok(keys.into_iter().map(|keys| keys * per_key).collect())
+}
+
+/// Ends the command if the slots seem too large for a Shoal target. MIGRATE would evict its keys, or stop in
+/// the middle of a slot. A server that refuses INFO is not checked.
+pub(super) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Step {
+    let reply = cluster.members[transfer.target].call(&["INFO", "memory"]).ok();
+    let info = reply.as_ref().and_then(|reply| reply.as_text()).unwrap_or_default();
+    let bytes = |name| u64::try_from(info_number(&info, name)).unwrap_or(0);
+    if bytes("maxmemory") == 0 || !value_types::has_shoal(cluster, transfer.target) {
+        return Ok(());
+    }
+    let free_bytes =
+        (bytes("maxmemory") + bytes("mem_not_counted_for_evict")).saturating_sub(bytes("used_memory"));
+    let mut slots = transfer.slots.clone();
+    slots.sort_unstable();
+    let needed_bytes: u64 = measure(cluster, transfer.source, &slots, Measure::Bytes)?.iter().sum();
+    if needed_bytes > free_bytes {
+        fail!(
+            "[ERR] The slots need about {}, but node {} has only {} below its maxmemory. Raise it, or move fewer slots.",
+            shown_bytes(needed_bytes),
+            cluster.address(transfer.target),
+            shown_bytes(free_bytes)
+        );
+    }
+    Ok(())
 }
 
 /// The number of keys that a member holds of each slot, in all databases.
