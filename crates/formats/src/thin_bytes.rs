@@ -20,6 +20,7 @@ mod pack;
 
 pub use pack::Pack;
 
+use shoal_protocol::size_class;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -37,18 +38,6 @@ const PACKED: u32 = 1 << 31;
 const ROOMY_HEADER_BYTES: usize = 3 * size_of::<u32>();
 /// The maximum number of bytes in a roomy block.
 const ROOMY_MAX_BYTES: usize = 1 << 20;
-
-/// The size that an allocator reserves for this number of bytes. It has classes of 8 bytes up to 64 bytes, then four classes
-/// per doubling.
-#[inline]
-pub const fn size_class(bytes: usize) -> usize {
-    const SMALL_MAX: usize = 64;
-    if bytes <= SMALL_MAX {
-        bytes.next_multiple_of(ALIGNMENT)
-    } else {
-        bytes.next_multiple_of(1 << ((bytes - 1).ilog2() - 2))
-    }
-}
 
 /// Bytes on the heap that grow and shrink in place where the allocator allows it.
 pub struct ThinBytes {

@@ -1,11 +1,12 @@
 //! The subsystems of a node. Each owns its state, and receives only those below it.
 
-use crate::base::{Base, Below, Defragmentation, Eviction, Expiry, NodeStats};
+use crate::base::{Base, Below, Defragmentation, Eviction, Expiry, Housekeeping, NodeStats, Pressure};
+use crate::clients::Own;
 use crate::cluster::ClusterState;
 use crate::cron::Cron;
 use crate::host::Host;
 use crate::persistence::Persistence;
-use crate::replication::Replication;
+use crate::replication::{Replication, Upstream};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
@@ -77,5 +78,31 @@ impl Node {
     pub(crate) fn parts<'a>(&'a mut self, now: Now, host: &'a mut dyn Host) -> Parts<'a> {
         let Self { base, persistence, replication, cluster, shutdown, .. } = self;
         Parts { below: base.below(now, host), persistence, replication, cluster, shutdown }
+    }
+
+    /// Frees memory if `maxmemory` is exceeded. `own` is the client whose command is about to run.
+    pub(crate) fn evict(&mut self, now: Now, host: &mut dyn Host, own: Own<'_>) -> Pressure {
+        let housekeeping = self.housekeeping();
+        self.eviction.evict(&mut self.base.below(now, host), own, housekeeping)
+    }
+
+    pub(crate) fn housekeeping(&self) -> Housekeeping {
+        let migrations = &self.cluster.migrations;
+        Housekeeping {
+            link_bytes: self.synchronisation_bytes()
+                + migrations.export_bytes(&self.base)
+                + migrations.import_bytes(&self.base),
+            held_reply_bytes: self.replication.quorum.held_bytes() as u64,
+            is_synchronising: self.replication.upstream().is_some_and(Upstream::is_synchronising),
+            has_imported_keys: migrations.has_imported_keys(self.base.dataset.keys()),
+            is_dropping_keys: migrations.has_keys_to_drop(),
+        }
+    }
+
+    /// The parts of a snapshot that wait for replicas, and the part of the primary's stream that waits here.
+    pub(crate) fn synchronisation_bytes(&self) -> u64 {
+        let replicas = self.replication.primary.replicas().iter();
+        let sent: u64 = replicas.map(|(handle, _)| self.base.link_bytes(handle)).sum();
+        sent + self.replication.upstream().map_or(0, Upstream::unapplied_bytes)
     }
 }

@@ -38,10 +38,10 @@ impl Service for Node {
         self.run_timers(now, host);
         let below = &mut self.base.below(now, host);
         self.expiry.run_slice(below);
-        below.now = now;
         if self.eviction.has_work() && !below.pauses.is_script_running() {
-            self.eviction.evict(below, None);
+            self.evict(now, host, None);
         }
+        let below = &mut self.base.below(now, host);
         if below.core.client_memory_is_limited() {
             below.base.core.evict_clients(now, below.host, None);
         }
@@ -521,6 +521,7 @@ impl Node {
             host.process().tick(now.monotonic);
             let period_us = 1_000_000 / u64::from(self.config().hz.max(1));
             self.cron.run_at(Monotonic(now.monotonic.0 + period_us));
+            self.eviction.tick(&mut self.base);
             self.expiry.begin_period(&self.base.core.config, period_us);
             self.defragmentation.begin_period(&mut self.base.below(now, host), period_us);
         }

@@ -18,6 +18,7 @@ pub mod reply;
 pub mod request;
 pub mod scanner;
 pub mod secrets;
+mod size_class;
 pub mod slot;
 pub mod value;
 
@@ -26,3 +27,4 @@ pub use command::{Command, CommandId};
 pub use library::Library;
 pub use reply::{ErrorReply, Outcome, OutputBuffer, Reply};
 pub use request::{OwnedRequest, Request, RequestReader, SharedBytes};
+pub use size_class::size_class;

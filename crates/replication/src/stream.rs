@@ -11,6 +11,7 @@
 //! Offsets count bytes from 1, as in PSYNC. `end` is the offset of the next byte. A reader is only an offset. The owner
 //! calls [`Stream::trim`] with the oldest offset that is still needed.
 
+use shoal_protocol::size_class;
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
@@ -25,12 +26,13 @@ pub struct Stream {
     kept_from: u64,
     /// The offset of the next byte.
     end: u64,
+    size_bytes: usize,
 }
 
 impl Stream {
     /// Creates an empty stream. `next_offset` is the offset of the next byte.
     pub fn new(next_offset: u64) -> Self {
-        Self { blocks: VecDeque::new(), kept_from: next_offset, end: next_offset }
+        Self { blocks: VecDeque::new(), kept_from: next_offset, end: next_offset, size_bytes: 0 }
     }
 
     /// The offset of the next byte to be written.
@@ -55,7 +57,7 @@ impl Stream {
 
     /// The allocated memory in bytes.
     pub fn size_bytes(&self) -> usize {
-        self.blocks.iter().map(Vec::capacity).sum()
+        self.size_bytes
     }
 
     pub fn append(&mut self, bytes: &[u8]) {
@@ -65,6 +67,7 @@ impl Stream {
             _ => {
                 let mut block = Vec::with_capacity(BLOCK_BYTES.max(bytes.len()));
                 block.extend_from_slice(bytes);
+                self.size_bytes += size_class(block.capacity());
                 self.blocks.push_back(block);
             }
         }
@@ -78,21 +81,19 @@ impl Stream {
                 return;
             }
             self.kept_from = end;
+            self.size_bytes -= size_class(block.capacity());
             self.blocks.pop_front();
         }
     }
 
     /// Discards all bytes.
     pub fn clear(&mut self) {
-        self.blocks.clear();
-        self.kept_from = self.end;
+        self.restart(self.end);
     }
 
     /// Discards all bytes and continues at another offset.
     pub fn restart(&mut self, next_offset: u64) {
-        self.blocks.clear();
-        self.kept_from = next_offset;
-        self.end = next_offset;
+        *self = Self::new(next_offset);
     }
 
     /// Whether all bytes from `offset` on are available.

@@ -1,5 +1,5 @@
 //! The memory of clients: waiting output, incomplete requests, queued commands and subscriptions. It does not count as data, so
-//! slow clients do not cause the eviction of keys.
+//! slow clients do not cause the eviction of keys. Links between nodes have their own limits.
 //!
 //! `maxmemory-clients` limits the total. Without this directive, the data of clients can use as much memory as `maxmemory`
 //! allows for keys. Over the limit, the server disconnects clients, the largest first.
@@ -9,9 +9,9 @@
 //! disconnects any.
 
 use crate::client_core::ClientCore;
-use crate::client_line::{self, ClientType, IDLE_BYTES, memory_bytes, own_bytes};
+use crate::client_line::{self, IDLE_BYTES, memory_bytes, own_bytes};
 use crate::host::{CoreHost, LogLevel};
-use crate::{Close, Handle, Place, Session};
+use crate::{ClientKind, Close, Handle, Place, Session};
 use shoal_state_machine::{Monotonic, Now};
 
 /// The smallest effective limit. With a smaller limit no client could send a command.
@@ -22,6 +22,8 @@ const RETRY_MS: u64 = 100;
 const IGNORED_BYTES: u64 = 1024 * 1024;
 /// The time for which a measurement of all clients is used. Growth after the measurement counts immediately.
 const MEASUREMENT_MS: u64 = 100;
+/// Measuring a client takes less time than evicting this many bytes.
+const MEASUREMENT_COST_BYTES: u64 = 1024;
 
 #[derive(Debug, Default)]
 pub struct ClientMemory {
@@ -133,6 +135,21 @@ impl ClientCore {
         let is_recent =
             memory.measured.is_some_and(|measured| now.monotonic.ms_since(measured.at) < MEASUREMENT_MS);
         if !is_recent || memory.is_outdated {
+            self.count_all_clients(now, own);
+        }
+    }
+
+    /// Measures the clients again before this many bytes of keys are evicted, if that takes much longer. A
+    /// reply may have become the only owner of a large value.
+    pub fn measure_clients_before(
+        &mut self,
+        evicted_bytes: u64,
+        now: Now,
+        own: Option<&mut (Handle, &mut Session)>,
+    ) {
+        if self.client_memory.measured.is_some()
+            && evicted_bytes > self.clients.count() as u64 * MEASUREMENT_COST_BYTES
+        {
             self.count_all_clients(now, own);
         }
     }
@@ -264,7 +281,7 @@ impl ClientMemory {
     }
 
     fn count(&mut self, session: &mut Session) {
-        let counts = matches!(ClientType::of(session), ClientType::Normal | ClientType::Pubsub);
+        let counts = session.kind == ClientKind::Normal || session.is_monitor;
         let bytes = if counts && session.close != Close::Now { memory_bytes(session) } else { 0 };
         self.set(session, bytes);
     }

@@ -62,7 +62,7 @@ const SMALL_MAX_BYTES: usize = 4096;
 #[inline]
 fn class_bytes(size: usize) -> i64 {
     let bytes = if size <= SMALL_MAX_BYTES {
-        shoal_formats::thin_bytes::size_class(size)
+        shoal_protocol::size_class(size)
     } else {
         // SAFETY: the call only computes a size, and the argument is not zero.
         unsafe { jemalloc::nallocx(size, 0) }
@@ -83,6 +83,15 @@ fn count(bytes: i64) {
     });
 }
 
+/// Counts the bytes of an allocation, unless it has failed.
+#[inline]
+fn counted(block: *mut c_void, bytes: i64) -> *mut u8 {
+    if !block.is_null() {
+        count(bytes);
+    }
+    block.cast()
+}
+
 /// The flags of jemalloc for an alignment. They contain its binary logarithm.
 #[inline]
 fn flags(layout: Layout) -> c_int {
@@ -94,16 +103,16 @@ fn flags(layout: Layout) -> c_int {
 unsafe impl GlobalAlloc for Jemalloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count(class_bytes(layout.size()));
         // SAFETY: the size is not zero.
-        unsafe { jemalloc::mallocx(layout.size(), flags(layout)).cast() }
+        let block = unsafe { jemalloc::mallocx(layout.size(), flags(layout)) };
+        counted(block, class_bytes(layout.size()))
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        count(class_bytes(layout.size()));
         // SAFETY: the size is not zero. The flag requests zeroed memory.
-        unsafe { jemalloc::mallocx(layout.size(), flags(layout) | jemalloc::MALLOCX_ZERO).cast() }
+        let block = unsafe { jemalloc::mallocx(layout.size(), flags(layout) | jemalloc::MALLOCX_ZERO) };
+        counted(block, class_bytes(layout.size()))
     }
 
     #[inline]
@@ -115,15 +124,29 @@ unsafe impl GlobalAlloc for Jemalloc {
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        count(class_bytes(new_size) - class_bytes(layout.size()));
         // SAFETY: the block was allocated here with this layout, and the new size is not zero.
-        unsafe { jemalloc::rallocx(block.cast::<c_void>(), new_size, flags(layout)).cast() }
+        let block = unsafe { jemalloc::rallocx(block.cast::<c_void>(), new_size, flags(layout)) };
+        counted(block, class_bytes(new_size) - class_bytes(layout.size()))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failed_allocations_are_not_counted() {
+        let huge = Layout::array::<u8>(1 << 60).unwrap();
+        let small = Layout::new::<u64>();
+        // SAFETY: no size is zero, and a block stays valid if it cannot grow.
+        unsafe {
+            let block = Jemalloc.alloc(small);
+            assert!(Jemalloc.alloc(huge).is_null() && Jemalloc.alloc_zeroed(huge).is_null());
+            assert!(Jemalloc.realloc(block, small, huge.size()).is_null());
+            Jemalloc.dealloc(block, small);
+        }
+        assert!(used_bytes() < 1 << 50);
+    }
 
     #[test]
     fn classes_are_those_of_the_allocator() {

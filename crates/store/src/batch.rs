@@ -1,11 +1,14 @@
 //! Keys on their way from a walk (`database/walk.rs`) to the thread that writes the snapshot.
 
-use crate::entry::{Entry, Lent, Text, Value};
+use crate::account::{Account, Claim, Kept};
+use crate::database::Garbage;
+use crate::entry::{Entry, Text, Value};
 use crate::table::{Item, Table};
 use crate::types::Object;
-use shoal_protocol::SharedBytes;
+use shoal_protocol::size_class;
+use std::sync::Arc;
 
-/// A collection of at least this size is lent to the batch. Smaller ones are copied.
+/// A value of at least this size is lent to the batch. Smaller ones are copied.
 const LENT_MIN_BYTES: usize = 16 * 1024;
 /// The number of elements or keys from which a size is estimated.
 pub(crate) const SAMPLES: usize = 8;
@@ -33,23 +36,17 @@ pub struct Weight {
     pub work: u64,
     /// The old values of changed keys.
     pub changed: u64,
-    /// The memory that is freed when the keys are written.
-    pub own: u64,
 }
 
 impl Weight {
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
-        Self {
-            work: self.work + other.work,
-            changed: self.changed + other.changed,
-            own: self.own + other.own,
-        }
+        Self { work: self.work + other.work, changed: self.changed + other.changed }
     }
 
     #[must_use]
     pub fn minus(self, part: Self) -> Self {
-        Self { work: self.work - part.work, changed: self.changed - part.changed, own: self.own - part.own }
+        Self { work: self.work - part.work, changed: self.changed - part.changed }
     }
 }
 
@@ -58,9 +55,7 @@ enum SavedValue {
     Integer(i64),
     /// The number of bytes, which follow those of the key.
     Bytes(usize),
-    Shared(SharedBytes),
     Copy(Object),
-    Lent(Lent),
 }
 
 #[derive(Debug)]
@@ -72,21 +67,38 @@ struct Saved {
 }
 
 /// Keys of one database, with the values that they had when the snapshot began.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Batch {
     /// The number that the database had then.
     database: usize,
     /// The keys and short strings, one after another.
     bytes: Vec<u8>,
     saved: Vec<Saved>,
-    /// The tables of an emptied database or slot, each with the first hash that the walk has not passed.
-    tables: Vec<(Box<Table<Entry>>, u64)>,
+    /// Large values, and the tables of emptied slots with the first hash that the walk has not passed.
+    kept: Vec<(Arc<Kept>, u64)>,
     weight: Weight,
+    /// The memory of the copied collections.
+    copied_bytes: usize,
+    /// This field is dropped last.
+    claim: Claim,
 }
 
 impl Batch {
-    pub(crate) fn new(database: usize) -> Self {
-        Self { database, ..Self::default() }
+    pub(crate) fn new(database: usize, account: &Account) -> Self {
+        Self {
+            database,
+            bytes: Vec::new(),
+            saved: Vec::new(),
+            kept: Vec::new(),
+            weight: Weight::default(),
+            copied_bytes: 0,
+            claim: account.claim(0),
+        }
+    }
+
+    /// An empty batch of the same walk.
+    pub(crate) fn successor(&self) -> Self {
+        Self::new(self.database, self.claim.account())
     }
 
     pub fn database(&self) -> usize {
@@ -100,39 +112,48 @@ impl Batch {
     /// Adds a key. With `is_changing`, the batch will have the only copy of its value.
     #[inline]
     pub(crate) fn push(&mut self, entry: &mut Entry, is_changing: bool) {
-        let (before, held_before, key_bytes) = (self.bytes.len(), self.held_bytes(), entry.key().len());
-        self.bytes.extend_from_slice(entry.key());
-        let (value, copied_bytes, shared_bytes) = match entry.text() {
-            Some(Text::Integer(integer)) => (SavedValue::Integer(integer), 0, 0),
-            Some(Text::Bytes(bytes)) => {
-                self.bytes.extend_from_slice(bytes);
-                (SavedValue::Bytes(bytes.len()), 0, 0)
-            }
-            Some(Text::Shared(bytes)) => (SavedValue::Shared(bytes.clone()), 0, bytes.len()),
-            None => match entry.size_bytes(SAMPLES) {
-                size @ LENT_MIN_BYTES.. => (SavedValue::Lent(entry.lend()), 0, size),
-                size => (SavedValue::Copy(entry.value().to_object()), size, 0),
-            },
-        };
-        self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
-        let copied = (self.bytes.len() - before + size_of::<Saved>() + copied_bytes) as u64;
-        let work = copied + shared_bytes as u64;
-        let grown = (self.held_bytes() - held_before + copied_bytes) as u64;
-        let (changed, own) = if is_changing { (work, grown + shared_bytes as u64) } else { (0, grown) };
-        self.weight = self.weight.plus(Weight { work, changed, own });
+        // Samples can miss a large element. A collection that seems small has few, so all are measured.
+        let value_bytes = entry.string_length().unwrap_or_else(|| match entry.size_bytes(SAMPLES) {
+            ..LENT_MIN_BYTES => entry.size_bytes(0),
+            estimate => estimate,
+        });
+        if value_bytes < LENT_MIN_BYTES || matches!(entry.text(), Some(Text::Bytes(_))) {
+            self.copy(entry, value_bytes);
+        } else if is_changing {
+            self.kept.push((self.claim.account().keep(Garbage::Entry(entry.lend())), 0));
+        } else {
+            self.kept.push((self.claim.account().borrow(self.database, entry.lend()), 0));
+        }
+        let work = (entry.key().len() + size_of::<Saved>() + value_bytes) as u64;
+        self.weight = self.weight.plus(Weight { work, changed: if is_changing { work } else { 0 } });
     }
 
-    /// The memory of the two lists, with their spare room.
-    fn held_bytes(&self) -> usize {
-        self.bytes.capacity() + self.saved.capacity() * size_of::<Saved>()
+    #[inline]
+    fn copy(&mut self, entry: &Entry, value_bytes: usize) {
+        self.bytes.extend_from_slice(entry.key());
+        let value = match entry.text() {
+            Some(Text::Integer(integer)) => SavedValue::Integer(integer),
+            Some(text) => {
+                text.with_bytes(|bytes| self.bytes.extend_from_slice(bytes));
+                SavedValue::Bytes(value_bytes)
+            }
+            None => {
+                self.copied_bytes += value_bytes;
+                SavedValue::Copy(entry.value().to_object())
+            }
+        };
+        let key_bytes = entry.key().len();
+        self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
+        let list_bytes = size_class(self.saved.capacity() * size_of::<Saved>());
+        self.claim
+            .raise_to(size_of::<Self>() + size_class(self.bytes.capacity()) + list_bytes + self.copied_bytes);
     }
 
     /// Adds the keys of a table from the hash `from` on, except those that are saved already.
     pub(crate) fn push_table(&mut self, table: Box<Table<Entry>>, from: u64) {
         let sizes: Vec<usize> = table.iter().take(SAMPLES).map(|entry| entry.size_bytes(SAMPLES)).collect();
-        let own = (sizes.iter().sum::<usize>() / sizes.len().max(1) * table.len()) as u64;
-        self.weight = self.weight.plus(Weight { work: own, changed: 0, own });
-        self.tables.push((table, from));
+        self.weight.work += (sizes.iter().sum::<usize>() / sizes.len().max(1) * table.len()) as u64;
+        self.kept.push((self.claim.account().keep(Garbage::Tables(vec![table], Default::default())), from));
     }
 
     pub fn for_each(&self, mut visit: impl FnMut(Record<'_>)) {
@@ -143,18 +164,26 @@ impl Batch {
             let value = match value {
                 SavedValue::Integer(integer) => Value::String(Text::Integer(*integer)),
                 SavedValue::Bytes(count) => Value::String(Text::Bytes(take(*count))),
-                SavedValue::Shared(bytes) => Value::String(Text::Shared(bytes)),
                 SavedValue::Copy(object) => object.value(),
-                SavedValue::Lent(lent) => lent.value(),
             };
             visit(Record { key, value, expiry_ms: *expiry_ms, access: *access });
         }
-        for (table, from) in &self.tables {
-            table.scan(from.reverse_bits(), usize::MAX, false, |entry| {
-                if !entry.is_saved() {
-                    visit(Record::from(&*entry));
+        for (kept, from) in &self.kept {
+            let tables = match kept.contents() {
+                Garbage::Tables(tables, _) => tables,
+                Garbage::Entry(entry) => {
+                    visit(entry.into());
+                    continue;
                 }
-            });
+                Garbage::Counted(_) => continue,
+            };
+            for table in tables {
+                table.scan(from.reverse_bits(), usize::MAX, false, |entry| {
+                    if !entry.is_saved() {
+                        visit(Record::from(&*entry));
+                    }
+                });
+            }
         }
     }
 }

@@ -395,8 +395,8 @@ impl Database {
         if is_unsaved { ChangeCost::Memory } else { ChangeCost::Nothing }
     }
 
-    /// Begins a walk over all keys, or over those of some slots. Returns their number. `number` names the database in the batches.
-    pub(crate) fn begin_walk(&mut self, number: usize, ranges: Option<&[(u16, u16)]>) -> usize {
+    /// Begins a walk over all keys, or over those of some slots. Returns their number.
+    pub(crate) fn begin_walk(&mut self, first: Batch, ranges: Option<&[(u16, u16)]>) -> usize {
         debug_assert!(self.walk.is_none());
         let (mut slots, mut count) = (self.occupied.clone(), self.length);
         if let Some(ranges) = ranges {
@@ -404,7 +404,7 @@ impl Database {
             count =
                 ranges.iter().flat_map(|&(first, last)| first..=last).map(|slot| self.slot_len(slot)).sum();
         }
-        self.walk = (count > 0).then(|| Box::new(Walk::new(number, slots)));
+        self.walk = (count > 0).then(|| Box::new(Walk::new(first, slots)));
         count
     }
 

@@ -25,8 +25,8 @@ pub use value::{NewValue, Text, Value, ValueMut};
 use crate::mover::Mover;
 use crate::table::Item;
 use crate::types::{self, Collection, Object, Set, Type};
-use shoal_formats::thin_bytes::size_class;
 use shoal_protocol::SharedBytes;
+use shoal_protocol::size_class;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
 use std::mem::MaybeUninit;
@@ -115,10 +115,10 @@ impl Header {
 }
 
 /// A collection that an entry shares with the thread that writes a snapshot.
-pub(crate) type Lent = Arc<ReadOnly>;
+type Lent = Arc<ReadOnly>;
 
 #[derive(Clone, Debug)]
-pub(crate) struct ReadOnly(Object);
+struct ReadOnly(Object);
 
 // SAFETY: collections own all that they point to, and change nothing through a shared reference.
 unsafe impl Sync for ReadOnly {}
@@ -340,7 +340,7 @@ impl Entry {
             }
             Value::String(Text::Integer(_) | Text::Bytes(_)) => 0,
             Value::String(Text::Shared(bytes)) => {
-                bytes.capacity() + size_of::<Vec<u8>>() + 2 * size_of::<usize>()
+                size_class(bytes.capacity()) + size_of::<Vec<u8>>() + 2 * size_of::<usize>()
             }
             Value::List(list) => list.size_bytes(samples),
             Value::Set(set) => set.size_bytes(samples),
@@ -417,8 +417,28 @@ impl Entry {
         }
     }
 
-    /// Shares a collection. The next change takes it back, or copies it if it is still shared.
-    pub(crate) fn lend(&mut self) -> Lent {
+    /// A second entry with the same collection or long string. The next change takes the value back, or
+    /// copies it if it is still shared.
+    pub(crate) fn lend(&mut self) -> Self {
+        let mut twin = if self.kind() == Type::String {
+            self.copied(self.key())
+        } else {
+            let word = Word::Lent(self.lend_collection());
+            Self::build(self.key(), 0, self.expiry_ms(), word, &[])
+        };
+        twin.set_access(self.access());
+        twin
+    }
+
+    /// A number that is equal for entries that share their value. `None` for a value that cannot be shared.
+    pub(crate) fn value_identity(&self) -> Option<usize> {
+        match self.text() {
+            Some(Text::Shared(bytes)) => Some(Arc::as_ptr(bytes).addr()),
+            _ => self.lent().map(|lent| Arc::as_ptr(lent).addr()),
+        }
+    }
+
+    fn lend_collection(&mut self) -> Lent {
         let lent = match self.swap_word(Word::Object(Object::Set(Set::default()))) {
             Word::Lent(lent) => lent,
             Word::Object(object) => Arc::new(ReadOnly(object)),
@@ -430,10 +450,14 @@ impl Entry {
 
     /// Whether a change would copy the collection.
     pub(crate) fn is_lent(&self) -> bool {
+        self.lent().is_some_and(|lent| Arc::strong_count(lent) > 1)
+    }
+
+    fn lent(&self) -> Option<&Lent> {
         let header = self.header();
         // SAFETY: the word matches the kind.
         let lent = || unsafe { self.block.add(header.word_offset()).cast::<Lent>().as_ref() };
-        header.kind() == KIND_LENT && Arc::strong_count(lent()) > 1
+        (header.kind() == KIND_LENT).then(lent)
     }
 
     #[cold]

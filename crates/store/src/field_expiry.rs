@@ -29,6 +29,10 @@ impl FieldExpiry {
         self.length
     }
 
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.slots.values().map(|keys| keys.size_bytes(0)).sum()
+    }
+
     /// Records the earliest field expiry of a key. `None` removes the key.
     pub(crate) fn record(&mut self, slot: u16, key: &[u8], first_expiry_ms: Option<u64>, hasher: Hasher) {
         let limits = EncodingLimits::default();

@@ -1,5 +1,6 @@
 //! All databases of a node.
 
+use crate::account::Account;
 use crate::batch::{Batch, Weight};
 use crate::database::{Database, Found, Garbage, Layout, slot_bits};
 use crate::entry::{Entry, Text};
@@ -14,6 +15,9 @@ use std::sync::Arc;
 
 /// A string of more bytes is freed in the background.
 pub(crate) const LAZY_FREE_BYTES: usize = 64 * 1024;
+
+/// The measurements of one [`Keyspace::review_accounts`]. They take about a millisecond.
+const MEASUREMENTS_PER_REVIEW: usize = 128;
 
 /// The numbers that a snapshot states before its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +40,8 @@ pub struct Keyspace {
     hasher: Hasher,
     layout: Layout,
     garbage: Vec<Garbage>,
+    snapshot_memory: Account,
+    garbage_memory: Account,
     /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during this time.
     pub frozen_pages: bool,
     /// Tables do not shrink. This is for debugging.
@@ -53,6 +59,8 @@ impl Keyspace {
             hasher,
             layout,
             garbage: Vec::new(),
+            snapshot_memory: Account::default(),
+            garbage_memory: Account::default(),
             frozen_pages: false,
             forbids_shrinking: false,
             adaptive: None,
@@ -62,7 +70,12 @@ impl Keyspace {
     /// An empty keyspace with the same databases. It can be loaded while this one is in use.
     pub fn empty_like(&self) -> Self {
         let adaptive = self.adaptive.is_some().then(Box::default);
-        let mut empty = Self { adaptive, ..Self::new(self.databases.len(), self.layout, self.hasher) };
+        let mut empty = Self {
+            adaptive,
+            snapshot_memory: self.snapshot_memory.clone(),
+            garbage_memory: self.garbage_memory.clone(),
+            ..Self::new(self.databases.len(), self.layout, self.hasher)
+        };
         empty.count_memory(self.counts_memory());
         empty
     }
@@ -130,7 +143,7 @@ impl Keyspace {
         self.continue_walk(u64::MAX, &mut drop);
         let mut census = self.census();
         for (number, (database, counts)) in self.databases.iter_mut().zip(&mut census.databases).enumerate() {
-            counts.0 = database.begin_walk(number, slots);
+            counts.0 = database.begin_walk(Batch::new(number, &self.snapshot_memory), slots);
         }
         census
     }
@@ -217,7 +230,41 @@ impl Keyspace {
 
     /// Removes and returns the discarded memory, so that the shell can free it.
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
-        std::mem::take(&mut self.garbage)
+        let garbage = std::mem::take(&mut self.garbage).into_iter();
+        garbage.map(|part| Garbage::Counted(self.garbage_memory.keep(part))).collect()
+    }
+
+    /// The memory that only snapshots need.
+    pub fn snapshot_memory(&self) -> &Account {
+        &self.snapshot_memory
+    }
+
+    /// The memory from [`Keyspace::take_garbage`] that is not free yet.
+    pub fn garbage_memory(&self) -> &Account {
+        &self.garbage_memory
+    }
+
+    /// The sum of both accounts. It can be too low until [`Keyspace::measure_accounts`] runs.
+    pub fn accounted_bytes(&self) -> u64 {
+        self.snapshot_memory.bytes() + self.garbage_memory.bytes()
+    }
+
+    /// Measures values until the accounts have `wanted_bytes`. Returns whether they are complete. A value that
+    /// another thread is freeing cannot be measured.
+    pub fn measure_accounts(&mut self, wanted_bytes: u64) -> bool {
+        self.snapshot_memory.review_loans(self);
+        for account in [&self.snapshot_memory, &self.garbage_memory] {
+            while self.accounted_bytes() < wanted_bytes && account.measure(&mut self.garbage) {}
+        }
+        self.snapshot_memory.is_complete() && self.garbage_memory.is_complete() && !self.has_garbage()
+    }
+
+    /// Keeps the accounts up to date. Call it regularly.
+    pub fn review_accounts(&mut self) {
+        self.snapshot_memory.review_loans(self);
+        self.snapshot_memory.forget_freed();
+        self.garbage_memory.forget_freed();
+        let _ = (0..MEASUREMENTS_PER_REVIEW).all(|_| self.snapshot_memory.measure(&mut self.garbage));
     }
 
     /// Whether discarded memory waits for the shell.

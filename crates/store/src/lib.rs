@@ -11,6 +11,7 @@
 //!   snapshot, reads do not update access times, because each update would copy a page.
 
 pub mod access;
+pub mod account;
 pub mod batch;
 pub mod commands;
 pub mod context;

@@ -176,6 +176,7 @@ impl SnapshotWriter {
         let absolute = |path| std::path::absolute(path).map_err(|error| error.to_string());
         let (temporary, path) = (absolute(temporary)?, absolute(path)?);
         let (disk, context, paths) = (Arc::clone(&self.disk), context.clone(), (temporary.clone(), path));
+        let memory = context.options.memory.clone();
         let work = move |batches: &mut Batches, shared: &Shared| {
             run_as(work_of(target));
             let snapshot = Snapshot::of_walk(census, batches, &context.options);
@@ -199,8 +200,8 @@ impl SnapshotWriter {
             shared.record_result(result);
             drop(sender);
         };
-        let thread =
-            SnapshotThread::start(Arc::clone(&self.waker), work).map_err(|error| error.to_string())?;
+        let thread = SnapshotThread::start(Arc::clone(&self.waker), memory, work)
+            .map_err(|error| error.to_string())?;
         self.report = None;
         self.child = Some(Child::new(Worker::Thread(thread), target, receiver, temporary));
         Ok(SnapshotStart { process_id, fork_us: None })

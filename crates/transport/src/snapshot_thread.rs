@@ -2,12 +2,16 @@
 
 use mio::Waker;
 use shoal_node::{Backlog, SnapshotProgress};
+use shoal_store::account::Account;
 use shoal_store::batch::{Batch, Weight};
 use shoal_store::snapshot::Chunk;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+/// The largest size of all buffers of the thread: for a chunk, for compression and for the file.
+const BUFFER_BYTES: usize = 1024 * 1024;
 
 /// Lets a writer use the names of files until it is cancelled. Later snapshots use the same names.
 #[derive(Debug, Default)]
@@ -82,6 +86,7 @@ impl Iterator for Batches {
 #[derive(Debug)]
 pub struct SnapshotThread {
     sender: Option<Sender<Batch>>,
+    memory: Account,
     shared: Arc<Shared>,
 }
 
@@ -89,21 +94,23 @@ impl SnapshotThread {
     /// The thread is never joined, because a disk that hangs must not stop the executor.
     pub fn start(
         waker: Arc<Waker>,
+        memory: Account,
         work: impl FnOnce(&mut Batches, &Shared) + Send + 'static,
     ) -> io::Result<Self> {
         let ((sender, receiver), shared) = (channel(), Arc::<Shared>::default());
         let (mut batches, of_thread) =
             (Batches { receiver, last: None, shared: Arc::clone(&shared), waker }, Arc::clone(&shared));
-        std::thread::Builder::new()
-            .name("snapshot".to_owned())
-            .spawn(move || work(&mut batches, &of_thread))?;
-        Ok(Self { sender: Some(sender), shared })
+        let buffers = memory.claim(BUFFER_BYTES);
+        std::thread::Builder::new().name("snapshot".to_owned()).spawn(move || {
+            work(&mut batches, &of_thread);
+            drop(buffers);
+        })?;
+        Ok(Self { sender: Some(sender), memory, shared })
     }
 
     pub fn write(&self, batch: Batch) {
-        let State { backlog, progress, .. } = &mut *lock(&self.shared.state);
+        let backlog = &mut self.state().backlog;
         backlog.weight = backlog.weight.plus(batch.weight());
-        progress.peak_copied_bytes = progress.peak_copied_bytes.max(backlog.weight.own);
         // A thread that has ended has reported its failure.
         let _ = self.sender.as_ref().map(|sender| sender.send(batch));
     }
@@ -124,12 +131,20 @@ impl SnapshotThread {
     }
 
     pub fn backlog(&self) -> Backlog {
-        lock(&self.shared.state).backlog
+        self.state().backlog
     }
 
     pub fn progress(&self) -> SnapshotProgress {
-        let state = lock(&self.shared.state);
-        SnapshotProgress { copied_bytes: state.backlog.weight.own, ..state.progress }
+        self.state().progress
+    }
+
+    /// The state, with the memory of this moment.
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = lock(&self.shared.state);
+        let progress = &mut state.progress;
+        progress.copied_bytes = self.memory.bytes().saturating_sub(BUFFER_BYTES as u64);
+        progress.peak_copied_bytes = progress.peak_copied_bytes.max(progress.copied_bytes);
+        state
     }
 
     /// The size of the snapshot, or the reason why it is incomplete.

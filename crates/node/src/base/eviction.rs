@@ -7,12 +7,15 @@
 //!                                                                        └─ no more keys ───▶ Failed: refuse the command if
 //!                                                                                             it needs memory
 //! ```
+//!
+//! The memory of housekeeping, clients and Lua does not count. Each of these owners has its own limit.
 
 use super::expiry::{Deletion, delete_by_server};
-use super::{Base, Below};
+use super::{Base, Below, Event};
 use crate::clients::{Own, reborrow};
 use crate::host::Host;
 use shoal_config::{Config, MaxmemoryPolicy};
+use shoal_server_core::{ClientKind, own_bytes};
 use shoal_state_machine::Monotonic;
 use shoal_store::context::EventClass;
 use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Ranking, Victim};
@@ -25,8 +28,69 @@ const KEYS_PER_LOOK: usize = 16;
 const AHEAD_SHARE: u64 = 4096;
 const AHEAD_MAX_BYTES: u64 = 4096;
 
-/// The length of one wait for memory that another thread frees.
-const WAIT_STEP_US: u64 = 100;
+/// The memory and the work of the subsystems above the base.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Housekeeping {
+    /// The buffers of synchronisations and slot migrations.
+    pub link_bytes: u64,
+    /// The replies that wait for a majority.
+    pub held_reply_bytes: u64,
+    /// A second dataset is arriving, which will replace this one.
+    pub is_synchronising: bool,
+    /// An import has received keys, and can still be given up.
+    pub has_imported_keys: bool,
+    /// The keys of lost slots are being deleted.
+    pub is_dropping_keys: bool,
+}
+
+impl Housekeeping {
+    /// The memory of all housekeeping, without the replies.
+    pub fn bytes(&self, base: &Base) -> u64 {
+        self.link_bytes
+            + base.replica_output_bytes()
+            + base.changes.aof.waiting_bytes()
+            + base.changes.exported.memory_bytes()
+            + base.dataset.keys().accounted_bytes()
+    }
+
+    /// The memory that does not count for the limit.
+    fn uncounted_bytes(&self, base: &Base) -> u64 {
+        let of_lua = (base.dataset.scripts.held_bytes() + base.dataset.libraries.held_bytes()) as u64;
+        // The data of clients include held replies, but are measured only if they are large.
+        let of_clients = base.core.client_data_bytes().max(self.held_reply_bytes) + base.core.leaving_bytes();
+        self.bytes(base) + of_clients + of_lua
+    }
+
+    /// The counted memory over the limit. It is too high while large values of other owners are unmeasured.
+    fn apparent_excess_bytes(&self, below: &mut Below<'_>) -> u64 {
+        // Other threads claim memory before they allocate it, and free it before their claim ends.
+        let before = self.uncounted_bytes(below);
+        let used = below.host.used_memory_bytes();
+        let uncounted = before.max(self.uncounted_bytes(below));
+        used.saturating_sub(uncounted).saturating_sub(below.core.config.maxmemory_bytes)
+    }
+
+    /// The counted memory over the limit. `None` while memory of unknown size is being freed, unless the
+    /// excess is larger than any dataset.
+    fn excess_bytes(&self, below: &mut Below<'_>, mut own: Own<'_>) -> Option<u64> {
+        let limit = below.core.config.maxmemory_bytes;
+        if limit == 0 || below.host.used_memory_bytes() <= limit {
+            return Some(0);
+        }
+        below.free_garbage();
+        below.base.core.measure_clients(below.now, own.as_mut());
+        let apparent_bytes = self.apparent_excess_bytes(below);
+        if apparent_bytes == 0 {
+            return Some(0);
+        }
+        below.base.core.measure_clients_before(apparent_bytes, below.now, own.as_mut());
+        let accounted_bytes = below.dataset.keys().accounted_bytes();
+        let is_exact =
+            accounted_bytes == 0 || below.dataset.measure_accounts(accounted_bytes + apparent_bytes);
+        let bytes = self.apparent_excess_bytes(below);
+        (bytes == 0 || bytes > limit || is_exact && !self.is_dropping_keys).then_some(bytes)
+    }
+}
 
 /// The result of an attempt to free memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +108,8 @@ pub(crate) struct Eviction {
     pool: EvictionPool,
     /// The node must delete more keys between commands.
     is_running: bool,
+    /// The last attempt has waited for memory that is being freed.
+    is_postponed: bool,
     /// The time since which the memory has been over the limit.
     exceeded_since: Option<Monotonic>,
 }
@@ -56,6 +122,11 @@ impl Eviction {
     /// Starts eviction after a change of the limit, if there is a limit.
     pub fn limit_changed(&mut self, config: &Config) {
         self.is_running = config.maxmemory_bytes > 0;
+    }
+
+    pub fn tick(&mut self, base: &mut Base) {
+        base.dataset.review_accounts();
+        self.is_running |= std::mem::take(&mut self.is_postponed);
     }
 
     /// The time over the memory limit in microseconds: in total, and since the limit was exceeded last.
@@ -72,22 +143,31 @@ impl Eviction {
     }
 
     /// Frees memory if the limit is exceeded. `own` is the client whose command is about to run.
-    pub fn evict(&mut self, below: &mut Below<'_>, mut own: Own<'_>) -> Pressure {
+    pub fn evict(
+        &mut self,
+        below: &mut Below<'_>,
+        mut own: Own<'_>,
+        mut housekeeping: Housekeeping,
+    ) -> Pressure {
         let ignores = below.is_replica() && below.core.config.replica_ignore_maxmemory;
-        if below.dataset.is_loading() || ignores || below.pauses.holds_data() {
+        if below.dataset.is_loading() || ignores || housekeeping.is_synchronising || below.pauses.holds_data()
+        {
             self.is_running = false;
             return Pressure::Fine;
         }
-        let used_bytes = below.host.used_memory_bytes();
-        if used_bytes > below.core.config.maxmemory_bytes {
-            below.base.core.measure_clients(below.now, own.as_mut());
+        if let Some((_, link)) = own.as_ref().filter(|(_, session)| session.kind != ClientKind::Normal) {
+            housekeeping.link_bytes += own_bytes(link) as u64;
         }
-        let excess_bytes = excess_bytes(below, used_bytes);
+        let excess_bytes = self.excess_bytes(below, reborrow(&mut own), &housekeeping);
         let pressure = match policy_of(below.core.config.maxmemory_policy) {
             _ if excess_bytes == 0 => Pressure::Fine,
+            _ if housekeeping.has_imported_keys => {
+                below.raise(Event::NoRoomForImport);
+                Pressure::Running
+            }
             Some(_) if below.core.config.import_mode && !below.is_replica() => Pressure::Failed,
             None => Pressure::Failed,
-            Some(policy) => self.make_room(below, own, policy, excess_bytes),
+            Some(policy) => self.make_room(below, own, &housekeeping, policy, excess_bytes),
         };
         self.is_running = pressure == Pressure::Running;
         if pressure != Pressure::Fine {
@@ -98,10 +178,17 @@ impl Eviction {
         pressure
     }
 
+    fn excess_bytes(&mut self, below: &mut Below<'_>, own: Own<'_>, housekeeping: &Housekeeping) -> u64 {
+        let bytes = housekeeping.excess_bytes(below, own);
+        self.is_postponed = bytes.is_none();
+        bytes.unwrap_or(0)
+    }
+
     fn make_room(
         &mut self,
         below: &mut Below<'_>,
         mut own: Own<'_>,
+        housekeeping: &Housekeeping,
         policy: EvictionPolicy,
         excess_bytes: u64,
     ) -> Pressure {
@@ -122,8 +209,8 @@ impl Eviction {
                 rng: &mut below.base.rng,
             };
             let Some(victim) = self.pool.choose(keyspace, &mut context) else {
-                if freed_bytes < excess_bytes {
-                    pressure = wait_for_freeing(below, began_us, limit_us);
+                if freed_bytes < excess_bytes && self.excess_bytes(below, own, housekeeping) > 0 {
+                    pressure = Pressure::Failed;
                 }
                 break;
             };
@@ -133,7 +220,7 @@ impl Eviction {
             if keys % KEYS_PER_LOOK != 0 {
                 continue;
             }
-            if is_within_limit(below) {
+            if housekeeping.apparent_excess_bytes(below) == 0 {
                 break;
             }
             if below.host.stopwatch_us().saturating_sub(began_us) > limit_us {
@@ -149,23 +236,6 @@ impl Eviction {
     }
 }
 
-/// The part of the used memory over the limit, in bytes. Memory that eviction cannot free does not count: the data of clients,
-/// the output for slow replicas beyond the backlog, the data that waits for the append-only file, and Lua.
-fn excess_bytes(base: &Base, used: u64) -> u64 {
-    let limit = base.core.config.maxmemory_bytes;
-    if limit == 0 || used <= limit {
-        return 0;
-    }
-    let of_lua = (base.dataset.scripts.held_bytes() + base.dataset.libraries.held_bytes()) as u64;
-    let uncounted =
-        base.core.client_data_bytes() + base.core.leaving_bytes() + base.unevictable_bytes() + of_lua;
-    used.saturating_sub(uncounted).saturating_sub(limit)
-}
-
-fn is_within_limit(below: &mut Below<'_>) -> bool {
-    excess_bytes(below.base, below.host.used_memory_bytes()) == 0
-}
-
 fn evict_key(below: &mut Below<'_>, victim: &Victim, own: Own<'_>) {
     below.stats.evicted_keys += 1;
     below.snapshots.record_eviction();
@@ -176,21 +246,6 @@ fn evict_key(below: &mut Below<'_>, victim: &Victim, own: Own<'_>) {
         frees_elsewhere: below.core.config.lazyfree_lazy_eviction,
     };
     delete_by_server(below, victim.database, &victim.key, deletion, own);
-}
-
-/// Waits for memory that another thread is still freeing. The node calls this function when no keys are left to
-/// evict.
-fn wait_for_freeing(below: &mut Below<'_>, began_us: u64, limit_us: u64) -> Pressure {
-    below.free_garbage();
-    while below.host.process().stats().pending_objects > 0
-        && below.host.stopwatch_us().saturating_sub(began_us) < limit_us
-    {
-        below.host.process().sleep_us(WAIT_STEP_US, true);
-        if is_within_limit(below) {
-            return Pressure::Fine;
-        }
-    }
-    Pressure::Failed
 }
 
 /// The form of a policy for the store, or `None` if the policy forbids eviction.

@@ -12,7 +12,7 @@ mod stats;
 mod unblocking;
 
 pub(crate) use defragmentation::Defragmentation;
-pub(crate) use eviction::{Eviction, Pressure};
+pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
 pub(crate) use pause::{
     Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, is_paused, may_write, needed_access,
@@ -34,7 +34,7 @@ use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
 use shoal_formats::rdb::{FormatNeed, VERSION};
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::ReplicationId;
-use shoal_server_core::{ClientCore, Close, Handle};
+use shoal_server_core::{ClientCore, Close, Handle, own_bytes};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::snapshot::Loaded;
 use shoal_store::snapshot::{AccessNotes, SnapshotOptions};
@@ -55,6 +55,8 @@ pub(crate) enum Event {
     SynchronisationBegan,
     /// This primary has begun or ceased to write to its stream, because of `durability`.
     LeadChanged,
+    /// The keys of slots that are being imported do not fit into `maxmemory`.
+    NoRoomForImport,
 }
 
 pub(crate) struct Base {
@@ -257,11 +259,9 @@ impl Base {
             .saturating_sub(self.core.config.repl_backlog_size_bytes)
     }
 
-    /// The part of the memory for replicas, the append-only file and a snapshot that does not count for `maxmemory`, as INFO shows it.
-    pub fn unevictable_bytes(&self) -> u64 {
-        self.replica_output_bytes()
-            + self.changes.aof.waiting_bytes()
-            + self.snapshots.own_bytes(self.dataset.keys())
+    /// The memory of the buffers of a link to another node. It is 0 while a command of this link runs.
+    pub fn link_bytes(&self, handle: Handle) -> u64 {
+        self.core.clients.session(handle).map_or(0, |session| own_bytes(session) as u64)
     }
 
     /// Resumes the clients whose command was deferred. If another pause still applies, their commands are deferred again.
@@ -312,7 +312,19 @@ impl Below<'_> {
     #[inline]
     pub fn free_garbage(&mut self) {
         if self.dataset.keys().has_garbage() {
-            let garbage = self.dataset.keys_mut().take_garbage();
+            self.pass_on_garbage();
+        }
+    }
+
+    fn pass_on_garbage(&mut self) {
+        /// Over `maxmemory`, the executor frees values itself while this part of the limit waits to be freed.
+        const WAITING_SHARE: u64 = 16;
+        let limit = self.core.config.maxmemory_bytes;
+        let is_behind = limit > 0
+            && self.dataset.keys().garbage_memory().bytes() > limit / WAITING_SHARE
+            && self.host.used_memory_bytes() > limit;
+        let garbage = self.dataset.keys_mut().take_garbage();
+        if !is_behind {
             self.stats.lazily_freed_objects += garbage.iter().map(|part| part.objects() as u64).sum::<u64>();
             self.host.process().free(garbage);
         }
@@ -335,6 +347,7 @@ impl Below<'_> {
         options.used_memory_bytes = self.host.process().stats().used_memory_bytes;
         options.replication = self.changes.stream.place();
         options.functions = self.dataset.libraries.codes();
+        options.memory = self.dataset.keys().snapshot_memory().clone();
         options.imports = self.dataset.imports().to_vec();
         options.access = match self.core.config.maxmemory_policy {
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => AccessNotes::Idle,

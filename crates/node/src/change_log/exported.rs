@@ -3,12 +3,14 @@
 use shoal_cluster::SlotSet;
 use shoal_protocol::keys;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, Request};
+use shoal_protocol::{Command, Request, size_class};
 
 #[derive(Debug, Default)]
 pub(crate) struct ExportedChanges {
     slots: Option<Box<SlotSet>>,
     changes: Vec<ExportedChange>,
+    /// The memory of the encoded commands.
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -35,7 +37,12 @@ impl ExportedChanges {
         self.changes.is_empty()
     }
 
+    pub fn memory_bytes(&self) -> u64 {
+        (self.bytes + size_class(self.changes.capacity() * size_of::<ExportedChange>())) as u64
+    }
+
     pub fn take(&mut self) -> Vec<ExportedChange> {
+        self.bytes = 0;
         std::mem::take(&mut self.changes)
     }
 
@@ -59,6 +66,7 @@ impl ExportedChanges {
         keys::for_each(command, request, |key| slot = slot.or_else(|| Some(key_slot(key))));
         if let Some(slot) = slot.filter(|slot| self.slots.as_ref().is_some_and(|slots| slots.contains(*slot)))
         {
+            self.bytes += size_class(bytes.len());
             self.changes.push(ExportedChange { slot, database, bytes: bytes.to_vec() });
         }
     }

@@ -43,6 +43,7 @@ impl Node {
                         replication.waits.serve(below, &replication.primary, &persistence.aof);
                     }
                     Event::HistoryChanged => replication.primary.disconnect_replicas(below),
+                    Event::NoRoomForImport => cluster.migrations.refuse_newest_import(below),
                     Event::LeadChanged => cluster.see_lead(below, persistence, replication),
                     Event::SynchronisationBegan => cluster.report_at_once(below, replication),
                 }

@@ -80,6 +80,15 @@ impl Dataset {
         (&mut self.keyspace, &self.options)
     }
 
+    /// See [`Keyspace::measure_accounts`].
+    pub fn measure_accounts(&mut self, wanted_bytes: u64) -> bool {
+        self.keyspace.measure_accounts(wanted_bytes)
+    }
+
+    pub fn review_accounts(&mut self) {
+        self.keyspace.review_accounts();
+    }
+
     pub fn options(&self) -> &StoreOptions {
         &self.options
     }

@@ -66,9 +66,10 @@ impl Node {
             let is_overdue = self.cluster.knowledge() == Knowledge::Overdue;
             return if is_overdue { Err(UNINFORMED.into()) } else { Ok(Admission::Defer) };
         }
-        let may_evict = base.core.config.maxmemory_bytes > 0 && !base.pauses.is_script_running();
-        let is_out_of_memory = may_evict
-            && self.eviction.evict(&mut base.below(now, host), Some((handle, session))) == Pressure::Failed;
+        let may_evict = self.eviction.is_due(base, host) && !base.pauses.is_script_running();
+        let is_out_of_memory =
+            may_evict && self.evict(now, host, Some((handle, session))) == Pressure::Failed;
+        let base = &mut self.base;
         prepare_tracking(base, handle, session, command);
         self.scripts.set_out_of_memory(is_out_of_memory);
         let flags = base.dataset.flags_of(command, &keys.request);

@@ -92,10 +92,11 @@ impl Node {
             return false;
         }
         if self.eviction.is_due(base, host)
-            && self.eviction.evict(&mut base.below(now, host), Some((handle, session))) == Pressure::Failed
+            && self.evict(now, host, Some((handle, session))) == Pressure::Failed
         {
             return false;
         }
+        let base = &mut self.base;
         prepare_tracking(base, handle, session, command);
         let keys = RequestKeys::new(command, request);
         let is_refused = base.core.find_denial(session, command, &request).is_some()

@@ -112,11 +112,6 @@ impl Snapshots {
         self.walk.as_mut().map_or(Step::Nothing, |walk| walk.step(now, host, keys))
     }
 
-    /// The memory that only the snapshot needs.
-    pub fn own_bytes(&self, keys: &Keyspace) -> u64 {
-        self.walk.as_ref().map_or(0, |walk| walk.own_bytes(keys))
-    }
-
     fn abandon(&mut self, keys: &mut Keyspace) {
         keys.abandon_walk();
         (self.walk, self.has_marks) = (None, true);

@@ -84,7 +84,7 @@ fn a_slow_disk_bounds_the_old_values() {
     };
     assert!((0..40).position(waits).is_some());
     assert!((1_000_000..2_500_000).contains(&fixture.host.backlog.weight.changed));
-    assert!(fixture.node.base.unevictable_bytes() >= fixture.host.backlog.weight.changed);
+    assert!(fixture.node.keyspace().accounted_bytes() >= fixture.host.backlog.weight.changed);
     fixture.check("SET new v", "+OK");
     write_backlog(&mut fixture);
     assert_eq!(fixture.received(writer), ["+OK"]);
@@ -117,7 +117,7 @@ fn evicted_keys_count_as_old_values() {
     let mut fixture = stalled(SnapshotTarget::File);
     let writer = fixture.connect();
     fixture.run("CONFIG SET maxmemory 100mb maxmemory-policy allkeys-random");
-    fixture.host.facts.used_memory_bytes = (110 << 20) + fixture.node.base.unevictable_bytes();
+    fixture.host.facts.used_memory_bytes = (110 << 20) + fixture.node.keyspace().accounted_bytes();
     fixture.run("GET other");
     fixture.host.facts.used_memory_bytes = 0;
     fixture.advance_ms(1);

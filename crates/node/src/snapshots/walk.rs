@@ -181,9 +181,4 @@ impl Walk {
         self.has_waiting |= must_wait;
         must_wait
     }
-
-    /// The memory that only the snapshot needs.
-    pub fn own_bytes(&self, keys: &Keyspace) -> u64 {
-        self.backlog.weight.own + keys.saved_weight().own
-    }
 }

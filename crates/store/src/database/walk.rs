@@ -29,13 +29,8 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub fn new(database: usize, slots: Vec<u64>) -> Self {
-        Self {
-            remaining: slots,
-            cursor: HashedKey::default(),
-            batch: Batch::new(database),
-            is_abandoned: false,
-        }
+    pub fn new(batch: Batch, slots: Vec<u64>) -> Self {
+        Self { remaining: slots, cursor: HashedKey::default(), batch, is_abandoned: false }
     }
 
     pub fn has_slot(&self, slot: u16) -> bool {
@@ -126,8 +121,8 @@ impl Walk {
     }
 
     pub fn take_batch(&mut self) -> Option<Batch> {
-        let empty = Batch::new(self.batch.database());
-        (self.weight().work > 0).then(|| std::mem::replace(&mut self.batch, empty))
+        let empty = (self.weight().work > 0).then(|| self.batch.successor())?;
+        Some(std::mem::replace(&mut self.batch, empty))
     }
 
     pub fn abandon(&mut self) {

@@ -1,25 +1,35 @@
 //! Writes the whole keyspace as commands that create it again. This is the base of an append-only file with
 //! `aof-use-rdb-preamble no`.
 //!
-//! Collections are written in groups of elements, so that neither writing nor loading holds a large value twice. Some data
-//! fits only into the snapshot format: idle times, the times when consumers were seen, the counters of idempotent XADD,
-//! and pending entries whose stream entry is deleted. Like Redis, the output omits it.
+//! Collections are written in groups of elements, so that neither writing nor loading holds a large value twice.
+//! No command sets all state of consumer groups. So RESTORE creates a stream with its groups, and the entries
+//! follow. The access clocks of keys are left out.
 
-use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, Stopped, Summary};
+use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, SnapshotOptions, Stopped, Summary, stream};
 use crate::batch::Record;
 use crate::entry::{Text, Value};
 use crate::types::list::End;
-use crate::types::stream::{Idempotence, Pending, StreamId};
+use crate::types::stream::{Group, Pending, StreamId};
 use crate::types::{Array, Collection, Hash, List, Set, SortedSet, Stream};
+use shoal_formats::rdb::{VERSION, VERSION_OF_REDIS_7_0};
 use shoal_protocol::number::DoubleText;
 
 /// The maximum number of elements that one command adds.
 const ELEMENTS_PER_COMMAND: usize = 64;
+/// If the groups of a stream can be larger, XCLAIM adds the pending entries that still exist. Their consumers
+/// then count as seen at that time.
+const FRAME_MAX_BYTES: usize = 256 * 1024 * 1024;
 
 impl Snapshot<'_> {
     /// Writes the keyspace as commands, in chunks like [`Snapshot::write_to`]. Functions are left out.
     pub(super) fn write_commands(self, sink: &mut dyn FnMut(Chunk<'_>) -> bool) -> Result<Summary, Stopped> {
-        let mut out = Commands { bytes: Vec::new(), sink, summary: Summary::default(), stopped: false };
+        let mut out = Commands {
+            bytes: Vec::new(),
+            sink,
+            options: self.options,
+            summary: Summary::default(),
+            stopped: false,
+        };
         if self.options.timestamps {
             let text = format!("#TS:{}\r\n", self.options.now.unix_s());
             out.bytes.extend_from_slice(text.as_bytes());
@@ -40,6 +50,7 @@ impl Snapshot<'_> {
 struct Commands<'a> {
     bytes: Vec<u8>,
     sink: &'a mut dyn FnMut(Chunk<'_>) -> bool,
+    options: &'a SnapshotOptions,
     summary: Summary,
     stopped: bool,
 }
@@ -80,9 +91,6 @@ impl Encoder for Commands<'_> {
 
 impl Commands<'_> {
     fn command(&mut self, words: usize) -> &mut Self {
-        if self.bytes.len() >= CHUNK_BYTES {
-            self.drain();
-        }
         self.head(b'*', words)
     }
 
@@ -95,7 +103,12 @@ impl Commands<'_> {
 
     fn word(&mut self, word: &[u8]) -> &mut Self {
         self.head(b'$', word.len());
-        self.bytes.extend_from_slice(word);
+        for piece in word.chunks(CHUNK_BYTES) {
+            if self.bytes.len() >= CHUNK_BYTES {
+                self.drain();
+            }
+            self.bytes.extend_from_slice(piece);
+        }
         self.bytes.extend_from_slice(b"\r\n");
         self
     }
@@ -191,13 +204,19 @@ impl Commands<'_> {
 
     fn stream(&mut self, key: &[u8], stream: &Stream) {
         let log = stream.log();
+        let has_frame = stream.group_count() > 0 || stream.idempotence().is_some();
+        let has_all_pending =
+            stream::frame_max_bytes(stream) <= FRAME_MAX_BYTES.min(self.options.store.max_string_bytes);
+        if has_frame {
+            self.frame(key, stream, &|id| has_all_pending || !log.contains(id));
+        }
         for entry in log.entries(StreamId::MIN, StreamId::MAX) {
             self.command(3 + 2 * entry.field_count()).word(b"XADD").word(key).number(entry.id);
             for word in entry.words() {
                 self.text(word.into());
             }
         }
-        if log.is_empty() {
+        if log.is_empty() && !has_frame {
             // This command creates a stream without entries.
             self.command(7).word(b"XADD").word(key).word(b"MAXLEN").word(b"0");
             self.word(b"0-1").word(b"x").word(b"y");
@@ -207,41 +226,54 @@ impl Commands<'_> {
         self.word(b"ENTRIESADDED").number(history.entries_added);
         self.word(b"MAXDELETEDID").number(history.max_deleted_id);
         for (name, group) in stream.groups() {
-            self.command(7).word(b"XGROUP").word(b"CREATE").word(key).word(name).number(group.last_id);
+            // RESTORE may have limited the counter to that of an empty stream.
+            self.command(7).word(b"XGROUP").word(b"SETID").word(key).word(name).number(group.last_id);
             self.word(b"ENTRIESREAD").number(group.entries_read.unwrap_or(-1));
-            for consumer in group.consumers().filter(|consumer| consumer.pending_len() == 0) {
-                self.command(5).word(b"XGROUP").word(b"CREATECONSUMER").word(key).word(name);
-                self.word(consumer.name());
+            if !has_all_pending {
+                self.claims(key, name, group, |id| log.contains(id));
             }
-            for (id, pending) in group.pending_from(StreamId::MIN) {
-                let Some(consumer) = pending.consumer.map(|id| group.consumer(id)) else { continue };
-                self.command(12).word(b"XCLAIM").word(key).word(name).word(consumer.name()).word(b"0");
-                self.number(id).word(b"TIME").number(pending.delivered_ms);
-                self.word(b"RETRYCOUNT").number(pending.deliveries);
-                self.word(b"JUSTID").word(b"FORCE");
-            }
+            // A loading server ignores a failed RESTORE, but stops at XNACK and XCFGSET if it is too old.
             for (id, pending) in group.unowned() {
-                self.command(10)
-                    .word(b"XNACK")
-                    .word(key)
-                    .word(name)
-                    .word(b"FAIL")
-                    .word(b"IDS")
-                    .word(b"1")
-                    .number(id);
+                self.command(10).word(b"XNACK").word(key).word(name).word(b"FAIL");
+                self.word(b"IDS").word(b"1").number(id);
                 self.word(b"RETRYCOUNT").number(pending.deliveries.min(Pending::FATAL)).word(b"FORCE");
             }
         }
-        stream.idempotence().into_iter().for_each(|records| self.idempotence(key, records));
+        if let Some(window) = stream.idempotence().map(|records| records.window()) {
+            self.command(6).word(b"XCFGSET").word(key).word(b"IDMP-DURATION").number(window.duration_s);
+            self.word(b"IDMP-MAXSIZE").number(window.records_max);
+        }
     }
 
-    fn idempotence(&mut self, key: &[u8], records: &Idempotence) {
-        self.command(6).word(b"XCFGSET").word(key).word(b"IDMP-DURATION").number(records.window().duration_s);
-        self.word(b"IDMP-MAXSIZE").number(records.window().records_max);
-        for (producer, records) in records.producers() {
-            for (message, id) in records {
-                self.command(5).word(b"XIDMPRECORD").word(key).word(producer).word(message).number(id);
-            }
+    /// Creates a stream without its entries, and with the pending entries that `has_pending` chooses.
+    fn frame(&mut self, key: &[u8], stream: &Stream, has_pending: &dyn Fn(StreamId) -> bool) {
+        let options = self.options;
+        // A growing buffer has up to twice its length, and its size class adds a quarter.
+        let _claim = options.memory.claim(stream::frame_max_bytes(stream) * 5 / 2);
+        // Redis 7.0 loads the file too. It skips the second payload, which adds the active times.
+        let mut consumers = stream.groups().flat_map(|(_, group)| group.consumers());
+        let versions: &[u16] = if options.store.rdb_version < VERSION {
+            &[VERSION_OF_REDIS_7_0]
+        } else if options.only_slots.is_some() || stream.needs_redis_8_8() {
+            &[VERSION]
+        } else if consumers.all(|consumer| consumer.active_ms == Some(consumer.seen_ms)) {
+            &[VERSION_OF_REDIS_7_0]
+        } else {
+            &[VERSION_OF_REDIS_7_0, VERSION]
+        };
+        for &version in versions {
+            let payload = stream::dump_frame(stream, version, options.store.limits.stream_idmp, has_pending);
+            self.command(5).word(b"RESTORE").word(key).word(b"0").word(&payload).word(b"REPLACE");
+        }
+    }
+
+    fn claims(&mut self, key: &[u8], name: &[u8], group: &Group, is_meant: impl Fn(StreamId) -> bool) {
+        for (id, pending) in group.pending_from(StreamId::MIN).filter(|(id, _)| is_meant(*id)) {
+            let Some(consumer) = pending.consumer.map(|id| group.consumer(id)) else { continue };
+            self.command(12).word(b"XCLAIM").word(key).word(name).word(consumer.name()).word(b"0");
+            self.number(id).word(b"TIME").number(pending.delivered_ms);
+            self.word(b"RETRYCOUNT").number(pending.deliveries);
+            self.word(b"JUSTID").word(b"FORCE");
         }
     }
 }

@@ -19,6 +19,7 @@ pub use emit::{ValueSink, dump, emit};
 pub use load::{LoadError, LoadOptions, Loaded, Loader};
 
 use crate::access;
+use crate::account::Account;
 use crate::batch::{Batch, Record};
 use crate::context::StoreOptions;
 use crate::keyspace::{Census, Keyspace};
@@ -75,6 +76,8 @@ pub struct SnapshotOptions {
     pub functions: Vec<Vec<u8>>,
     /// The kind of access clock.
     pub access: AccessNotes,
+    /// The account for the buffers of the writer.
+    pub memory: Account,
 }
 
 impl SnapshotOptions {
@@ -94,6 +97,7 @@ impl SnapshotOptions {
             imports: Vec::new(),
             functions: Vec::new(),
             access: AccessNotes::None,
+            memory: Account::default(),
         }
     }
 }
@@ -155,7 +159,7 @@ impl<'a> Snapshot<'a> {
         Self { source: Source::Batches(batches), census, options }
     }
 
-    /// Writes the snapshot in chunks. A chunk has about [`CHUNK_BYTES`] bytes, or more if it contains a longer string.
+    /// Writes the snapshot in chunks. A chunk has about [`CHUNK_BYTES`] bytes.
     ///
     /// # Errors
     /// `sink` returned false, and is not called again. Or the batches do not have all keys; then the file gets no end.
@@ -362,8 +366,15 @@ impl EntrySink<'_> {
     }
 
     fn drain(&mut self) {
-        let keys = self.keys;
-        self.stopped = self.stopped || !self.writer.drain(&mut |bytes| (self.sink)(Chunk { bytes, keys }));
+        self.with_sink(|writer, sink| _ = writer.drain(sink));
+    }
+
+    #[inline]
+    fn with_sink(&mut self, write: impl FnOnce(&mut RdbWriter, &mut dyn FnMut(&[u8]) -> bool)) {
+        write(&mut self.writer, &mut |bytes| {
+            self.stopped = self.stopped || !(self.sink)(Chunk { bytes, keys: self.keys });
+            !self.stopped
+        });
     }
 }
 
@@ -376,7 +387,7 @@ struct OneEntry<'a, 'b> {
 
 impl ValueSink for OneEntry<'_, '_> {
     fn value(&mut self, value: RdbValue<'_>) {
-        self.out.writer.entry(self.key, self.notes, value);
+        self.out.with_sink(|writer, sink| writer.entry_to(self.key, self.notes, value, sink));
     }
 
     fn open(&mut self, layout: ValueLayout, count: u64) {
@@ -389,12 +400,16 @@ impl ValueSink for OneEntry<'_, '_> {
 
     fn element(&mut self, element: &RdbElement<'_>) {
         if !self.out.stopped {
-            self.out.writer.element(element);
+            self.out.with_sink(|writer, sink| writer.element_to(element, sink));
             self.out.drain_if_full();
         }
     }
 }
 
+#[cfg(test)]
+mod memory_tests;
+#[cfg(test)]
+mod stream_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::emit::ValueSink;
 use crate::hasher::Hasher;
 use crate::types::stream::{Consumer, ConsumerId, Group, Idempotence, Log, Pending, StreamId, Window};
 use crate::types::{Collection, Stream};
+use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::listpack::{Listpack, Malformed};
 use shoal_formats::rdb::{Element, RdbElement, StreamMeta, ValueLayout};
 use std::collections::BTreeMap;
@@ -28,12 +29,51 @@ const NEVER: i64 = -1;
 
 /// Writes a stream. `default_window` is the window of the directives.
 pub(super) fn emit(stream: &Stream, rdb_version: u16, default_window: Window, sink: &mut impl ValueSink) {
+    emit_with(stream, stream.log(), rdb_version, default_window, &|_| true, sink);
+}
+
+/// The payload of a stream that never had entries, with the groups and records of this one. `has_pending`
+/// chooses their pending entries.
+pub(super) fn dump_frame(
+    stream: &Stream,
+    rdb_version: u16,
+    default_window: Window,
+    has_pending: &dyn Fn(StreamId) -> bool,
+) -> Vec<u8> {
+    let mut writer = PayloadWriter::new(rdb_version, false);
+    emit_with(stream, &Log::default(), rdb_version, default_window, has_pending, &mut writer);
+    writer.finish()
+}
+
+/// An upper bound for the length of [`dump_frame`].
+pub(super) fn frame_max_bytes(stream: &Stream) -> usize {
+    /// The numbers and ids of a group, a consumer, a pending entry, a producer or a record.
+    const PART_BYTES: usize = 64;
+    let mut bytes = 2 * PART_BYTES;
+    for (name, group) in stream.groups() {
+        bytes += name.len() + (1 + group.pending_len()) * PART_BYTES;
+        bytes += group.consumers().map(|consumer| consumer.name().len() + PART_BYTES).sum::<usize>();
+    }
+    for (name, records) in stream.idempotence().into_iter().flat_map(Idempotence::producers) {
+        bytes +=
+            name.len() + PART_BYTES + records.map(|(message, _)| message.len() + PART_BYTES).sum::<usize>();
+    }
+    bytes
+}
+
+fn emit_with(
+    stream: &Stream,
+    log: &Log,
+    rdb_version: u16,
+    default_window: Window,
+    has_pending: &dyn Fn(StreamId) -> bool,
+    sink: &mut impl ValueSink,
+) {
     let layout = match rdb_version {
         _ if stream.needs_redis_8_8() => ValueLayout::Stream5,
         ACTIVE_TIMES_SINCE.. => ValueLayout::Stream3,
         _ => ValueLayout::Stream2,
     };
-    let log = stream.log();
     sink.open(layout, log.node_count() as u64);
     for (id, listpack) in log.nodes() {
         sink.element(&Element::StreamNode { id, listpack: listpack.as_bytes() });
@@ -45,10 +85,12 @@ pub(super) fn emit(stream: &Stream, rdb_version: u16, default_window: Window, si
         groups: stream.group_count() as u64,
     }));
     for (name, group) in stream.groups() {
-        emit_group(name, group, sink);
+        emit_group(name, group, has_pending, sink);
         if layout == ValueLayout::Stream5 {
-            sink.element(&Element::Unowned { count: group.unowned_len() as u64 });
-            group.unowned().into_iter().for_each(|(id, _)| sink.element(&Element::UnownedPending { id }));
+            let mut unowned = group.unowned();
+            unowned.retain(|(id, _)| has_pending(*id));
+            sink.element(&Element::Unowned { count: unowned.len() as u64 });
+            unowned.into_iter().for_each(|(id, _)| sink.element(&Element::UnownedPending { id }));
         }
     }
     if layout == ValueLayout::Stream5 {
@@ -68,18 +110,20 @@ fn emit_idempotence(records: Option<&Idempotence>, default_window: Window, sink:
     sink.element(&Element::IdempotenceCounters { added, duplicates });
 }
 
-fn emit_group(name: &[u8], group: &Group, sink: &mut impl ValueSink) {
+fn emit_group(name: &[u8], group: &Group, has_pending: &dyn Fn(StreamId) -> bool, sink: &mut impl ValueSink) {
     let (last_id, entries_read) = (group.last_id, group.entries_read);
-    sink.element(&Element::Group { name, last_id, entries_read, pending: group.pending_len() as u64 });
-    for (id, Pending { delivered_ms, deliveries, .. }) in group.pending_from(StreamId::MIN) {
+    let pending = || group.pending_from(StreamId::MIN).filter(|(id, _)| has_pending(*id));
+    sink.element(&Element::Group { name, last_id, entries_read, pending: pending().count() as u64 });
+    for (id, Pending { delivered_ms, deliveries, .. }) in pending() {
         sink.element(&Element::GroupPending { id, delivered_ms, deliveries });
     }
     sink.element(&Element::Consumers { count: group.consumer_count() as u64 });
     for consumer in group.consumers() {
         let &Consumer { seen_ms, active_ms, .. } = consumer;
-        let (name, pending) = (consumer.name(), consumer.pending_len() as u64);
-        sink.element(&Element::Consumer { name, seen_ms, active_ms, pending });
-        for id in consumer.pending_from(StreamId::MIN) {
+        let ids = || consumer.pending_from(StreamId::MIN).filter(|id| has_pending(*id));
+        let pending = ids().count() as u64;
+        sink.element(&Element::Consumer { name: consumer.name(), seen_ms, active_ms, pending });
+        for id in ids() {
             sink.element(&Element::ConsumerPending { id });
         }
     }

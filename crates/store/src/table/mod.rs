@@ -45,6 +45,7 @@ use bucket::SLOTS;
 use chunks::Chunks;
 use directory::Directory;
 use segment::{MAX_SLOTS, Segment, Shortcut};
+use shoal_protocol::size_class;
 use std::num::NonZeroU64;
 
 pub const NO_DEADLINE: u64 = u64::MAX;
@@ -165,7 +166,7 @@ impl<T: Item> Table<T> {
     /// Bytes held by the table itself, without its items.
     pub fn size_bytes(&self) -> usize {
         self.directory.size_bytes()
-            + self.segments.capacity() * size_of::<Segment<T>>()
+            + size_class(self.segments.capacity() * size_of::<Segment<T>>())
             + self.segments.iter().map(Segment::size_bytes).sum::<usize>()
     }
 

@@ -6,6 +6,7 @@ use super::bucket::{Bucket, Item, ItemMut, ItemRef, SLOTS};
 use super::{CURSOR_BITS, NO_DEADLINE};
 use crate::hasher::Hasher;
 use crate::mover::Mover;
+use shoal_protocol::size_class;
 use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
@@ -248,7 +249,7 @@ impl<T: Item> Segment<T> {
     }
 
     pub fn size_bytes(&self) -> usize {
-        self.buckets.len() * size_of::<Bucket>()
+        size_class(self.buckets.len() * size_of::<Bucket>())
     }
 
     /// Returns true if the buckets have moved. The shortcut is outdated then.

@@ -13,7 +13,7 @@
 
 use crate::mover::Mover;
 use crate::table::{Item, ItemRef};
-use shoal_formats::thin_bytes::size_class;
+use shoal_protocol::size_class;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::fmt;
 use std::ptr::NonNull;

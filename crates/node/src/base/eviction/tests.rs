@@ -1,6 +1,6 @@
 //! Eviction as clients, replicas and INFO see it.
 
-use super::{Eviction, Pressure, time_limit_us};
+use super::{Eviction, Housekeeping, Pressure, time_limit_us};
 use crate::testing::{Fixture, Ground};
 
 const OUT_OF_MEMORY: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
@@ -243,7 +243,7 @@ fn the_time_over_the_limit_counts_until_memory_is_free() {
         (1, Pressure::Fine, (14, 0)),
     ] {
         ground.host.facts.used_memory_bytes = used_bytes;
-        assert_eq!(eviction.evict(&mut ground.below(), None), pressure);
+        assert_eq!(eviction.evict(&mut ground.below(), None, Housekeeping::default()), pressure);
         ground.host.advance_us(7);
         assert_eq!(eviction.exceeded_us(&ground.below()), exceeded_us);
     }

@@ -4,7 +4,7 @@
 //! meanwhile. A shared child would let a slow target delay the others. Different sources send at the same time.
 
 use super::facts::JobFacts;
-use super::import::{message_of, word_of};
+use super::import::{NO_ROOM, message_of, word_of};
 use crate::base::{Base, Below, Hold};
 use crate::change_log::encoded;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
@@ -28,6 +28,9 @@ const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
 const UNLIMITED_CHANGES_MAX_BYTES: u64 = 256 * 1024 * 1024;
 
 const TOO_MANY_CHANGES: &str = "Too many changes came while the keys were sent";
+
+const TARGET_IS_FULL: &str =
+    "The slots do not fit into the maxmemory of the target node. Raise it, or move fewer slots";
 
 const NO_EPOCH: &str = "The machine of the cluster does not say its epoch";
 
@@ -219,7 +222,8 @@ impl ExportJob {
 
     /// The size of the keys and changes that wait to be sent.
     pub fn buffered_bytes(&self, base: &Base) -> u64 {
-        self.changes_bytes + self.waiting_bytes(base).unwrap_or(0) as u64
+        (self.changes.len() * CHANGES_BLOCK_BYTES) as u64
+            + self.handle.map_or(0, |handle| base.link_bytes(handle))
     }
 
     /// Whether a cancellation would end the export.
@@ -396,14 +400,15 @@ impl ExportJob {
         }
     }
 
-    fn add_changes(&mut self, bytes: &[u8]) {
+    fn add_changes(&mut self, mut bytes: &[u8]) {
         self.changes_bytes += bytes.len() as u64;
-        match self.changes.back_mut() {
-            Some(block) if block.len() + bytes.len() <= CHANGES_BLOCK_BYTES => block.extend_from_slice(bytes),
-            _ => {
-                let mut block = Vec::with_capacity(bytes.len().max(CHANGES_BLOCK_BYTES));
-                block.extend_from_slice(bytes);
-                self.changes.push_back(block);
+        while !bytes.is_empty() {
+            match self.changes.back_mut().filter(|block| block.len() < CHANGES_BLOCK_BYTES) {
+                Some(block) => {
+                    let count = bytes.len().min(CHANGES_BLOCK_BYTES - block.len());
+                    block.extend_from_slice(bytes.split_off(..count).unwrap_or_default());
+                }
+                None => self.changes.push_back(Vec::with_capacity(CHANGES_BLOCK_BYTES)),
             }
         }
     }
@@ -497,9 +502,12 @@ fn read_value(value: &Value) -> Option<ExportInput> {
         return value.as_text().map(|text| ExportInput::Reply(Ok(text.into_owned())));
     };
     let words: Vec<&[u8]> = words.iter().filter_map(Value::as_bytes).collect();
-    let [cluster, syncslots, word, ..] = words.as_slice() else { return None };
+    let [cluster, syncslots, word, rest @ ..] = words.as_slice() else { return None };
     if !cluster.eq_ignore_ascii_case(b"CLUSTER") || !syncslots.eq_ignore_ascii_case(b"SYNCSLOTS") {
         return None;
+    }
+    if rest == [NO_ROOM.as_bytes()] {
+        return Some(ExportInput::Abort(TARGET_IS_FULL));
     }
     message_of(word, None).map(ExportInput::Message)
 }

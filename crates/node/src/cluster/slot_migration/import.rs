@@ -22,6 +22,9 @@ use shoal_store::Keyspace;
 /// The error code if the cluster bus does not answer. Then it is unknown whether the slots are claimed.
 const NO_ANSWER: &str = "CLUSTERDOWN";
 
+/// The word after GAVE-UP if the keys do not fit. Sources that do not know it ignore it.
+pub(super) const NO_ROOM: &str = "OOM";
+
 /// A running import, on this node or on its primary.
 #[derive(Debug)]
 pub(super) struct ImportJob {
@@ -107,6 +110,22 @@ impl ImportJob {
         self.machine.is_in_progress()
             && !self.is_elsewhere()
             && self.machine.state() != ImportState::FailoverGranted
+    }
+
+    pub fn can_make_room(&self, keys: &Keyspace) -> bool {
+        self.can_be_cancelled() && self.facts.slots.iter().any(|slot| keys.slot_len(slot) > 0)
+    }
+
+    /// Ends the import because its keys do not fit, and tells the source.
+    pub fn refuse(&mut self, below: &mut Below<'_>, drops: &mut Drops) {
+        let bytes = encoded(&["CLUSTER", "SYNCSLOTS", word_of(LinkMessage::GaveUp), NO_ROOM]);
+        self.handle.into_iter().for_each(|handle| below.write_to(handle, &mut None, &bytes));
+        let reason = "Ran out of memory (OOM) during slot import".to_owned();
+        self.input(below, drops, ImportInput::Abort(reason), &mut None);
+    }
+
+    pub fn link(&self) -> Option<Handle> {
+        self.handle
     }
 
     pub fn has_ended(&self) -> bool {

@@ -110,6 +110,23 @@ impl Migrations {
         self.exports.iter().map(|job| job.buffered_bytes(base)).sum()
     }
 
+    /// The memory of the links to sources.
+    pub fn import_bytes(&self, base: &Base) -> u64 {
+        self.imports.iter().filter_map(ImportJob::link).map(|handle| base.link_bytes(handle)).sum()
+    }
+
+    /// Whether [`Migrations::refuse_newest_import`] would free memory.
+    pub fn has_imported_keys(&self, keys: &Keyspace) -> bool {
+        self.imports.iter().any(|job| job.can_make_room(keys))
+    }
+
+    /// Gives up an import, because the node would have to evict keys or refuse writes.
+    pub fn refuse_newest_import(&mut self, below: &mut Below<'_>) {
+        let newest = self.imports.iter().rfind(|job| job.can_make_room(below.dataset.keys()));
+        let name = newest.map(|job| job.facts().name);
+        self.each_import(below, |job| Some(job.facts().name) == name, ImportJob::refuse);
+    }
+
     /// The newest migration with this name and direction.
     pub fn find(&mut self, keys: &Keyspace, (name, is_import): JobKey) -> Option<&JobFacts> {
         self.facts(keys).find(|facts| facts.name == name && facts.is_import == is_import)

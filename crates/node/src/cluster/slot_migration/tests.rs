@@ -730,3 +730,33 @@ fn cursors_lead_through_the_slots() {
         ("TRIMSLOTS RANGES 9223372036854775807 1 1", "-ERR invalid number of ranges"),
     ]);
 }
+
+#[test]
+fn an_import_that_does_not_fit_ends_before_it_costs_a_key() {
+    for policy in ["allkeys-lru", "noeviction"] {
+        let mut pair = Pair::new();
+        (0..20).for_each(|number| drop(pair.source.run(&format!("SETRANGE {{a}}{number} 10000 v"))));
+        pair.target.base_memory_bytes = Some(1_000_000);
+        pair.target.configure(&["maxmemory", "1100000", "maxmemory-policy", policy]);
+        pair.target.check("SET c v", "+OK");
+        pair.begin();
+        pair.run();
+        pair.snapshot();
+        pair.run();
+        pair.target.check_all(&[("APPEND c w", ":2"), ("DBSIZE", ":1")]);
+        assert!(pair.target.run("CLUSTER GETSLOTMIGRATIONS").contains("out of memory"));
+    }
+}
+
+#[test]
+fn the_waiting_changes_of_an_export_evict_nothing() {
+    let mut pair = Pair::new();
+    pair.source.configure(&["maxmemory", "1100000", "maxmemory-policy", "allkeys-lru"]);
+    pair.begin();
+    pair.run();
+    for count in 0..100 {
+        pair.source.host.facts.used_memory_bytes = 1_000_000 + count * 10_000;
+        pair.source.check(&format!("SET a {}", "v".repeat(10_000)), "+OK");
+    }
+    assert_eq!(pair.source.node.stats().evicted_keys, 0);
+}

@@ -72,7 +72,7 @@ fn divide_memory(
         table_bytes,
         backlog_bytes: base.changes.stream.bytes().size_bytes() as u64 - replica_output_bytes,
         replica_client_bytes: replica_output_bytes,
-        uncounted_bytes: base.unevictable_bytes(),
+        uncounted_bytes: node.housekeeping().bytes(base),
         aof_bytes: base.changes.aof.waiting_bytes(),
         export_bytes: node.cluster.migrations.export_bytes(base),
         script_bytes: base.dataset.scripts.bytes() as u64,
@@ -96,6 +96,7 @@ fn divide_memory(
         + found.normal_client_bytes
         + found.replica_client_bytes
         + found.aof_bytes
+        + base.dataset.keys().accounted_bytes()
         + found.script_bytes
         + found.function_bytes;
     found.dataset_bytes = found.process.used_memory_bytes.saturating_sub(found.overhead_bytes);
@@ -162,6 +163,10 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     let import_peak_bytes = node.base.stats.slot_import_peak_bytes.max(found.import_bytes);
     lines.field("mem_cluster_slot_migration_input_buffer_peak", import_peak_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
+    lines.field("mem_snapshot", node.base.dataset.keys().snapshot_memory().bytes());
+    lines.field("mem_sync_buffers", node.synchronisation_bytes());
+    lines.field("mem_held_replies", node.replication.quorum.held_bytes());
+    lines.field("mem_lazyfree_pending", node.base.dataset.keys().garbage_memory().bytes());
     lines.field("mem_allocator", &process.allocator);
     // Tables grow without a second table.
     lines.field("mem_overhead_db_hashtable_rehashing", 0);

@@ -6,6 +6,9 @@ use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use std::collections::VecDeque;
 
+/// An empty list keeps the memory of this many marks.
+const KEPT_MARKS: usize = 1024;
+
 /// The conditions that output must meet. Marks of a later turn never have smaller ones.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Need {
@@ -28,6 +31,13 @@ struct Mark {
 pub(super) struct HeldReplies {
     marks: VecDeque<Mark>,
     bytes: usize,
+}
+
+impl super::Quorum {
+    /// The memory of the replies that wait for a majority.
+    pub fn held_bytes(&self) -> usize {
+        self.leading().map_or(0, |leading| leading.held_bytes())
+    }
 }
 
 impl HeldReplies {
@@ -90,6 +100,9 @@ impl HeldReplies {
                 base.core.clients.mark_pending(mark.handle);
             }
             self.marks.pop_front();
+        }
+        if self.marks.is_empty() {
+            self.marks.shrink_to(KEPT_MARKS);
         }
     }
 }

@@ -37,6 +37,13 @@ pub(super) struct Single {
     pub early: Vec<u8>,
 }
 
+impl super::Upstream {
+    /// The bytes of the stream that have arrived, but are not applied yet.
+    pub fn unapplied_bytes(&self) -> u64 {
+        if let Link::Up(incoming) = &self.link { incoming.unapplied_bytes() } else { self.kept_bytes() }
+    }
+}
+
 impl Link {
     /// The main connection, if there is one. The separate snapshot connection does not count.
     pub fn handle(&self) -> Option<Handle> {

@@ -1,4 +1,4 @@
-//! Memory that returns to the system.
+//! Memory as the real allocator counts it.
 
 use crate::support::{SOON, Server, field, wait_for};
 
@@ -49,4 +49,33 @@ fn keystats_finds_the_largest_keys() {
     assert!(report.contains("Keys sampled: 101\n"), "{report}");
     assert!(report.contains(" list       \"big\"\n\n--- Top size per type"), "{report}");
     assert!(report.contains("list       \"big\" has 3 items"), "{report}");
+}
+
+fn memory(server: &Server, name: &str) -> u64 {
+    server.info("memory", name).unwrap().parse().unwrap()
+}
+
+/// Each script runs during a snapshot that hangs at its first chunk. The data always fit.
+#[test]
+fn the_old_values_of_a_snapshot_evict_nothing() {
+    const FILL: &str = "for n = 1, 4000 do local value = string.rep('v', n % 10 == 0 and 9000 or 100) .. n
+        redis.call('SET', n, value) redis.call('HSET', 'hash', n, value) redis.call('ZADD', 'zset', n, value)
+        redis.call('SADD', 'set', value) redis.call('RPUSH', 'list', value) redis.call('XADD', 'log', n, 'f', value)
+        end redis.call('SETRANGE', 'bits', 9000000, 'x') return 'done'";
+    const CHANGE: &str = "redis.call('HSET', 'hash', 1, 1) redis.call('ZADD', 'zset', 1, 1) redis.call('SADD', 'set', 1)
+        redis.call('LPOP', 'list') redis.call('XDEL', 'log', 1) redis.call('SETBIT', 'bits', 1, 1) return 'done'";
+    let delete = "redis.call('UNLINK', 'hash', 'zset', 'set', 'list', 'log', 'bits')";
+    for script in [CHANGE, &format!("{delete} {FILL}"), &format!("redis.call('FLUSHDB', 'ASYNC') {FILL}")] {
+        let server = Server::shoal("maxmemory-policy allkeys-lru\nrdb-key-save-delay 600000000");
+        assert_eq!(server.call(&["EVAL", FILL, "0"]), "done");
+        let limit = memory(&server, "used_memory") + 1_000_000;
+        assert_eq!(server.call(&["CONFIG", "SET", "maxmemory", &limit.to_string()]), "OK");
+        server.call(&["BGSAVE"]);
+        assert_eq!(server.call(&["EVAL", script, "0"]), "done");
+        assert_eq!(server.call(&["DBSIZE"]), "4006", "{script}");
+        wait_for("INFO shows the old values", SOON, || memory(&server, "mem_snapshot") > 25_000_000);
+        // The limit still holds for new data.
+        server.call(&["SETRANGE", "more", "20000000", "x"]);
+        wait_for("keys are evicted", SOON, || server.info("stats", "evicted_keys").unwrap() != "0");
+    }
 }

@@ -10,7 +10,7 @@
 
 use super::cell::Cell;
 use crate::mover::Mover;
-use shoal_formats::thin_bytes::size_class;
+use shoal_protocol::size_class;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -265,7 +265,8 @@ impl Chunk {
 
     /// The heap bytes, without the blocks of long elements.
     pub fn size_bytes(&self) -> usize {
-        self.cells.capacity() * size_of::<Cell>() + self.lows.capacity() * size_of::<u32>()
+        size_class(self.cells.capacity() * size_of::<Cell>())
+            + size_class(self.lows.capacity() * size_of::<u32>())
     }
 
     pub fn move_blocks(&mut self, mover: &mut Mover<'_>) {

@@ -6,6 +6,7 @@ use shoal_formats::listpack::{HEADER_BYTES, Listpack};
 use shoal_formats::lzf;
 use shoal_formats::thin_bytes::ThinBytes;
 use shoal_protocol::SharedBytes;
+use shoal_protocol::size_class;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -154,7 +155,9 @@ impl Node {
         match self {
             Self::Packed { listpack, .. } => listpack.size_bytes(),
             Self::Compressed { bytes, .. } => bytes.size_bytes(),
-            Self::Plain(bytes) => bytes.capacity() + size_of::<Vec<u8>>() + 2 * size_of::<usize>(),
+            Self::Plain(bytes) => {
+                size_class(bytes.capacity()) + size_of::<Vec<u8>>() + 2 * size_of::<usize>()
+            }
         }
     }
 

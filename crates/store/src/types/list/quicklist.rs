@@ -21,6 +21,7 @@ use crate::mover::Mover;
 use shoal_formats::listpack::Listpack;
 use shoal_formats::lzf;
 use shoal_protocol::SharedBytes;
+use shoal_protocol::size_class;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
@@ -104,7 +105,7 @@ impl Quicklist {
         let bytes: usize = self.nodes.iter().take(looked_at).map(Node::size_bytes).sum();
         crate::types::scaled(bytes, looked_at, self.nodes.len())
             + size_of::<Self>()
-            + self.nodes.capacity() * size_of::<Node>()
+            + size_class(self.nodes.capacity() * size_of::<Node>())
     }
 
     /// Appends a node of a file. Skips an empty node.

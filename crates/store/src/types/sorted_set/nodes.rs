@@ -18,6 +18,7 @@
 use super::scored::Link;
 use crate::mover::Mover;
 use arrayvec::ArrayVec;
+use shoal_protocol::size_class;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -312,7 +313,7 @@ impl Node {
         match self {
             Self::Leaf(_) => size_of::<Leaf>(),
             Self::Inner(inner) => {
-                size_of::<Inner>() + inner.children.iter().map(Self::size_bytes).sum::<usize>()
+                size_class(size_of::<Inner>()) + inner.children.iter().map(Self::size_bytes).sum::<usize>()
             }
         }
     }

@@ -10,7 +10,7 @@
 #![allow(unsafe_code, reason = "one heap block per member, and pointers to it")]
 
 use crate::table::{Item, prefetch};
-use shoal_formats::thin_bytes::size_class;
+use shoal_protocol::size_class;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
 use std::ptr::NonNull;

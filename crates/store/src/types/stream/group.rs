@@ -7,6 +7,7 @@ use super::id_map::IdMap;
 use super::log::Log;
 use crate::mover::Mover;
 use shoal_formats::stream_id::StreamId;
+use shoal_protocol::size_class;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A group of consumers that share a stream's entries.
@@ -288,9 +289,9 @@ impl Group {
         let consumers = self
             .consumers()
             .take(count)
-            .map(|consumer| 2 * consumer.name.len() + consumer.pending.size_bytes());
+            .map(|consumer| 2 * size_class(consumer.name.len()) + consumer.pending.size_bytes());
         crate::types::scaled(consumers.sum(), count, self.consumer_count())
-            + self.consumers.capacity() * size_of::<Option<Consumer>>()
+            + size_class(self.consumers.capacity() * size_of::<Option<Consumer>>())
             + self.names.len() * size_of::<(Box<[u8]>, ConsumerId)>() * SHARE
             + self.pending.size_bytes()
             + self.by_age.as_ref().map_or(0, BTreeSet::len) * size_of::<Age>() * SHARE

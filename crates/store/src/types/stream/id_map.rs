@@ -5,6 +5,7 @@
 
 use crate::mover::Mover;
 use shoal_formats::stream_id::StreamId;
+use shoal_protocol::size_class;
 use std::collections::{VecDeque, vec_deque};
 use std::slice;
 
@@ -146,8 +147,9 @@ impl<V> IdMap<V> {
 
     /// The approximate number of heap bytes.
     pub(super) fn size_bytes(&self) -> usize {
-        let items: usize = self.runs.iter().map(|run| run.items.capacity()).sum();
-        items * size_of::<(StreamId, V)>() + self.runs.capacity() * size_of::<Run<V>>()
+        let items: usize =
+            self.runs.iter().map(|run| size_class(run.items.capacity() * size_of::<(StreamId, V)>())).sum();
+        items + size_class(self.runs.capacity() * size_of::<Run<V>>())
     }
 
     /// Moves the run with an index, and passes its values to `visit`. Returns the next index.

@@ -6,6 +6,7 @@
 use crate::hasher::Hasher;
 use hashbrown::HashTable;
 use shoal_formats::stream_id::StreamId;
+use shoal_protocol::size_class;
 use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU64;
 use std::ops::{Bound, RangeInclusive};
@@ -207,9 +208,9 @@ impl Producer {
     /// The number of heap bytes, estimated from the newest record.
     fn size_bytes(&self) -> usize {
         size_of::<(Box<[u8]>, Self)>()
-            + self.records.capacity() * size_of::<Record>()
-            + self.records.len() * self.records.back().map_or(0, |record| record.message.len())
-            + self.numbers.allocation_size()
+            + size_class(self.records.capacity() * size_of::<Record>())
+            + self.records.len() * self.records.back().map_or(0, |record| size_class(record.message.len()))
+            + size_class(self.numbers.allocation_size())
     }
 }
 

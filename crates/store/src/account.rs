@@ -1,0 +1,215 @@
+//! Counts the memory that belongs to no key: the old values of a snapshot, and values that wait to be freed.
+//!
+//! A [`Claim`] begins before its memory is allocated or taken over, and ends after that memory is free, on
+//! any thread. Large values take long to measure, so an [`Account`] watches them:
+//!
+//! ```text
+//!  lent ── its key changes ──▶ unmeasured ── Account::measure ──▶ measured
+//!  (counts as data)            (claims its smallest size)         (claims its size)
+//! ```
+
+#![allow(unsafe_code, reason = "two threads read the same entries")]
+
+use crate::database::Garbage;
+use crate::entry::Entry;
+use crate::keyspace::Keyspace;
+use crate::table::Item;
+use shoal_protocol::size_class;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// The smallest block, and the pointer to it.
+const ALLOCATION_MIN_BYTES: usize = 16;
+/// The memory for watching one value, without the name of its key.
+const WATCH_BYTES: usize = size_of::<Kept>() + size_of::<Claim>() + 2 * size_of::<Loan>();
+
+/// The memory of one owner. Clones are the same account.
+#[derive(Clone, Debug, Default)]
+pub struct Account(Arc<Books>);
+
+#[derive(Debug, Default)]
+struct Books {
+    bytes: AtomicUsize,
+    /// Only the executor uses these lists. Each review removes the values that are free.
+    watched: Mutex<Watched>,
+}
+
+#[derive(Debug, Default)]
+struct Watched {
+    lent: Vec<Loan>,
+    unmeasured: Vec<Watch>,
+    /// Another thread began to free these values before they were measured.
+    vanishing: Vec<Weak<Claim>>,
+}
+
+/// Bytes that count for an account until the claim is dropped.
+#[derive(Debug)]
+pub struct Claim {
+    account: Account,
+    bytes: AtomicUsize,
+}
+
+/// Entries that do not change any more, with their claim.
+#[derive(Debug)]
+pub struct Kept {
+    contents: Garbage,
+    /// This field is dropped after the contents.
+    claim: Arc<Claim>,
+}
+
+// SAFETY: entries and tables own all that they point to, and change nothing through a shared reference.
+unsafe impl Sync for Kept {}
+
+#[derive(Debug)]
+struct Watch {
+    kept: Weak<Kept>,
+    claim: Weak<Claim>,
+    least_bytes: usize,
+    measured_bytes: usize,
+    /// The place at which [`Garbage::measure`] continues.
+    table: usize,
+    cursor: u64,
+}
+
+/// A value that its key still had at the last review.
+#[derive(Debug)]
+struct Loan {
+    database: usize,
+    key: Box<[u8]>,
+    identity: Option<usize>,
+    watch: Watch,
+}
+
+impl Account {
+    pub fn bytes(&self) -> u64 {
+        self.0.bytes.load(Ordering::Acquire) as u64
+    }
+
+    pub fn claim(&self, bytes: usize) -> Claim {
+        let claim = Claim { account: self.clone(), bytes: AtomicUsize::new(0) };
+        claim.raise_to(bytes);
+        claim
+    }
+
+    /// Takes over entries that the keyspace has given up.
+    pub(crate) fn keep(&self, contents: Garbage) -> Arc<Kept> {
+        let (kept, watch) = self.watch(contents, WATCH_BYTES);
+        self.watched().adopt(watch);
+        kept
+    }
+
+    /// Takes the result of [`Entry::lend`]. Its value counts as soon as the key does not have it any more.
+    pub(crate) fn borrow(&self, database: usize, twin: Entry) -> Arc<Kept> {
+        let key: Box<[u8]> = twin.key().into();
+        let identity = twin.value_identity();
+        let (kept, watch) = self.watch(Garbage::Entry(twin), WATCH_BYTES + 2 * size_class(key.len()));
+        self.watched().lent.push(Loan { database, key, identity, watch });
+        kept
+    }
+
+    /// Finds the lent values that their keys have given up.
+    pub(crate) fn review_loans(&self, keys: &Keyspace) {
+        let watched = &mut *self.watched();
+        let has_ended = |loan: &mut Loan| {
+            let database = keys.database(loan.database);
+            let identity = |found| database.entry(found).value_identity();
+            loan.watch.is_over() || database.find(&loan.key).and_then(identity) != loan.identity
+        };
+        let ended: Vec<Loan> = watched.lent.extract_if(.., has_ended).collect();
+        ended.into_iter().for_each(|loan| watched.adopt(loan.watch));
+    }
+
+    pub(crate) fn forget_freed(&self) {
+        let watched = &mut *self.watched();
+        watched.unmeasured.retain(|watch| !watch.is_over());
+        watched.unmeasured.shrink_to_fit();
+        watched.vanishing.retain(|claim| claim.strong_count() > 0);
+        watched.lent.shrink_to_fit();
+    }
+
+    /// Measures one value, or some keys of a table. Returns false if none are left. `garbage` receives the
+    /// value if its owner has dropped it meanwhile.
+    pub(crate) fn measure(&self, garbage: &mut Vec<Garbage>) -> bool {
+        let watched = &mut *self.watched();
+        let Some(mut watch) = watched.unmeasured.pop() else { return false };
+        let Some(kept) = watch.kept.upgrade() else {
+            watched.vanishing.push(watch.claim);
+            return true;
+        };
+        let (bytes, has_more) = kept.contents.measure(&mut watch.table, &mut watch.cursor);
+        watch.measured_bytes += bytes;
+        kept.claim.raise_to(watch.measured_bytes);
+        watched.unmeasured.extend(has_more.then_some(watch));
+        garbage.extend(Arc::into_inner(kept).map(|kept| kept.contents));
+        true
+    }
+
+    /// Whether the size of all values is known.
+    pub(crate) fn is_complete(&self) -> bool {
+        let watched = &mut *self.watched();
+        watched.vanishing.retain(|claim| claim.strong_count() > 0);
+        watched.vanishing.is_empty() && watched.unmeasured.is_empty()
+    }
+
+    fn watch(&self, contents: Garbage, own_bytes: usize) -> (Arc<Kept>, Watch) {
+        let least_bytes = match &contents {
+            Garbage::Entry(entry) if entry.text().is_some() => entry.size_bytes(0),
+            _ => contents.cost() * ALLOCATION_MIN_BYTES,
+        };
+        let kept = Arc::new(Kept { contents, claim: Arc::new(self.claim(own_bytes)) });
+        let watch = Watch {
+            kept: Arc::downgrade(&kept),
+            claim: Arc::downgrade(&kept.claim),
+            least_bytes: own_bytes + least_bytes,
+            measured_bytes: own_bytes,
+            table: 0,
+            cursor: 0,
+        };
+        (kept, watch)
+    }
+
+    fn watched(&self) -> MutexGuard<'_, Watched> {
+        self.0.watched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Watched {
+    fn adopt(&mut self, watch: Watch) {
+        if let Some(claim) = watch.claim.upgrade() {
+            claim.raise_to(watch.least_bytes);
+            self.unmeasured.push(watch);
+        }
+    }
+}
+
+impl Watch {
+    fn is_over(&self) -> bool {
+        self.claim.strong_count() == 0
+    }
+}
+
+impl Claim {
+    pub(crate) fn account(&self) -> &Account {
+        &self.account
+    }
+
+    #[inline]
+    pub(crate) fn raise_to(&self, bytes: usize) {
+        if bytes > self.bytes.load(Ordering::Relaxed) {
+            let before = self.bytes.fetch_max(bytes, Ordering::Relaxed);
+            self.account.0.bytes.fetch_add(bytes.saturating_sub(before), Ordering::AcqRel);
+        }
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.account.0.bytes.fetch_sub(*self.bytes.get_mut(), Ordering::AcqRel);
+    }
+}
+
+impl Kept {
+    pub(crate) fn contents(&self) -> &Garbage {
+        &self.contents
+    }
+}
