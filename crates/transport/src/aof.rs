@@ -16,6 +16,7 @@ use crate::disk::{self, DiskFile, DiskWriter, SharedDisk};
 use shoal_config::AppendFsync;
 use shoal_event_loop::error_text;
 use shoal_node::{AofHealth, AppendOnlyFiles, SnapshotContext};
+use shoal_protocol::size_class;
 use shoal_store::Keyspace;
 use shoal_system::processors::{Work, run_as};
 use std::fs;
@@ -40,6 +41,8 @@ const SNAPSHOT_START_BYTES: u64 = 4096;
 struct State {
     file: Option<Arc<dyn DiskFile>>,
     queue: Vec<u8>,
+    /// The memory of the bytes that the thread is writing.
+    writing_bytes: usize,
     /// The thread is writing or syncing the file.
     is_busy: bool,
     /// The thread is syncing the file.
@@ -71,6 +74,7 @@ impl State {
             error: self.error.clone(),
             sync_error: self.sync_error.clone(),
             queued_bytes: self.queue.len() as u64,
+            memory_bytes: (size_class(self.queue.capacity()) + self.writing_bytes) as u64,
             is_sync_pending: self.is_syncing,
             delayed_syncs: self.delayed_syncs,
             synced_bytes: self.synced_bytes,
@@ -551,12 +555,14 @@ fn write(shared: &Shared) {
 fn write_queued<'a>(shared: &'a Shared, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
     let Some(file) = state.file.clone() else { return state };
     let bytes = std::mem::take(&mut state.queue);
+    state.writing_bytes = size_class(bytes.capacity());
     state.writing_since = state.queued_since.take();
     state.is_busy = true;
     drop(state);
     let (written, failure) = write_as_possible(&*file, &bytes);
     let mut state = shared.lock();
     state.is_busy = false;
+    state.writing_bytes = 0;
     let queued_since = state.writing_since.take();
     if written > 0 {
         let since = queued_since.unwrap_or_else(Instant::now);

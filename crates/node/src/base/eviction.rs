@@ -48,7 +48,7 @@ impl Housekeeping {
     pub fn bytes(&self, base: &Base) -> u64 {
         self.link_bytes
             + base.replica_output_bytes()
-            + base.changes.aof.waiting_bytes()
+            + base.changes.aof.memory_bytes()
             + base.changes.exported.memory_bytes()
             + base.dataset.keys().accounted_bytes()
     }

@@ -1,9 +1,11 @@
 //! The commands for the append-only file that the shell has not received yet.
 
 use super::encoded;
+use crate::host::AofHealth;
 use shoal_config::Config;
 use shoal_formats::ReplicationPlace;
 use shoal_formats::aof::{BlockHead, PREVIOUS_SIZE_PREFIX};
+use shoal_protocol::size_class;
 use shoal_state_machine::Now;
 
 /// The maximum capacity that the buffer keeps after a flush.
@@ -22,6 +24,8 @@ pub(crate) struct AofBuffer {
     taken_bytes: u64,
     /// The bytes among them that wait for the disk.
     queued_bytes: u64,
+    /// The memory in which the shell keeps them.
+    queue_memory_bytes: u64,
     /// The last database that a `SELECT` in the file has selected.
     selected_database: Option<usize>,
     /// The time for the timestamp of the next command, in seconds since 1970. `None` if `aof-timestamp-enabled` is off.
@@ -56,6 +60,10 @@ impl AofBuffer {
         self.buffer.len() as u64 + self.queued_bytes
     }
 
+    pub fn memory_bytes(&self) -> u64 {
+        size_class(self.buffer.capacity()) as u64 + self.queue_memory_bytes
+    }
+
     /// Sets the time for the timestamps of the commands that follow.
     #[inline]
     pub fn set_time(&mut self, config: &Config, now: Now) {
@@ -84,6 +92,7 @@ impl AofBuffer {
         (self.buffer, self.selected_database, self.place, self.has_old_place) =
             (Vec::new(), None, None, false);
         self.timestamp_bytes = 0;
+        self.queue_memory_bytes = 0;
         std::mem::take(&mut self.is_open)
     }
 
@@ -108,9 +117,10 @@ impl AofBuffer {
         std::mem::take(&mut self.buffer)
     }
 
-    /// Reuses the memory of bytes that the shell has received. `queued_bytes` still wait for the disk.
-    pub fn written(&mut self, mut bytes: Vec<u8>, queued_bytes: u64) {
-        self.queued_bytes = queued_bytes;
+    /// Reuses the memory of bytes that the shell has received.
+    pub fn written(&mut self, mut bytes: Vec<u8>, health: &AofHealth) {
+        self.queued_bytes = health.queued_bytes;
+        self.queue_memory_bytes = health.memory_bytes;
         if bytes.capacity() <= BUFFER_KEPT_BYTES {
             bytes.clear();
             self.buffer = bytes;

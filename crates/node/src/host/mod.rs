@@ -154,6 +154,8 @@ pub struct AofHealth {
     pub sync_error: Option<String>,
     /// Bytes that wait to be written.
     pub queued_bytes: u64,
+    /// The memory of these bytes, and of those that are being written.
+    pub memory_bytes: u64,
     /// A sync to the disk is running.
     pub is_sync_pending: bool,
     /// The number of writes that had to wait for the disk.

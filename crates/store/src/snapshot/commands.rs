@@ -6,11 +6,13 @@
 //! follow. The access clocks of keys are left out.
 
 use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, SnapshotOptions, Stopped, Summary, stream};
+use crate::account::Claim;
 use crate::batch::Record;
 use crate::entry::{Text, Value};
 use crate::types::list::End;
 use crate::types::stream::{Group, Pending, StreamId};
 use crate::types::{Array, Collection, Hash, List, Set, SortedSet, Stream};
+use shoal_formats::aof::BlockHead;
 use shoal_formats::rdb::{VERSION, VERSION_OF_REDIS_7_0};
 use shoal_protocol::number::DoubleText;
 
@@ -27,12 +29,14 @@ impl Snapshot<'_> {
             bytes: Vec::new(),
             sink,
             options: self.options,
+            has_blocks: self.options.aof_base && self.options.checksum,
+            buffer: self.options.memory.claim(0),
             summary: Summary::default(),
             stopped: false,
         };
         if self.options.timestamps {
             let text = format!("#TS:{}\r\n", self.options.now.unix_s());
-            out.bytes.extend_from_slice(text.as_bytes());
+            out.send(text.as_bytes());
         }
         for (name, ranges) in self.options.imports.iter().filter(|_| self.options.only_slots.is_none()) {
             out.command(6 + 2 * ranges.len()).word(b"CLUSTER").word(b"SYNCSLOTS").word(b"ESTABLISH");
@@ -51,6 +55,10 @@ struct Commands<'a> {
     bytes: Vec<u8>,
     sink: &'a mut dyn FnMut(Chunk<'_>) -> bool,
     options: &'a SnapshotOptions,
+    /// Each run of whole commands follows its checksum.
+    has_blocks: bool,
+    /// The memory of `bytes`, if a block is long.
+    buffer: Claim,
     summary: Summary,
     stopped: bool,
 }
@@ -67,7 +75,7 @@ impl Encoder for Commands<'_> {
         self.summary.keys += 1;
         match value {
             Value::String(text) => {
-                self.command(3).word(b"SET").word(key).text(text);
+                text.with_bytes(|bytes| self.command(3).word(b"SET").word(key).last_word(bytes));
             }
             Value::List(list) => self.list(key, list),
             Value::Set(set) => self.set(key, set),
@@ -91,6 +99,9 @@ impl Encoder for Commands<'_> {
 
 impl Commands<'_> {
     fn command(&mut self, words: usize) -> &mut Self {
+        if self.bytes.len() >= CHUNK_BYTES {
+            self.drain();
+        }
         self.head(b'*', words)
     }
 
@@ -103,8 +114,11 @@ impl Commands<'_> {
 
     fn word(&mut self, word: &[u8]) -> &mut Self {
         self.head(b'$', word.len());
+        if self.has_blocks {
+            self.buffer.raise_to(grown_bytes(self.bytes.len() + word.len()));
+        }
         for piece in word.chunks(CHUNK_BYTES) {
-            if self.bytes.len() >= CHUNK_BYTES {
+            if self.bytes.len() >= CHUNK_BYTES && !self.has_blocks {
                 self.drain();
             }
             self.bytes.extend_from_slice(piece);
@@ -122,12 +136,33 @@ impl Commands<'_> {
         text.with_bytes(|bytes| self.word(bytes))
     }
 
-    fn drain(&mut self) {
-        if !self.stopped && !self.bytes.is_empty() {
-            self.summary.bytes += self.bytes.len() as u64;
-            self.stopped = !(self.sink)(Chunk { bytes: &self.bytes, keys: self.summary.keys });
+    /// Ends a command. A long word is not copied.
+    fn last_word(&mut self, word: &[u8]) {
+        if word.len() < CHUNK_BYTES {
+            self.word(word);
+        } else {
+            self.head(b'$', word.len()).drain_with([word, b"\r\n"]);
         }
-        self.bytes.clear();
+    }
+
+    fn drain(&mut self) {
+        self.drain_with([&[], &[]]);
+    }
+
+    fn drain_with(&mut self, rest: [&[u8]; 2]) {
+        let mut bytes = std::mem::take(&mut self.bytes);
+        let parts = [&bytes, rest[0], rest[1]];
+        if self.has_blocks && !bytes.is_empty() {
+            self.send(&BlockHead::of(&parts, 0).to_line());
+        }
+        parts.iter().flat_map(|part| part.chunks(2 * CHUNK_BYTES)).for_each(|piece| self.send(piece));
+        bytes.clear();
+        self.bytes = bytes;
+    }
+
+    fn send(&mut self, bytes: &[u8]) {
+        self.summary.bytes += bytes.len() as u64;
+        self.stopped = self.stopped || !(self.sink)(Chunk { bytes, keys: self.summary.keys });
     }
 
     /// Adds elements to a collection in groups. `write` writes each element as `words` words.
@@ -248,8 +283,7 @@ impl Commands<'_> {
     /// Creates a stream without its entries, and with the pending entries that `has_pending` chooses.
     fn frame(&mut self, key: &[u8], stream: &Stream, has_pending: &dyn Fn(StreamId) -> bool) {
         let options = self.options;
-        // A growing buffer has up to twice its length, and its size class adds a quarter.
-        let _claim = options.memory.claim(stream::frame_max_bytes(stream) * 5 / 2);
+        let _claim = options.memory.claim(grown_bytes(stream::frame_max_bytes(stream)));
         // Redis 7.0 loads the file too. It skips the second payload, which adds the active times.
         let mut consumers = stream.groups().flat_map(|(_, group)| group.consumers());
         let versions: &[u16] = if options.store.rdb_version < VERSION {
@@ -276,4 +310,9 @@ impl Commands<'_> {
             self.word(b"JUSTID").word(b"FORCE");
         }
     }
+}
+
+/// The memory of a buffer that has grown to this length. It can have doubled, and its size class adds a quarter.
+fn grown_bytes(length: usize) -> usize {
+    length * 5 / 2
 }

@@ -53,7 +53,7 @@ pub struct SnapshotOptions {
     pub now: Now,
     /// Version, compression and the decay of access counters.
     pub store: StoreOptions,
-    /// `rdbchecksum`.
+    /// `rdbchecksum`, or `aof-checksums` for a base of commands.
     pub checksum: bool,
     pub used_memory_bytes: u64,
     /// The position in the replication stream, if there is one.

@@ -35,7 +35,7 @@ fn load(files: Files, checksums: &str) -> Result<Fixture, String> {
 
 #[test]
 fn no_flipped_bit_changes_the_data() {
-    for name in [FIRST] {
+    for name in [FIRST, "appendonly.aof.2.base.aof"] {
         let mut fixture = started(&[("aof-use-rdb-preamble", "no")]);
         write(&mut fixture, &[&["SET a balance=1000", "INCR b"], &["SET c 0123456789"]]);
         if name != FIRST {

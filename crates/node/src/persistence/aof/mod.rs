@@ -218,7 +218,7 @@ impl Aof {
         let health = below.host.aof_files().append(&bytes, policy);
         self.current_size += bytes.len() as u64;
         self.increment_size += bytes.len() as u64;
-        below.changes.aof.written(bytes, health.queued_bytes);
+        below.changes.aof.written(bytes, &health);
         self.delayed_syncs = health.delayed_syncs;
         self.is_sync_pending = health.is_sync_pending;
 
@@ -499,6 +499,9 @@ impl Aof {
         options.as_commands = !config.aof_use_rdb_preamble
             && options.functions.is_empty()
             && config.durability == Durability::Async;
+        if options.as_commands {
+            options.checksum = config.aof_checksums;
+        }
         options.timestamps = config.aof_timestamp_enabled;
         let form = if options.as_commands { BaseForm::Commands } else { BaseForm::Snapshot };
         (SnapshotContext { sync_often: config.aof_rewrite_incremental_fsync, ..context }, form)
