@@ -218,6 +218,10 @@ directives! {
     disable_thp: bool = true, "disable-thp", Kind::Bool, [IMMUTABLE];
     /// The clients that may use DEBUG.
     enable_debug_command: ProtectedAction = ProtectedAction::No, "enable-debug-command", Kind::Choice(ProtectedAction::WORDS), [IMMUTABLE];
+    /// Whether the server makes slow internal checks (Valkey 8).
+    enable_debug_assert: bool = false, "enable-debug-assert", Kind::Bool, [HIDDEN];
+    /// A text for crash reports (Valkey 8).
+    debug_context: String = String::new(), "debug-context", TEXT, [HIDDEN];
     /// The clients that may use MODULE.
     enable_module_command: ProtectedAction = ProtectedAction::No, "enable-module-command", Kind::Choice(ProtectedAction::WORDS), [IMMUTABLE];
     /// The clients that may change protected directives.
@@ -305,6 +309,8 @@ directives! {
     /// Whether a full synchronisation may use a separate connection for the snapshot. The primary and the replica must both
     /// enable it.
     dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Kind::Bool, [NEWER];
+    /// Whether a snapshot for a replica has its own connection (Redis 8).
+    repl_rdb_channel: bool = true, "repl-rdb-channel", Kind::Bool, [HIDDEN];
     /// The password that a replica shows its primary.
     primary_auth: Vec<u8> = Vec::new(), "masterauth" / "primaryauth", OPTIONAL, [SENSITIVE];
     /// The user name with which a replica logs in to its primary.
@@ -431,6 +437,8 @@ directives! {
     lazyfree_lazy_eviction: bool = false, "lazyfree-lazy-eviction", Kind::Bool, [];
     /// Whether expired values are freed in the background.
     lazyfree_lazy_expire: bool = false, "lazyfree-lazy-expire", Kind::Bool, [];
+    /// Whether `SCAN` and `RANDOMKEY` delete expired keys in transactions and scripts (Redis 8).
+    lazyexpire_nested_arbitrary_keys: bool = true, "lazyexpire-nested-arbitrary-keys", Kind::Bool, [HIDDEN];
     /// Whether overwritten values are freed in the background.
     lazyfree_lazy_server_del: bool = false, "lazyfree-lazy-server-del", Kind::Bool, [];
     /// Whether DEL frees as UNLINK does.
@@ -471,6 +479,14 @@ directives! {
     io_threads_beyond_cores: bool = false, "io-threads-beyond-cores", Kind::Bool, [IMMUTABLE HIDDEN];
     /// Whether these threads read too.
     io_threads_do_reads: bool = false, "io-threads-do-reads", Kind::Bool, [IMMUTABLE];
+    /// Whether the threads also run without load (Valkey 9).
+    io_threads_always_active: bool = false, "io-threads-always-active", Kind::Bool, [HIDDEN];
+    /// The number of threads from which replies share values (Valkey 9).
+    min_io_threads_avoid_copy_reply: u32 = 7, "min-io-threads-avoid-copy-reply", integer(0, INT), [HIDDEN];
+    /// The size from which replies share a value (Valkey 9).
+    min_string_size_avoid_copy_reply: u32 = 16384, "min-string-size-avoid-copy-reply", integer(0, INT), [HIDDEN];
+    /// The same size with threads (Valkey 9).
+    min_string_size_avoid_copy_reply_threaded: u32 = 65536, "min-string-size-avoid-copy-reply-threaded", integer(0, INT), [HIDDEN];
     /// How many commands of a client are read ahead (Redis 8).
     lookahead: u64 = 16, "lookahead", integer(1, INT), [HIDDEN];
     /// How many commands the server prepares together (Valkey 8).
@@ -513,6 +529,8 @@ directives! {
     busy_reply_threshold_ms: u64 = 5000, "busy-reply-threshold" / "lua-time-limit", integer(0, LONG), [];
     /// Whether scripts may use functions that were removed from the sandbox.
     lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", Kind::Bool, [IMMUTABLE HIDDEN];
+    /// Valkey's name for `lua-enable-deprecated-api`.
+    lua_enable_insecure_api: bool = false, "lua-enable-insecure-api", Kind::Bool, [HIDDEN];
     /// The memory limit of the values of a script, and that of loaded functions. 0 means `maxmemory`, but at least 64 MiB, and no
     /// limit without `maxmemory`. Garbage, cached scripts, and the buffers for a script's commands and replies do not count. For
     /// a moment, a script can use a multiple of the limit. With 0, one call of `redis.call`, `cjson`, `cmsgpack` or `struct` can
@@ -578,6 +596,8 @@ directives! {
     cluster_node_timeout_ms: u64 = 15000, "cluster-node-timeout", integer(0, LONG), [];
     /// Milliseconds between pings to a random node.
     cluster_ping_interval_ms: u32 = 1000, "cluster-ping-interval", integer(0, INT), [HIDDEN];
+    /// The share of the nodes that a message describes, in percent (Valkey 9).
+    cluster_message_gossip_perc: u32 = 10, "cluster-message-gossip-perc", integer(1, 100), [HIDDEN];
     /// The bus port. 0 means the client port plus 10000.
     cluster_port: u16 = 0, "cluster-port", integer(0, 65535), [IMMUTABLE];
     /// The kind of node name that clients receive.

@@ -6,6 +6,7 @@
 const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
 const ARRAYS: &str = "Slices have 4096 indexes, and choose their form by their density.";
+const SHARING: &str = "Replies always share values from 32 KiB on.";
 const TESTS: &str = "The directive exists for tests of Redis.";
 
 /// The names of the directives, and the reasons.
@@ -16,24 +17,34 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("array-sparse-kmin", ARRAYS),
     ("cluster-compatibility-sample-ratio", TESTS),
     ("cluster-config-save-behavior", "A node always saves the state before it announces it."),
+    ("cluster-message-gossip-perc", "The node chooses the number."),
     ("cluster-slot-migration-sync-buffer-drain-timeout", "The target applies each change as it arrives."),
     ("crash-memcheck-enabled", "A crash report does not test the memory."),
+    ("debug-context", TESTS),
     ("dynamic-hz", "Periodic work does not depend on the number of clients."),
+    ("enable-debug-assert", TESTS),
     ("extended-redis-compatibility", "See `reported-redis-version`."),
     ("ignore-warnings", "No warning stops the start."),
+    ("io-threads-always-active", TESTS),
     ("io-threads-do-reads", "The threads always do both."),
     ("jemalloc-bg-thread", "Shoal has its own thread that frees large values and returns unused memory."),
+    ("lazyexpire-nested-arbitrary-keys", "They always do."),
     ("locale-collate", "`SORT` with `ALPHA` compares bytes."),
     ("lookahead", "The server chooses the number."),
     ("lua-enable-deprecated-api", "These functions weaken the sandbox."),
+    ("lua-enable-insecure-api", "These functions weaken the sandbox."),
+    ("min-io-threads-avoid-copy-reply", SHARING),
+    ("min-string-size-avoid-copy-reply", SHARING),
+    ("min-string-size-avoid-copy-reply-threaded", SHARING),
     ("mptcp", MULTIPATH),
     ("prefetch-batch-max-size", "The server chooses the number."),
-    ("rdb-version-check", "The server refuses snapshots of unknown versions."),
+    ("rdb-version-check", "The server always reads later versions, up to a type that it does not know."),
     ("rdma-bind", RDMA),
     ("rdma-completion-vector", RDMA),
     ("rdma-port", RDMA),
     ("rdma-rx-size", RDMA),
     ("repl-mptcp", MULTIPATH),
+    ("repl-rdb-channel", "See `dual-channel-replication-enabled`."),
     ("replica-full-sync-buffer-limit", "`client-output-buffer-limit` applies."),
     ("replica-lazy-flush", "Another thread always frees the old data."),
     ("tls-dh-params-file", "Key exchange always uses elliptic curves or ML-KEM."),

@@ -193,6 +193,16 @@ impl<'a> RequestKeys<'a> {
         }
     }
 
+    /// Whether the request, or the transaction that it runs, names shard channels instead of keys.
+    fn are_channels(&self, session: &Session) -> bool {
+        let has_no_keys =
+            |command: &Command| command.has(Properties::SHARD_CHANNELS) || command.key_specs.is_empty();
+        match session.transaction.as_ref().filter(|_| self.command.id == CommandId::Exec) {
+            Some(transaction) => transaction.queue.iter().all(|(command, _)| has_no_keys(command)),
+            None => self.command.has(Properties::SHARD_CHANNELS),
+        }
+    }
+
     /// Looks for the keys, each in the database in which its command will run.
     fn presence(&self, keyspace: &Keyspace, now: Now, session: &Session) -> Presence {
         let (mut presence, mut database) = (Presence::default(), session.database);
@@ -303,7 +313,7 @@ fn check_route(
         let has_several = summary.has_several || selects && here + missing > 1;
         return if has_several && missing > 0 { Err(Misroute::HalfMoved) } else { Ok(()) };
     }
-    let may_read_here = session.is_readonly || command.has(Properties::SHARD_CHANNELS);
+    let may_read_here = session.is_readonly || keys.are_channels(session);
     if route.is_mine || route.is_my_primarys && may_read_here && !keys.writes(session, flags) {
         return Ok(());
     }

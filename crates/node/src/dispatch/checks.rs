@@ -322,13 +322,8 @@ pub(super) fn waits_for_snapshot(
     must_wait
 }
 
-/// Whether a command is refused while the memory is full. Such a command needs more memory, or is queued in memory until
-/// EXEC.
+/// Whether a command is refused while the memory is full. Queued commands count for the limits of clients.
 fn wants_memory(session: &Session, command: &Command, flags: Flags) -> bool {
-    let Some(transaction) = &session.transaction else { return flags.contains(Flags::DENYOOM) };
-    match command.id {
-        CommandId::Exec => transaction.any_flags.contains(Flags::DENYOOM),
-        CommandId::Discard | CommandId::Quit | CommandId::Reset => false,
-        _ => true,
-    }
+    let queued = session.transaction.as_ref().filter(|_| command.id == CommandId::Exec);
+    queued.map_or(flags, |queued| queued.any_flags).contains(Flags::DENYOOM)
 }

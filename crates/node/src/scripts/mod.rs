@@ -142,6 +142,8 @@ impl Scripts {
         session.is_import_source = caller.is_import_source;
         session.is_readonly = caller.is_readonly;
         session.is_asking = caller.is_asking;
+        session.last_write_offset = caller.last_write_offset;
+        session.last_aof_position = caller.last_aof_position;
         session
     }
 

@@ -11,7 +11,7 @@ use crate::replication::Replication;
 use crate::requests::may_use_fast_path;
 use shoal_acl::LogContext;
 use shoal_protocol::command::Flags;
-use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
+use shoal_protocol::{Command, ErrorReply, errors};
 use shoal_server_core::Session;
 use shoal_state_machine::Now;
 
@@ -121,12 +121,6 @@ impl Rules {
         if flags.contains(Flags::NOSCRIPT) && !self.may_call_all {
             return Err(ErrorReply::new("ERR This Redis command is not allowed from script"));
         }
-        if waits_for_streams(command, request) {
-            let name = command.name;
-            return Err(ErrorReply::from(format!(
-                "ERR {name} command is not allowed with BLOCK option from scripts"
-            )));
-        }
         if !flags.contains(Flags::STALE) && conditions.replication.is_stale(&base.core.config) {
             return Err(ErrorReply::new("ERR Can not execute the command on a stale replica"));
         }
@@ -203,24 +197,4 @@ fn misroute_error(misroute: Misroute) -> ErrorReply {
         Misroute::Down => "ERR Script attempted to execute a command while the cluster is down",
         _ => "ERR Script attempted to access a non local key in a cluster node",
     })
-}
-
-/// Whether a command reads streams with the option BLOCK. This is an error in scripts. Other blocking commands run in
-/// scripts, but do not wait.
-fn waits_for_streams(command: &Command, request: &Request<'_>) -> bool {
-    if !matches!(command.id, CommandId::Xread | CommandId::Xreadgroup) {
-        return false;
-    }
-    let mut words = request.iter().skip(1);
-    while let Some(word) = words.next() {
-        let values = match word.to_ascii_lowercase().as_slice() {
-            b"block" => return true,
-            b"count" | b"claim" => 1,
-            b"group" => 2,
-            b"noack" => 0,
-            _ => return false,
-        };
-        words.by_ref().take(values).for_each(drop);
-    }
-    false
 }

@@ -29,8 +29,9 @@ fn scripts_run_commands() {
         ("EVAL \"return redis.pcall('BLPOP', 'none', 0)\" 0", "nil"),
         (
             "EVAL \"return redis.pcall('XREAD', 'COUNT', 1, 'BLOCK', 0, 'STREAMS', 's', 0)\" 0",
-            "-ERR xread command is not allowed with BLOCK option from scripts",
+            "nil",
         ),
+        ("EVAL \"return redis.call('WAITAOF', 0, 1, 0)\" 0", "[:0, :0]"),
         ("EVAL \"return redis.call('XREAD', 'STREAMS', 'block', 0)\" 0", "nil"),
         ("EVAL \"redis.call('SELECT', 3) return redis.call('SET', 'other', 1)\" 0", "+OK"),
         ("EXISTS other", ":0"),
