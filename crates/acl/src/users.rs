@@ -11,6 +11,8 @@ pub struct UserId(u32);
 impl UserId {
     /// The user of clients that have not logged in. It always exists.
     pub const DEFAULT: Self = Self(0);
+    /// The user of other nodes that have proved their secret. It has all rights, and no name finds it.
+    pub const NODE: Self = Self(u32::MAX);
 }
 
 /// The name of the user of clients that have not logged in.
@@ -29,6 +31,10 @@ struct Slot {
 pub struct Users {
     slots: Vec<Option<Slot>>,
     names: BTreeMap<Vec<u8>, UserId>,
+    node: Slot,
+    /// The ids of removed users.
+    free: Vec<UserId>,
+    version: u64,
     /// The user `default` of an ACL file that does not define it.
     pub(crate) implicit_default: User,
     /// Whether new users and selectors have all channels (`acl-pubsub-default`).
@@ -47,6 +53,9 @@ impl Users {
         let mut users = Self {
             slots: Vec::new(),
             names: BTreeMap::new(),
+            node: Slot { name: b"(node)".to_vec(), user: User::unrestricted(), is_unrestricted: true },
+            free: Vec::new(),
+            version: 0,
             implicit_default: User::unrestricted(),
             new_have_all_channels,
         };
@@ -59,7 +68,16 @@ impl Users {
     }
 
     fn slot(&self, id: UserId) -> Option<&Slot> {
-        self.slots.get(id.0 as usize)?.as_ref()
+        match self.slots.get(id.0 as usize) {
+            Some(slot) => slot.as_ref(),
+            None => (id == UserId::NODE).then_some(&self.node),
+        }
+    }
+
+    /// A number that grows whenever an existing user changes.
+    #[inline]
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     pub fn user(&self, id: UserId) -> Option<&User> {
@@ -145,15 +163,24 @@ impl Users {
     /// # Errors
     /// A rule is invalid. No rule has been applied.
     pub fn set(&mut self, name: &[u8], rules: &[&[u8]]) -> Result<UserId, SetUserError> {
-        let known = self.find(name);
-        let mut user = known
+        let user = self.with_rules(name, rules)?;
+        Ok(self.put(name, user))
+    }
+
+    /// The user that [`Users::set`] would store.
+    ///
+    /// # Errors
+    /// A rule is invalid.
+    pub fn with_rules(&self, name: &[u8], rules: &[&[u8]]) -> Result<User, SetUserError> {
+        let mut user = self
+            .find(name)
             .and_then(|id| self.user(id).cloned())
             .unwrap_or_else(|| User::new(self.new_have_all_channels));
         for rule in join_selectors(rules)? {
             user.apply(&rule, self.new_have_all_channels)
                 .map_err(|error| SetUserError::Rule { rule: rule.clone(), error })?;
         }
-        Ok(self.put(name, user))
+        Ok(user)
     }
 
     /// Applies the arguments of a `user` line in a configuration file: a name and rules. They replace all earlier rules.
@@ -183,13 +210,11 @@ impl Users {
     /// Replaces a user, or adds one.
     pub(crate) fn put(&mut self, name: &[u8], user: User) -> UserId {
         debug_assert!(is_name(name));
-        let id = self.find(name).unwrap_or_else(|| {
-            let free = self.slots.iter().position(Option::is_none);
-            let index = free.unwrap_or(self.slots.len());
-            if free.is_none() {
-                self.slots.push(None);
-            }
-            UserId(u32::try_from(index).unwrap_or(u32::MAX))
+        let known = self.find(name);
+        self.version += u64::from(known.is_some());
+        let id = known.or_else(|| self.free.pop()).unwrap_or_else(|| {
+            self.slots.push(None);
+            UserId(self.slots.len() as u32 - 1)
         });
         self.names.insert(name.to_vec(), id);
         if let Some(slot) = self.slots.get_mut(id.0 as usize) {
@@ -208,6 +233,7 @@ impl Users {
         if let Some(slot) = self.slots.get_mut(id.0 as usize) {
             *slot = None;
         }
+        self.free.push(id);
         Some(id)
     }
 }

@@ -622,8 +622,13 @@ directives! {
     cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Kind::Bool, [];
     /// Whether users, function libraries and the directives of `CLUSTER CONFIG SET` reach all nodes. Only Shoal has this directive.
     cluster_shared_settings: bool = false, "cluster-shared-settings", Kind::Bool, [IMMUTABLE NEWER];
-    /// The key that encrypts shared settings: a random text of at least 16 characters, equal on all nodes. Only Shoal has this directive.
-    cluster_secret: Vec<u8> = Vec::new(), "cluster-secret", OPTIONAL, [SENSITIVE NEWER];
+    /// A random text of at least 16 characters, equal on all nodes. It authenticates and encrypts their links and
+    /// the shared settings, also outside a cluster. Only Shoal has this directive.
+    cluster_secret: Vec<u8> = Vec::new(), "cluster-secret", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
+    /// A second valid secret, while `cluster-secret` is being replaced.
+    cluster_secret_previous: Vec<u8> = Vec::new(), "cluster-secret-previous", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
+    /// Whether nodes without the secret are refused. Redis, Valkey and older versions of Shoal need `no`.
+    cluster_secret_required: bool = false, "cluster-secret-required", Kind::Bool, [NEWER] => secrets exchanges;
     /// Like `cluster-slot-migration-handoff-max-lag-bytes`; the greater one counts. -1 means no limit.
     slot_migration_max_failover_repl_bytes: i64 = 0, "slot-migration-max-failover-repl-bytes", memory(-1, LONG), [NEWER];
     // Monitoring

@@ -48,6 +48,8 @@ consequences! {
     directory,
     /// The certificates for new connections.
     certificates,
+    /// The keys of the links between nodes.
+    secrets,
     /// All listening sockets.
     addresses,
     /// The listening sockets without TLS.

@@ -11,7 +11,7 @@ struct Unsupported {
     reason: &'static str,
 }
 
-const SECRET_MIN_BYTES: usize = 16;
+pub(crate) const SECRET_MIN_BYTES: usize = 16;
 
 const UNSUPPORTED: &[Unsupported] = &[
     Unsupported {
@@ -24,6 +24,11 @@ const UNSUPPORTED: &[Unsupported] = &[
         is_set: |config| config.shares_settings() && config.cluster_secret.len() < SECRET_MIN_BYTES,
         reason: "Each program that reaches the bus could add users. Set cluster-secret to the same random text of at least 16 \
             characters on all nodes",
+    },
+    Unsupported {
+        directive: "cluster-secret-required",
+        is_set: |config| config.cluster_secret_required && config.cluster_secret.len() < SECRET_MIN_BYTES,
+        reason: "Set cluster-secret to the same random text of at least 16 characters on all nodes",
     },
 ];
 

@@ -1,5 +1,6 @@
 //! The lines of the log about settings that are accepted, but do not act.
 
+use crate::unsupported::SECRET_MIN_BYTES;
 use crate::{AuthClients, Config, Mode, TlsClientUser, without_effect};
 
 /// The beginnings of the directives about data, which a Sentinel does not have.
@@ -26,6 +27,7 @@ impl Config {
             (self.file.warnings.clone(), Vec::new(), Self::default());
         for row in Self::directives().iter().filter(|row| self.file.given.contains(row.name)) {
             let warning = if mode == Mode::Sentinel
+                && !row.name.starts_with("cluster-secret")
                 && ONLY_FOR_SERVERS.iter().any(|start| row.name.starts_with(start))
             {
                 Some(format!("{} has no effect in a Sentinel.", row.name))
@@ -67,6 +69,11 @@ impl Config {
                     && self.tls_auth_clients == AuthClients::No =>
             {
                 "With tls-auth-clients no, clients show no certificate."
+            }
+            "cluster-secret" | "cluster-secret-previous"
+                if (1..SECRET_MIN_BYTES).contains(&self.value_of(name.as_bytes())?.len()) =>
+            {
+                "It needs at least 16 characters."
             }
             "tls-cert-file" | "tls-auth-clients" if !uses_tls => "tls-port is not set.",
             _ => without_effect::reason(name)?,

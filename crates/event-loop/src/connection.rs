@@ -6,10 +6,10 @@ use mio::net::{TcpStream, UnixStream};
 use shoal_config::TlsClientUser;
 use shoal_protocol::{OutputBuffer, RequestReader};
 use shoal_server_core::{Handle, Identity};
-use shoal_tls::{SharedTls, TlsStream};
+use shoal_tls::{SecretId, SecretStream, SharedTls, TlsStream, Traffic};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice, IoSliceMut, Read, Write};
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
@@ -19,16 +19,18 @@ pub enum Stream {
     Tcp(TcpStream),
     Unix(UnixStream),
     Tls(Box<TlsStream<TcpStream>>),
+    /// A link with `cluster-secret`, or a new connection that can still become one.
+    Secret(Box<SecretStream<Self>>),
 }
 
 impl Stream {
-    /// A new connection from another program. With TLS, its handshake has not begun.
+    /// A new connection on the cluster bus. With TLS, its handshake has not begun.
     ///
     /// # Errors
     /// TLS is not configured.
     pub fn accepted(stream: TcpStream, tls: Option<&SharedTls>) -> io::Result<Self> {
         let Some(tls) = tls else { return Ok(Self::Tcp(stream)) };
-        tls.current().ok_or_else(no_tls)?.accept(stream).map(|stream| Self::Tls(Box::new(stream)))
+        tls.current().ok_or_else(no_tls)?.accept_node(stream).map(|stream| Self::Tls(Box::new(stream)))
     }
 
     /// A connection to another program that is being opened.
@@ -41,28 +43,29 @@ impl Stream {
         tls.current().ok_or_else(no_tls)?.connect(stream, "").map(|stream| Self::Tls(Box::new(stream)))
     }
 
-    pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.read(buffer),
-            Self::Unix(stream) => stream.read(buffer),
-            Self::Tls(stream) => stream.read(buffer),
+    /// Offers the secret to the other server, if this program has one.
+    #[must_use]
+    pub fn offering_secret(self, security: &SharedTls, traffic: Traffic) -> Self {
+        if !security.has_secret() {
+            return self;
         }
+        Self::Secret(Box::new(SecretStream::connect(self, security, traffic)))
     }
 
-    pub fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.write(bytes),
-            Self::Unix(stream) => stream.write(bytes),
-            Self::Tls(stream) => stream.write(bytes),
-        }
+    /// Lets the other side offer a secret.
+    #[must_use]
+    pub fn accepting_secret(self, security: &SharedTls, traffic: Traffic) -> Self {
+        Self::Secret(Box::new(SecretStream::accept(self, security, traffic)))
     }
 
-    pub fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.write_vectored(slices),
-            Self::Unix(stream) => stream.write_vectored(slices),
-            Self::Tls(stream) => stream.write_vectored(slices),
-        }
+    /// The secret that the other side has proved.
+    pub fn secret(&self) -> Option<SecretId> {
+        if let Self::Secret(stream) = self { stream.proven() } else { None }
+    }
+
+    /// Whether it is still open if the other side has the secret.
+    pub fn is_undecided(&self) -> bool {
+        matches!(self, Self::Secret(stream) if stream.proven().is_none())
     }
 
     /// Reads what arrives on the socket, without decryption.
@@ -74,6 +77,7 @@ impl Stream {
             Self::Tcp(stream) => stream.read(buffer),
             Self::Unix(stream) => stream.read(buffer),
             Self::Tls(stream) => stream.socket_mut().read(buffer),
+            Self::Secret(stream) => stream.socket_mut().read_raw(buffer),
         }
     }
 
@@ -89,6 +93,7 @@ impl Stream {
                 stream.end();
                 stream.socket().shutdown(Shutdown::Write)
             }
+            Self::Secret(stream) => stream.socket_mut().end_output(),
         }
     }
 
@@ -98,6 +103,7 @@ impl Stream {
         match self {
             Self::Tcp(_) | Self::Unix(_) => false,
             Self::Tls(stream) => stream.may_have_more(),
+            Self::Secret(stream) => stream.may_have_more() || stream.socket().may_have_more(),
         }
     }
 
@@ -106,6 +112,10 @@ impl Stream {
     /// # Errors
     /// The error of the attempt.
     pub fn check_connected(&self) -> io::Result<()> {
+        // The end of the connection is now an answer to the offer, which the handshake reads.
+        if matches!(self, Self::Secret(stream) if stream.has_offered()) {
+            return Ok(());
+        }
         if let Some(error) = self.take_error()? {
             return Err(error);
         }
@@ -123,6 +133,7 @@ impl Stream {
         match self {
             Self::Tcp(_) | Self::Unix(_) => Ok(true),
             Self::Tls(stream) => stream.handshake(),
+            Self::Secret(stream) => Ok(stream.socket_mut().handshake()? && stream.handshake()?),
         }
     }
 
@@ -139,6 +150,7 @@ impl Stream {
         match self {
             Self::Tcp(stream) => Some(stream),
             Self::Tls(stream) => Some(stream.socket()),
+            Self::Secret(stream) => stream.socket().tcp(),
             Self::Unix(_) => None,
         }
     }
@@ -148,6 +160,7 @@ impl Stream {
             Self::Tcp(stream) => stream,
             Self::Unix(stream) => stream,
             Self::Tls(stream) => stream.socket_mut(),
+            Self::Secret(stream) => stream.socket_mut().source(),
         }
     }
 
@@ -157,6 +170,7 @@ impl Stream {
             Self::Tcp(stream) => stream.take_error(),
             Self::Unix(stream) => stream.take_error(),
             Self::Tls(stream) => stream.socket().take_error(),
+            Self::Secret(stream) => stream.socket().take_error(),
         }
     }
 
@@ -190,7 +204,7 @@ impl Stream {
                 let Some(stream) = self.tcp() else { return Identity::default() };
                 let peer = stream.peer_addr().ok();
                 let local = stream.local_addr().ok();
-                let text = |address: Option<std::net::SocketAddr>| {
+                let text = |address: Option<SocketAddr>| {
                     address.map_or_else(|| "?:0".to_owned(), |address| address.to_string())
                 };
                 Identity {
@@ -202,6 +216,7 @@ impl Stream {
                     ..Identity::default()
                 }
             }
+            Self::Secret(stream) => stream.socket().identity(unix_path),
             Self::Unix(stream) => Identity {
                 address: format!("{unix_path}:0"),
                 local_address: format!("{unix_path}:0"),
@@ -210,6 +225,52 @@ impl Stream {
                 descriptor: stream.as_raw_fd(),
                 ..Identity::default()
             },
+        }
+    }
+}
+
+impl Read for Stream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Self::Tcp(stream) => stream.read(buffer),
+            Self::Unix(stream) => stream.read(buffer),
+            Self::Tls(stream) => stream.read(buffer),
+            Self::Secret(stream) => {
+                let result = stream.read(buffer);
+                if let Some(plain) = stream.take_plain() {
+                    *self = plain;
+                }
+                result
+            }
+        }
+    }
+}
+
+impl Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Tcp(stream) => stream.write(bytes),
+            Self::Unix(stream) => stream.write(bytes),
+            Self::Tls(stream) => stream.write(bytes),
+            Self::Secret(stream) => stream.write(bytes),
+        }
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        match self {
+            Self::Tcp(stream) => stream.write_vectored(slices),
+            Self::Unix(stream) => stream.write_vectored(slices),
+            Self::Tls(stream) => stream.write_vectored(slices),
+            Self::Secret(stream) => stream.write_vectored(slices),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self {
+            Self::Tcp(stream) => stream.flush(),
+            Self::Unix(stream) => stream.flush(),
+            Self::Tls(stream) => stream.flush(),
+            Self::Secret(stream) => stream.flush(),
         }
     }
 }

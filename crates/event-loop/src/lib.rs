@@ -25,6 +25,7 @@ mod named_links;
 mod questions;
 mod receive;
 mod resolver;
+mod secret_review;
 mod send;
 mod shared_listeners;
 mod shares;

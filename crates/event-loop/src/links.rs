@@ -8,6 +8,7 @@ use crate::source;
 use mio::net::UnixStream;
 use mio::{Interest, Token};
 use shoal_server_core::{ClientService, LinkFailure};
+use shoal_tls::Traffic;
 use std::io;
 use std::net::SocketAddr;
 
@@ -19,6 +20,8 @@ const OPENING_MAX: usize = 10_000;
 pub(crate) struct Opening<L> {
     link: L,
     stream: Stream,
+    /// `None` for a Unix socket.
+    address: Option<SocketAddr>,
     /// Further addresses of the server, which are tried if this one fails.
     others: Vec<SocketAddr>,
 }
@@ -35,14 +38,14 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         port: u16,
     ) {
         if let Some(addresses) = self.named_links.find(self.clock.monotonic(), link, name, port) {
-            self.open_first(service, host, link, addresses);
+            self.open_first(service, host, link, addresses, true);
         }
     }
 
     /// Continues with the connections whose name was looked up.
     pub(crate) fn open_named<S: ClientService<Link = L>>(&mut self, service: &mut S, host: &mut S::Host) {
         for (link, addresses) in self.named_links.take_found(|| self.clock.monotonic()) {
-            self.open_first(service, host, link, addresses);
+            self.open_first(service, host, link, addresses, true);
         }
     }
 
@@ -53,16 +56,24 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         host: &mut S::Host,
         link: L,
         addresses: Addresses,
+        offers_secret: bool,
     ) {
         let source = &service.core().config.bind_source_address;
         let listening = if service.is_known_by_source() { self.listeners().ips() } else { Vec::new() };
         let opening = addresses.and_then(|mut others| {
             let mut stream = Err(io::ErrorKind::NotFound.into());
+            let mut address = None;
             while stream.is_err() && !others.is_empty() {
+                address = others.first().copied();
                 stream = source::connect(others.remove(0), source, &listening, None);
             }
-            let security = service.uses_tls(link).then(|| self.listeners().security());
-            Ok(Opening { link, stream: Stream::connecting(stream?, security.as_ref())?, others })
+            let security = self.listeners().security();
+            let mut stream = Stream::connecting(stream?, service.uses_tls(link).then_some(&security))?;
+            stream.configure(service.core().config.tcp_keepalive_seconds);
+            if offers_secret {
+                stream = stream.offering_secret(&security, Traffic::Commands);
+            }
+            Ok(Opening { link, stream, address, others })
         });
         self.begin_opening(service, host, link, opening);
     }
@@ -76,7 +87,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         path: &str,
     ) {
         let stream = UnixStream::connect(path).map(Stream::Unix);
-        let opening = stream.map(|stream| Opening { link, stream, others: Vec::new() });
+        let opening = stream.map(|stream| Opening { link, stream, address: None, others: Vec::new() });
         self.begin_opening(service, host, link, opening);
     }
 
@@ -113,27 +124,28 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         index: usize,
     ) {
         let Some(place) = self.opening.get_mut(index) else { return };
-        let Some(Opening { link, mut stream, others }) = place.take() else { return };
+        let Some(Opening { link, mut stream, address, others }) = place.take() else { return };
         let result = stream.check_connected().and_then(|()| stream.handshake());
         match &result {
             Ok(true) => {}
             Err(error) if error.kind() != io::ErrorKind::NotConnected => {}
             _ => {
-                self.opening[index] = Some(Opening { link, stream, others });
+                self.opening[index] = Some(Opening { link, stream, address, others });
                 return;
             }
         }
         let _ = self.registry.deregister(stream.source());
         let now = self.clock.now();
         if let Err(error) = result {
-            if others.is_empty() || stream.check_connected().is_ok() {
+            if let Some(address) = address.filter(|_| self.listeners().security().may_omit_secret(&error)) {
+                self.open_first(service, host, link, Ok(vec![address]), false);
+            } else if others.is_empty() || stream.check_connected().is_ok() {
                 service.link_failed(now, host, link, &failure(&error));
             } else {
-                self.open_first(service, host, link, Ok(others));
+                self.open_first(service, host, link, Ok(others), true);
             }
             return;
         }
-        stream.configure(service.core().config.tcp_keepalive_seconds);
         let identity = stream.identity(&self.unix_path);
         // Without a session, the service has given up this attempt. The connection is then closed.
         if let Some(handle) = service.link_opened(now, host, link, identity) {

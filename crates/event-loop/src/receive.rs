@@ -9,7 +9,7 @@ use mio::event::Event;
 use shoal_protocol::RequestReader;
 
 use shoal_server_core::{ClientService, Close, CoreHost, Handle, RequestStatus};
-use std::io;
+use std::io::{self, Read};
 
 const READS_PER_TURN: usize = 1;
 /// A link shows its purpose within this number of commands, and then has other limits.
@@ -299,9 +299,13 @@ fn run_requests<S: ClientService>(
     connection: &mut Connection<S::Link>,
 ) {
     let handle = connection.handle;
-    let mut limits = service.core().input_limits(handle);
+
     let session = service.core().clients.session(handle);
     let is_new = session.is_some_and(|session| session.traffic.commands < GREETING_COMMANDS);
+    if is_new && let Some(secret) = connection.stream.secret() {
+        service.core_mut().admit_node(handle, secret);
+    }
+    let mut limits = service.core().input_limits(handle);
     let mut slice = shares.slice(host.stopwatch_us());
     let now = slice.began;
     service.requests_begin(now, host, handle);

@@ -2,7 +2,7 @@
 
 use crate::sockets::Sockets;
 use shoal_server_core::{ClientService, Close, Committed, CoreHost, Handle};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Write};
 
 const SLICES_PER_WRITE: usize = 64;
 /// The maximum output of one connection in one turn.
@@ -49,6 +49,9 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             self.close(service, host, handle);
         }
         self.send_leaving();
+        if now_us >= self.review_at_us {
+            self.review_secrets(service, host, now_us);
+        }
         self.accept(service, host);
         self.open_named(service, host);
         if !self.farewells.is_empty() {

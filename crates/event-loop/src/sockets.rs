@@ -16,7 +16,8 @@ use crate::turn_time::TurnTime;
 use mio::{Events, Poll, Registry, Token, Waker};
 use shoal_server_core::{ClientService, Close, CoreHost, Handle, LogLevel, Turn};
 use shoal_state_machine::Monotonic;
-use std::io;
+use shoal_tls::Traffic;
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,6 +86,8 @@ pub struct Sockets<L> {
     pub(crate) unix_path: String,
     pub(crate) time: TurnTime,
     pub(crate) shares: Shares,
+    /// The stopwatch at the next [`Sockets::review_secrets`].
+    pub(crate) review_at_us: u64,
     waker: Arc<Waker>,
     /// The I/O threads.
     pub(crate) crew: Crew<L>,
@@ -131,6 +134,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             crew: Crew::new(Arc::clone(&waker)),
             time: TurnTime::default(),
             shares: Shares::default(),
+            review_at_us: 0,
             waker,
             give_way: GiveWay::default(),
             io_threads: 1,
@@ -246,6 +250,10 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             && u64::from(identity.descriptor.unsigned_abs()) + KEPT_FILES >= shoal_system::file_limit();
         match service.core_mut().connect(self.clock.now(), identity) {
             Ok(handle) => {
+                let security = self.listeners.security();
+                if security.has_secret() && service.core().can_become_link(handle) {
+                    stream = stream.accepting_secret(&security, Traffic::Commands);
+                }
                 self.add(stream, handle, None);
             }
             Err(error) => {

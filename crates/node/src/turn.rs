@@ -306,6 +306,15 @@ impl ClientService for Node {
         });
     }
 
+    fn is_link_busy(&self, link: NodeLink) -> bool {
+        match link {
+            NodeLink::Peer(link) => {
+                self.cluster.forwarding.as_ref().is_some_and(|own| own.is_link_busy(link))
+            }
+            _ => matches!(link, NodeLink::Target(_) | NodeLink::SnapshotChannel(_)),
+        }
+    }
+
     fn wants_link_input(&self, link: NodeLink, handle: Handle) -> bool {
         matches!(link, NodeLink::Target(_) | NodeLink::Member(_) | NodeLink::Peer(_))
             || !self.replication.holds_input(handle) && !self.base.pauses.is_script_running()

@@ -3,8 +3,9 @@
 use crate::{Command, CommandId};
 
 /// The directives whose values are secret.
-pub const SECRET_DIRECTIVES: [&str; 9] = [
+pub const SECRET_DIRECTIVES: [&str; 10] = [
     "cluster-secret",
+    "cluster-secret-previous",
     "hash-seed",
     "masterauth",
     "masteruser",

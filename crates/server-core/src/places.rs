@@ -11,6 +11,7 @@
 use crate::client_core::ClientCore;
 use crate::clients::Handle;
 use crate::session::{Close, Identity, Session};
+use shoal_acl::UserId;
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request};
 use shoal_state_machine::Now;
@@ -51,6 +52,21 @@ impl ClientCore {
     /// Whether a further connection needs a file descriptor beyond those for `maxclients`.
     pub fn needs_spare_file(&self) -> bool {
         self.clients.count() >= self.config.maxclients as usize
+    }
+
+    /// Whether a connection has come to a port that nodes use.
+    pub fn can_become_link(&self, handle: Handle) -> bool {
+        self.clients.session(handle).is_some_and(|session| self.accepts_links(&session.identity))
+    }
+
+    /// Gives all rights to a connection that has proved `cluster-secret`. No change of users concerns it.
+    pub fn admit_node(&mut self, handle: Handle, secret: u64) {
+        let Some(mut session) = self.clients.take(handle) else { return };
+        session.identity.secret = Some(secret);
+        session.user = UserId::NODE;
+        session.is_authenticated = true;
+        self.assign(&mut session, Place::Link);
+        self.clients.put_back(handle, session);
     }
 
     pub(crate) fn find_place(&self, identity: &Identity) -> Result<Place, ErrorReply> {

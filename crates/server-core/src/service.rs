@@ -177,6 +177,11 @@ pub trait ClientService: Service<Host: CoreHost> {
         false
     }
 
+    /// Whether requests or a move of slots would fail if this connection ended now.
+    fn is_link_busy(&self, _link: Self::Link) -> bool {
+        false
+    }
+
     /// Whether the input of a connection to another server can be read now.
     fn wants_link_input(&self, _link: Self::Link, _handle: Handle) -> bool {
         true

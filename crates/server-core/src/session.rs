@@ -64,6 +64,8 @@ pub struct Identity {
     /// The client uses the Unix socket.
     pub is_unix_socket: bool,
     pub is_tls: bool,
+    /// The id of the `cluster-secret` that the client has proved.
+    pub secret: Option<u64>,
     /// The client uses the port of `cluster-forwarding`. [`crate::ClientCore::connect`] sets this flag.
     pub is_forwarding: bool,
     /// The names in the certificate of the client that can be names of users (`tls-auth-clients-user`).

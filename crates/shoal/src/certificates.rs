@@ -3,7 +3,7 @@
 use crate::log_line;
 use shoal_config::{AuthClients, Config, Reconfigured};
 use shoal_state_machine::Now;
-use shoal_tls::{ClientCertificates, Identity, Settings, SharedTls, Tls, Trust};
+use shoal_tls::{ClientCertificates, Identity, Secrets, Settings, SharedTls, Tls, Trust};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -35,7 +35,32 @@ impl Certificates {
     /// The text to show.
     pub fn load(config: &Config) -> Result<Self, String> {
         let interval_s = config.tls_auto_reload_interval_seconds.into();
-        Ok(Self { interval_s, ..Self::with(settings(config)?)? })
+        let certificates = Self { interval_s, ..Self::with(settings(config)?)? };
+        certificates.apply_secrets(config)?;
+        Ok(certificates)
+    }
+
+    /// Derives the keys for the links between nodes.
+    ///
+    /// # Errors
+    /// The text to show.
+    pub fn apply_secrets(&self, config: &Config) -> Reconfigured {
+        let texts = config.link_secrets();
+        let is_required = config.cluster_secret_required;
+        if texts.is_empty() && is_required {
+            return Err("cluster-secret-required needs a cluster-secret of at least 16 characters".to_owned());
+        }
+        if !texts.is_empty() && !is_required {
+            log_line!(
+                Warning,
+                "Nodes without cluster-secret are still accepted. Set cluster-secret-required yes when all have it."
+            );
+        }
+        let earlier = self.security.secrets();
+        if !texts.is_empty() || earlier.is_some() {
+            self.security.replace_secrets(Secrets::new(&texts, is_required, earlier.as_deref())?);
+        }
+        Ok(())
     }
 
     /// Loads certificates with these settings.

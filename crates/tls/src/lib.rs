@@ -17,6 +17,8 @@ mod key_wear;
 mod libcrypto;
 mod load;
 mod make;
+mod secret;
+mod secret_stream;
 mod shared;
 mod stream;
 #[cfg(test)]
@@ -27,5 +29,7 @@ mod trust;
 pub use certificate::CertificateFacts;
 pub use load::{ClientCertificates, Identity, Settings, Tls, Trust};
 pub use make::{MadeFiles, make_certificates};
+pub use secret::{SecretId, Secrets, Traffic, Verdict};
+pub use secret_stream::{SecretStream, lacks_secret};
 pub use shared::SharedTls;
 pub use stream::TlsStream;

@@ -69,6 +69,8 @@ pub struct Settings {
 #[derive(Debug)]
 pub struct Tls {
     pub(crate) server: Option<Arc<ServerConfig>>,
+    /// Like `server`, but it always demands a certificate.
+    bus: Option<Arc<ServerConfig>>,
     pub(crate) client: Arc<ClientConfig>,
     pub(crate) authorities: Arc<Authorities>,
     /// The certificates of the server, of the client and of the first authority.
@@ -111,7 +113,15 @@ impl Tls {
             }
             Trust::System | Trust::Anyone => None,
         };
+        // Without tickets, no session of a client can continue on the bus.
+        let for_bus = Settings {
+            client_certificates: ClientCertificates::Required,
+            ticket_lifetime_s: None,
+            ..settings.clone()
+        };
+        let bus = server.clone().and_then(|key| server_config(&for_bus, &provider, key, &authorities).ok());
         Ok(Self {
+            bus: bus.map(Arc::new),
             server_certificate: facts(&settings.server, &server),
             client_certificate: facts(&settings.client, &client),
             authority,
@@ -149,7 +159,23 @@ impl Tls {
     /// # Errors
     /// The settings have no certificate for a server.
     pub fn accept<S: Read + Write>(&self, socket: S) -> io::Result<TlsStream<S>> {
-        let config = self.server.as_ref().ok_or_else(|| io::Error::other("the server has no certificate"))?;
+        self.accept_with(self.server.as_ref(), socket)
+    }
+
+    /// Like [`Tls::accept`], for another node. It needs a certificate even if clients do not.
+    ///
+    /// # Errors
+    /// The settings have no certificate for a server, or no authority.
+    pub fn accept_node<S: Read + Write>(&self, socket: S) -> io::Result<TlsStream<S>> {
+        self.accept_with(self.bus.as_ref(), socket)
+    }
+
+    fn accept_with<S: Read + Write>(
+        &self,
+        config: Option<&Arc<ServerConfig>>,
+        socket: S,
+    ) -> io::Result<TlsStream<S>> {
+        let config = config.ok_or_else(|| io::Error::other("the server has no certificate"))?;
         let session = UnbufferedServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
         Ok(TlsStream::new(socket, session.into(), Some(Arc::clone(&self.authorities))))
     }

@@ -1,19 +1,43 @@
-//! The current certificates and settings, for all threads.
+//! The current certificates, settings and secrets, for all threads.
 
-use crate::Tls;
+use crate::{Secrets, Tls};
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// All copies refer to the same settings. Connections keep those with which they were opened.
 #[derive(Clone, Debug, Default)]
-pub struct SharedTls(Arc<RwLock<Option<Arc<Tls>>>>);
+pub struct SharedTls(Arc<RwLock<Current>>);
+
+#[derive(Debug, Default)]
+struct Current {
+    tls: Option<Arc<Tls>>,
+    secrets: Option<Arc<Secrets>>,
+}
 
 impl SharedTls {
     /// The settings for new connections, or `None` if TLS is not configured.
     pub fn current(&self) -> Option<Arc<Tls>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().unwrap_or_else(PoisonError::into_inner).tls.clone()
     }
 
     pub fn replace(&self, tls: Option<Arc<Tls>>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = tls;
+        self.0.write().unwrap_or_else(PoisonError::into_inner).tls = tls;
+    }
+
+    /// `None` if this program has never had a secret.
+    pub fn secrets(&self) -> Option<Arc<Secrets>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).secrets.clone()
+    }
+
+    pub fn replace_secrets(&self, secrets: Secrets) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).secrets = Some(Arc::new(secrets));
+    }
+
+    pub fn has_secret(&self) -> bool {
+        self.secrets().is_some_and(|secrets| !secrets.is_empty())
+    }
+
+    /// Whether a connection that has failed with this error is tried again without a secret.
+    pub fn may_omit_secret(&self, error: &std::io::Error) -> bool {
+        crate::lacks_secret(error) && self.secrets().is_some_and(|secrets| !secrets.is_required())
     }
 }

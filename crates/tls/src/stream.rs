@@ -32,7 +32,8 @@ thread_local! {
 
 #[derive(Default)]
 struct Scratch {
-    received: Vec<u8>,
+    /// One for each layer, because the socket of a stream can be another stream.
+    received: Vec<Vec<u8>>,
     /// Small pieces of output that become one record.
     joined: Vec<u8>,
 }
@@ -143,6 +144,10 @@ impl<S: Read + Write> TlsStream<S> {
         self.may_have_more || self.has_ended || self.read < self.decrypted.len()
     }
 
+    pub(crate) fn is_established(&self) -> bool {
+        self.is_established
+    }
+
     /// The certificate of the other side.
     fn peer_certificate(&self) -> Option<&CertificateDer<'static>> {
         self.session.state().peer_certificates()?.first()
@@ -225,50 +230,53 @@ impl<S: Read + Write> TlsStream<S> {
 
     /// Reads from the socket, if `reads` is set, and decrypts what is complete. Returns the number of bytes in `buffer`.
     fn receive(&mut self, buffer: &mut [u8], reads: bool) -> io::Result<usize> {
-        SCRATCH.with_borrow_mut(|scratch| {
-            let input = &mut scratch.received;
-            input.resize(INCOMPLETE_BYTES + RECEIVED_BYTES, 0);
-            let old = self.incomplete.len();
-            if old > INCOMPLETE_BYTES {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "a TLS message is too long"));
+        let mut input = SCRATCH.with_borrow_mut(|scratch| scratch.received.pop()).unwrap_or_default();
+        input.resize(INCOMPLETE_BYTES + RECEIVED_BYTES, 0);
+        let result = self.receive_through(&mut input, buffer, reads);
+        SCRATCH.with_borrow_mut(|scratch| scratch.received.push(input));
+        result
+    }
+
+    fn receive_through(&mut self, input: &mut [u8], buffer: &mut [u8], reads: bool) -> io::Result<usize> {
+        let old = self.incomplete.len();
+        if old > INCOMPLETE_BYTES {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a TLS message is too long"));
+        }
+        let mut end = old;
+        if reads {
+            let room = &mut input[old..old + RECEIVED_BYTES];
+            self.may_have_more = false;
+            let count = self.socket.read(room)?;
+            self.may_have_more = count == room.len();
+            self.has_ended |= count == 0;
+            end += count;
+        }
+        input[..old].copy_from_slice(&self.incomplete);
+        let mut sink = Sink { buffer, filled: 0, rest: &mut self.decrypted };
+        let mut used = 0;
+        let result = loop {
+            let (discarded, step) = self.session.advance(&mut input[used..end], &mut sink, &mut self.unsent);
+            used += discarded;
+            match step {
+                Ok(Step::Again) => {}
+                Ok(step) => break Ok(step),
+                Err(error) => break Err(error),
             }
-            let mut end = old;
-            if reads {
-                let room = &mut input[old..old + RECEIVED_BYTES];
-                self.may_have_more = false;
-                let count = self.socket.read(room)?;
-                self.may_have_more = count == room.len();
-                self.has_ended |= count == 0;
-                end += count;
-            }
-            input[..old].copy_from_slice(&self.incomplete);
-            let mut sink = Sink { buffer, filled: 0, rest: &mut self.decrypted };
-            let mut used = 0;
-            let result = loop {
-                let (discarded, step) =
-                    self.session.advance(&mut input[used..end], &mut sink, &mut self.unsent);
-                used += discarded;
-                match step {
-                    Ok(Step::Again) => {}
-                    Ok(step) => break Ok(step),
-                    Err(error) => break Err(error),
-                }
-            };
-            self.incomplete.clear();
-            self.incomplete.extend_from_slice(&input[used..end]);
-            if self.incomplete.is_empty() {
-                self.incomplete = Vec::new();
-            }
-            let filled = sink.filled;
-            if !self.is_established && !self.session.state().is_handshaking() {
-                self.establish();
-            }
-            match result {
-                Ok(step) => self.has_ended |= step == Step::Ended,
-                Err(error) => self.fail(error),
-            }
-            Ok(filled)
-        })
+        };
+        self.incomplete.clear();
+        self.incomplete.extend_from_slice(&input[used..end]);
+        if self.incomplete.is_empty() {
+            self.incomplete = Vec::new();
+        }
+        let filled = sink.filled;
+        if !self.is_established && !self.session.state().is_handshaking() {
+            self.establish();
+        }
+        match result {
+            Ok(step) => self.has_ended |= step == Step::Ended,
+            Err(error) => self.fail(error),
+        }
+        Ok(filled)
     }
 
     /// Copies decrypted bytes that are left from an earlier call.

@@ -2,6 +2,7 @@
 
 mod openssl_files;
 mod pieces;
+mod secrets;
 
 use crate::*;
 use std::io::{ErrorKind, Read, Write};

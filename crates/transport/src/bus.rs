@@ -9,6 +9,7 @@
 //! progress for it. DEBUG SLEEP stops these reports, as a real hang would.
 
 mod lookups;
+mod strangers;
 
 use crate::bus_queue::{BusReceiver, BusSender, ToBus, bus_queue};
 use crate::disk::SharedDisk;
@@ -25,9 +26,9 @@ use shoal_cluster::{ClusterCommand, ClusterConfig, Input, MachineMessage, NodeMe
 use shoal_event_loop::{Clock, Listeners, Log, Resolver, Stream, connect};
 use shoal_node::{BusTraffic, ClusterAnswer, LinkBuffer, LogLevel};
 use shoal_state_machine::{Machine, Rng};
-use shoal_tls::SharedTls;
+use shoal_tls::{SharedTls, Traffic};
 use std::collections::{BTreeMap, HashMap};
-use std::io;
+use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -35,6 +36,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use strangers::Strangers;
 
 const WAKER: Token = Token(0);
 const FIRST_LISTENER: usize = 1;
@@ -142,6 +144,7 @@ impl BusHandle {
             saver,
             lookups: BusLookups::new(Resolver::new(move || drop(waker.wake()))),
             source_address: settings.source_address,
+            strangers: Strangers::new(),
             links: HashMap::new(),
             tokens: BTreeMap::new(),
             next_token: FIRST_LINK,
@@ -272,6 +275,10 @@ struct Link {
     output: Vec<u8>,
     sent: usize,
     is_connecting: bool,
+    peer: IpAddr,
+    /// The order for a link that this node opens.
+    wanted: Option<Wanted>,
+    created_at: Instant,
 }
 
 struct Bus {
@@ -286,6 +293,7 @@ struct Bus {
     listeners: Listeners,
     saver: NodesFileWriter,
     lookups: BusLookups,
+    strangers: Strangers,
     source_address: String,
     links: HashMap<usize, Link>,
     tokens: BTreeMap<LinkId, usize>,
@@ -313,8 +321,9 @@ impl Bus {
                 Ok(()) => {}
             }
             self.take_messages();
+            self.review_links();
             for (wanted, address) in self.lookups.take_finished() {
-                self.connect(&wanted, address);
+                self.connect(wanted, address, true);
                 self.carry_out();
             }
             for event in &events {
@@ -406,7 +415,7 @@ impl Bus {
             Output::Connect { link, host, port, own_host } => {
                 let wanted = Wanted { link, host, port, own_host };
                 match wanted.host.parse() {
-                    Ok(address) => self.connect(&wanted, Some(address)),
+                    Ok(address) => self.connect(wanted, Some(address), true),
                     Err(_) => self.lookups.begin(wanted),
                 }
             }
@@ -450,16 +459,20 @@ impl Bus {
 
     // Links
 
-    fn connect(&mut self, wanted: &Wanted, address: Option<IpAddr>) {
-        let &Wanted { link, port, ref own_host, .. } = wanted;
-        let attempt = || -> io::Result<Stream> {
+    fn connect(&mut self, wanted: Wanted, address: Option<IpAddr>, offers_secret: bool) {
+        let link = wanted.link;
+        let attempt = || -> io::Result<()> {
             let address = address.ok_or(io::ErrorKind::NotFound)?;
             let listening = self.listeners.ips();
-            let own = own_host.parse().ok();
-            let stream = connect((address, port).into(), &self.source_address, &listening, own)?;
-            Stream::connecting(stream, self.tls())
+            let own = wanted.own_host.parse().ok();
+            let stream = connect((address, wanted.port).into(), &self.source_address, &listening, own)?;
+            let mut stream = Stream::connecting(stream, self.tls())?;
+            if offers_secret {
+                stream = stream.offering_secret(&self.listeners.security, Traffic::Bus);
+            }
+            self.add_link(stream, link, address, Some(wanted))
         };
-        if let Err(error) = attempt().and_then(|stream| self.add_link(stream, link, true)) {
+        if let Err(error) = attempt() {
             self.handle_later(Input::LinkRefused { link, by_peer: is_refusal(&error) });
         }
     }
@@ -469,7 +482,13 @@ impl Bus {
         self.shared.uses_tls.load(Ordering::Relaxed).then_some(&self.listeners.security)
     }
 
-    fn add_link(&mut self, mut stream: Stream, id: LinkId, is_connecting: bool) -> io::Result<()> {
+    fn add_link(
+        &mut self,
+        mut stream: Stream,
+        id: LinkId,
+        peer: IpAddr,
+        wanted: Option<Wanted>,
+    ) -> io::Result<()> {
         let token = self.next_token;
         self.next_token += 1;
         let interests = Interest::READABLE | Interest::WRITABLE;
@@ -483,18 +502,21 @@ impl Bus {
             encoder: Encoder::default(),
             output: Vec::new(),
             sent: 0,
-            is_connecting,
+            is_connecting: wanted.is_some(),
+            peer,
+            wanted,
+            created_at: Instant::now(),
         };
         self.links.insert(token, link);
         Ok(())
     }
 
-    fn drop_link(&mut self, token: usize) -> Option<LinkId> {
+    fn drop_link(&mut self, token: usize) -> Option<Link> {
         let mut link = self.links.remove(&token)?;
         self.tokens.remove(&link.id);
         self.shared.link_bytes.fetch_sub(link.output.len() as u64, Ordering::Relaxed);
         let _ = self.poll.registry().deregister(link.stream.source());
-        Some(link.id)
+        Some(link)
     }
 
     fn accept(&mut self, index: usize) {
@@ -504,9 +526,10 @@ impl Bus {
             let local = stream.local_addr().map(|address| address.ip().to_canonical().to_string());
             // A link without TLS is refused if the cluster uses it.
             let Ok(stream) = Stream::accepted(stream, self.tls()) else { continue };
+            let stream = stream.accepting_secret(&self.listeners.security, Traffic::Bus);
             let link = LinkId::accepted(self.next_accepted);
             self.next_accepted += 1;
-            if self.add_link(stream, link, false).is_ok() {
+            if self.add_link(stream, link, peer.ip(), None).is_ok() {
                 let (peer, local) = (peer.ip().to_canonical().to_string(), local.unwrap_or_default());
                 self.give(Input::Accepted { link, peer: peer.into(), local: local.into() });
             }
@@ -523,14 +546,32 @@ impl Bus {
                     link.is_connecting = false;
                     self.give(Input::LinkOpened { link: id });
                 }
-                Err(error) => {
-                    self.drop_link(token);
-                    self.give(Input::LinkRefused { link: id, by_peer: is_refusal(&error) });
-                    return;
-                }
+                Err(error) => return self.fail_to_connect(token, &error),
             }
         }
         self.flush(token);
+    }
+
+    fn fail_to_connect(&mut self, token: usize, error: &io::Error) {
+        let Some(link) = self.drop_link(token) else { return };
+        let Some(wanted) = link.wanted.filter(|_| self.listeners.security.may_omit_secret(error)) else {
+            self.strangers.record(&*self.log, link.peer, error);
+            return self.give(Input::LinkRefused { link: link.id, by_peer: is_refusal(error) });
+        };
+        self.connect(wanted, Some(link.peer), false);
+        if let Some(new) = self.tokens.get(&link.id).and_then(|token| self.links.get_mut(token)) {
+            self.shared.link_bytes.fetch_add(link.output.len() as u64, Ordering::Relaxed);
+            new.output = link.output;
+            new.encoder = link.encoder;
+        }
+        self.carry_out();
+    }
+
+    /// Closes the links that lack a valid secret.
+    fn review_links(&mut self) {
+        for token in self.strangers.find(&self.listeners.security, &self.links) {
+            self.close_broken(token, false);
+        }
     }
 
     fn send(&mut self, token: usize, message: &Message) {
@@ -587,7 +628,10 @@ impl Bus {
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => return self.close_broken(token, false),
+                Err(error) => {
+                    self.strangers.record(&*self.log, link.peer, &error);
+                    return self.close_broken(token, false);
+                }
             }
         }
         // More bytes may be waiting, but no further event will report them.
@@ -619,7 +663,7 @@ impl Bus {
 
     fn close_broken(&mut self, token: usize, over_limit: bool) {
         if let Some(link) = self.drop_link(token) {
-            self.give(Input::LinkClosed { link, over_limit });
+            self.give(Input::LinkClosed { link: link.id, over_limit });
         }
     }
 }

@@ -10,7 +10,7 @@ use shoal_event_loop::{Resolver, check_addresses};
 use shoal_node::{EXCHANGE_CONNECTIONS_MAX, RemoteFailure, RemoteReplies, RemoteRequest};
 use shoal_protocol::value::Decoder;
 use shoal_state_machine::Monotonic;
-use shoal_tls::{SharedTls, TlsStream};
+use shoal_tls::{SecretStream, SharedTls, TlsStream, Traffic};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -25,36 +25,34 @@ const READ_BYTES: usize = 16 * 1024;
 /// The maximum size of a reply. Replies to AUTH, SELECT and RESTORE are short.
 const REPLY_MAX_BYTES: usize = 64 * 1024;
 
-enum Stream {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+/// A socket, perhaps below layers of TLS.
+trait Layer: Read + Write {
+    fn tcp(&self) -> &TcpStream;
 }
 
-impl Stream {
+type Stream = Box<dyn Layer>;
+
+impl Layer for TcpStream {
     fn tcp(&self) -> &TcpStream {
-        match self {
-            Self::Plain(stream) => stream,
-            Self::Tls(stream) => stream.socket(),
-        }
+        self
     }
+}
 
-    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        match self {
-            Self::Plain(stream) => stream.write_all(bytes),
-            Self::Tls(stream) => stream.write_all(bytes),
-        }
+impl Layer for TlsStream<TcpStream> {
+    fn tcp(&self) -> &TcpStream {
+        self.socket()
     }
+}
 
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Plain(stream) => stream.read(buffer),
-            Self::Tls(stream) => stream.read(buffer),
-        }
+impl Layer for SecretStream<Stream> {
+    fn tcp(&self) -> &TcpStream {
+        self.socket().tcp()
     }
 }
 
 struct Connection {
     stream: Stream,
+    is_for_node: bool,
     decoder: Decoder,
     last_used_at: Monotonic,
 }
@@ -63,13 +61,18 @@ struct Connection {
 pub struct Exchanges {
     names: TargetNames,
     connections: BTreeMap<(String, u16), Connection>,
-    /// New connections use TLS with these certificates.
-    security: Option<SharedTls>,
+    security: SharedTls,
+    uses_tls: bool,
 }
 
 impl Exchanges {
     pub fn new(resolver: Resolver) -> Self {
-        Self { names: TargetNames::new(resolver), connections: BTreeMap::new(), security: None }
+        Self {
+            names: TargetNames::new(resolver),
+            connections: BTreeMap::new(),
+            security: SharedTls::default(),
+            uses_tls: false,
+        }
     }
 
     /// Whether [`Exchanges::open`] would wait for a name server.
@@ -83,8 +86,9 @@ impl Exchanges {
         self.names.poll(now)
     }
 
-    /// Sets the certificates, or no TLS. Open connections are closed.
-    pub fn secure(&mut self, security: Option<SharedTls>) {
+    /// Sets the certificates and secrets. Open connections are closed.
+    pub fn secure(&mut self, security: SharedTls, uses_tls: bool) {
+        self.uses_tls = uses_tls;
         self.security = security;
         self.connections.clear();
     }
@@ -94,31 +98,70 @@ impl Exchanges {
     /// # Errors
     /// Returns the system's error as a text.
     pub fn open(&mut self, now: Monotonic, host: &str, port: u16, timeout_ms: u64) -> Result<bool, String> {
+        self.find_or_open(now, host, port, timeout_ms, false).map_err(|error| error.to_string())
+    }
+
+    /// Like [`Exchanges::open`], with `cluster-secret`.
+    ///
+    /// # Errors
+    /// Returns the system's error as a text.
+    pub fn open_to_node(
+        &mut self,
+        now: Monotonic,
+        host: &str,
+        port: u16,
+        timeout_ms: u64,
+    ) -> Result<bool, String> {
+        self.find_or_open(now, host, port, timeout_ms, true).map_err(|error| error.to_string())
+    }
+
+    fn find_or_open(
+        &mut self,
+        now: Monotonic,
+        host: &str,
+        port: u16,
+        timeout_ms: u64,
+        is_for_node: bool,
+    ) -> io::Result<bool> {
         let target = (host.to_owned(), port);
-        if let Some(connection) = self.connections.get_mut(&target) {
+        if let Some(connection) =
+            self.connections.get_mut(&target).filter(|open| open.is_for_node == is_for_node)
+        {
             connection.last_used_at = now;
             return Ok(false);
         }
         let timeout = Duration::from_millis(timeout_ms);
-        let addresses = self.names.addresses(now, host, port, timeout_ms);
-        let stream =
-            addresses.and_then(|addresses| connect(addresses, timeout)).map_err(|error| error.to_string())?;
-        let stream = match &self.security {
-            None => Stream::Plain(stream),
-            Some(security) => {
-                let tls = security.current().ok_or("TLS is not configured")?;
-                // The first request makes the handshake.
-                Stream::Tls(Box::new(tls.connect(stream, "").map_err(|error| error.to_string())?))
-            }
-        };
+        let addresses = self.names.addresses(now, host, port, timeout_ms)?;
+        let mut stream = self.connect(addresses.clone(), timeout)?;
+        if is_for_node && self.security.has_secret() {
+            stream.tcp().set_read_timeout(Some(timeout))?;
+            let mut offer = SecretStream::connect(stream, &self.security, Traffic::Commands);
+            stream = match offer.handshake() {
+                Ok(true) => Box::new(offer),
+                Ok(false) => return Err(io::ErrorKind::TimedOut.into()),
+                Err(error) if self.security.may_omit_secret(&error) => self.connect(addresses, timeout)?,
+                Err(error) => return Err(error),
+            };
+        }
         if self.connections.len() >= EXCHANGE_CONNECTIONS_MAX {
             let oldest = self.connections.iter().min_by_key(|(_, connection)| connection.last_used_at);
             if let Some(target) = oldest.map(|(target, _)| target.clone()) {
                 self.connections.remove(&target);
             }
         }
-        self.connections.insert(target, Connection { stream, decoder: Decoder::new(), last_used_at: now });
+        self.connections
+            .insert(target, Connection { stream, is_for_node, decoder: Decoder::new(), last_used_at: now });
         Ok(true)
+    }
+
+    fn connect(&self, addresses: Vec<SocketAddr>, timeout: Duration) -> io::Result<Stream> {
+        let stream = connect(addresses, timeout)?;
+        if !self.uses_tls {
+            return Ok(Box::new(stream));
+        }
+        let tls = self.security.current().ok_or_else(|| io::Error::other("TLS is not configured"))?;
+        // The first request makes the handshake.
+        Ok(Box::new(tls.connect(stream, "")?))
     }
 
     /// Sends requests and waits for the replies.

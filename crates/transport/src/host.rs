@@ -102,7 +102,7 @@ impl Reconfigure for ShellHost {
     }
 
     fn exchanges(&mut self, config: &Config) -> Reconfigured {
-        self.exchanges.secure(config.tls_cluster.then(|| self.listeners.security()));
+        self.exchanges.secure(self.listeners.security(), config.tls_cluster);
         Ok(())
     }
 
@@ -304,6 +304,10 @@ impl Remote for ShellHost {
 
     fn open(&mut self, host: &str, port: u16, timeout_ms: u64) -> Result<bool, String> {
         self.exchanges.open(self.clock.monotonic(), host, port, timeout_ms)
+    }
+
+    fn open_to_node(&mut self, host: &str, port: u16, timeout_ms: u64) -> Result<bool, String> {
+        self.exchanges.open_to_node(self.clock.monotonic(), host, port, timeout_ms)
     }
 
     fn exchange(&mut self, exchange: RemoteRequest<'_>) -> RemoteReplies {

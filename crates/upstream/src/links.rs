@@ -360,6 +360,12 @@ impl Upstream {
         Some(index)
     }
 
+    /// Whether a client would notice the end of a connection.
+    pub fn is_busy(&self, link: LinkId) -> bool {
+        let link = self.index_of(link).map(|index| &self.links[index]);
+        link.is_some_and(|link| !link.expected.is_empty() || link.owner.is_some())
+    }
+
     pub(crate) fn connect(&mut self, index: usize) {
         let link = &mut self.links[index];
         let Some(server) = link.server.filter(|_| link.state == State::Closed) else { return };

@@ -19,6 +19,7 @@ use mio::{Events, Interest, Poll, Registry, Token, Waker};
 use shoal_server_core::Handle;
 use std::collections::VecDeque;
 use std::io;
+use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

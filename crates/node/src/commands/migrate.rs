@@ -17,7 +17,7 @@ use shoal_cluster::view::NodeFacts;
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, VERSION_OF_REDIS_7_4};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::value::{Value, encode_request};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
+use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_server_core::{ClientKind, LINK_NAME, Session};
 use shoal_store::context::{Change, StoreOptions};
 use shoal_store::snapshot::dump;
@@ -127,6 +127,7 @@ pub(crate) fn waits_for_name(host: &mut dyn Host, session: &Session, request: Re
 
 pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let order = Order::parse(arguments)?;
+    check_database(context, &order)?;
     let wanted = order.keys.clone();
     let keys: Vec<&[u8]> = context
         .with_store(|store| wanted.into_iter().filter(|key| store.find_for_read(key).is_some()).collect());
@@ -151,6 +152,21 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
     outcome.map_err(|failed| failed.error)?;
     context.reply().ok();
     Ok(())
+}
+
+/// A link with `cluster-secret` has all rights on the target. So this node applies the user's rule `db=`.
+fn check_database(context: &NodeContext<'_>, order: &Order<'_>) -> Outcome {
+    let core = &context.node.base.core;
+    if core.config.link_secrets().is_empty() || !order.is_for_node(context) {
+        return Ok(());
+    }
+    let select = OwnedRequest::new(["SELECT", itoa::Buffer::new().format(order.database)]);
+    match core.find_denial(context.session, CommandId::Select.row(), &select.as_request()) {
+        Some(_) if order.database != context.session.database as i64 => {
+            Err(ErrorReply::new("NOPERM No permissions to access database"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The newest RDB versions of the payloads, in the order in which they are tried.
@@ -208,7 +224,11 @@ fn attempt(
     let final_error = |error| Failed { error, may_retry: false, unreadable: Vec::new() };
     let target = order.target();
     let port = order.port_number().ok_or(final_error(NOT_CONNECTED))?;
-    let is_new = context.host.remote().open(&order.host, port, order.timeout_ms);
+    let is_new = if order.is_for_node(context) {
+        context.host.remote().open_to_node(&order.host, port, order.timeout_ms)
+    } else {
+        context.host.remote().open(&order.host, port, order.timeout_ms)
+    };
     match is_new {
         Ok(true) => {
             context.node.cluster.targets.unselect(&target);

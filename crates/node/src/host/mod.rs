@@ -572,6 +572,14 @@ pub trait Remote {
     /// A description of the failure.
     fn open(&mut self, host: &str, port: u16, timeout_ms: u64) -> Result<bool, String>;
 
+    /// Like [`Remote::open`], for a node of this cluster. It uses `cluster-secret`.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn open_to_node(&mut self, host: &str, port: u16, timeout_ms: u64) -> Result<bool, String> {
+        self.open(host, port, timeout_ms)
+    }
+
     /// Sends requests on the connection of [`Remote::open`], and waits for the replies.
     fn exchange(&mut self, exchange: RemoteRequest<'_>) -> RemoteReplies;
 

@@ -47,6 +47,8 @@ pub(super) fn auth(context: &mut ConnectionContext<'_>, mut arguments: Arguments
     let second = arguments.take_optional();
     arguments.finish()?;
     match second {
+        // A node has proved the secret. It still sends its `primaryauth`, which can be outdated.
+        _ if context.session.user == UserId::NODE => {}
         None if context.core.users.needs_no_password() => {
             return Err(ErrorReply::new(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your \

@@ -357,6 +357,10 @@ impl Reconfigure for Program {
         self.certificates.lock().unwrap_or_else(PoisonError::into_inner).apply(config)
     }
 
+    fn secrets(&mut self, config: &Config) -> Reconfigured {
+        self.certificates.lock().unwrap_or_else(PoisonError::into_inner).apply_secrets(config)
+    }
+
     fn shown_listeners(&mut self, config: &Config) -> Reconfigured {
         if config.set_proc_title {
             title::set(&title::expand(config, Mode::Server, &self.name));

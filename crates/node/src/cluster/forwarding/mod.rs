@@ -113,6 +113,10 @@ impl Forwarding {
         self.upstream.open_link(&mut below.base.core, below.now, link, identity)
     }
 
+    pub fn is_link_busy(&self, link: LinkId) -> bool {
+        self.upstream.is_busy(link)
+    }
+
     pub fn link_failed(&mut self, below: &mut Below<'_>, link: LinkId, reason: &str) {
         self.upstream.link_failed(&mut below.base.core, below.now, link, reason);
         self.settle(below);
