@@ -1,7 +1,7 @@
 //! The trusted authorities, and the check of a certificate against them.
 //!
-//! webpki accepts the usual certificates that a topmost authority has signed itself. AWS-LC decides on all others: webpki knows only
-//! the forms of the public web, and ignores the key usage of signers. Both see only the authorities that are valid at that moment.
+//! AWS-LC decides, with the rules of OpenSSL. webpki only names the reason of a refusal: it knows only the forms of
+//! the public web, and ignores several limits. Both see only the authorities that are valid at that moment.
 
 use crate::certificate::{self, CertificateFacts, Purpose};
 use crate::libcrypto::{self, Certificate, INTERMEDIATES_MAX};
@@ -32,6 +32,7 @@ impl Authority {
         let fields = certificate::parse(bytes)?;
         let mut purposes = vec![Purpose::Server, Purpose::Client];
         purposes.retain(|&purpose| der.len() == bytes.len() || libcrypto::is_trusted_for(bytes, purpose));
+        purposes.retain(|&purpose| certificate::allows(&fields, purpose));
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates([der.clone()]);
         let parsed = Certificate::parse(&der);
@@ -132,6 +133,12 @@ impl Authorities {
                 list.push(authority);
             }
         }
+        if has_path(own, intermediates, &topmost, lower, purpose, now) {
+            return Ok(());
+        }
+        if certificate::is_unusual(own) {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
         let roots = roots(topmost.iter().copied());
         let result = match purpose {
             Purpose::Server => ParsedCertificate::try_from(own).and_then(|own| {
@@ -145,21 +152,7 @@ impl Authorities {
                     .and_then(|verifier| verifier.verify_client_cert(own, &[], now).map(|_| ()))
             }
         };
-        let Err(error) = result else { return Ok(()) };
-        let Some(parsed) = Certificate::parse(own) else { return Err(error) };
-        let others: Vec<_> = intermediates.iter().filter_map(|other| Certificate::parse(other)).collect();
-        let is_unusual = certificate::is_unusual(own);
-        // Authorities can have the same name, and AWS-LC would try only one of them.
-        lower.sort_by_cached_key(|authority| !authority.has_signed(Some(&parsed)));
-        let lower: Vec<_> = lower.iter().filter_map(|authority| authority.parsed.as_ref()).collect();
-        let mut paths = topmost.iter().filter_map(|authority| {
-            parsed.path_to(authority.parsed.as_ref()?, &lower, &others, purpose, unix_s(now))
-        });
-        // Old tools sign their certificates of version 1 with SHA-1.
-        if paths.any(|path| !path.is_weak || is_unusual && !path.has_intermediates) {
-            return Ok(());
-        }
-        Err(if is_unusual { CertificateError::UnknownIssuer.into() } else { error })
+        result.and(Err(CertificateError::InvalidPurpose.into()))
     }
 
     /// An authority also loses its trust together with the configured ones above it.
@@ -171,6 +164,28 @@ impl Authorities {
                 || depth == 0
                 || signers.iter().any(|&signer| self.is_trusted(signer, purpose, now, depth - 1)))
     }
+}
+
+fn has_path(
+    own: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    topmost: &[&Authority],
+    mut lower: Vec<&Authority>,
+    purpose: Purpose,
+    now: UnixTime,
+) -> bool {
+    let Some(own) = Certificate::parse(own) else { return false };
+    let others: Vec<_> = intermediates.iter().filter_map(|other| Certificate::parse(other)).collect();
+    // Authorities can have the same name, and AWS-LC would try only one of them.
+    lower.sort_by_cached_key(|authority| !authority.has_signed(Some(&own)));
+    let lower: Vec<_> = lower.iter().filter_map(|authority| authority.parsed.as_ref()).collect();
+    topmost.iter().any(|authority| {
+        authority
+            .parsed
+            .as_ref()
+            .and_then(|top| own.path_to(top, &lower, &others, purpose, unix_s(now)))
+            .is_some_and(|path| !path.is_weak)
+    })
 }
 
 fn roots<'a>(authorities: impl Iterator<Item = &'a Authority>) -> RootCertStore {

@@ -30,11 +30,14 @@ impl CertificateFacts {
     }
 }
 
-/// The common name of the owner.
-pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let parsed = parse(certificate)?;
-    let name = parsed.subject().iter_common_name().next()?.as_str().ok()?;
-    Some(name.to_owned())
+/// Whether the extended key usage of an authority allows a purpose. As in OpenSSL, "any usage" does not.
+pub(crate) fn allows(fields: &X509Certificate<'_>, purpose: Purpose) -> bool {
+    fields.extended_key_usage().is_ok_and(|usage| {
+        usage.is_none_or(|usage| match purpose {
+            Purpose::Server => usage.value.server_auth,
+            Purpose::Client => usage.value.client_auth,
+        })
+    })
 }
 
 /// The addresses (URI) that the certificate names.

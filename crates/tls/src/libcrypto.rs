@@ -44,7 +44,6 @@ unsafe impl Sync for Certificate {}
 
 /// The part of a valid path below the first configured authority.
 pub(crate) struct Path {
-    pub has_intermediates: bool,
     /// A signature uses SHA-1, or an RSA key is short.
     pub is_weak: bool,
 }
@@ -63,6 +62,22 @@ impl Certificate {
             ffi::X509_check_issued(self.0.pointer, other.0.pointer) == ffi::X509_V_OK
                 && !key.is_null()
                 && ffi::X509_verify(other.0.pointer, key) == 1
+        }
+    }
+
+    /// The first common name, in whichever string type the certificate has it.
+    pub fn common_name(&self) -> Option<String> {
+        // SAFETY: the name and its entry are parts of the certificate. The output has `length` bytes.
+        unsafe {
+            let subject = ffi::X509_get_subject_name(self.0.pointer);
+            let index = ffi::X509_NAME_get_index_by_NID(subject, ffi::NID_commonName, -1);
+            let entry = (index >= 0).then(|| ffi::X509_NAME_get_entry(subject, index))?;
+            let mut output = null_mut();
+            let length =
+                usize::try_from(ffi::ASN1_STRING_to_UTF8(&mut output, ffi::X509_NAME_ENTRY_get_data(entry)))
+                    .ok()?;
+            let _owner = Owned::new(output.cast(), ffi::OPENSSL_free)?;
+            String::from_utf8(std::slice::from_raw_parts(output, length).to_vec()).ok()
         }
     }
 
@@ -126,7 +141,7 @@ impl Certificate {
                     || [ffi::EVP_PKEY_RSA, ffi::EVP_PKEY_RSA_PSS].contains(&ffi::EVP_PKEY_id(key))
                         && ffi::EVP_PKEY_bits(key) < RSA_MIN_BITS
             });
-            Some(Path { has_intermediates: count > 2, is_weak })
+            Some(Path { is_weak })
         }
     }
 }

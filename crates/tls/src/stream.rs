@@ -155,7 +155,7 @@ impl<S: Read + Write> TlsStream<S> {
 
     /// The common name in the certificate of the other side.
     pub fn peer_common_name(&self) -> Option<String> {
-        crate::certificate::common_name(self.peer_certificate()?)
+        crate::libcrypto::Certificate::parse(self.peer_certificate()?)?.common_name()
     }
 
     /// The addresses (URI) in the certificate of the other side.

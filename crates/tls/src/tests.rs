@@ -219,3 +219,21 @@ fn only_an_own_certificate_is_said_to_be_refused() {
     assert!(own.ends_with("server.crt has expired. Clients refuse it."), "{own}");
     assert!(authority.ends_with("ca.crt has expired. It is not trusted."), "{authority}");
 }
+
+#[test]
+fn a_common_name_can_have_any_string_type() {
+    use rcgen::DnValue;
+    for value in [
+        DnValue::TeletexString("app_1".try_into().unwrap()),
+        DnValue::BmpString("app_1".try_into().unwrap()),
+        DnValue::UniversalString("app_1".try_into().unwrap()),
+    ] {
+        let mut parameters = rcgen::CertificateParams::default();
+        parameters.distinguished_name.push(rcgen::DnType::CommonName, value);
+        let made = parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        assert_eq!(
+            libcrypto::Certificate::parse(made.der()).unwrap().common_name().as_deref(),
+            Some("app_1")
+        );
+    }
+}
