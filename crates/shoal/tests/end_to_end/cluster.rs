@@ -10,6 +10,7 @@ mod newer_commands;
 mod newer_servers;
 mod resharding;
 mod restarts;
+mod secret;
 mod shared_settings;
 mod slot_migration;
 mod tools;

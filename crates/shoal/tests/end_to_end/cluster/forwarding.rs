@@ -11,17 +11,17 @@ use crate::support::connection::{text_of, words};
 use crate::support::{Certificates, Cluster, Connection, Kind, LATER, Port, Setup, field, wait_for};
 
 /// A cluster of three primaries and their replicas, with the forwarding port of each node.
-struct Nodes {
-    cluster: Cluster,
+pub(super) struct Nodes {
+    pub cluster: Cluster,
     ports: Vec<Port>,
 }
 
 impl Nodes {
-    fn start(count: usize, lines: &str) -> Self {
+    pub fn start(count: usize, lines: &str) -> Self {
         Self::of(vec![Cluster::setup(Kind::Shoal).conf(lines); count], None)
     }
 
-    fn of(setups: Vec<Setup>, last: Option<Setup>) -> Self {
+    pub fn of(setups: Vec<Setup>, last: Option<Setup>) -> Self {
         let ports: Vec<Port> = setups.iter().map(|_| Port::take()).collect();
         let lines =
             |port: &Port| format!("cluster-forwarding yes\ncluster-forwarding-port {}", port.number());
@@ -31,12 +31,12 @@ impl Nodes {
         Self { cluster, ports }
     }
 
-    fn connect(&self, index: usize) -> Connection {
+    pub fn connect(&self, index: usize) -> Connection {
         Connection::open("127.0.0.1", self.ports[index].number()).unwrap()
     }
 
     /// Moves the slot of a key, and waits until all nodes know its new owner.
-    fn move_slot(&self, key: &str, from: usize, to: usize) {
+    pub fn move_slot(&self, key: &str, from: usize, to: usize) {
         let (slot, target) = (key_slot(key.as_bytes()).to_string(), self.cluster.id(to));
         wait_for("the slot moves", LATER, || {
             self.cluster.nodes[from].call(&[
