@@ -4,7 +4,7 @@ use crate::marks::tcp_socket;
 use crate::resolver::{Resolved, Resolver};
 use mio::net::{TcpListener, UnixListener};
 use shoal_tls::SharedTls;
-use socket2::SockAddr;
+use socket2::{Domain, SockAddr, Socket, Type};
 use std::fmt;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -80,11 +80,15 @@ impl Listeners {
     pub fn bind_unix(&mut self, path: &str, permissions: u32) -> Result<(), ListenError> {
         let attempt = || -> std::io::Result<UnixListener> {
             remove_stale_socket(path)?;
-            let listener = UnixListener::bind(path)?;
+            let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+            socket.set_nonblocking(true)?;
+            socket.bind(&SockAddr::unix(path)?)?;
             if permissions != 0 {
                 std::fs::set_permissions(path, std::fs::Permissions::from_mode(permissions))?;
             }
-            Ok(listener)
+            // No client can connect before the socket has its mode. The system limits the backlog.
+            socket.listen(i32::MAX)?;
+            Ok(UnixListener::from_std(std::os::fd::OwnedFd::from(socket).into()))
         };
         self.unix = Some(attempt().map_err(|reason| ListenError { address: path.to_owned(), reason })?);
         self.unix_path = Some((PathBuf::from(path), inode_of(Path::new(path))));

@@ -13,6 +13,7 @@
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,6 +27,15 @@ pub trait Disk: Debug + Send + Sync {
     /// # Errors
     /// Returns the system's error, as all functions below do.
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
+
+    /// Like [`Disk::create`], for a file that only its owner can open, from its first moment on.
+    ///
+    /// # Errors
+    /// See [`Disk::create`].
+    fn create_private(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
+        SystemDisk.create_private(path)?;
+        self.create(path)
+    }
 
     /// Opens a file for appending. Creates the file if it does not exist.
     ///
@@ -185,7 +195,8 @@ fn replace_with(
 ) -> io::Result<()> {
     let temporary = temporary_beside(path);
     let attempt = || -> io::Result<()> {
-        let file = disk.create(&temporary)?;
+        let file =
+            if permissions.is_some() { disk.create_private(&temporary) } else { disk.create(&temporary) }?;
         if let Some(permissions) = permissions {
             file.set_permissions(permissions)?;
         }
@@ -205,6 +216,12 @@ pub struct SystemDisk;
 impl Disk for SystemDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         Ok(Box::new(File::create(path)?))
+    }
+
+    fn create_private(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
+        // Others may have opened an existing file already.
+        let _ = fs::remove_file(path);
+        Ok(Box::new(OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?))
     }
 
     fn append(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
@@ -269,6 +286,18 @@ impl DiskFile for File {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_private_file_is_never_one_that_others_have_opened() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("secret");
+        fs::write(temporary_beside(&path), "").unwrap();
+        let reader = File::open(temporary_beside(&path)).unwrap();
+        replace_private(&SystemDisk, &path, b"word").unwrap();
+        assert_eq!(io::read_to_string(reader).unwrap(), "");
+        SystemDisk.create_private(&path).unwrap();
+        assert_eq!(std::os::unix::fs::MetadataExt::mode(&fs::metadata(path).unwrap()) & 0o077, 0);
+    }
 
     #[test]
     fn a_file_is_replaced_as_a_whole() {

@@ -87,6 +87,8 @@ fn parameters(owner: &str, hosts: &[String]) -> io::Result<CertificateParams> {
 }
 
 fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
+    // An existing file would keep its mode.
+    let _ = std::fs::remove_file(path);
     let mut options = std::fs::OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(mode).open(path)?.write_all(text.as_bytes())
+    options.write(true).create_new(true).mode(mode).open(path)?.write_all(text.as_bytes())
 }

@@ -25,15 +25,27 @@ impl ConfigFile {
         let has_same_users = below.base.core.config.file.has_includes
             && below.base.core.users.lines().eq(self.saved_users.iter().cloned());
         let users = if has_same_users { None } else { Some(users) };
-        let old = below.host.configuration().read(path)?.unwrap_or_default();
+        let old = below.host.configuration().read(path)?;
+        let is_missing = old.is_none();
+        let old = old.unwrap_or_default();
         let text = if all {
             below.base.core.config.rewrite_all(&old, users.as_deref())
         } else {
             below.base.core.config.rewrite(&old, users.as_deref())
         };
-        below.host.configuration().write(path, &text)?;
+        // The mode of a file without a secret says nothing about who may read one.
+        if is_missing || has_secret(&text) && !has_secret(&old) {
+            below.host.configuration().write_private(path, &text)?;
+        } else {
+            below.host.configuration().write(path, &text)?;
+        }
         below.base.core.config.rewritten();
         self.saved_users = below.base.core.users.lines().collect();
         Ok(())
     }
+}
+
+fn has_secret(text: &[u8]) -> bool {
+    text.split(|&byte| byte == b'\n')
+        .any(|line| line.starts_with(b"cluster-secret ") && !line.ends_with(b" \"\""))
 }
