@@ -29,7 +29,7 @@ mod promise;
 mod repair;
 mod report;
 mod resize;
-mod secret;
+mod settings;
 mod steps;
 mod survey;
 
@@ -187,6 +187,9 @@ fn prepare(
 ) -> Result<(), Failure> {
     let Some(saved) = saved else {
         directory.prepare(plan)?;
+        if plan.is_cluster() && options.server_binary.is_none() {
+            settings::provide_secret(directory, true)?;
+        }
         if !plan.is_cluster() && options.server_binary.is_none() {
             plan.ports()
                 .try_for_each(|port| directory.append_to_config(port, &group::shoal_line(plan, port)))?;

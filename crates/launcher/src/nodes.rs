@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use super::directory::{DataDirectory, SECRET_FILE};
+use super::directory::DataDirectory;
 use super::options::UpOptions;
 use super::plan::Plan;
 use super::progress::{Interrupt, Progress};
 use super::survey::info_field;
-use super::{Failure, connect, ports, secret};
+use super::{Failure, connect, ports, settings};
 use rustix::process::Pid;
 use shoal_client::ClientError;
 
@@ -205,6 +205,13 @@ impl<'a> Nodes<'a> {
                 (own, Some(OsString::from("server")))
             }
         };
+        // Other programs do not know the secret. But a node must agree with those that run.
+        let wants_secret = if self.were_running {
+            settings::has_secret(self.directory, port)
+        } else {
+            self.server_binary.is_none()
+        };
+        settings::write(self.directory, &self.plan, port, wants_secret)?;
         // The old file could be mistaken for the file of the new process.
         let _ = fs::remove_file(self.directory.pid_path(port));
         let mut command = Command::new(&program);
@@ -222,11 +229,7 @@ impl<'a> Nodes<'a> {
             command.args(["--metrics-port", &metrics_port.to_string()]);
         }
         if self.plan.services.is_forwarding {
-            let path = self.directory.secret_path();
-            secret::provide(&path).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-            command.args(["--cluster-forwarding", "yes", "--cluster-shared-settings", "yes", "--include"]);
-            // The name is relative, because `include` would read `[` in a path as a pattern.
-            command.arg(format!("../{SECRET_FILE}"));
+            command.args(["--cluster-forwarding", "yes", "--cluster-shared-settings", "yes"]);
         }
         // A node that has rewritten its file has also saved the value of an earlier start.
         command.args(["--daemonize", if self.is_detached { "yes" } else { "no" }]);

@@ -7,12 +7,13 @@ use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The directives whose differences clients notice, or that risk data after a failover.
-const COMPARED_DIRECTIVES: [&str; 11] = [
+const COMPARED_DIRECTIVES: [&str; 12] = [
     "appendfsync",
     "appendonly",
     "cluster-databases",
     "cluster-node-timeout",
     "cluster-require-full-coverage",
+    "cluster-secret-required",
     "cluster-shared-settings",
     "durability",
     "maxmemory",
@@ -92,7 +93,7 @@ fn users(member: &mut Member) -> Option<Items> {
     Some(member.call(&["ACL", "LIST"]).ok()?.as_elements()?.iter().filter_map(user).collect())
 }
 
-fn pairs(member: &mut Member, question: &[&str]) -> Option<Items> {
+pub(super) fn pairs(member: &mut Member, question: &[&str]) -> Option<Items> {
     let pair = |[name, value]: &[Value; 2]| Some((name.as_text()?.into_owned(), value.as_bytes()?.to_vec()));
     Some(member.call(question).ok()?.as_elements()?.as_chunks().0.iter().filter_map(pair).collect())
 }

@@ -49,7 +49,9 @@ fn lacks_password(replica: &mut Member) -> bool {
         let reply = replica.call(&["CONFIG", "GET", name]).ok()?;
         Some(reply.as_elements()?.get(1)?.as_bytes()? != b"")
     };
-    is_set("masterauth") == Some(false) && is_set("requirepass") == Some(true)
+    is_set("masterauth") == Some(false)
+        && is_set("requirepass") == Some(true)
+        && is_set("cluster-secret") != Some(true)
 }
 
 /// Waits until these replicas receive data. Prints what is in the way of the others, and returns false.

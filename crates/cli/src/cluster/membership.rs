@@ -48,6 +48,7 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         return Ok(0);
     }
     if place == Place::Outside {
+        super::secret::give(&mut cluster.members[0], &mut member)?;
         if primary.is_none() && cluster.style == ManagerStyle::Cli {
             copy_functions(&mut cluster.members[0], &mut member)?;
         }

@@ -38,6 +38,7 @@ mod reshard;
 mod restore;
 mod restore_functions;
 mod saved_keys;
+mod secret;
 mod serving;
 mod timeouts;
 pub(crate) mod trib;

@@ -322,6 +322,12 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
     }
     if run.mode == Mode::Server && config.shares_settings() {
         read_shared_settings(&mut config).map_err(log_error)?;
+    } else if config.cluster_enabled && Path::new(&config.shared_settings_file()).exists() {
+        let name = config.shared_settings_file();
+        log_line!(
+            Warning,
+            "WARNING The users and passwords in {name} are not in force without cluster-shared-settings."
+        );
     }
     Ok(config)
 }
