@@ -24,8 +24,8 @@ use shoal_store::batch::Batch;
 use shoal_store::mover::Heap;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::io::Write;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -293,7 +293,19 @@ impl Configuration for ShellHost {
     }
 
     fn write_private(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
-        disk::replace_private(&*self.disk, Path::new(path), text).map_err(|error| format!("{path}: {error}"))
+        let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
+        disk::replace_private(&*self.disk, &target, text).map_err(|error| format!("{path}: {error}"))
+    }
+
+    fn append(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
+        let attempt = || {
+            // A missing file must not be created without its beginning and its mode.
+            self.disk.size(Path::new(path))?;
+            let file = self.disk.append(Path::new(path))?;
+            disk::DiskWriter(&*file).write_all(text)?;
+            file.sync()
+        };
+        attempt().map_err(|error| format!("{path}: {error}"))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The messages about shared settings, and their encryption.
 
-use super::Table;
+use super::table::{Sums, Table};
 use crate::NodeId;
 use chacha20poly1305::aead::Aead;
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
@@ -15,18 +15,24 @@ const KEY_PREFIX: &str = "shoal-settings 1\n";
 pub(super) enum Purpose {
     /// Asks for an answer.
     Ask,
-    /// Has the whole table, unless the digests are equal.
+    /// Has all entries that the asking node lacks.
     Answer,
     /// Has new entries, and asks for a confirmation.
     Change,
     Confirm,
+    /// Replies to a question with another digest. Has the sums of the groups.
+    Compare,
+    /// Has the sums and the groups that differ, and asks for an answer.
+    Fetch,
 }
 
-const PURPOSES: [(Purpose, &str); 4] = [
+const PURPOSES: [(Purpose, &str); 6] = [
     (Purpose::Ask, "ask"),
     (Purpose::Answer, "answer"),
     (Purpose::Change, "change"),
     (Purpose::Confirm, "confirm"),
+    (Purpose::Compare, "compare"),
+    (Purpose::Fetch, "fetch"),
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,29 +42,42 @@ pub struct Message {
     pub(super) sender: NodeId,
     /// The random number of the process that asks. Replies repeat it, so a recorded reply proves nothing later.
     pub(super) run: u64,
-    /// The number of a change, or 0.
+    /// The number of a change, the random number of the process that compares, or 0.
     pub(super) ticket: u64,
     /// The digest of the sender's table.
     pub(super) digest: String,
+    /// `None` if the sender has an earlier version, which exchanges whole tables.
+    pub(super) sums: Option<Sums>,
     pub(super) entries: Table,
 }
 
 impl Message {
     fn to_text(&self) -> String {
-        let Self { purpose, sender, run, ticket, digest, entries } = self;
-        format!("{} {sender} {run} {ticket} {digest}\n{}", PURPOSES[*purpose as usize].1, entries.to_lines())
+        let Self { purpose, sender, run, ticket, digest, sums, entries } = self;
+        let pairs: Vec<_> = sums.iter().flatten().map(|(group, sum)| format!(" {group}:{sum:x}")).collect();
+        let sums = if sums.is_some() { format!(" sums{}", pairs.concat()) } else { String::new() };
+        format!(
+            "{} {sender} {run} {ticket} {digest}{sums}\n{}",
+            PURPOSES[*purpose as usize].1,
+            entries.to_lines()
+        )
     }
 
     pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         let (first, lines) = str::from_utf8(bytes).ok()?.split_once('\n')?;
         let mut words = first.split(' ');
         let word = words.next()?;
+        let pair = |word: &str| {
+            let (group, sum) = word.split_once(':')?;
+            Some((group.parse().ok()?, u64::from_str_radix(sum, 16).ok()?))
+        };
         Some(Self {
             purpose: PURPOSES.iter().find(|(_, name)| *name == word)?.0,
             sender: NodeId::parse(words.next()?.as_bytes())?,
             run: words.next()?.parse().ok()?,
             ticket: words.next()?.parse().ok()?,
             digest: words.next()?.to_owned(),
+            sums: (words.next() == Some("sums")).then(|| words.map_while(pair).collect()),
             entries: Table::from_lines(lines)?,
         })
     }

@@ -5,7 +5,9 @@
 //! `docs/development/cluster-bus.md` describes the messages and the file.
 
 mod exchange;
+mod file;
 mod message;
+mod reclaim;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -20,7 +22,8 @@ pub use table::{Key, Kind, TABLE_MAX_BYTES, Table};
 /// The entries of a message do not survive a file.
 pub fn fuzz_settings(data: &[u8]) {
     let _ = (Table::from_file(data), Seal::new(b"secret").open(data));
-    if let Some(message) = Message::parse(data) {
+    if let Some(mut message) = Message::parse(data) {
+        message.entries.remove_reclaimed();
         assert_eq!(Table::from_file(message.entries.to_file().as_bytes()), Ok(message.entries));
     }
 }

@@ -11,6 +11,7 @@ struct Group {
     cut_off: Option<usize>,
     now_ms: u64,
     rng: Rng,
+    carried_entries: usize,
 }
 
 fn id(index: usize) -> NodeId {
@@ -31,7 +32,7 @@ fn alice() -> Key {
 impl Group {
     fn new() -> Self {
         let nodes = (0..3).map(|index| started(index, Table::default(), 1)).collect();
-        let mut group = Self { nodes, cut_off: None, now_ms: 1, rng: Rng::new(1) };
+        let mut group = Self { nodes, cut_off: None, now_ms: 1, rng: Rng::new(1), carried_entries: 0 };
         group.run_ms(100);
         group
     }
@@ -39,6 +40,16 @@ impl Group {
     fn set(&mut self, index: usize, value: Option<&str>) -> u64 {
         let now = Now::new(Monotonic::from_ms(self.now_ms), self.now_ms * 1000);
         self.nodes[index].change(now, vec![(alice(), value.map(Vec::from))])
+    }
+
+    fn set_many(&mut self, index: usize, names: std::ops::Range<u64>, value: Option<&str>) {
+        let change = |number| ((Kind::User, format!("user{number}").into_bytes()), value.map(Vec::from));
+        let now = Now::new(Monotonic::from_ms(self.now_ms), self.now_ms * 1000);
+        self.nodes[index].change(now, names.map(change).collect());
+    }
+
+    fn counts(&self) -> Vec<usize> {
+        self.nodes.iter().map(|node| node.table().of_kind(Kind::User).len()).collect()
     }
 
     fn run_ms(&mut self, duration_ms: u64) {
@@ -49,6 +60,7 @@ impl Group {
                 for (receivers, message) in self.nodes[from].take_messages() {
                     let is_linked = |&to: &usize| self.cut_off.is_none_or(|node| node != from && node != to);
                     for to in (0..3).filter(is_linked).filter(|&to| receivers.contains(&id(to))) {
+                        self.carried_entries += message.entries.keys().len();
                         self.nodes[to].receive(&message);
                     }
                 }
@@ -123,7 +135,7 @@ fn only_fresh_answers_of_most_primaries_inform_a_node() {
     group.nodes[0].receive(&old_answer);
     assert!(!group.nodes[0].is_informed());
     group.cut_off = Some(2);
-    group.run_ms(20);
+    group.run_ms(40);
     assert!(group.nodes[0].is_informed() && group.values()[0] == Some("on"));
 
     let mut beside_redis = started(0, Table::default(), 3);
@@ -157,4 +169,111 @@ fn a_file_is_read_whole_or_not_at_all() {
     assert_eq!(Table::from_file(text.as_bytes()), Ok(table));
     assert!((0..text.len() - 1).all(|length| Table::from_file(&text.as_bytes()[..length]).is_err()));
     assert!(Table::from_file(text.replace("alice", "carol").as_bytes()).is_err());
+}
+
+#[test]
+fn an_appended_change_is_read_whole_or_not_at_all() {
+    let with = |rules: &str| Table::default().successors(id(1), 5, vec![(alice(), Some(rules.into()))]);
+    let first = with("on").to_file();
+    let bytes = (first.clone() + &with("off").to_block()).into_bytes();
+    assert_eq!(Table::from_file(&bytes), Ok(with("off")));
+    for at in first.len()..bytes.len() - 1 {
+        assert_eq!(Table::from_file(&bytes[..at]), Ok(with("on")));
+        let mut changed = bytes.clone();
+        changed[at] ^= 1;
+        assert!(Table::from_file(&changed).is_err(), "{at}");
+    }
+}
+
+#[test]
+fn a_missed_change_does_not_cost_the_table() {
+    let mut group = Group::new();
+    group.set_many(0, 0..3000, Some("on"));
+    group.run_ms(100);
+    group.carried_entries = 0;
+    group.cut_off = Some(2);
+    group.set(0, Some("on"));
+    group.run_ms(2000);
+    group.cut_off = None;
+    group.run_ms(2000);
+    assert_eq!(group.values(), [Some("on"); 3]);
+    assert!(group.carried_entries < 50, "{}", group.carried_entries);
+}
+
+#[test]
+fn a_lockout_wins_over_later_changes_that_did_not_know_it() {
+    let mut group = Group::new();
+    group.cut_off = Some(2);
+    group.set(0, Some("off ~a"));
+    group.run_ms(100);
+    group.set(2, Some("on ~b"));
+    group.cut_off = None;
+    group.run_ms(2000);
+    assert_eq!(group.values(), [Some("off ~a"); 3]);
+}
+
+#[test]
+fn reclaimed_names_do_not_return_with_an_old_file() {
+    let mut group = Group::new();
+    group.nodes[1].set_users_in_files([b"user7".to_vec()].into());
+    group.set_many(2, 0..210, Some("on"));
+    group.run_ms(100);
+    let old = group.nodes[2].table().clone();
+    group.cut_off = Some(2);
+    group.set_many(0, 0..200, None);
+    group.run_ms(5000);
+    assert_eq!(group.counts(), [210; 3]);
+    group.cut_off = None;
+    group.run_ms(10_000);
+    assert_eq!(group.counts(), [11; 3], "ten users, and the name in a file");
+    group.set_many(0, 0..1, Some("new"));
+    let expected = group.nodes[0].table().clone();
+    for (run, table) in [(2, old), (3, Table::default())] {
+        group.nodes[2] = started(2, table, run);
+        group.run_ms(50);
+        assert!(
+            group.nodes[2].is_informed()
+                && group.nodes[2].table().value(&(Kind::User, b"user9".to_vec())).is_none()
+        );
+        group.run_ms(5000);
+        assert!(group.nodes.iter().all(|node| *node.table() == expected));
+    }
+}
+
+/// Each node changes its own names, so the result is known.
+#[test]
+fn reclaiming_loses_no_change_under_cuts_and_restarts() {
+    for seed in 0..12 {
+        let mut group = Group::new();
+        let mut rng = Rng::new(seed);
+        let mut files = [(); 3].map(|()| Table::default().to_file());
+        let mut existing = std::collections::BTreeSet::new();
+        for run in 2..50 {
+            let index = rng.below(3) as usize;
+            let first = index as u64 * 1000 + rng.below(3) * 50;
+            let value = (rng.below(3) == 0).then_some("on");
+            existing.remove(&first);
+            existing.extend(value.map(|_| first));
+            group.set_many(index, first..first + 50, value);
+            group.cut_off = Some(rng.below(8) as usize);
+            group.run_ms(rng.below(2000));
+            files[index] += &group.nodes[index].take_unsaved().to_block();
+            if rng.below(8) == 0 {
+                let table = Table::from_file(files[index].as_bytes()).unwrap();
+                assert!(table == *group.nodes[index].table());
+                group.nodes[index] = started(index, table, run);
+            }
+        }
+        group.cut_off = None;
+        group.run_ms(15_000);
+        for node in &group.nodes {
+            let users = node.table().of_kind(Kind::User);
+            assert_eq!(
+                users.iter().filter(|user| user.1.is_some()).count(),
+                existing.len() * 50,
+                "seed {seed}"
+            );
+            assert!(node.digest() == group.nodes[0].digest() && node.table().reclaimed_generation() > 0);
+        }
+    }
 }

@@ -64,7 +64,7 @@ impl Node {
             && let (Ok(command), Some(session)) =
                 (core.names.find(&request), core.clients.session_mut(handle))
         {
-            lacks_settings = needs_shared_settings(session, command);
+            lacks_settings = needs_shared_settings(session, command, &request);
             if lacks_settings && knowledge != Knowledge::Overdue {
                 pauses.defer(handle, session);
                 return RequestStatus::Deferred;

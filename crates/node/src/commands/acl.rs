@@ -2,7 +2,7 @@
 
 use crate::context::NodeContext;
 use crate::host::Host;
-use shoal_protocol::{Arguments, Outcome};
+use shoal_protocol::{Arguments, CommandId, Outcome};
 use shoal_server_core::{AclHost, ConnectionContext, commands};
 
 pub(super) fn run(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
@@ -13,7 +13,11 @@ pub(super) fn run(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
         now: context.now,
         command: context.command,
     };
-    commands::acl_with_host(&mut connection, context.host, arguments)
+    commands::acl_with_host(&mut connection, context.host, arguments)?;
+    if let (CommandId::AclSave, Some(shared)) = (context.command.id, &mut context.node.cluster.shared) {
+        shared.users_saved(&context.node.base.core);
+    }
+    Ok(())
 }
 
 impl AclHost for dyn Host + '_ {

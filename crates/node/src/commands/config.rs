@@ -139,6 +139,12 @@ pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
     let Parts { below, persistence, .. } = &mut context.parts();
     match persistence.config_file.rewrite(below, false).and_then(|()| save_password(context)) {
         Ok(()) => {
+            let core = &context.node.base.core;
+            if let Some(shared) =
+                context.node.cluster.shared.as_mut().filter(|_| core.config.aclfile.is_empty())
+            {
+                shared.users_saved(core);
+            }
             context.host.log(LogLevel::Notice, "CONFIG REWRITE executed with success.");
             context.reply().ok();
             Ok(())

@@ -60,7 +60,7 @@ impl Node {
         }
         // A load has its own error.
         if self.cluster.knowledge() != Knowledge::Informed
-            && needs_shared_settings(session, command)
+            && needs_shared_settings(session, command, &keys.request)
             && !base.dataset.is_loading()
         {
             let is_overdue = self.cluster.knowledge() == Knowledge::Overdue;

@@ -558,6 +558,15 @@ pub trait Configuration {
     fn write_private(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
         self.write(path, text)
     }
+
+    /// Adds text to an existing file, and syncs it.
+    ///
+    /// # Errors
+    /// A description of the failure. The file can end with a part of the text.
+    fn append(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
+        let old = self.read(path)?.ok_or("the file is missing")?;
+        self.write(path, &[&old, text].concat())
+    }
 }
 
 /// Connections to other servers, for MIGRATE.

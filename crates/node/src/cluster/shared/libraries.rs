@@ -6,20 +6,27 @@ use shoal_protocol::ErrorReply;
 
 /// `entries` has the names and codes, the newest first. If two libraries have a function of the same name, only the newer one is
 /// loaded. So all nodes end with the same libraries, whichever arrived first.
-pub(super) fn apply(below: &mut Below<'_>, entries: &[(&[u8], Option<&[u8]>)]) {
+/// Returns whether all are loaded.
+pub(super) fn apply(below: &mut Below<'_>, entries: &[(&[u8], Option<&[u8]>)]) -> bool {
+    if apply_some(below, entries) {
+        return true;
+    }
+    entries.iter().for_each(|(name, _)| delete(below, name));
+    for (name, error) in load_missing(below, entries) {
+        let reason = error.reason().escape_ascii();
+        below.warn(&format!("The shared library {} is not loaded: {reason}", name.escape_ascii()));
+    }
+    false
+}
+
+/// Returns false if a library was refused.
+pub(super) fn apply_some(below: &mut Below<'_>, entries: &[(&[u8], Option<&[u8]>)]) -> bool {
     for &(name, code) in entries {
         if below.dataset.libraries.code(name) != code {
             delete(below, name);
         }
     }
-    if load_missing(below, entries).is_empty() {
-        return;
-    }
-    entries.iter().for_each(|(name, _)| delete(below, name));
-    for (name, error) in load_missing(below, entries) {
-        let (name, reason) = (name.escape_ascii(), error.reason().escape_ascii());
-        below.warn(&format!("The shared library {name} is not loaded: {reason}"));
-    }
+    load_missing(below, entries).is_empty()
 }
 
 fn delete(below: &mut Below<'_>, name: &[u8]) {

@@ -3,6 +3,11 @@
 use crate::clients::NOBODY;
 use shoal_server_core::{ClientCore, Identity, Session};
 use shoal_state_machine::Now;
+use std::collections::BTreeSet;
+
+pub(super) fn names(core: &ClientCore) -> BTreeSet<Vec<u8>> {
+    core.users.iter().map(|(name, _)| name.to_vec()).collect()
+}
 
 /// Replaces the rules of a user, or removes it. Disconnects the clients that lose their user or their channels.
 ///
@@ -19,6 +24,9 @@ pub(super) fn apply(core: &mut ClientCore, name: &[u8], rules: Option<&[u8]>) ->
         }
     } else {
         removed = core.users.remove(name);
+        if removed.is_none() {
+            return Ok(());
+        }
     }
     let (changed, mut no_client) =
         (core.users.find(name), Session::new(0, Identity::default(), Now::default()));
