@@ -80,6 +80,13 @@ impl Users {
         self.version
     }
 
+    /// Replaces all users, and returns the old ones.
+    #[must_use]
+    pub fn replace(&mut self, new: Self) -> Self {
+        let version = self.version + 1;
+        std::mem::replace(self, Self { version, ..new })
+    }
+
     pub fn user(&self, id: UserId) -> Option<&User> {
         self.slot(id).map(|slot| &slot.user)
     }

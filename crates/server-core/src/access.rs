@@ -204,6 +204,12 @@ impl ClientCore {
         line.trim_end().as_bytes().to_vec()
     }
 
+    /// Whether a user has changed since the last call.
+    #[inline]
+    pub fn take_change_of_users(&mut self) -> bool {
+        std::mem::replace(&mut self.users_version, self.users.version()) != self.users.version()
+    }
+
     /// Applies a changed `requirepass` and `acl-pubsub-default`.
     pub fn user_configuration_changed(&mut self, has_new_password: bool) {
         self.users.new_have_all_channels = self.config.acl_pubsub_default == AclPubsubDefault::AllChannels;
@@ -219,7 +225,7 @@ impl ClientCore {
     /// The text to show. The old users stay.
     pub fn use_configured_users(&mut self) -> Result<Vec<Handle>, String> {
         let users = configured_users(&mut self.config)?;
-        let old = std::mem::replace(&mut self.users, users);
+        let old = self.users.replace(users);
         let clients: Vec<(Handle, UserId)> = self
             .clients
             .iter()

@@ -49,6 +49,8 @@ pub struct ClientCore {
     pub(crate) undecided: VecDeque<Handle>,
     pub names: Names,
     pub users: Users,
+    /// The version of the users at the last [`ClientCore::take_change_of_users`].
+    pub(crate) users_version: u64,
     /// The refused requests and logins, for ACL LOG.
     pub acl_log: Log,
     pub subscribers: Subscribers<Handle>,
@@ -82,6 +84,7 @@ impl ClientCore {
         Ok(Self {
             names: Names::new(&config.file.renamed_commands, has_handler)?,
             users: configured_users(&mut config)?,
+            users_version: 0,
             acl_log: Log::default(),
             config,
             identity,

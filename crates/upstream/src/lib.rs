@@ -27,6 +27,7 @@ mod relay;
 mod replicas;
 pub mod replies;
 mod retries;
+mod rights;
 mod scripts;
 mod servers;
 mod stream_ends;

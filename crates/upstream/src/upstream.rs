@@ -70,6 +70,8 @@ pub struct Counters {
 /// See the crate's comment. Servers and connections are named by their indexes.
 pub struct Upstream {
     pub(crate) settings: Settings,
+    /// The version of the users at the last [`Upstream::end_forbidden_waits`].
+    pub(crate) users_version: u64,
     /// See [`Upstream::set_greeting`].
     pub(crate) greeting: Vec<(Vec<u8>, Task)>,
     pub(crate) pool: Pool,
@@ -96,6 +98,7 @@ impl Upstream {
             pool: Pool::new(&settings.servers, settings.has_views, Rng::new(seed)),
             settings,
             greeting: Vec::new(),
+            users_version: 0,
             views: None,
             links: Vec::new(),
             clients: Vec::new(),

@@ -4,7 +4,7 @@ use crate::links::Expected;
 use crate::retries::ACCEPTED;
 use crate::stream_ends::StreamEnds;
 use shoal_protocol::value::encode_request;
-use shoal_protocol::{CommandId, Request, RequestReader};
+use shoal_protocol::{CommandId, OwnedRequest, Request, RequestReader};
 use shoal_state_machine::Monotonic;
 
 /// The time for which a waiting client stays without a server. By default, Sentinels begin a failover after 30 seconds.
@@ -23,6 +23,8 @@ pub(super) struct Wait {
     /// The server that may have carried out the command, and the time at which its connection failed.
     lost: Option<(usize, Monotonic)>,
     pub streams: StreamEnds,
+    /// The command, for another check of its rights.
+    pub request: OwnedRequest,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +40,13 @@ impl Wait {
     pub fn new(now: Monotonic, command: Option<CommandId>, request: &Request<'_>) -> Self {
         let streams =
             if command == Some(CommandId::Xread) { StreamEnds::new(request) } else { StreamEnds::default() };
-        Self { timeout: timeout_of(now, command, request), failures: None, lost: None, streams }
+        Self {
+            timeout: timeout_of(now, command, request),
+            failures: None,
+            lost: None,
+            streams,
+            request: OwnedRequest::new(request.iter()),
+        }
     }
 
     /// Records that the command was on a failed connection. Returns false if no other attempt is possible.

@@ -271,3 +271,12 @@ fn users_are_limited_to_their_databases() {
     fixture.check("ACL SETUSER u alldbs", "+OK");
     fixture.check_as(client, "FLUSHALL", "+OK");
 }
+
+#[test]
+fn a_waiting_client_loses_a_right_at_once() {
+    let mut fixture = Fixture::new();
+    let worker = fixture.connect();
+    fixture.check_as(worker, "BLPOP jobs 0", "");
+    fixture.check("ACL SETUSER default resetkeys", "+OK");
+    assert_eq!(fixture.received(worker), ["-NOPERM No permissions to access a key"]);
+}

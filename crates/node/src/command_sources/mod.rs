@@ -20,6 +20,9 @@ impl Node {
         if self.base.has_events() || self.base.is_cluster() {
             self.deliver_events(now, host);
         }
+        if self.base.core.take_change_of_users() {
+            self.end_forbidden_waits(now, host);
+        }
         if self.base.observers.blocking.has_ready() {
             self.serve_blocked(host);
         }

@@ -35,6 +35,22 @@ impl Node {
         held.into_iter().for_each(|(database, key)| self.base.observers.blocking.record(database, &key));
     }
 
+    /// Refuses the waiting commands whose users have lost a right.
+    #[cold]
+    pub(super) fn end_forbidden_waits(&mut self, now: Now, host: &mut dyn Host) {
+        let core = &self.base.core;
+        let forbidden = core.clients.iter().filter_map(|(handle, session)| {
+            let waiter = self.base.observers.blocking.waiter(handle)?;
+            core.find_denial(session, waiter.command, &waiter.retry.as_request()).map(|_| handle)
+        });
+        for handle in forbidden.collect::<Vec<_>>() {
+            self.retry(now, host, handle);
+        }
+        if let Some(forwarding) = &mut self.cluster.forwarding {
+            forwarding.users_changed(&mut self.base.below(now, host));
+        }
+    }
+
     /// Runs the command of a waiting client again. Returns false if a pause forbids it.
     fn retry(&mut self, now: Now, host: &mut dyn Host, handle: Handle) -> bool {
         let (Some(waiter), Some(session)) =

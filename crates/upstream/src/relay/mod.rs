@@ -130,6 +130,7 @@ impl RelayContext<'_> {
     /// Ends late requests, and follows changes of the servers. Returns true if it is time for periodic work. The owner then calls
     /// [`Upstream::send_due`].
     pub fn work(&mut self, now: Now) -> bool {
+        self.upstream.end_forbidden_waits(self.core, now);
         self.upstream.check_servers(self.core, now);
         self.settle();
         if self.upstream.take_change(now) {

@@ -113,6 +113,12 @@ impl Forwarding {
         self.upstream.open_link(&mut below.base.core, below.now, link, identity)
     }
 
+    /// Ends the forwarded commands that wait without the right to do so.
+    pub fn users_changed(&mut self, below: &mut Below<'_>) {
+        self.upstream.end_forbidden_waits(&mut below.base.core, below.now);
+        self.settle(below);
+    }
+
     pub fn is_link_busy(&self, link: LinkId) -> bool {
         self.upstream.is_busy(link)
     }

@@ -210,3 +210,20 @@ fn a_restriction_only_takes_rights_away() {
     fixture.check("RESTRICT other ~*", "-ERR RESTRICT without MULTI");
     assert!(!fixture.is_connected(fixture.first()));
 }
+
+#[test]
+fn a_waiting_command_ends_with_its_right() {
+    for (line, rule) in
+        [("BLPOP a 0", "resetkeys"), ("BZPOPMIN b 0", "-@blocking"), ("XREAD BLOCK 0 STREAMS a $", "db=1")]
+    {
+        let mut peers = Peers::new(&[]);
+        let admin = peers.fixture.connect();
+        assert_eq!(peers.ask(line), "");
+        peers.fixture.check_as(admin, "ACL SETUSER default -flushall", "+OK");
+        assert!(peers.fixture.received(peers.fixture.first()).is_empty());
+        peers.fixture.check_as(admin, &format!("ACL SETUSER default {rule}"), "+OK");
+        assert!(peers.fixture.received(peers.fixture.first()).concat().starts_with("-NOPERM"), "{line}");
+        assert!(peers.fixture.actions.iter().any(|action| matches!(action, Action::DisconnectPeer(_))));
+        assert_eq!(peers.ask("PING"), "+PONG");
+    }
+}
