@@ -24,7 +24,6 @@ use shoal_store::batch::Batch;
 use shoal_store::mover::Heap;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::Arc;
