@@ -114,7 +114,7 @@ pub(super) fn views(plan: &Plan) -> Vec<View> {
 }
 
 pub(super) fn view_of(port: u16) -> Option<View> {
-    View::read(port, &connect(port).ok()?.text(&["CLUSTER", "NODES"]).ok()?)
+    View::read(port, &super::survey::nodes_when_loaded(&mut connect(port).ok()?).ok()?)
 }
 
 /// The node that knows the most others. If several do, one with slots.

@@ -214,8 +214,17 @@ pub(super) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.trim_end().strip_prefix(name)?.strip_prefix(':'))
 }
 
+/// CLUSTER NODES of a node that has loaded its data.
+pub(super) fn nodes_when_loaded(client: &mut Client) -> Result<String, ClientError> {
+    match client.run(&["PING"]) {
+        Err(ClientError::Refused(text)) if !text.starts_with("LOADING") => {}
+        other => drop(other?),
+    }
+    client.text(&["CLUSTER", "NODES"])
+}
+
 fn ask(mut client: Client) -> Result<Answer, ClientError> {
-    let nodes = client.text(&["CLUSTER", "NODES"])?;
+    let nodes = nodes_when_loaded(&mut client)?;
     let cluster = client.text(&["CLUSTER", "INFO"])?;
     let replication = client.text(&["INFO", "replication"])?;
     read(&nodes, &cluster, &replication).ok_or(ClientError::UnexpectedReply)

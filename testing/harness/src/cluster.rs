@@ -170,14 +170,20 @@ impl Cluster {
     }
 
     pub fn cluster_info(&self, index: usize, name: &str) -> Option<String> {
-        let text = self.nodes[index].try_connect()?.try_call(&["CLUSTER", "INFO"])?;
-        field(&text.as_text()?, name)
+        field(&self.ask_if_loaded(index, "INFO")?, name)
+    }
+
+    /// The reply to a subcommand of CLUSTER, unless the node is loading its data.
+    fn ask_if_loaded(&self, index: usize, subcommand: &str) -> Option<String> {
+        let mut node = self.nodes[index].try_connect()?;
+        let reply = node.try_call(&["CLUSTER", subcommand])?;
+        let is_loading = node.try_call(&["PING"])?.as_text()?.starts_with("LOADING");
+        Some(reply.as_text().filter(|_| !is_loading)?.into_owned())
     }
 
     /// Returns the CLUSTER NODES reply of one node. Empty if the node does not answer.
     pub fn table(&self, index: usize) -> Vec<NodeLine> {
-        let reply = self.nodes[index].try_connect().and_then(|mut node| node.try_call(&["CLUSTER", "NODES"]));
-        let text = reply.and_then(|reply| Some(reply.as_text()?.into_owned())).unwrap_or_default();
+        let text = self.ask_if_loaded(index, "NODES").unwrap_or_default();
         text.lines().map(parse_line).collect()
     }
 

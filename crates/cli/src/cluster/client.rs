@@ -163,7 +163,15 @@ impl Member {
         Ok(reply.as_text().unwrap_or_default().into_owned())
     }
 
+    /// Waits while the node loads its data. It then answers CLUSTER NODES, but no command that changes it.
     pub(super) fn known_nodes(&mut self) -> Step<Vec<Node>> {
+        match self.call(&["PING"]) {
+            Err(CallError::Refused(text)) if text.starts_with("LOADING ") => {
+                drop(self.call_or_complain(&["PING"])?)
+            }
+            Ok(_) | Err(CallError::Refused(_)) => {}
+            Err(error) => return Err(self.complain(&error)),
+        }
         let text = self.text(&["CLUSTER", "NODES"])?;
         let Some(nodes) = parse_nodes(&text) else { fail!("Error: invalid CLUSTER NODES reply") };
         Ok(nodes)

@@ -244,6 +244,9 @@ fn replicas() {
     let channels = fixture.connect();
     fixture.check_as(channels, "SSUBSCRIBE {b}c", ">[\"ssubscribe\", \"{b}c\", :1]".trim_start_matches('>'));
     fixture.check_all(&[
+        ("MULTI", "+OK"),
+        ("SPUBLISH {b}c m", "+QUEUED"),
+        ("EXEC", "[:1]"),
         ("GET {b}1", MOVED_B),
         ("READONLY", "+OK"),
         ("GET {b}1", "nil"),
