@@ -16,6 +16,7 @@ mod owned;
 
 use crate::quoting;
 use crate::reply::{OutputBuffer, Reply};
+use crate::size_class;
 use ahead::{Ahead, whole_request};
 pub use error::ProtocolError;
 use memchr::memchr;
@@ -285,6 +286,7 @@ impl RequestReader {
             let step = filled.clamp(LARGE_ARGUMENT_FIRST_BYTES, LARGE_ARGUMENT_STEP_BYTES);
             let target = length.min(have.max(filled + step));
             if self.large.len() < target {
+                self.large.reserve_exact(size_class(target).min(length) - have);
                 self.large.resize(target, 0);
             }
             return &mut self.large[filled..];
@@ -414,7 +416,7 @@ impl RequestReader {
             State::LargeBody { .. } => self.words.extra_bytes(),
             _ => self.words.extra_bytes() + self.position.saturating_sub(self.word_bytes),
         };
-        buffer + self.large.len().saturating_sub(self.position) + words
+        buffer + size_class(self.large.capacity()).saturating_sub(self.position) + words
     }
 
     /// The size of the allocated memory.

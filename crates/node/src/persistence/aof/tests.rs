@@ -314,6 +314,7 @@ fn after_a_lost_sync_only_a_new_base_helps() {
 fn a_base_of_commands_holds_every_type() {
     let commands = [("aof-use-rdb-preamble", "no"), ("aof-timestamp-enabled", "yes")];
     let mut fixture = started(&commands);
+    fixture.host.slice_bytes = u64::MAX;
     assert!(manifest(&fixture).starts_with("file appendonly.aof.1.base.aof seq 1 type b\n"));
     let many = |word: &str| -> String { (0..200).map(|number| format!(" {word}{number}")).collect() };
     let pairs =

@@ -1,6 +1,8 @@
 //! Memory as the real allocator counts it.
 
 use crate::support::{SOON, Server, field, wait_for};
+use std::io::Write as _;
+use std::net::TcpStream;
 
 #[test]
 fn defragmentation_frees_pages_and_keeps_the_data() {
@@ -78,4 +80,17 @@ fn the_old_values_of_a_snapshot_evict_nothing() {
         server.call(&["SETRANGE", "more", "20000000", "x"]);
         wait_for("keys are evicted", SOON, || server.info("stats", "evicted_keys").unwrap() != "0");
     }
+}
+
+#[test]
+fn a_large_value_evicts_nothing_while_it_arrives() {
+    let server = Server::shoal("maxmemory-policy allkeys-lru");
+    server.call(&["SETRANGE", "large", "30000000", "x"]);
+    let limit = memory(&server, "used_memory") + 1_000_000;
+    assert_eq!(server.call(&["CONFIG", "SET", "maxmemory", &limit.to_string()]), "OK");
+    let mut writer = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
+    writer.write_all(b"*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n$18000000\r\n").unwrap();
+    writer.write_all(&vec![1; 17_500_000]).unwrap();
+    wait_for("the bytes have arrived", SOON, || memory(&server, "mem_clients_normal") > 17_500_000);
+    assert_eq!(server.call(&["DBSIZE"]), "1");
 }
