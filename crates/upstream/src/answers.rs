@@ -190,6 +190,8 @@ impl Upstream {
             if let Some(wait) = reader.and_then(|to| self.clients[to.client.0 as usize].wait.as_mut()) {
                 wait.streams.take_answer(reply);
             }
+        } else if expected.task == Task::Version {
+            self.links[index].server.into_iter().for_each(|server| self.take_version(server, reply));
         } else if is_discovery && !is_setup {
             return Some(Origin::Source);
         } else if let Some(server) = self.links[index].server.filter(|_| expected.task == Task::ReplicaCheck)

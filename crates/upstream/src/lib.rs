@@ -35,6 +35,7 @@ mod stream_ends;
 mod tests;
 mod tunnels;
 mod upstream;
+mod versions;
 mod views;
 mod wait;
 

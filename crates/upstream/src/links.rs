@@ -54,6 +54,7 @@ pub enum Task {
     /// A request of the proxy that may fail.
     Ignored,
     ReplicaCheck,
+    Version,
     /// The trial of `scripts.rs`, or a held request that waits for its result.
     Trial,
     /// A question of `stream_ends.rs`.

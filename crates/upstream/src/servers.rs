@@ -58,6 +58,8 @@ pub struct Server {
     pub role: Role,
     pub(crate) health: Health,
     pub(crate) data: Data,
+    /// The Redis version that the server has reported last.
+    pub(crate) version: Option<[u8; 3]>,
     /// The number of requests without a reply.
     pub(crate) open_requests: u32,
     /// The shared connections by their kind, as indexes of the pool's connections.
@@ -75,6 +77,7 @@ impl Server {
             role,
             health: Health::default(),
             data: Data::Unknown,
+            version: None,
             open_requests: 0,
             links: Vec::new(),
             report: ServerReport { name: name.to_owned(), ..ServerReport::default() },

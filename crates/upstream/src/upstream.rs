@@ -9,6 +9,7 @@ use crate::links::{Link, LinkId};
 use crate::pool::Pool;
 use crate::replies::error;
 use crate::servers::{Role, ServerReport};
+use crate::versions::VersionRound;
 use crate::views::Views;
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::{Monotonic, Now, Rng};
@@ -88,6 +89,7 @@ pub struct Upstream {
     pub(crate) slow_lines: SlowLines,
     /// `None` if no replica gets reads.
     pub(crate) replica_check_at: Option<Monotonic>,
+    pub(crate) versions: VersionRound,
     pub(crate) counters: Counters,
     pub(crate) events: VecDeque<Event>,
 }
@@ -107,6 +109,7 @@ impl Upstream {
             limits_unread: true,
             slow_lines: SlowLines::default(),
             replica_check_at: None,
+            versions: VersionRound::default(),
             counters: Counters::default(),
             events: VecDeque::new(),
         };
@@ -137,6 +140,7 @@ impl Upstream {
         self.views = self.settings.has_views.then(|| Views::new(now.monotonic));
         self.counters.monitors = Steps::for_all(&self.settings.monitors);
         self.replica_check_at = (!self.pool.is_ring()).then_some(now.monotonic);
+        self.versions = VersionRound::default();
         if self.settings.preconnect {
             let servers: Vec<usize> = self.pool.servers.iter().map(|(server, _)| server).collect();
             servers.into_iter().for_each(|server| _ = self.connect_shared(server));
@@ -210,7 +214,8 @@ impl Upstream {
 
     /// The next time for [`crate::RelayContext::work`] and [`Upstream::send_due`].
     pub fn wake_at(&self) -> Option<Monotonic> {
-        let others = [self.pool.servers.wake_at(), self.retry_at(), self.replica_check_at];
+        let others =
+            [self.pool.servers.wake_at(), self.retry_at(), self.replica_check_at, self.versions.deadline];
         self.links.iter().filter_map(Link::deadline).chain(others.into_iter().flatten()).min()
     }
 
@@ -232,6 +237,7 @@ impl Upstream {
     /// Sends the questions to replicas and the held requests whose time has come.
     pub fn send_due(&mut self, core: &mut ClientCore, now: Now) {
         self.check_replicas(core, now);
+        self.continue_versions(core, now);
         self.retry_held(core, now);
     }
 

@@ -112,7 +112,7 @@ pub struct PoolConfig {
     pub retry_ms: u64,
     /// Requests that need longer appear in the log.
     pub slow_ms: Option<u64>,
-    /// The version in the replies of HELLO and INFO, if it is not that of Shoal's server.
+    /// The version in the replies of HELLO and INFO, instead of the lowest one of the servers.
     pub reported_redis_version: Option<String>,
     pub predixy: Option<Box<PredixyConfig>>,
 }

@@ -42,7 +42,13 @@ impl ProxyServer {
             let mut output = OutputBuffer::new();
             let mut reply = Reply::new(&mut output, false);
             let text = match self.config.predixy {
-                Some(_) => predixy::info(&self.config, report, process, &words),
+                Some(_) => predixy::info(
+                    &self.config,
+                    &self.core.config.reported_redis_version,
+                    report,
+                    process,
+                    &words,
+                ),
                 None => Ok(Some(self.info(now, report, process, &words))),
             };
             match text {

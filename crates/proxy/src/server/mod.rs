@@ -255,6 +255,11 @@ fn settings(config: &PoolConfig, has_views: bool) -> Settings {
     }
 }
 
+/// The version of Redis whose commands the pool accepts.
+fn own_version(config: &PoolConfig) -> &'static str {
+    if config.predixy.is_some() { predixy::REDIS_VERSION } else { shoal_config::REDIS_VERSION }
+}
+
 fn core_config(config: &PoolConfig) -> Config {
     Config {
         protected_mode: false,
@@ -268,7 +273,7 @@ fn core_config(config: &PoolConfig) -> Config {
         reported_redis_version: config
             .reported_redis_version
             .as_deref()
-            .unwrap_or(shoal_config::REDIS_VERSION)
+            .unwrap_or(own_version(config))
             .to_owned(),
         ..Config::default()
     }

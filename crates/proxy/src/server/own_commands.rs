@@ -1,9 +1,11 @@
 //! Commands that the proxy carries out itself.
 
-use super::{Client, ProxyServer, cluster_view};
+use super::{Client, ProxyServer, cluster_view, own_version};
 use crate::commands::Rules;
+use shoal_config::parse_version;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply, errors};
+use shoal_server_core::info::is_wanted;
 use shoal_server_core::{ConnectionContext, Handle, RequestStatus, commands};
 use shoal_upstream::{Call, PauseCause};
 
@@ -11,6 +13,16 @@ impl ProxyServer {
     /// Runs a command that needs no server.
     pub(super) fn run_here(&mut self, call: Call<'_>) -> RequestStatus {
         let client = call.client;
+        if self.config.reported_redis_version.is_none() && shows_version(&call) {
+            if self.upstream.renew_versions(&mut self.core, call.now) {
+                return self.relay().pause(client, PauseCause::Versions);
+            }
+            if let Some([major, minor, patch]) =
+                self.upstream.lowest_version().min(parse_version(own_version(&self.config).as_bytes()))
+            {
+                self.core.config.reported_redis_version = format!("{major}.{minor}.{patch}");
+            }
+        }
         match call.id() {
             Some(CommandId::Quit) => {
                 if self.config.dialect.confirms_quit {
@@ -74,5 +86,16 @@ impl ProxyServer {
         let database = u32::try_from(database).ok().filter(|&database| database < self.config.databases);
         self.upstream.select(client, database.ok_or(errors::DB_OUT_OF_RANGE)?);
         Ok(())
+    }
+}
+
+fn shows_version(call: &Call<'_>) -> bool {
+    match call.id() {
+        Some(CommandId::Hello) => true,
+        Some(CommandId::Info) => {
+            let wanted: Vec<&[u8]> = call.request.iter().skip(1).collect();
+            is_wanted(&wanted, "server", true) || is_wanted(&wanted, "proxy", true)
+        }
+        _ => false,
     }
 }

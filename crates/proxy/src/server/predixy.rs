@@ -13,8 +13,8 @@ use std::fmt::Write;
 const WRONG_ARGUMENT: &[u8] = b"-ERR argument wrong\r\n";
 /// The version that clients and scripts see.
 pub const VERSION: &str = "1.0.5";
-/// The version of Redis that clients find in INFO. Some need it to choose their commands.
-const REDIS_VERSION: &str = "7.2.4";
+/// The highest version of Redis that clients find in INFO. Some need it to choose their commands.
+pub(super) const REDIS_VERSION: &str = "7.2.4";
 
 impl ProxyServer {
     pub(super) fn run_listed_command(&mut self, call: Call<'_>) {
@@ -111,6 +111,7 @@ fn changed(config: &PoolConfig, name: &str, value: &str) -> Option<PoolConfig> {
 /// The text of INFO. `None` means that the counters must be reset.
 pub(super) fn info(
     config: &PoolConfig,
+    redis_version: &str,
     report: &PoolReport,
     process: &ProcessReport,
     words: &[String],
@@ -122,7 +123,7 @@ pub(super) fn info(
     };
     let lower: Vec<String> = words.iter().map(|word| word.to_ascii_lowercase()).collect();
     match lower.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => Ok(Some(sections(config, &own, report, process, "all"))),
+        [] => Ok(Some(sections(config, redis_version, &own, report, process, "all"))),
         ["resetstats"] => Ok(None),
         ["latency", _] => {
             let place = monitor(&words[1])?;
@@ -147,13 +148,14 @@ pub(super) fn info(
                 .filter(|(place, _)| chosen.is_none_or(|chosen| chosen == *place));
             Ok(Some(monitors.map(|(place, monitor)| server_monitor(monitor, place, server)).collect()))
         }
-        [section] => Ok(Some(sections(config, &own, report, process, section))),
+        [section] => Ok(Some(sections(config, redis_version, &own, report, process, section))),
         _ => Err("argument wrong".to_owned()),
     }
 }
 
 fn sections(
     config: &PoolConfig,
+    redis_version: &str,
     own: &PredixyConfig,
     report: &PoolReport,
     process: &ProcessReport,
@@ -177,7 +179,7 @@ fn sections(
         ("WorkerThreads", threads.to_string()),
         ("Uptime", process.started_unix_s.to_string()),
         ("UptimeSince", process.started.clone()),
-        ("redis_version", REDIS_VERSION.to_owned()),
+        ("redis_version", redis_version.to_owned()),
     ];
     add(if wanted == "server" { "server" } else { "proxy" }, "Proxy", proxy);
     let resources = vec![

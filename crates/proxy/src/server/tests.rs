@@ -68,7 +68,7 @@ impl Fixture {
     fn full_with(settings: &str) -> Self {
         let servers = [("one", 7001), ("two", 7002)]
             .map(|(name, port)| format!("{{ name = \"{name}\", address = \"127.0.0.1:{port}\" }}"));
-        let keys = "listen = \"127.0.0.1:1\"\nhash = \"fnv1a_64\"\ntimeout_ms = 400";
+        let keys = "listen = \"127.0.0.1:1\"\nhash = \"fnv1a_64\"\ntimeout_ms = 400\nreported_redis_version = \"8.8.0\"";
         Self::with(&format!("[pools.alpha]\n{keys}\n{settings}\nservers = [{}]\n", servers.join(", ")))
     }
 
@@ -642,4 +642,26 @@ fn clients_end_after_their_replies() {
     assert_eq!(closes(&fixture), [Close::No, Close::AfterReply, Close::AfterReply]);
     fixture.answer(7001, "$-1\r\n");
     assert_eq!((closes(&fixture)[0], fixture.output(busy).as_str()), (Close::AfterReply, "$-1\r\n"));
+}
+
+#[test]
+fn the_reported_version_is_the_lowest_of_the_servers() {
+    let (mut fixture, client) = Fixture::full().with_client();
+    fixture.server.config.reported_redis_version = None;
+    for (versions, lowest) in
+        [(&["8.10.0", "8.2.1"][..], "8.2.1"), (&["8.10.0", "9.0.0"], "8.8.0"), (&["6.2.9"], "6.2.9")]
+    {
+        assert_eq!(fixture.ask(client, "HELLO"), RequestStatus::Deferred);
+        for (port, version) in (7001..).zip(versions) {
+            assert_eq!(fixture.received(port), ["INFO server"]);
+            let text = format!("# Server\r\nredis_version:{version}\r\n");
+            fixture.answer(port, &format!("${}\r\n{text}\r\n", text.len()));
+        }
+        // In the last round, one server is silent.
+        fixture.wait_ms(if versions.len() == 1 { 500 } else { 0 });
+        assert!(!fixture.server.core.clients.session(client).unwrap().is_deferred);
+        fixture.ask_all(client, "HELLO");
+        assert!(fixture.output(client).contains(lowest), "{lowest}");
+        fixture.wait_ms(5000);
+    }
 }

@@ -19,6 +19,8 @@ pub enum PauseCause {
     Replies,
     /// The connection with this index has too many open requests.
     Link(usize),
+    /// See [`Upstream::renew_versions`].
+    Versions,
 }
 
 impl Relay {
@@ -67,6 +69,7 @@ impl Relay {
                 upstream.owes_replies(paused.client)
                     || subscriber.as_ref().is_some_and(|own| own.is_changing())
             }
+            PauseCause::Versions => upstream.versions.deadline.is_some(),
             PauseCause::Link(index) => upstream.is_full_for(core, paused.client, index, 2),
         }
     }
