@@ -160,8 +160,8 @@ impl ClientCore {
             session.last_input_at = now.monotonic;
             session.traffic.input_bytes += count as u64;
             session.traffic.reads += 1;
-            session.input_bytes = buffered_bytes;
-            session.input_free_bytes = free_bytes;
+            session.memory.input_bytes = buffered_bytes;
+            session.memory.input_free_bytes = free_bytes;
             self.record_client_memory(handle);
         }
     }
@@ -171,8 +171,8 @@ impl ClientCore {
     #[inline]
     pub fn input_left(&mut self, handle: Handle, buffered_bytes: usize, free_bytes: usize) {
         if let Some(session) = self.clients.session_mut(handle) {
-            session.input_bytes = buffered_bytes;
-            session.input_free_bytes = free_bytes;
+            session.memory.input_bytes = buffered_bytes;
+            session.memory.input_free_bytes = free_bytes;
         }
     }
 

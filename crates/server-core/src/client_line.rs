@@ -74,11 +74,11 @@ pub fn own_bytes(session: &Session) -> usize {
 /// The memory for data of a client besides its output.
 fn other_bytes(session: &Session) -> usize {
     let queued = session.transaction.as_ref().map_or(0, |transaction| transaction.size_bytes);
-    session.input_bytes
-        + session.input_free_bytes
+    session.memory.input_bytes
+        + session.memory.input_free_bytes
         + session.subscriptions.size_bytes()
-        + session.watched_bytes
-        + session.tracked_prefix_bytes
+        + session.watches.size_bytes
+        + session.memory.tracked_prefix_bytes
         + queued
 }
 
@@ -121,8 +121,8 @@ pub fn write_line(
         count(Channel::Plain),
         count(Channel::Pattern),
         count(Channel::Shard),
-        session.input_bytes,
-        session.input_free_bytes,
+        session.memory.input_bytes,
+        session.memory.input_free_bytes,
         running.map_or(0, |(_, bytes)| bytes),
         output.capacity_bytes() - in_blocks.min(output.capacity_bytes()),
         output.capacity_bytes() - in_blocks.min(output.capacity_bytes()),
@@ -133,8 +133,8 @@ pub fn write_line(
         command.map_or("NULL", |command| command.name),
         session.tracking.redirect_id,
         if session.is_resp3 { 3 } else { 2 },
-        text(&session.library_name),
-        text(&session.library_version),
+        text(&session.library.name),
+        text(&session.library.version),
     );
     write_newer_fields(out, session, in_blocks);
 }
@@ -148,8 +148,8 @@ fn write_newer_fields(out: &mut String, session: &Session, output_bytes: usize) 
         out,
         " watch={} capa={} omem-shared={shared_bytes} omem-unshared={} io-thread={thread} tot-net-in={input_bytes} \
          tot-net-out={sent_bytes} tot-cmds={commands} read-events={reads} avg-pipeline-len-sum={} avg-pipeline-len-cnt={}",
-        session.watched.len(),
-        if session.follows_redirects { "r" } else { "" },
+        session.watches.keys.len(),
+        if session.choices.follows_redirects { "r" } else { "" },
         output_bytes - shared_bytes,
         pipelines.requests,
         pipelines.count,

@@ -229,9 +229,9 @@ impl ClientCore {
         let mut all_own_bytes = 0;
         let mut link_bytes = 0;
         let mut count = |memory: &mut ClientMemory, handle, session: &mut Session| {
-            session.counted_bytes = 0;
+            session.memory.counted_bytes = 0;
             memory.count(session);
-            if session.counted_bytes == 0 {
+            if session.memory.counted_bytes == 0 {
                 return;
             }
             let own_bytes = own_bytes(session);
@@ -239,7 +239,7 @@ impl ClientCore {
             if session.place == Place::Link {
                 link_bytes += own_bytes as u64;
             } else if !session.no_evict && session.close == Close::No {
-                evictable.push((if counts_data { own_bytes } else { session.counted_bytes }, handle));
+                evictable.push((if counts_data { own_bytes } else { session.memory.counted_bytes }, handle));
             }
         };
         for handle in handles {
@@ -265,8 +265,8 @@ impl ClientCore {
             measured.own_bytes = measured.own_bytes.saturating_sub(own_bytes(session) as u64);
         }
         self.client_memory.set(session, 0);
-        session.leaving_bytes = session.input_bytes + session.input_free_bytes;
-        self.client_memory.leaving_bytes += session.leaving_bytes as u64;
+        session.memory.leaving_bytes = session.memory.input_bytes + session.memory.input_free_bytes;
+        self.client_memory.leaving_bytes += session.memory.leaving_bytes as u64;
         session.close = Close::Now;
         session.output.clear();
         session.transaction = None;
@@ -276,7 +276,7 @@ impl ClientCore {
 impl ClientMemory {
     /// Subtracts the size of a client that has disconnected.
     pub fn forget(&mut self, session: &mut Session) {
-        self.leaving_bytes = self.leaving_bytes.saturating_sub(session.leaving_bytes as u64);
+        self.leaving_bytes = self.leaving_bytes.saturating_sub(session.memory.leaving_bytes as u64);
         self.set(session, 0);
     }
 
@@ -287,7 +287,7 @@ impl ClientMemory {
     }
 
     pub(crate) fn set(&mut self, session: &mut Session, bytes: usize) {
-        let before = std::mem::replace(&mut session.counted_bytes, bytes);
+        let before = std::mem::replace(&mut session.memory.counted_bytes, bytes);
         let data = |bytes: usize| bytes.saturating_sub(IDLE_BYTES) as u64;
         if session.place != Place::Link {
             self.total_bytes = (self.total_bytes + bytes as u64).saturating_sub(before as u64);

@@ -189,7 +189,7 @@ impl ClientCore {
     /// The section Clients. `session` is the client that asks, which is not in the table.
     pub fn client_info(&self, now: Now, session: &Session, waiting: &WaitingClients, lines: &mut Lines) {
         let all = || self.clients.iter().map(|(_, other)| other).chain(std::iter::once(session));
-        let input_bytes = |client: &Session| client.input_bytes + client.input_free_bytes;
+        let input_bytes = |client: &Session| client.memory.input_bytes + client.memory.input_free_bytes;
         let replicas = all().filter(|client| ClientType::of(client) == ClientType::Replica).count();
         // Clients that are deferred by CLIENT PAUSE count as blocked, as in Redis.
         let blocked = all().filter(|client| client.is_blocked || client.is_deferred).count();
@@ -207,7 +207,7 @@ impl ClientCore {
         let is_active = |client: &&Session| now.monotonic.ms_since(client.last_input_at) < ACTIVE_MS;
         lines.field("active_clients", all().filter(is_active).count());
         lines.field("pubsub_clients", all().filter(|client| !client.subscriptions.is_empty()).count());
-        lines.field("watching_clients", all().filter(|client| !client.watched.is_empty()).count());
+        lines.field("watching_clients", all().filter(|client| !client.watches.keys.is_empty()).count());
         lines.field("total_watched_keys", waiting.watched_keys);
     }
 

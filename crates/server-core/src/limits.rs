@@ -78,7 +78,7 @@ impl ClientCore {
                 self.check_own_output(now, host, &mut session);
             }
             // A client over its soft limit is checked again until it has read enough or the time limit has passed.
-            if session.over_soft_limit_since.is_some() && session.close == Close::No {
+            if session.memory.over_soft_limit_since.is_some() && session.close == Close::No {
                 self.over_output_limit.push(handle);
             }
             self.clients.put_back(handle, session);
@@ -137,7 +137,7 @@ impl ClientCore {
     fn is_output_over(&mut self, session: &mut Session, now: Now) -> bool {
         let limit = self.output_limit(session);
         let waiting_bytes = session.output.len() as u64;
-        is_over_limit(limit, waiting_bytes, &mut session.over_soft_limit_since, now.monotonic)
+        is_over_limit(limit, waiting_bytes, &mut session.memory.over_soft_limit_since, now.monotonic)
     }
 }
 

@@ -144,6 +144,71 @@ pub struct Traffic {
     pub thread: u8,
 }
 
+/// The keys of WATCH. The observers of keys maintain them.
+#[derive(Debug, Default)]
+pub struct Watches {
+    /// Watched keys with their databases.
+    pub keys: Vec<(usize, Vec<u8>)>,
+    /// The memory of the watched keys, in bytes.
+    pub size_bytes: usize,
+    /// The watched keys that had already expired at WATCH.
+    pub expired: Vec<Vec<u8>>,
+    /// A watched key has changed.
+    pub is_broken: bool,
+}
+
+/// The place of the last write of a client.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LastWrite {
+    /// The offset of the replication stream after the last write of this client, for WAIT.
+    pub offset: u64,
+    /// The length of the append-only file after the last write of this client, for WAITAOF.
+    pub aof_position: u64,
+}
+
+/// The library that a client has named.
+#[derive(Debug, Default)]
+pub struct ClientLibrary {
+    /// `CLIENT SETINFO lib-name`.
+    pub name: Vec<u8>,
+    /// `CLIENT SETINFO lib-ver`.
+    pub version: Vec<u8>,
+    /// What follows from that name and version.
+    pub kind: Library,
+}
+
+/// What a client has chosen for its commands. Its scripts have the same choices.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Choices {
+    /// `CLIENT NO-TOUCH`.
+    pub no_touch: bool,
+    /// The client follows the error `REDIRECT` of a replica (`CLIENT CAPA redirect`).
+    pub follows_redirects: bool,
+    /// `CLIENT IMPORT-SOURCE`.
+    pub is_import_source: bool,
+    /// The client sent `READONLY`, so replicas do not redirect its reads.
+    pub is_readonly: bool,
+    /// The client has sent SELECT, or asked for `cluster-databases`.
+    pub knows_databases: bool,
+}
+
+/// The sizes that the limits of clients need.
+#[derive(Debug, Default)]
+pub struct MemoryRecord {
+    /// The number of unparsed bytes in the input buffer. The shell updates this field.
+    pub input_bytes: usize,
+    /// The free space in the input buffer, in bytes. The shell updates this field.
+    pub(crate) input_free_bytes: usize,
+    /// The input of a client that was disconnected to save memory. It is free as soon as the connection is closed.
+    pub(crate) leaving_bytes: usize,
+    /// The last recorded memory of this client, for `maxmemory-clients`.
+    pub(crate) counted_bytes: usize,
+    /// The time since which the output has been over the soft limit.
+    pub(crate) over_soft_limit_since: Option<Monotonic>,
+    /// The memory of the client's prefixes for client-side caching, in bytes.
+    pub tracked_prefix_bytes: usize,
+}
+
 /// The state of one connection.
 #[derive(Debug)]
 pub struct Session {
@@ -162,15 +227,7 @@ pub struct Session {
     pub last_input_at: Monotonic,
     /// The name from `CLIENT SETNAME`.
     pub name: Vec<u8>,
-    /// `CLIENT SETINFO lib-name`.
-    pub library_name: Vec<u8>,
-    /// `CLIENT SETINFO lib-ver`.
-    pub library_version: Vec<u8>,
-    /// What follows from that name and version.
-    pub library: Library,
     pub database: usize,
-    /// The client has sent SELECT, or asked for `cluster-databases`.
-    pub knows_databases: bool,
     /// The client speaks RESP3.
     pub is_resp3: bool,
     pub is_authenticated: bool,
@@ -186,16 +243,6 @@ pub struct Session {
     pub transaction: Option<Transaction>,
     /// EXEC runs the queued commands of this client.
     pub is_in_exec: bool,
-    /// Watched keys with their databases.
-    pub watched: Vec<(usize, Vec<u8>)>,
-    /// The memory of the watched keys, in bytes.
-    pub watched_bytes: usize,
-    /// The watched keys that had already expired at WATCH.
-    pub watched_expired: Vec<Vec<u8>>,
-    /// A watched key has changed.
-    pub is_watch_broken: bool,
-    /// The memory of the client's prefixes for client-side caching, in bytes.
-    pub tracked_prefix_bytes: usize,
     pub tracking: TrackingSummary,
     pub subscriptions: Subscriptions,
     /// The replies that the client wants to receive.
@@ -206,14 +253,6 @@ pub struct Session {
     pub killed_at: Option<Monotonic>,
     /// `CLIENT NO-EVICT`.
     pub no_evict: bool,
-    /// `CLIENT NO-TOUCH`.
-    pub no_touch: bool,
-    /// The client follows the error `REDIRECT` of a replica (`CLIENT CAPA redirect`).
-    pub follows_redirects: bool,
-    /// `CLIENT IMPORT-SOURCE`.
-    pub is_import_source: bool,
-    /// The client sent `READONLY`, so replicas do not redirect its reads.
-    pub is_readonly: bool,
     /// The client sent `ASKING`. The next command can use a slot that is being imported.
     pub is_asking: bool,
     pub is_monitor: bool,
@@ -222,20 +261,11 @@ pub struct Session {
     /// The next command is deferred, for example by CLIENT PAUSE. The server will retry it.
     pub is_deferred: bool,
     pub last_command: Option<&'static Command>,
-    /// The number of unparsed bytes in the input buffer. The shell updates this field.
-    pub input_bytes: usize,
-    /// The free space in the input buffer, in bytes. The shell updates this field.
-    pub input_free_bytes: usize,
-    /// The input of a client that was disconnected to save memory. It is free as soon as the connection is closed.
-    pub leaving_bytes: usize,
-    /// The time since which the output has been over the soft limit.
-    pub over_soft_limit_since: Option<Monotonic>,
-    /// The offset of the replication stream after the last write of this client, for WAIT.
-    pub last_write_offset: u64,
-    /// The length of the append-only file after the last write of this client, for WAITAOF.
-    pub last_aof_position: u64,
-    /// The last recorded memory of this client, for `maxmemory-clients`.
-    pub counted_bytes: usize,
+    pub watches: Watches,
+    pub last_write: LastWrite,
+    pub library: ClientLibrary,
+    pub choices: Choices,
+    pub memory: MemoryRecord,
     pub traffic: Traffic,
 }
 
@@ -251,11 +281,7 @@ impl Session {
             created_at: now,
             last_input_at: now.monotonic,
             name: Vec::new(),
-            library_name: Vec::new(),
-            library_version: Vec::new(),
-            library: Library::Unnamed,
             database: 0,
-            knows_databases: false,
             is_resp3: false,
             is_authenticated: false,
             place: Place::Client,
@@ -265,33 +291,22 @@ impl Session {
             has_pending_output: false,
             transaction: None,
             is_in_exec: false,
-            watched: Vec::new(),
-            watched_bytes: 0,
-            watched_expired: Vec::new(),
-            is_watch_broken: false,
-            tracked_prefix_bytes: 0,
             tracking: TrackingSummary::OFF,
             subscriptions: Subscriptions::default(),
             reply_mode: ReplyMode::On,
             close: Close::No,
             killed_at: None,
             no_evict: false,
-            no_touch: false,
-            follows_redirects: false,
-            is_import_source: false,
-            is_readonly: false,
             is_asking: false,
             is_monitor: false,
             is_blocked: false,
             is_deferred: false,
             last_command: None,
-            input_bytes: 0,
-            input_free_bytes: 0,
-            leaving_bytes: 0,
-            over_soft_limit_since: None,
-            last_write_offset: 0,
-            last_aof_position: 0,
-            counted_bytes: 0,
+            watches: Watches::default(),
+            last_write: LastWrite::default(),
+            library: ClientLibrary::default(),
+            choices: Choices::default(),
+            memory: MemoryRecord::default(),
             traffic: Traffic::default(),
         }
     }
@@ -325,15 +340,14 @@ impl Session {
         let Self {
             kind, is_internal, place, transaction, subscriptions, reply_mode, close, is_asking, is_monitor,
             // The node checks rights, watches and tracking in its own tables.
-            is_authenticated: _, user: _, watched: _, watched_bytes: _, watched_expired: _, is_watch_broken: _,
-            tracked_prefix_bytes: _, tracking: _, restriction: _,
-            id: _, identity: _, is_script: _, created_at: _, last_input_at: _, name: _, library_name: _,
-            library_version: _, database: _, is_resp3: _, output: _, has_pending_output: _, is_in_exec: _,
-            killed_at: _, no_evict: _, no_touch: _, is_readonly: _, is_blocked: _, is_deferred: _, last_command: _,
-            input_bytes: _, input_free_bytes: _, leaving_bytes: _, over_soft_limit_since: _, last_write_offset: _,
-            last_aof_position: _, counted_bytes: _, traffic: _, knows_databases: _, library: _,
+            is_authenticated: _, user: _, watches: _,
+            tracking: _, restriction: _,
+            id: _, identity: _, is_script: _, created_at: _, last_input_at: _, name: _,
+            database: _, is_resp3: _, output: _, has_pending_output: _, is_in_exec: _,
+            killed_at: _, no_evict: _, is_blocked: _, is_deferred: _, last_command: _,
+            traffic: _, library: _, memory: _, last_write: _,
             // The node checks these beside its role and its configuration.
-            follows_redirects: _, is_import_source: _,
+            choices: _,
         } = self;
         (*kind, *reply_mode, *close) == (ClientKind::Normal, ReplyMode::On, Close::No)
             && transaction.is_none()
@@ -360,14 +374,14 @@ impl Session {
             (self.is_blocked, 'b'),
         ];
         let after = [
-            (self.is_watch_broken, 'd'),
+            (self.watches.is_broken, 'd'),
             (self.close == Close::AfterReply, 'c'),
             (self.close == Close::Now, 'A'),
             (self.identity.is_unix_socket, 'U'),
-            (self.is_readonly, 'r'),
+            (self.choices.is_readonly, 'r'),
             (self.no_evict, 'e'),
-            (self.no_touch, 'T'),
-            (self.is_import_source, 'I'),
+            (self.choices.no_touch, 'T'),
+            (self.choices.is_import_source, 'I'),
         ];
         let chosen = |letters: &[(bool, char)]| -> String {
             letters.iter().filter(|(is_set, _)| *is_set).map(|(_, letter)| *letter).collect()

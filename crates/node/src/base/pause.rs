@@ -216,7 +216,7 @@ pub(crate) fn needed_access(session: &Session, command: &Command, flags: Flags) 
         return of(command, flags);
     }
     let queue = session.transaction.iter().flat_map(|transaction| &transaction.queue);
-    let watches = (!session.watched.is_empty()).then_some(Hold::All);
+    let watches = (!session.watches.keys.is_empty()).then_some(Hold::All);
     queue.filter_map(|(command, _)| of(command, command.flags)).chain(watches).min()
 }
 

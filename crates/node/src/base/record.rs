@@ -130,12 +130,12 @@ impl Base {
             // A pause also stops the deletion of expired keys, because the dataset must not change.
             on_replica: self.is_replica() || self.pauses.holds_data() || self.core.config.import_mode,
             from_primary: is_fed_by_primary(session),
-            is_import_source: session.is_import_source && self.core.config.import_mode,
-            no_touch: session.no_touch && respects_no_touch,
+            is_import_source: session.choices.is_import_source && self.core.config.import_mode,
+            no_touch: session.choices.no_touch && respects_no_touch,
             deny_blocking: self.changes.is_collecting() || is_fed_by_primary(session),
             in_script: session.is_script,
             denies_other_keys: false,
-            library: session.library,
+            library: session.library.kind,
             reply_max_bytes: if session.is_script {
                 0
             } else {

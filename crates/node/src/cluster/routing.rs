@@ -313,7 +313,7 @@ fn check_route(
         let has_several = summary.has_several || selects && here + missing > 1;
         return if has_several && missing > 0 { Err(Misroute::HalfMoved) } else { Ok(()) };
     }
-    let may_read_here = session.is_readonly || keys.are_channels(session);
+    let may_read_here = session.choices.is_readonly || keys.are_channels(session);
     if route.is_mine || route.is_my_primarys && may_read_here && !keys.writes(session, flags) {
         return Ok(());
     }
@@ -334,7 +334,7 @@ pub(super) fn refusal_to_wait(
     }
     let slot = key_slot(key);
     let route = view.route(slot);
-    let may_read_here = session.is_readonly && command.flags.contains(Flags::READONLY);
+    let may_read_here = session.choices.is_readonly && command.flags.contains(Flags::READONLY);
     if route.is_mine || route.is_my_primarys && may_read_here || route.importing_from.is_some() {
         return None;
     }

@@ -101,7 +101,7 @@ impl Node {
                 base.core.clients.put_back(handle, session);
             };
         }
-        (session.last_write_offset, session.last_aof_position) = base.changes.positions();
+        (session.last_write.offset, session.last_write.aof_position) = base.changes.positions();
         end_asking(&mut session);
         if handle == NOBODY {
             base.core.pushes_after_reply.clear();

@@ -52,7 +52,7 @@ pub(super) fn import_source(context: &mut NodeContext<'_>, mut arguments: Argume
     if !context.node.config().import_mode && is_source != Some(false) {
         return Err(ErrorReply::new("ERR Server is not in import mode"));
     }
-    context.session.is_import_source = is_source.ok_or(errors::SYNTAX)?;
+    context.session.choices.is_import_source = is_source.ok_or(errors::SYNTAX)?;
     context.reply().ok();
     Ok(())
 }

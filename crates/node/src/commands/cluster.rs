@@ -331,7 +331,7 @@ pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Argumen
     // redis-cli would take an empty list for the end of the move, and the keys of the other databases would be lost.
     let is_moving = context.view()?.migrating.contains_key(&slot);
     if is_moving
-        && !context.session.knows_databases
+        && !context.session.choices.knows_databases
         && keys.is_empty()
         && count > 0
         && context.keys().slot_len(slot) > 0

@@ -11,7 +11,7 @@ use shoal_server_core::Stats;
 
 pub(super) fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let patterns: Vec<&[u8]> = arguments.rest().collect();
-    context.session.knows_databases |=
+    context.session.choices.knows_databases |=
         patterns.iter().any(|name| name.eq_ignore_ascii_case(b"cluster-databases"));
     let found = context.node.base.core.config.matching(&patterns);
     let mut reply = context.reply();

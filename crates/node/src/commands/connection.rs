@@ -17,7 +17,7 @@ pub(super) fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     }
     context.session.database =
         usize::try_from(index).ok().filter(|&index| index < count).ok_or(errors::DB_OUT_OF_RANGE)?;
-    context.session.knows_databases = true;
+    context.session.choices.knows_databases = true;
     context.reply().ok();
     Ok(())
 }
@@ -38,10 +38,10 @@ pub(super) fn readwrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outc
 }
 
 fn set_readonly(context: &mut NodeContext<'_>, is_readonly: bool) -> Outcome {
-    if !context.session.follows_redirects {
+    if !context.session.choices.follows_redirects {
         context.require_cluster()?;
     }
-    context.session.is_readonly = is_readonly;
+    context.session.choices.is_readonly = is_readonly;
     context.reply().ok();
     Ok(())
 }

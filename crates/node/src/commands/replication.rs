@@ -155,7 +155,7 @@ fn begin_wait(context: &mut NodeContext<'_>, count: usize, timeout_ms: u64, aof:
     let deadline = (timeout_ms > 0).then(|| context.now.monotonic.plus_ms(timeout_ms));
     // The effects of a transaction or a script reach the stream and the file only at its end.
     let has_open_writes = context.node.base.changes.has_collected();
-    let offset = if has_open_writes { NEVER_CONFIRMED } else { context.session.last_write_offset };
+    let offset = if has_open_writes { NEVER_CONFIRMED } else { context.session.last_write.offset };
     let wait = Wait { handle: context.handle, offset, count, deadline, aof };
     let progress = wait.progress(&context.node.replication.primary, &context.node.persistence.aof);
     // A transaction cannot wait.
@@ -187,7 +187,7 @@ pub(super) fn waitaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
     if is_local_wanted && !context.node.base.core.config.appendonly {
         return Err(NO_AOF);
     }
-    let aof = AofWait { position: context.session.last_aof_position, is_local_wanted };
+    let aof = AofWait { position: context.session.last_write.aof_position, is_local_wanted };
     begin_wait(context, count, timeout_ms, Some(aof))
 }
 

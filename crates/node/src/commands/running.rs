@@ -214,10 +214,8 @@ fn take_key_count(name: &ScriptName, arguments: &mut Arguments<'_>) -> Result<us
 
 /// Swaps the watched keys of two sessions. A script may change keys that its own caller watches.
 fn exchange_watches(one: &mut Session, other: &mut Session) {
-    if !(one.watched.is_empty() && other.watched.is_empty()) {
-        std::mem::swap(&mut one.watched, &mut other.watched);
-        std::mem::swap(&mut one.watched_expired, &mut other.watched_expired);
-        std::mem::swap(&mut one.is_watch_broken, &mut other.is_watch_broken);
+    if !(one.watches.keys.is_empty() && other.watches.keys.is_empty()) {
+        std::mem::swap(&mut one.watches, &mut other.watches);
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) fn discard(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
 }
 
 pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let is_broken = context.session.is_watch_broken || has_expired_watch(context);
+    let is_broken = context.session.watches.is_broken || has_expired_watch(context);
     let Some(transaction) = context.session.transaction.take() else {
         return Err(ErrorReply::new("ERR EXEC without MULTI"));
     };
@@ -73,9 +73,9 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 /// Whether a watched key has expired. Keys that had already expired before WATCH do not count.
 fn has_expired_watch(context: &NodeContext<'_>) -> bool {
     let now_ms = context.now.unix_ms();
-    context.session.watched.iter().any(|(database, key)| {
+    context.session.watches.keys.iter().any(|(database, key)| {
         let expiry_ms = context.node.base.dataset.expiry_ms(*database, key);
-        expiry_ms.is_some_and(|at| at <= now_ms) && !context.session.watched_expired.contains(key)
+        expiry_ms.is_some_and(|at| at <= now_ms) && !context.session.watches.expired.contains(key)
     })
 }
 
@@ -84,7 +84,7 @@ pub(super) fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> 
         return Err(ErrorReply::new("ERR WATCH inside MULTI is not allowed"));
     }
     // The transaction will fail anyway, so it needs no further watches.
-    if !context.session.is_watch_broken {
+    if !context.session.watches.is_broken {
         for key in arguments.rest() {
             let expiry_ms = context.node.base.dataset.expiry_ms(context.session.database, key);
             let is_expired = expiry_ms.is_some_and(|at| at <= context.now.unix_ms());

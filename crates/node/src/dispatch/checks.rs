@@ -113,7 +113,7 @@ impl Node {
             ClientKind::Primary | ClientKind::Import => return Ok(()),
             _ => {}
         }
-        if session.follows_redirects
+        if session.choices.follows_redirects
             && needs_primary(session, keys, flags)
             && let Some(error) = self.replication.redirection(&self.base, session)
         {
@@ -187,7 +187,7 @@ impl Node {
 fn needs_primary(session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> bool {
     let queued = session.transaction.as_ref().filter(|_| keys.command.id == CommandId::Exec);
     let reads = queued.map_or(flags, |queued| queued.any_flags).contains(Flags::READONLY);
-    keys.writes(session, flags) || reads && !session.is_readonly
+    keys.writes(session, flags) || reads && !session.choices.is_readonly
 }
 
 fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission {

@@ -56,7 +56,8 @@ impl Node {
             scripts: _,
         } = self;
         let config = &base.core.config;
-        let is_redirected = session.follows_redirects && replication.is_replica() && !base.is_cluster();
+        let is_redirected =
+            session.choices.follows_redirects && replication.is_replica() && !base.is_cluster();
         let serves = !replication.is_stale(config)
             && !replication.has_replaced_data()
             && replication.load_kind() == LoadKind::Hidden

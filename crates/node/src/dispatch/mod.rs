@@ -190,7 +190,7 @@ fn queue(
     let Some(transaction) = &mut session.transaction else { return };
     transaction.database = selected.or(transaction.database);
     // A transaction that can no longer run does not store further commands.
-    if !transaction.is_spoilt && !session.is_watch_broken {
+    if !transaction.is_spoilt && !session.watches.is_broken {
         let owned = OwnedRequest::copy(request);
         transaction.size_bytes += owned.size_bytes() + QUEUED_COMMAND_OVERHEAD_BYTES;
         transaction.has_write |= may_write(command, flags);

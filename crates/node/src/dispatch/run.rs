@@ -124,9 +124,9 @@ impl Node {
         // WAIT and WAITAOF need these positions. The effects of a transaction reach the change log only at its end.
         let after = self.base.changes.positions();
         if let Some(before) = before.filter(|before| *before != after) {
-            session.last_write_offset = after.0;
+            session.last_write.offset = after.0;
             if after.1 != before.1 {
-                session.last_aof_position = after.1;
+                session.last_write.aof_position = after.1;
             }
         }
     }

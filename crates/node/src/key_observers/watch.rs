@@ -52,26 +52,26 @@ impl Watchers {
     /// Watches a key of the client's database, unless the client does so already.
     pub fn add(&mut self, client: Handle, session: &mut Session, key: &[u8], is_expired: bool) {
         let place = (session.database, key.to_vec());
-        if session.watched.contains(&place) {
+        if session.watches.keys.contains(&place) {
             return;
         }
-        session.watched.push(place.clone());
-        session.watched_bytes += key.len() + WATCH_OVERHEAD_BYTES;
-        session.watched_expired.extend(is_expired.then(|| key.to_vec()));
+        session.watches.keys.push(place.clone());
+        session.watches.size_bytes += key.len() + WATCH_OVERHEAD_BYTES;
+        session.watches.expired.extend(is_expired.then(|| key.to_vec()));
         self.keys.entry(place).or_default().push(client);
     }
 
     /// Ends all watches of a client.
     pub fn forget(&mut self, client: Handle, session: &mut Session) {
-        for place in session.watched.drain(..) {
+        for place in session.watches.keys.drain(..) {
             let Some(clients) = self.keys.get_mut(&place) else { continue };
             clients.retain(|&other| other != client);
             if clients.is_empty() {
                 self.keys.remove(&place);
             }
         }
-        session.watched_expired.clear();
-        (session.watched_bytes, session.is_watch_broken) = (0, false);
+        session.watches.expired.clear();
+        (session.watches.size_bytes, session.watches.is_broken) = (0, false);
     }
 
     /// Records a change of a key in the sessions of its watchers. The deletion of a key that had already expired at WATCH does not
@@ -81,9 +81,9 @@ impl Watchers {
         let exists = audience.keys.database(place.0).find(&place.1).is_some();
         for &client in clients {
             let Some(watcher) = audience.session(client) else { continue };
-            match watcher.watched_expired.iter().position(|other| *other == place.1) {
-                Some(index) if !exists => drop(watcher.watched_expired.swap_remove(index)),
-                _ => watcher.is_watch_broken = true,
+            match watcher.watches.expired.iter().position(|other| *other == place.1) {
+                Some(index) if !exists => drop(watcher.watches.expired.swap_remove(index)),
+                _ => watcher.watches.is_broken = true,
             }
         }
     }
@@ -93,7 +93,7 @@ impl Watchers {
         for ((database, key), clients) in &self.keys {
             if [old, audience.keys].iter().any(|keys| keys.database(*database).find(key).is_some()) {
                 for &client in clients {
-                    audience.session(client).into_iter().for_each(|watcher| watcher.is_watch_broken = true);
+                    audience.session(client).into_iter().for_each(|watcher| watcher.watches.is_broken = true);
                 }
             }
         }
@@ -113,7 +113,7 @@ impl Watchers {
                 let place = Place::of(now, audience.keys.database(database), replacement, key);
                 for &client in clients {
                     let had_expired =
-                        audience.session(client).is_some_and(|watcher| watcher.watched_expired.contains(key));
+                        audience.session(client).is_some_and(|watcher| watcher.watches.expired.contains(key));
                     let change = |consequence| WatchChange { client, key: key.clone(), consequence };
                     changes.extend(place.consequence(had_expired).map(change));
                 }
@@ -127,9 +127,9 @@ impl Watchers {
         for WatchChange { client, key, consequence } in changes {
             let Some(watcher) = audience.session(client) else { continue };
             match consequence {
-                Consequence::Broken => watcher.is_watch_broken = true,
-                Consequence::Gone => watcher.watched_expired.retain(|other| *other != key),
-                Consequence::Expired => watcher.watched_expired.push(key),
+                Consequence::Broken => watcher.watches.is_broken = true,
+                Consequence::Gone => watcher.watches.expired.retain(|other| *other != key),
+                Consequence::Expired => watcher.watches.expired.push(key),
             }
         }
     }

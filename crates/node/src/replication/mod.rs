@@ -202,7 +202,7 @@ impl Replication {
 
     /// The error that sends a client to the primary, if this is a replica outside a cluster and the client follows such errors.
     pub fn redirection(&self, base: &Base, session: &Session) -> Option<ErrorReply> {
-        let upstream = self.followed().filter(|_| session.follows_redirects && !base.is_cluster())?;
+        let upstream = self.followed().filter(|_| session.choices.follows_redirects && !base.is_cluster())?;
         Some(redirection_to(upstream.address()))
     }
 
@@ -464,7 +464,8 @@ impl Replication {
         let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers.blocking.iter().map(|(handle, ..)| handle).collect();
         for handle in blocked {
-            let follows = below.core.clients.session(handle).is_some_and(|session| session.follows_redirects);
+            let follows =
+                below.core.clients.session(handle).is_some_and(|session| session.choices.follows_redirects);
             if follows && !below.is_cluster() {
                 end_blocking(below, handle, Some(redirection_to((address, port))));
             } else {

@@ -138,12 +138,9 @@ impl Scripts {
         session.user = caller.user;
         session.restriction.clone_from(&caller.restriction);
         session.database = caller.database;
-        session.no_touch = caller.no_touch;
-        session.is_import_source = caller.is_import_source;
-        session.is_readonly = caller.is_readonly;
+        session.choices = caller.choices;
         session.is_asking = caller.is_asking;
-        session.last_write_offset = caller.last_write_offset;
-        session.last_aof_position = caller.last_aof_position;
+        session.last_write = caller.last_write;
         session
     }
 

@@ -124,7 +124,7 @@ impl ProxyServer {
         let sizes = clients.filter_map(|(client, session)| {
             let state = self.clients.get(client.0 as usize);
             let bytes = session.output.len()
-                + session.input_bytes
+                + session.memory.input_bytes
                 + self.relay.queued_bytes(client)
                 + self.upstream.waiting_bytes(client);
             let is_cause = bytes as u64 >= great_bytes || state.is_some_and(|state| !state.load.is_reading());

@@ -34,8 +34,8 @@ pub(super) fn setname(context: &mut ConnectionContext<'_>, mut arguments: Argume
 pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let (option, value) = (arguments.take()?, arguments.take()?);
     let (name, field) = match option.to_ascii_lowercase().as_slice() {
-        b"lib-name" => ("lib-name", &mut context.session.library_name),
-        b"lib-ver" => ("lib-ver", &mut context.session.library_version),
+        b"lib-name" => ("lib-name", &mut context.session.library.name),
+        b"lib-ver" => ("lib-ver", &mut context.session.library.version),
         _ => return Err(ErrorReply::with_words("ERR Unrecognized option '{}'", &[option])),
     };
     if check_name(value).is_err() {
@@ -47,8 +47,8 @@ pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Argume
     let session = &mut *context.session;
     // go-redis 9.18 is the first release that knows the fields of Redis 8.6.
     let is_old =
-        shoal_config::parse_version(&session.library_version).is_some_and(|version| version < [9, 18, 0]);
-    session.library = match session.library_name.as_slice() {
+        shoal_config::parse_version(&session.library.version).is_some_and(|version| version < [9, 18, 0]);
+    session.library.kind = match session.library.name.as_slice() {
         b"" => Library::Unnamed,
         name if name.starts_with(b"go-redis(") && is_old => Library::Strict,
         _ => Library::Tolerant,
@@ -59,7 +59,8 @@ pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Argume
 
 /// Unknown capabilities are ignored, because clients announce them to servers of all versions.
 pub(super) fn capa(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    context.session.follows_redirects |= arguments.rest().any(|word| word.eq_ignore_ascii_case(b"redirect"));
+    context.session.choices.follows_redirects |=
+        arguments.rest().any(|word| word.eq_ignore_ascii_case(b"redirect"));
     context.reply().ok();
     Ok(())
 }
@@ -141,7 +142,7 @@ pub(super) fn no_evict(context: &mut ConnectionContext<'_>, mut arguments: Argum
 }
 
 pub(super) fn no_touch(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.session.no_touch = take_switch(&mut arguments)?;
+    context.session.choices.no_touch = take_switch(&mut arguments)?;
     context.reply().ok();
     Ok(())
 }

@@ -105,13 +105,13 @@ impl Property {
             }
             Self::User(user) => session.kind != ClientKind::Primary && session.user == *user,
             Self::Name(name) => session.name == *name,
-            Self::LibraryName(name) => session.library_name == *name,
-            Self::LibraryVersion(version) => session.library_version == *version,
+            Self::LibraryName(name) => session.library.name == *name,
+            Self::LibraryVersion(version) => session.library.version == *version,
             Self::Flags(wanted) => {
                 let flags = session.flag_letters();
                 wanted.iter().all(|letter| flags.as_bytes().contains(letter))
             }
-            Self::Capabilities(letters) => letters.is_empty() || session.follows_redirects,
+            Self::Capabilities(letters) => letters.is_empty() || session.choices.follows_redirects,
             Self::Database(database) => session.database == *database,
             Self::IdleSeconds(least) => seconds(session.last_input_at) >= *least,
             Self::AgeSeconds(least) => seconds(session.created_at.monotonic) >= *least,

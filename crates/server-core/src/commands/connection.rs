@@ -157,10 +157,10 @@ pub fn reset(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     session.is_monitor = false;
     core.monitors.retain(|other| other != handle);
     session.is_asking = false;
-    session.is_readonly = false;
+    session.choices.is_readonly = false;
     session.no_evict = false;
-    session.no_touch = false;
-    session.is_import_source = false;
+    session.choices.no_touch = false;
+    session.choices.is_import_source = false;
     session.database = 0;
     session.is_resp3 = false;
     session.name.clear();

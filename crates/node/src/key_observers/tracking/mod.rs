@@ -141,7 +141,7 @@ impl Tracking {
     ) -> Result<(), ErrorReply> {
         let client = TrackingClient::new(session.id, options, self.clients.get(&handle))?;
         let size_bytes = |prefix: &Vec<u8>| prefix.len() + PREFIX_OVERHEAD_BYTES;
-        session.tracked_prefix_bytes = client.prefixes().iter().map(size_bytes).sum();
+        session.memory.tracked_prefix_bytes = client.prefixes().iter().map(size_bytes).sum();
         session.tracking = client.summary();
         client.prefixes().iter().for_each(|prefix| self.broadcasts.add(prefix, handle));
         self.paused.remove(&client.id);
@@ -152,7 +152,7 @@ impl Tracking {
 
     /// Ends the tracking of a client, for `CLIENT TRACKING OFF` or `RESET`. The client may begin again.
     pub fn end(&mut self, handle: Handle, session: &mut Session) {
-        (session.tracked_prefix_bytes, session.tracking) = (0, TrackingSummary::OFF);
+        (session.memory.tracked_prefix_bytes, session.tracking) = (0, TrackingSummary::OFF);
         self.remove(handle);
     }
 

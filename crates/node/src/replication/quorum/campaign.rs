@@ -183,7 +183,7 @@ impl Campaign {
 /// Shoal's Sentinels state this number as the version of their library.
 fn replicas_known_to_sentinels(base: &Base) -> usize {
     let count = |text: &[u8]| std::str::from_utf8(text).ok()?.strip_prefix("replicas-")?.parse().ok();
-    base.core.clients.iter().filter_map(|(_, session)| count(&session.library_version)).max().unwrap_or(0)
+    base.core.clients.iter().filter_map(|(_, session)| count(&session.library.version)).max().unwrap_or(0)
 }
 
 fn has_heard_whole_shard(base: &Base, peers: &Peers) -> bool {

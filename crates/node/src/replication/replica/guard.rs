@@ -171,7 +171,7 @@ impl Guard {
     }
 
     pub fn record_client(&mut self, now: Monotonic, session: &Session) {
-        if session.library_name == SENTINEL_LIBRARY {
+        if session.library.name == SENTINEL_LIBRARY {
             self.sentinel_seen_at = Some(now);
         }
     }

@@ -93,8 +93,8 @@ pub(super) fn install_dataset(
 pub(super) fn replace_keyspace(below: &mut Below<'_>, keyspace: Keyspace) {
     // The earlier writes of the clients may be lost, and their offsets belong to another stream.
     below.core.clients.for_each_mut(|session| {
-        if session.last_write_offset > 0 || session.last_aof_position > 0 {
-            session.last_write_offset = NEVER_CONFIRMED;
+        if session.last_write.offset > 0 || session.last_write.aof_position > 0 {
+            session.last_write.offset = NEVER_CONFIRMED;
         }
     });
     below.record_all_keys(None);
