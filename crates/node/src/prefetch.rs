@@ -1,20 +1,17 @@
 //! Prefetches the memory that the next requests will probably use, so that the CPU waits for several addresses at the same
 //! time.
 
-use crate::base::{Base, NodeStats};
+use crate::base::Base;
 use shoal_protocol::RequestReader;
 use shoal_protocol::command::Properties;
 use shoal_protocol::request::UpcomingWords;
 use shoal_server_core::{Handle, Session};
-use shoal_store::Database;
-use shoal_store::prefetch::{
-    self, REQUESTS_MAX as PREFETCHED_REQUESTS, has_many_keys, is_idle_after, is_worth_it,
-};
+use shoal_store::prefetch::{REQUESTS_MAX as PREFETCHED_REQUESTS, has_many_keys, is_idle_after, is_worth_it};
 
 /// Prefetches the keys of the next [`PREFETCHED_REQUESTS`] requests of a client.
 pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &mut RequestReader) {
     let Some(session) = base.core.clients.session(handle) else { return };
-    let database = base.dataset.keys_mut().database_mut(session.database);
+    let database = base.dataset.keys().database(session.database);
     if session.last_command.is_some_and(|command| is_idle_after(database, command)) {
         return;
     }
@@ -24,7 +21,9 @@ pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &mut R
     {
         reader.look_ahead(PREFETCHED_REQUESTS);
         let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
-        prefetch_and_count(database, look_ahead(session, reader, &mut requests), &mut base.stats);
+        let requests = look_ahead(session, reader, &mut requests);
+        let database = session.database;
+        prefetch_and_count(base, database, requests);
     }
 }
 
@@ -48,18 +47,14 @@ pub(crate) fn prefetch_first_keys<'a>(
     }
     let count = PREFETCHED_REQUESTS - places.len();
     if let Some(database) = database {
-        prefetch_and_count(
-            base.dataset.keys_mut().database_mut(database),
-            &requests[..count],
-            &mut base.stats,
-        );
+        prefetch_and_count(base, database, &requests[..count]);
     }
 }
 
-fn prefetch_and_count(database: &mut Database, requests: &[UpcomingWords<'_>], stats: &mut NodeStats) {
-    if prefetch::prefetch(database, requests) {
-        stats.prefetched_batches += 1;
-        stats.prefetched_requests += requests.len() as u64;
+fn prefetch_and_count(base: &mut Base, database: usize, requests: &[UpcomingWords<'_>]) {
+    if base.dataset.prefetch(database, requests) {
+        base.stats.prefetched_batches += 1;
+        base.stats.prefetched_requests += requests.len() as u64;
     }
 }
 

@@ -189,14 +189,14 @@ impl Shutdown {
             }
         }
         replication.primary.log_lagging_replicas(below);
-        if below.snapshots.is_writing(SnapshotTarget::AofBase) {
+        if below.snapshots().is_writing(SnapshotTarget::AofBase) {
             if persistence.aof.is_writing_first_base() && !request.force {
                 below.warn("Writing initial AOF, can't exit.");
                 return self.fail(below);
             }
             below.warn("There is a child rewriting the AOF. Killing it!");
             persistence.aof.cancel_rewrite(below);
-        } else if below.snapshots.running().is_some() {
+        } else if below.snapshots().running().is_some() {
             below.warn("There is a child saving an .rdb. Killing it!");
             below.cancel_snapshot();
         }

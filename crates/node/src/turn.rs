@@ -77,7 +77,7 @@ impl Service for Node {
 
     fn wake_at(&self) -> Option<Monotonic> {
         let forwarding_at = self.cluster.forwarding.as_ref().and_then(|forwarding| forwarding.wake_at());
-        let others = [self.replication.quorum.wake_at(), self.base.snapshots.wake_at(), forwarding_at];
+        let others = [self.replication.quorum.wake_at(), self.base.snapshots().wake_at(), forwarding_at];
         Some(others.into_iter().flatten().fold(self.timers_at(), Monotonic::min))
     }
 
@@ -85,7 +85,7 @@ impl Service for Node {
         self.expiry.has_work()
             || self.eviction.has_work()
             || self.defragmentation.has_work()
-            || self.base.snapshots.has_work()
+            || self.base.snapshots().has_work()
             || self.cluster.migrations.has_keys_to_drop()
             || self.has_piece_to_load()
             || !self.base.changes.aof.is_empty()
@@ -208,7 +208,7 @@ impl ClientService for Node {
     fn disconnected(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
         let Some(mut session) = self.base.core.clients.remove(handle) else { return };
         self.base.core.forget(handle, &mut session);
-        self.base.observers.forget(self.base.dataset.keys_mut(), handle, &mut session);
+        self.base.observers.forget(&mut self.base.dataset, handle, &mut session);
         self.base.pauses.forget(handle);
         self.replication.waits.forget(handle);
         self.shutdown.forget(handle);
@@ -390,7 +390,7 @@ impl Node {
     /// Passes bytes of a snapshot to the replicas or the node that wait for it.
     pub fn snapshot_chunk(&mut self, now: Now, host: &mut dyn Host, bytes: &[u8]) {
         let below = &mut self.base.below(now, host);
-        if below.snapshots.is_writing(SnapshotTarget::Slots) {
+        if below.snapshots().is_writing(SnapshotTarget::Slots) {
             self.cluster.migrations.snapshot_chunk(below, bytes);
         } else {
             self.replication.primary.snapshot_chunk(below, bytes);

@@ -166,7 +166,7 @@ impl Defragmentation {
             (below.host.stopwatch_us(), Mover::new(heap, &mut run.dense_pages), KeyCounts::default());
         heap.set_cache(false);
         let is_over = loop {
-            let is_over = !pass.step(below.base.dataset.keys_mut(), &mut mover, blocks_max, &mut keys);
+            let is_over = !below.base.dataset.defragment(pass, &mut mover, blocks_max, &mut keys);
             if is_over || below.host.stopwatch_us().saturating_sub(began_us) >= budget_us.min(slice_us) {
                 break is_over;
             }

@@ -18,7 +18,7 @@ use shoal_config::{Config, MaxmemoryPolicy};
 use shoal_server_core::{ClientKind, own_bytes};
 use shoal_state_machine::Monotonic;
 use shoal_store::context::EventClass;
-use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Ranking, Victim};
+use shoal_store::eviction::{EvictionPolicy, EvictionPool, Ranking, Victim};
 
 /// The node checks the time and the used memory after this number of keys.
 const KEYS_PER_LOOK: usize = 16;
@@ -200,15 +200,9 @@ impl Eviction {
         let mut pressure = Pressure::Fine;
         let outer = below.begin_nested();
         while freed_bytes < excess_bytes + ahead_bytes {
-            let (keyspace, options) = below.base.dataset.keys_and_options();
-            let mut context = EvictionContext {
-                policy,
-                samples: below.base.core.config.maxmemory_samples as usize,
-                now: below.now,
-                options,
-                rng: &mut below.base.rng,
-            };
-            let Some(victim) = self.pool.choose(keyspace, &mut context) else {
+            let Base { dataset, core, rng, .. } = below.base;
+            let samples = core.config.maxmemory_samples as usize;
+            let Some(victim) = dataset.find_victim(below.now, &mut self.pool, policy, samples, rng) else {
                 if freed_bytes < excess_bytes && self.excess_bytes(below, own, housekeeping) > 0 {
                     pressure = Pressure::Failed;
                 }

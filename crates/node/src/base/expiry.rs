@@ -5,10 +5,8 @@ use super::record::Cause;
 use crate::clients::Own;
 use shoal_config::Config;
 use shoal_protocol::OwnedRequest;
-use shoal_protocol::slot::key_slot;
+use shoal_store::Change;
 use shoal_store::context::EventClass;
-use shoal_store::table::Item;
-use shoal_store::{Change, ChangeCost, Database};
 
 /// Values with more allocations are always freed on another thread, even if their memory is needed immediately.
 const FREED_AT_ONCE_MAX: usize = 10_000;
@@ -106,12 +104,9 @@ impl Expiry {
         }
         for database in 0..below.dataset.keys().database_count() {
             is_round_done &= expire_fields(below, database);
-            let (found, mut keys) = (below.dataset.keys_mut().database_mut(database), Vec::new());
-            if found.expiring_len() > 0 {
-                is_round_done &=
-                    found.find_expired(now_ms, SEGMENTS_PER_STEP, |entry| keys.push(entry.key().to_vec()));
-            }
-            keys.iter().for_each(|key| delete_expired(below, database, key));
+            let due = below.dataset.find_expired(now_ms, database, SEGMENTS_PER_STEP);
+            is_round_done &= due.is_round_done;
+            due.keys.iter().for_each(|key| delete_expired(below, database, key));
         }
         is_round_done
     }
@@ -151,23 +146,12 @@ fn delete_expired(below: &mut Below<'_>, database: usize, key: &[u8]) {
     below.end_nested(outer);
 }
 
-/// Asks a running snapshot to write a large collection next, if it still needs it. A change would copy the collection, so a later
-/// round does the work.
-fn waits_for_snapshot(keys: &mut Database, key: &[u8]) -> bool {
-    keys.prepare_change(key) == ChangeCost::Delay
-}
-
 /// Deletes expired fields of some hashes. Returns true if all expired fields are deleted.
 fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
-    let (now, keys) = (below.now, below.dataset.keys_mut().database_mut(database));
-    if keys.timed_hashes_len() == 0 {
-        return true;
-    }
-    let mut due = Vec::new();
-    let mut is_done = keys.find_due_hashes(now.unix_ms(), HASHES_PER_STEP, |key| due.push(key.to_vec()));
-    // The keys of hidden slots expire at the node that owns the slots.
-    due.retain(|key| !keys.is_hidden(key_slot(key)) && !waits_for_snapshot(keys, key));
-    for key in &due {
+    let now = below.now;
+    let due = below.dataset.find_due_hashes(now.unix_ms(), database, HASHES_PER_STEP);
+    let mut is_done = due.is_round_done;
+    for key in &due.keys {
         let count = below.change(now, Cause::Server, None, |context| {
             context.database_index = database;
             context.expire_fields(key, FIELDS_PER_HASH)
@@ -182,10 +166,9 @@ fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
 fn expire_stream_records(below: &mut Below<'_>) -> bool {
     let (now, mut is_done) = (below.now, true);
     for database in 0..below.dataset.keys().database_count() {
-        let (keys, mut due) = (below.dataset.keys_mut().database_mut(database), Vec::new());
-        is_done &= keys.find_due_streams(now.unix_ms(), STREAMS_PER_STEP, |key| due.push(key.to_vec()));
-        due.retain(|key| !keys.is_hidden(key_slot(key)) && !waits_for_snapshot(keys, key));
-        for key in &due {
+        let due = below.dataset.find_due_streams(now.unix_ms(), database, STREAMS_PER_STEP);
+        is_done &= due.is_round_done;
+        for key in &due.keys {
             is_done &= below.change(now, Cause::Server, None, |context| {
                 context.database_index = database;
                 shoal_store::commands::expire_records(context, key)

@@ -149,6 +149,17 @@ impl Base {
         is_unobserved && !dataset.is_loading() && !changes.is_collecting() && !pauses.holds_data()
     }
 
+    /// The running snapshot. Only the methods of [`Below`] begin, continue and end it.
+    #[inline]
+    pub fn snapshots(&self) -> &Snapshots {
+        &self.snapshots
+    }
+
+    /// Whether a command must wait for the snapshot before it changes this key.
+    pub fn must_wait_for_snapshot(&mut self, now: Now, database: usize, key: &[u8]) -> bool {
+        self.snapshots.must_wait(now.monotonic, &mut self.dataset, database, key)
+    }
+
     /// Whether HOTKEYS measures the commands.
     pub fn is_ranking_keys(&self) -> bool {
         self.hot_keys.as_ref().is_some_and(|hot_keys| hot_keys.is_running())
@@ -221,7 +232,7 @@ impl Base {
     #[inline]
     pub fn observers<'a>(&'a mut self, own: Own<'a>) -> (&'a mut KeyObservers, Audience<'a>) {
         let Self { observers, core, dataset, rng, .. } = self;
-        (observers, Audience { core, own, keys: dataset.keys_mut(), rng })
+        (observers, Audience { core, own, dataset, rng })
     }
 
     /// Writes bytes to the output of a client. `own` is the client whose command is running.
@@ -323,7 +334,7 @@ impl Below<'_> {
         let is_behind = limit > 0
             && self.dataset.keys().garbage_memory().bytes() > limit / WAITING_SHARE
             && self.host.used_memory_bytes() > limit;
-        let garbage = self.dataset.keys_mut().take_garbage();
+        let garbage = self.dataset.take_garbage();
         if !is_behind {
             self.stats.lazily_freed_objects += garbage.iter().map(|part| part.objects() as u64).sum::<u64>();
             self.host.process().free(garbage);
@@ -376,7 +387,7 @@ impl Below<'_> {
         let start = self.base.snapshots.begin(
             self.now.monotonic,
             self.host,
-            self.base.dataset.keys_mut(),
+            &mut self.base.dataset,
             target,
             context,
         )?;
@@ -389,7 +400,7 @@ impl Below<'_> {
     /// Continues a snapshot without fork for a short time.
     #[inline]
     pub fn continue_snapshot(&mut self) {
-        match self.base.snapshots.step(self.now.monotonic, self.host, self.base.dataset.keys_mut()) {
+        match self.base.snapshots.step(self.now.monotonic, self.host, &mut self.base.dataset) {
             Step::Nothing => {}
             Step::Resume => self.resume_deferred(),
             Step::GiveUp => {
@@ -401,13 +412,13 @@ impl Below<'_> {
 
     pub fn cancel_snapshot(&mut self) {
         self.resume_writers();
-        self.base.snapshots.cancel(self.host, self.base.dataset.keys_mut());
+        self.base.snapshots.cancel(self.host, &mut self.base.dataset);
     }
 
     /// Records the end of the snapshot, successful or not.
     pub fn end_snapshot(&mut self) -> Option<RunningSnapshot> {
         self.resume_writers();
-        self.base.snapshots.end(self.host, self.base.dataset.keys_mut())
+        self.base.snapshots.end(self.host, &mut self.base.dataset)
     }
 
     fn resume_writers(&mut self) {

@@ -113,7 +113,7 @@ impl Base {
         let (effects, rng) = (&mut self.effects, &mut self.rng);
         run(&mut KeyContext {
             now,
-            keyspace: keyspace.into(),
+            keyspace,
             database_index,
             reply,
             effects: effects.into(),
@@ -198,7 +198,7 @@ impl Base {
             ..
         } = self;
         let mut own = own;
-        let audience = &mut Audience { core, own: reborrow(&mut own), keys: dataset.keys_mut(), rng };
+        let audience = &mut Audience { core, own: reborrow(&mut own), dataset, rng };
         if !(blocking.is_empty() && watchers.is_empty()) {
             for place in &effects.changed_keys {
                 blocking.record(place.0, &place.1);

@@ -23,7 +23,7 @@ impl Node {
         self.persistence
             .startup_load()
             .as_mut()
-            .map_or(Ok(true), |load| load.feed(self.base.dataset.keys_mut(), bytes))
+            .map_or(Ok(true), |load| load.feed(&mut self.base.dataset, bytes))
     }
 
     /// Starts to load the append-only file into the empty keyspace. Returns false if the files hold no data.

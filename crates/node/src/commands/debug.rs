@@ -17,7 +17,7 @@ use shoal_replication::ReplicationId;
 use shoal_store::digest::{keyspace_digest, value_digest};
 use shoal_store::populate::Populate;
 use shoal_store::table::Item;
-use shoal_store::{Entry, StoreOptions, Text, access, populate, snapshot};
+use shoal_store::{Entry, StoreOptions, Text, access, snapshot};
 use std::fmt::Write as _;
 
 const ANY: i8 = i8::MIN;
@@ -127,7 +127,7 @@ fn set_skip_checksum_validation(context: &mut NodeContext<'_>, mut arguments: Ar
 }
 
 fn resize_tables(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.base.dataset.keys_mut().forbids_shrinking = !take_switch(&mut arguments)?;
+    context.node.base.dataset.allow_shrinking(take_switch(&mut arguments)?);
     context.reply().ok();
     Ok(())
 }
@@ -275,8 +275,7 @@ fn populate_database(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
         return Err(errors::OUT_OF_RANGE);
     }
     let keys = Populate { count, prefix, value_bytes: size.unwrap_or(0) };
-    let (index, lfu) = (context.session.database, context.node.base.dataset.options().lfu);
-    populate::populate(context.node.base.dataset.keys_mut(), index, context.now, lfu, keys);
+    context.node.base.dataset.populate(context.now, context.session.database, keys);
     context.reply().ok();
     Ok(())
 }
@@ -336,7 +335,7 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
         let (observers, mut audience) = below.observers(Some((context.handle, context.session)));
         let changes = observers.watchers.foresee(&mut audience, context.now, &emptied);
         Watchers::apply(&mut audience, changes);
-        below.dataset.keys_mut().clear_all();
+        below.dataset.clear_keys();
         below.dataset.libraries.flush();
     }
     if let Err(reason) = load_again(below, merge) {
@@ -356,7 +355,7 @@ fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.node.parts(context.now, context.host);
     persistence.aof.flush(below);
     below.record_all_keys(Some((context.handle, context.session)));
-    below.dataset.keys_mut().clear_all();
+    below.dataset.clear_keys();
     if let Err(reason) = replay_all(context) {
         // The dataset in memory is incomplete. It must not replace the files.
         context.host.log(LogLevel::Warning, &reason);
@@ -585,16 +584,13 @@ const HELP: &[&str] = &[
 mod tests {
     use super::*;
     use crate::testing::Fixture;
-    use shoal_store::NewValue;
 
     /// The digests were computed by a redis-server 7.0.15.
     #[test]
     fn digests_are_those_of_redis() {
         let mut fixture = Fixture::new();
         fixture.check("DEBUG DIGEST", "+0000000000000000000000000000000000000000");
-        let database = fixture.node.base.dataset.keys_mut().database_mut(0);
-        let place = database.hashed(b"a");
-        let found = database.insert(place, Entry::new(b"a", NewValue::Integer(1), None));
+        fixture.run("SET a 1");
         fixture.check_all(&[
             ("DEBUG DIGEST", "+943d800368fb9c0e951138f1bc0e313ac769d91f"),
             (
@@ -602,12 +598,8 @@ mod tests {
                 "[+b4fc66738120fba0b5aa500ab5c2bf89cea1c5da, +0000000000000000000000000000000000000000]",
             ),
         ]);
-        let database = fixture.node.base.dataset.keys_mut().database_mut(0);
-        database.set_expiry(found, Some(u64::MAX));
-        let place = database.hashed(b"b");
-        database.insert(place, Entry::new(b"b", NewValue::Bytes(b"hello"), None));
-        let place = database.hashed(b"s");
-        database.insert(place, Entry::new(b"s", NewValue::Integer(12_345_678), None));
+        fixture.run("EXPIRE a 1000");
+        fixture.run("MSET b hello s 12345678");
         fixture.check("DEBUG DIGEST", "+4c84d53d0788c462e03f0e89305831ef4f8ef752");
     }
 

@@ -22,7 +22,7 @@ const SEE_LOG: ErrorReply = ErrorReply::new("ERR");
 
 pub(super) fn save(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.parts();
-    if below.snapshots.is_saving() {
+    if below.snapshots().is_saving() {
         return Err(IN_PROGRESS);
     }
     persistence.save_now(below).map_err(|_| SEE_LOG)?;
@@ -43,8 +43,8 @@ pub(super) fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
         arguments.finish()?;
     }
     let Parts { below, persistence, .. } = &mut context.parts();
-    let text = match below.snapshots.running() {
-        Some(_) if below.snapshots.is_saving() => return Err(IN_PROGRESS),
+    let text = match below.snapshots().running() {
+        Some(_) if below.snapshots().is_saving() => return Err(IN_PROGRESS),
         Some(_) if !may_wait => return Err(OTHER_CHILD),
         // A transaction is not interrupted by a fork.
         None if !below.changes.is_collecting() => {
@@ -62,7 +62,7 @@ pub(super) fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
 
 fn cancel_save(context: &mut NodeContext<'_>) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.parts();
-    let text = if below.snapshots.is_saving() {
+    let text = if below.snapshots().is_saving() {
         below.notice("Background saving will be aborted due to user request");
         below.cancel_snapshot();
         "Background saving cancelled"

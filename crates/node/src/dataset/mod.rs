@@ -2,6 +2,7 @@
 
 mod own_keys;
 mod scripts;
+mod unrecorded;
 
 pub(crate) use scripts::{
     Digest, Function, Joining, Libraries, Library, ScriptCache, ScriptFlags, configured_limit, digest_of,
@@ -16,6 +17,7 @@ use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::context::Keys;
 use shoal_store::snapshot::Loaded;
 use shoal_store::snapshot::{BuildOptions, LoadOptions};
 use shoal_store::types::stream::Window;
@@ -69,24 +71,14 @@ impl Dataset {
         &self.keyspace
     }
 
-    /// The keys, for a change that the caller records.
+    /// The parts of a `KeyContext`. Only its methods can change these keys, and they note each change.
     #[inline]
+    pub fn keys_and_options(&mut self) -> (Keys<'_>, &StoreOptions) {
+        ((&mut self.keyspace).into(), &self.options)
+    }
+
     pub fn keys_mut(&mut self) -> &mut Keyspace {
         &mut self.keyspace
-    }
-
-    #[inline]
-    pub fn keys_and_options(&mut self) -> (&mut Keyspace, &StoreOptions) {
-        (&mut self.keyspace, &self.options)
-    }
-
-    /// See [`Keyspace::measure_accounts`].
-    pub fn measure_accounts(&mut self, wanted_bytes: u64) -> bool {
-        self.keyspace.measure_accounts(wanted_bytes)
-    }
-
-    pub fn review_accounts(&mut self) {
-        self.keyspace.review_accounts();
     }
 
     pub fn options(&self) -> &StoreOptions {
@@ -117,19 +109,6 @@ impl Dataset {
     pub fn expiry_ms(&self, database: usize, key: &[u8]) -> Option<u64> {
         let database = self.keyspace.database(database);
         database.entry(database.find(key)?).expiry_ms()
-    }
-
-    /// Replaces all keys. Returns the old ones.
-    pub fn replace_keys(&mut self, keyspace: Keyspace) -> Keyspace {
-        let old = std::mem::replace(&mut self.keyspace, keyspace);
-        self.keyspace.frozen_pages = old.frozen_pages;
-        self.keyspace.forbids_shrinking = old.forbids_shrinking;
-        // The policy may have changed while the new keys were loaded.
-        self.use_adaptive(old.adaptive.is_some());
-        self.keyspace.count_memory(old.counts_memory());
-        self.own_keys = OwnKeys::default();
-        self.unsaved_changes += 1;
-        old
     }
 
     pub fn own_keys(&mut self) -> &mut OwnKeys {

@@ -313,10 +313,9 @@ pub(super) fn waits_for_snapshot(
     keys: &RequestKeys<'_>,
 ) -> bool {
     let mut must_wait = false;
-    if base.snapshots.is_walking() && session.kind != ClientKind::Primary {
+    if base.snapshots().is_walking() && session.kind != ClientKind::Primary {
         keys.for_each(session, false, |key| {
-            must_wait |=
-                base.snapshots.must_wait(now.monotonic, base.dataset.keys_mut(), session.database, key);
+            must_wait |= base.must_wait_for_snapshot(now, session.database, key);
         });
     }
     must_wait

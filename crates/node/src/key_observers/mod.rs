@@ -12,9 +12,10 @@ pub(crate) use tracking::{Redirect, Tracking, TrackingOptions};
 pub(crate) use watch::{Watchers, databases_to_be_emptied};
 
 use crate::clients::{Own, session_of};
+use crate::dataset::Dataset;
 use shoal_server_core::{ClientCore, Handle, Session};
 use shoal_state_machine::Rng;
-use shoal_store::{Hasher, Keyspace};
+use shoal_store::Hasher;
 
 #[derive(Debug)]
 pub(crate) struct KeyObservers {
@@ -27,7 +28,7 @@ pub(crate) struct KeyObservers {
 pub(crate) struct Audience<'a> {
     pub core: &'a mut ClientCore,
     pub own: Own<'a>,
-    pub keys: &'a mut Keyspace,
+    pub dataset: &'a mut Dataset,
     pub rng: &'a mut Rng,
 }
 
@@ -50,9 +51,9 @@ impl KeyObservers {
     }
 
     /// Removes a client that has disconnected.
-    pub fn forget(&mut self, keys: &mut Keyspace, handle: Handle, session: &mut Session) {
+    pub fn forget(&mut self, dataset: &mut Dataset, handle: Handle, session: &mut Session) {
         self.watchers.forget(handle, session);
-        self.tracking.forget(keys, handle, session.id);
+        self.tracking.forget(dataset, handle, session.id);
         self.blocking.remove(handle);
     }
 }

@@ -78,7 +78,7 @@ impl Watchers {
     /// count as a change. A later change of this key counts.
     pub fn touch(&self, audience: &mut Audience<'_>, place: &(usize, Vec<u8>)) {
         let Some(clients) = self.keys.get(place) else { return };
-        let exists = audience.keys.database(place.0).find(&place.1).is_some();
+        let exists = audience.dataset.keys().database(place.0).find(&place.1).is_some();
         for &client in clients {
             let Some(watcher) = audience.session(client) else { continue };
             match watcher.watches.expired.iter().position(|other| *other == place.1) {
@@ -91,7 +91,8 @@ impl Watchers {
     /// Breaks the watches of all keys that exist now, or in the keyspace that was replaced.
     pub fn touch_replaced(&self, audience: &mut Audience<'_>, old: &Keyspace) {
         for ((database, key), clients) in &self.keys {
-            if [old, audience.keys].iter().any(|keys| keys.database(*database).find(key).is_some()) {
+            if [old, audience.dataset.keys()].iter().any(|keys| keys.database(*database).find(key).is_some())
+            {
                 for &client in clients {
                     audience.session(client).into_iter().for_each(|watcher| watcher.watches.is_broken = true);
                 }
@@ -109,8 +110,8 @@ impl Watchers {
         let mut changes = Vec::new();
         for &(database, replacement) in emptied {
             for ((_, key), clients) in self.keys.range((database, Vec::new())..(database + 1, Vec::new())) {
-                let replacement = replacement.map(|other| audience.keys.database(other));
-                let place = Place::of(now, audience.keys.database(database), replacement, key);
+                let replacement = replacement.map(|other| audience.dataset.keys().database(other));
+                let place = Place::of(now, audience.dataset.keys().database(database), replacement, key);
                 for &client in clients {
                     let had_expired =
                         audience.session(client).is_some_and(|watcher| watcher.watches.expired.contains(key));

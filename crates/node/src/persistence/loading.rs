@@ -6,10 +6,10 @@
 use super::aof::{Aof, AofLoad};
 use super::saves::Saves;
 use crate::base::{Base, Below};
+use crate::dataset::Dataset;
 use shoal_formats::ReplicationPlace;
 use shoal_protocol::number;
 use shoal_state_machine::Now;
-use shoal_store::Keyspace;
 use shoal_store::snapshot::Loaded;
 use shoal_store::snapshot::{LoadError, LoadOptions, Loader};
 
@@ -97,10 +97,10 @@ impl StartupLoad {
     }
 
     /// Loads the next bytes of a snapshot. Returns true at its end.
-    pub fn feed(&mut self, keys: &mut Keyspace, bytes: &[u8]) -> Result<bool, LoadError> {
+    pub fn feed(&mut self, dataset: &mut Dataset, bytes: &[u8]) -> Result<bool, LoadError> {
         self.loaded_bytes += bytes.len() as u64;
         match &mut self.source {
-            Source::Snapshot(loader) => loader.feed(keys, bytes),
+            Source::Snapshot(loader) => dataset.load(loader, bytes),
             Source::Aof(_) => Ok(true),
         }
     }
@@ -140,9 +140,10 @@ impl StartupLoad {
 /// A description of the failure. Keys that were loaded before the failure stay.
 pub(crate) fn load_again(below: &mut Below<'_>, replace: bool) -> Result<(), String> {
     let mut loader = Loader::new(LoadOptions { replace, ..load_options(below, below.now) });
-    below.host.snapshots().read(&mut |bytes| {
-        loader.feed(below.base.dataset.keys_mut(), bytes).map_err(|error| error.to_string())
-    })?;
+    below
+        .host
+        .snapshots()
+        .read(&mut |bytes| below.base.dataset.load(&mut loader, bytes).map_err(|error| error.to_string()))?;
     if !loader.is_done() {
         return Err("the file ends too early".to_owned());
     }

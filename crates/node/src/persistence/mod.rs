@@ -62,7 +62,7 @@ impl Persistence {
     /// Empties the snapshot file after FLUSHALL, if there are save points. Otherwise the deleted data would return after a
     /// crash.
     pub fn save_emptiness(&mut self, below: &mut Below<'_>) {
-        if below.snapshots.is_saving() {
+        if below.snapshots().is_saving() {
             below.cancel_snapshot();
         }
         if !below.core.config.save.0.is_empty() && !below.dataset.is_loading() {

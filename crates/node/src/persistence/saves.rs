@@ -170,7 +170,7 @@ impl Saves {
             || !below.core.config.rdb_del_sync_files
             || !below.core.config.save.0.is_empty()
             || aof.is_enabled()
-            || below.snapshots.running().is_some()
+            || below.snapshots().running().is_some()
         {
             return;
         }
@@ -184,7 +184,7 @@ impl Saves {
 
     /// Begins a snapshot if a save point is reached, or if one has been asked for.
     pub fn save_if_due(&mut self, below: &mut Below<'_>, aof: &Aof) {
-        if below.snapshots.running().is_some() || below.dataset.is_loading() {
+        if below.snapshots().running().is_some() || below.dataset.is_loading() {
             return;
         }
         let tried_ms_ago = self.last_try_at.map_or(u64::MAX, |at| below.now.monotonic.ms_since(at));
@@ -207,7 +207,7 @@ impl Saves {
     }
 
     pub(super) fn info(&self, below: &mut Below<'_>, lines: &mut Lines) {
-        let running = below.snapshots.running();
+        let running = below.snapshots().running();
         let total = running.map_or(0, |snapshot| snapshot.keys);
         let progress = running.map(|_| below.host.snapshots().progress()).unwrap_or_default();
         let percent = if total == 0 { 0.0 } else { progress.keys as f64 * 100.0 / total as f64 };
@@ -254,7 +254,7 @@ mod tests {
         {
             ground.host.advance_us((wait_ms - 1) * 1000);
             saves.save_if_due(&mut ground.below(), &aof);
-            assert!(!ground.base.snapshots.is_saving());
+            assert!(!ground.base.snapshots().is_saving());
             ground.host.advance_us(1000);
             saves.save_if_due(&mut ground.below(), &aof);
             let snapshot = ground.end_snapshot();

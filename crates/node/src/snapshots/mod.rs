@@ -5,11 +5,11 @@ mod walk;
 
 pub(crate) use walk::Step;
 
+use crate::dataset::Dataset;
 use crate::host::{Host, SLICE_BYTES, SnapshotContext, SnapshotStart, SnapshotTarget};
 use shoal_config::{LogLevel, SnapshotMethod};
 use shoal_formats::rdb::version_to_write;
 use shoal_state_machine::Monotonic;
-use shoal_store::Keyspace;
 use walk::Walk;
 
 /// The reason for RDB version 14, for the log.
@@ -55,7 +55,7 @@ impl Snapshots {
         &mut self,
         now: Monotonic,
         host: &mut dyn Host,
-        keys: &mut Keyspace,
+        dataset: &mut Dataset,
         target: SnapshotTarget,
         context: &SnapshotContext,
     ) -> Result<SnapshotStart, String> {
@@ -63,17 +63,24 @@ impl Snapshots {
             return Err("a snapshot is being written already".to_owned());
         }
         let start = if context.method == SnapshotMethod::Fork {
-            host.snapshots().begin(keys, target, context).inspect(|_| keys.frozen_pages = true)?
+            host.snapshots()
+                .begin(dataset.keys(), target, context)
+                .inspect(|_| _ = dataset.freeze_pages(true))?
         } else {
-            let census = keys.begin_walk(context.options.only_slots.as_deref());
-            let start = host.snapshots().open(census, target, context).inspect_err(|_| self.abandon(keys))?;
+            let census = dataset.begin_walk(context.options.only_slots.as_deref());
+            let start =
+                host.snapshots().open(census, target, context).inspect_err(|_| self.abandon(dataset))?;
             self.has_marks = false;
-            self.walk.insert(Walk::new(now, target, context)).step(now, host, keys);
+            self.walk.insert(Walk::new(now, target, context)).step(now, host, dataset);
             start
         };
-        let rdb_version = version_to_write(context.options.store.rdb_version, keys.format_need());
-        self.running =
-            Some(RunningSnapshot { target, keys: keys.len() as u64, rdb_version, is_cancelled: false });
+        let rdb_version = version_to_write(context.options.store.rdb_version, dataset.keys().format_need());
+        self.running = Some(RunningSnapshot {
+            target,
+            keys: dataset.keys().len() as u64,
+            rdb_version,
+            is_cancelled: false,
+        });
         Ok(start)
     }
 
@@ -84,8 +91,8 @@ impl Snapshots {
     }
 
     /// Whether a command must wait before it changes this key.
-    pub fn must_wait(&mut self, now: Monotonic, keys: &mut Keyspace, database: usize, key: &[u8]) -> bool {
-        self.walk.as_mut().is_some_and(|walk| walk.must_wait(now, keys, database, key))
+    pub fn must_wait(&mut self, now: Monotonic, dataset: &mut Dataset, database: usize, key: &[u8]) -> bool {
+        self.walk.as_mut().is_some_and(|walk| walk.must_wait(now, dataset, database, key))
     }
 
     pub fn record_eviction(&mut self) {
@@ -107,19 +114,19 @@ impl Snapshots {
 
     /// Continues the walk for a short time.
     #[inline]
-    pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, keys: &mut Keyspace) -> Step {
-        self.has_marks = self.has_marks && !keys.continue_walk(SLICE_BYTES, &mut drop);
-        self.walk.as_mut().map_or(Step::Nothing, |walk| walk.step(now, host, keys))
+    pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, dataset: &mut Dataset) -> Step {
+        self.has_marks = self.has_marks && !dataset.continue_walk(SLICE_BYTES, &mut drop);
+        self.walk.as_mut().map_or(Step::Nothing, |walk| walk.step(now, host, dataset))
     }
 
-    fn abandon(&mut self, keys: &mut Keyspace) {
-        keys.abandon_walk();
+    fn abandon(&mut self, dataset: &mut Dataset) {
+        dataset.abandon_walk();
         (self.walk, self.has_marks) = (None, true);
     }
 
     /// Stops a snapshot that is no longer needed. The shell still reports its end.
-    pub fn cancel(&mut self, host: &mut dyn Host, keys: &mut Keyspace) {
-        self.abandon(keys);
+    pub fn cancel(&mut self, host: &mut dyn Host, dataset: &mut Dataset) {
+        self.abandon(dataset);
         if let Some(snapshot) = &mut self.running {
             snapshot.is_cancelled = true;
         }
@@ -127,11 +134,11 @@ impl Snapshots {
     }
 
     /// Records the end of the snapshot, successful or not.
-    pub fn end(&mut self, host: &mut dyn Host, keys: &mut Keyspace) -> Option<RunningSnapshot> {
+    pub fn end(&mut self, host: &mut dyn Host, dataset: &mut Dataset) -> Option<RunningSnapshot> {
         let snapshot = self.running.take()?;
-        self.abandon(keys);
+        self.abandon(dataset);
         let progress = host.snapshots().progress();
-        if std::mem::take(&mut keys.frozen_pages) && progress.peak_copied_bytes > 0 {
+        if dataset.freeze_pages(false) && progress.peak_copied_bytes > 0 {
             let kind = match snapshot.target {
                 SnapshotTarget::AofBase => "AOF rewrite",
                 SnapshotTarget::Slots => "Slot migration",

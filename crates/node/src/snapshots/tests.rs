@@ -12,7 +12,7 @@ fn one_child_runs_and_freezes_the_pages_until_its_end() {
     below.begin_snapshot(SnapshotTarget::AofBase, &context).unwrap();
     assert!(below.begin_snapshot(SnapshotTarget::File, &context).is_err());
     below.cancel_snapshot();
-    assert!(below.dataset.keys().frozen_pages && !below.snapshots.is_saving());
+    assert!(below.dataset.keys().frozen_pages && !below.snapshots().is_saving());
     assert!(below.end_snapshot().unwrap().is_cancelled);
     assert!(!below.dataset.keys().frozen_pages && below.end_snapshot().is_none());
 }
@@ -97,7 +97,7 @@ fn a_stall_of_the_disk_opens_a_reserve_that_closes_gradually() {
     fixture.host.backlog.weight.changed = 1_700_000;
     fixture.advance_ms(1);
     fixture.check_as(writer, "MSET key:1 v key:2 v key:3 v key:4 v key:5 v", "");
-    let wake_at = fixture.node.base.snapshots.wake_at().unwrap();
+    let wake_at = fixture.node.base.snapshots().wake_at().unwrap();
     fixture.advance_ms(wake_at.ms_since(fixture.host.clock.monotonic));
     assert_eq!(fixture.received(writer), ["+OK"]);
 

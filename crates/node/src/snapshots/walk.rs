@@ -8,9 +8,10 @@
 //!
 //! No command waits for a disk, replica or other node that takes no bytes. The snapshot ends if that needs too much memory.
 
+use crate::dataset::Dataset;
 use crate::host::{Backlog, Host, SnapshotContext, SnapshotTarget};
 use shoal_state_machine::Monotonic;
-use shoal_store::{ChangeCost, Keyspace};
+use shoal_store::ChangeCost;
 
 /// The walk stops while the work of the thread exceeds this share of the used memory (1/100), within these bounds.
 const AHEAD_SHARE: u64 = 100;
@@ -92,7 +93,7 @@ impl Walk {
         }
     }
 
-    pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, keys: &mut Keyspace) -> Step {
+    pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, dataset: &mut Dataset) -> Step {
         let (shell, before) = (host.snapshots(), self.backlog);
         self.backlog = shell.backlog();
         let slice_bytes = shell.slice_bytes();
@@ -102,9 +103,9 @@ impl Walk {
         }
         let has_more_room = self.adjust_reserve(now, before.weight.changed);
         // While the thread is behind, the values of many turns go into one batch.
-        if self.has_work() || self.is_visiting && keys.saved_weight().work >= slice_bytes {
+        if self.has_work() || self.is_visiting && dataset.keys().saved_weight().work >= slice_bytes {
             let budget_bytes = if self.has_work() { slice_bytes } else { 0 };
-            self.is_visiting = !keys.continue_walk(budget_bytes, &mut |batch| shell.write(batch));
+            self.is_visiting = !dataset.continue_walk(budget_bytes, &mut |batch| shell.write(batch));
             self.backlog.weight = shell.backlog().weight;
             if !self.is_visiting {
                 shell.close();
@@ -167,9 +168,9 @@ impl Walk {
     }
 
     /// Whether a command must wait before it changes this key. [`Step::Resume`] follows then.
-    pub fn must_wait(&mut self, now: Monotonic, keys: &mut Keyspace, database: usize, key: &[u8]) -> bool {
+    pub fn must_wait(&mut self, now: Monotonic, dataset: &mut Dataset, database: usize, key: &[u8]) -> bool {
         let must_wait = !self.is_stuck(now)
-            && match keys.database_mut(database).prepare_change(key) {
+            && match dataset.prepare_change(database, key) {
                 ChangeCost::Nothing if !self.has_evicted => false,
                 ChangeCost::Nothing | ChangeCost::Memory => {
                     self.backlog.weight.changed > self.changed_max_bytes + self.reserve_bytes

@@ -414,7 +414,7 @@ impl ExportJob {
     }
 
     fn begin_snapshot(&mut self, below: &mut Below<'_>) {
-        if below.snapshots.running().is_some() || below.dataset.is_loading() {
+        if below.snapshots().running().is_some() || below.dataset.is_loading() {
             return;
         }
 

@@ -15,7 +15,7 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     node.persistence.info(&mut node.base.below(*now, *host), lines);
     lines.field(
         "slot_migration_fork_in_progress",
-        u8::from(node.base.snapshots.is_writing(SnapshotTarget::Slots)),
+        u8::from(node.base.snapshots().is_writing(SnapshotTarget::Slots)),
     );
     let at_start = node.persistence.startup_load().as_ref().map(StartupLoad::progress);
     if let Some(progress) = at_start.or_else(|| node.replication.upstream()?.load_progress()) {

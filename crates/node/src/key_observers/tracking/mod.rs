@@ -19,6 +19,7 @@ mod keys;
 pub(crate) use client::{Redirect, TrackingClient, TrackingOptions};
 
 use super::Audience;
+use crate::dataset::Dataset;
 use broadcast::{Broadcasts, WAITING_KEYS_MAX};
 use keys::TrackedKeys;
 use shoal_cluster::SlotRanges;
@@ -27,7 +28,7 @@ use shoal_protocol::keys as request_keys;
 use shoal_protocol::{Command, CommandId, ErrorReply, Reply, Request};
 use shoal_server_core::{Handle, Session, TrackingSummary};
 use shoal_store::table::Item;
-use shoal_store::{Effects, Hasher, Keyspace};
+use shoal_store::{Effects, Hasher};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The channel of the messages to clients that speak RESP2.
@@ -157,10 +158,10 @@ impl Tracking {
     }
 
     /// Forgets a client that has disconnected. Its id stays in the table until its keys change, or no client needs the table.
-    pub(super) fn forget(&mut self, keys: &mut Keyspace, handle: Handle, id: u64) {
+    pub(super) fn forget(&mut self, dataset: &mut Dataset, handle: Handle, id: u64) {
         self.remove(handle);
         if self.paused.remove(&id) && self.paused.is_empty() && self.clients.is_empty() {
-            keys.discard(self.keys.clear());
+            dataset.discard(self.keys.clear());
         }
     }
 
@@ -267,8 +268,11 @@ impl Tracking {
     }
 
     fn invalidate_tracked(&mut self, audience: &mut Audience<'_>, key: &[u8], changed_by: Option<Handle>) {
-        let recent = audience.keys.database(audience.own.as_ref().map_or(0, |(_, session)| session.database));
-        for id in self.keys.take(key, recent, audience.keys.keeps_size()) {
+        let recent = audience
+            .dataset
+            .keys()
+            .database(audience.own.as_ref().map_or(0, |(_, session)| session.database));
+        for id in self.keys.take(key, recent, audience.dataset.keys().keeps_size()) {
             let Self { clients, handles, .. } = self;
             let Some(&handle) = handles.get(&id) else { continue };
             let is_told = |client: &TrackingClient| {
@@ -284,7 +288,7 @@ impl Tracking {
     pub fn invalidate_all(&mut self, audience: &mut Audience<'_>) {
         if self.keys.len() > 0 {
             let garbage = self.keys.clear();
-            audience.keys.discard(garbage);
+            audience.dataset.discard(garbage);
         }
         let clients: Vec<Handle> = self.clients.keys().copied().collect();
         for client in clients {
@@ -298,7 +302,7 @@ impl Tracking {
         if self.is_empty() {
             return;
         }
-        let keyspace = &*audience.keys;
+        let keyspace = audience.dataset.keys();
         let slots: Vec<u16> = slots.iter().filter(|&slot| !keyspace.database(0).is_hidden(slot)).collect();
         if slots.iter().map(|&slot| keyspace.slot_len(slot)).sum::<usize>() > WAITING_KEYS_MAX {
             return self.invalidate_all(audience);

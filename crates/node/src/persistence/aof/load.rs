@@ -283,7 +283,7 @@ impl AofLoad {
                     bytes = &rest;
                 }
                 Part::Base(loader) => {
-                    let is_done = loader.feed(below.dataset.keys_mut(), bytes).map_err(|error| {
+                    let is_done = below.dataset.load(loader, bytes).map_err(|error| {
                         format!("Error reading the RDB base file {name}, AOF loading aborted: {error}")
                     })?;
                     if !is_done {

@@ -193,7 +193,7 @@ impl Aof {
         if !below.changes.aof.is_empty() {
             below.changes.note_place();
         }
-        let is_put_off = below.core.config.no_appendfsync_on_rewrite && below.snapshots.running().is_some();
+        let is_put_off = below.core.config.no_appendfsync_on_rewrite && below.snapshots().running().is_some();
         self.write(below, if is_put_off { AppendFsync::No } else { below.core.config.appendfsync });
     }
 
@@ -290,7 +290,7 @@ impl Aof {
         if self.rewrites.is_running() {
             return RewriteAnswer::InProgress;
         }
-        if below.snapshots.running().is_some() || below.changes.is_collecting() {
+        if below.snapshots().running().is_some() || below.changes.is_collecting() {
             self.rewrites.schedule(true);
             self.rewrites.forget_failures();
             return RewriteAnswer::Scheduled;
@@ -303,7 +303,9 @@ impl Aof {
 
     /// Starts a rewrite if one is scheduled, or if the file has grown enough.
     pub fn rewrite_if_due(&mut self, below: &mut Below<'_>) {
-        if below.snapshots.running().is_some() || below.dataset.is_loading() || below.changes.is_collecting()
+        if below.snapshots().running().is_some()
+            || below.dataset.is_loading()
+            || below.changes.is_collecting()
         {
             return;
         }
@@ -449,8 +451,8 @@ impl Aof {
             below.warn(text);
             self.cancel_rewrite(below);
             self.rewrites.schedule(true);
-        } else if below.snapshots.running().is_some() || below.changes.is_collecting() {
-            let obstacle = match below.snapshots.running() {
+        } else if below.snapshots().running().is_some() || below.changes.is_collecting() {
+            let obstacle = match below.snapshots().running() {
                 Some(_) => "but there is already another background operation",
                 None => "during a transaction",
             };

@@ -15,7 +15,7 @@ const FIRST_VALKEY_WITH_OWN_FORMAT: u64 = 9;
 /// Returns the offset of the running snapshot if `handle` can join it.
 pub(super) fn joinable_origin(replicas: &ReplicaTable, base: &Base, handle: Handle) -> Option<u64> {
     let joining = replicas.get(handle)?;
-    if base.snapshots.running()?.rdb_version != rdb_version_for(replicas, base, joining) {
+    if base.snapshots().running()?.rdb_version != rdb_version_for(replicas, base, joining) {
         return None;
     }
     let (_, other) = replicas.iter().find(|(_, replica)| {

@@ -14,7 +14,7 @@ const LOSS_FACTOR: u64 = 10;
 
 /// Cancels a running snapshot. Its child would keep the memory of the old dataset.
 pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
-    if below.snapshots.running().is_some() {
+    if below.snapshots().running().is_some() {
         below.notice(
                 "Replica is about to load the RDB file received from the master, but there is a pending RDB child \
                  running. Killing the child process and removing its temp file to avoid any race",

@@ -1,0 +1,171 @@
+//! All operations on the keys that `Base::record` does not see. Every other change goes through a
+//! `KeyContext`.
+
+use super::{Dataset, OwnKeys};
+use shoal_protocol::request::UpcomingWords;
+use shoal_protocol::slot::key_slot;
+use shoal_state_machine::{Now, Rng};
+use shoal_store::batch::Batch;
+use shoal_store::defragmentation::{KeyCounts, Pass};
+use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Victim};
+use shoal_store::mover::Mover;
+use shoal_store::populate::{Populate, populate};
+use shoal_store::snapshot::{LoadError, Loader};
+use shoal_store::table::Item;
+use shoal_store::{Census, ChangeCost, Garbage, Keyspace, prefetch};
+
+/// The keys that one step of a search has found.
+#[derive(Debug, Default)]
+pub(crate) struct DueKeys {
+    pub keys: Vec<Vec<u8>>,
+    pub is_round_done: bool,
+}
+
+/// These operations change which keys clients see. The caller informs the observers of keys.
+impl Dataset {
+    /// Adds the keys in the next bytes of a snapshot. Returns true at its end.
+    pub fn load(&mut self, loader: &mut Loader, bytes: &[u8]) -> Result<bool, LoadError> {
+        loader.feed(&mut self.keyspace, bytes)
+    }
+
+    /// Replaces all keys. Returns the old ones.
+    pub fn replace_keys(&mut self, keyspace: Keyspace) -> Keyspace {
+        let old = std::mem::replace(&mut self.keyspace, keyspace);
+        self.keyspace.frozen_pages = old.frozen_pages;
+        self.keyspace.forbids_shrinking = old.forbids_shrinking;
+        // The policy may have changed while the new keys were loaded.
+        self.use_adaptive(old.adaptive.is_some());
+        self.keyspace.count_memory(old.counts_memory());
+        self.own_keys = OwnKeys::default();
+        self.unsaved_changes += 1;
+        old
+    }
+
+    pub fn clear_keys(&mut self) {
+        self.keyspace.clear_all();
+    }
+
+    /// See [`Keyspace::hide_slots`].
+    pub fn hide_slots(&mut self, ranges: &[(u16, u16)]) {
+        self.keyspace.hide_slots(ranges);
+    }
+
+    pub fn populate(&mut self, now: Now, database: usize, keys: Populate<'_>) {
+        populate(&mut self.keyspace, database, now, self.options.lfu, keys);
+    }
+}
+
+/// Snapshots. See [`Keyspace::begin_walk`].
+impl Dataset {
+    pub fn begin_walk(&mut self, slots: Option<&[(u16, u16)]>) -> Census {
+        self.keyspace.begin_walk(slots)
+    }
+
+    pub fn continue_walk(&mut self, budget_bytes: u64, take: &mut dyn FnMut(Batch)) -> bool {
+        self.keyspace.continue_walk(budget_bytes, take)
+    }
+
+    pub fn abandon_walk(&mut self) {
+        self.keyspace.abandon_walk();
+    }
+
+    pub fn prepare_change(&mut self, database: usize, key: &[u8]) -> ChangeCost {
+        self.keyspace.database_mut(database).prepare_change(key)
+    }
+
+    /// Records whether a forked process shares the pages. Returns the previous state.
+    pub fn freeze_pages(&mut self, is_frozen: bool) -> bool {
+        std::mem::replace(&mut self.keyspace.frozen_pages, is_frozen)
+    }
+}
+
+/// Searches, which move only their cursors.
+impl Dataset {
+    pub fn find_expired(&mut self, now_ms: u64, database: usize, segments: usize) -> DueKeys {
+        let database = self.keyspace.database_mut(database);
+        let mut keys = Vec::new();
+        let is_round_done = database.find_expired(now_ms, segments, |entry| keys.push(entry.key().to_vec()));
+        DueKeys { keys, is_round_done }
+    }
+
+    /// Finds hashes that may have expired fields.
+    pub fn find_due_hashes(&mut self, now_ms: u64, database: usize, limit: usize) -> DueKeys {
+        let mut keys = Vec::new();
+        let found = self.keyspace.database_mut(database);
+        let is_round_done = found.timed_hashes_len() == 0
+            || found.find_due_hashes(now_ms, limit, |key| keys.push(key.to_vec()));
+        keys.retain(|key| self.can_expire_parts(database, key));
+        DueKeys { keys, is_round_done }
+    }
+
+    /// Finds streams that may have old records of idempotent XADD.
+    pub fn find_due_streams(&mut self, now_ms: u64, database: usize, limit: usize) -> DueKeys {
+        let mut keys = Vec::new();
+        let found = self.keyspace.database_mut(database);
+        let is_round_done = found.find_due_streams(now_ms, limit, |key| keys.push(key.to_vec()));
+        keys.retain(|key| self.can_expire_parts(database, key));
+        DueKeys { keys, is_round_done }
+    }
+
+    pub fn find_victim(
+        &mut self,
+        now: Now,
+        pool: &mut EvictionPool,
+        policy: EvictionPolicy,
+        samples: usize,
+        rng: &mut Rng,
+    ) -> Option<Victim> {
+        pool.choose(
+            &mut self.keyspace,
+            &mut EvictionContext { policy, samples, now, options: &self.options, rng },
+        )
+    }
+
+    /// See [`prefetch::prefetch`].
+    #[inline]
+    pub fn prefetch(&mut self, database: usize, requests: &[UpcomingWords<'_>]) -> bool {
+        prefetch::prefetch(self.keyspace.database_mut(database), requests)
+    }
+
+    /// Hidden keys expire at the owner of their slot. A change would copy a large collection that a snapshot
+    /// needs, so the snapshot writes it next, and a later round does the work.
+    fn can_expire_parts(&mut self, database: usize, key: &[u8]) -> bool {
+        !self.keyspace.database(database).is_hidden(key_slot(key))
+            && self.prepare_change(database, key) != ChangeCost::Delay
+    }
+}
+
+/// Memory.
+impl Dataset {
+    /// See [`Pass::step`].
+    pub fn defragment(
+        &mut self,
+        pass: &mut Pass,
+        mover: &mut Mover<'_>,
+        blocks_max: u64,
+        counts: &mut KeyCounts,
+    ) -> bool {
+        pass.step(&mut self.keyspace, mover, blocks_max, counts)
+    }
+
+    pub fn allow_shrinking(&mut self, is_allowed: bool) {
+        self.keyspace.forbids_shrinking = !is_allowed;
+    }
+
+    pub fn discard(&mut self, garbage: Garbage) {
+        self.keyspace.discard(garbage);
+    }
+
+    pub fn take_garbage(&mut self) -> Vec<Garbage> {
+        self.keyspace.take_garbage()
+    }
+
+    /// See [`Keyspace::measure_accounts`].
+    pub fn measure_accounts(&mut self, wanted_bytes: u64) -> bool {
+        self.keyspace.measure_accounts(wanted_bytes)
+    }
+
+    pub fn review_accounts(&mut self) {
+        self.keyspace.review_accounts();
+    }
+}
