@@ -129,6 +129,23 @@ fn a_plain_client_uses_the_keys_of_all_shards() {
     assert_eq!(keys.map(|key| client.text(&["GET", key])), keys);
 }
 
+#[test]
+fn a_node_that_starts_from_its_file_has_all_settings() {
+    let place = place_with_forwarding("--nodes 3 --replicas 0 --detach --no-console", 3);
+    succeed(&mut place.up("--forwarding"));
+    assert_eq!(place.cli(0, "cluster config set timeout 600"), "OK");
+    assert_eq!(place.cli(1, "config rewrite"), "OK");
+    place.succeed("down");
+    for index in 0..2 {
+        place.succeed(&format!("server shoal-data/{}/redis.conf --daemonize yes", place.port + index));
+        crate::support::wait_for("the node forwards", crate::support::LATER, || {
+            Connection::open("127.0.0.1", place.port + 1000 + index)
+        });
+        assert!(place.cli(index, "config get timeout").ends_with("600"));
+        assert!(place.cli(index, "config get cluster-secret-required").ends_with("yes"));
+    }
+}
+
 /// The address and the port of the console in the output of a launcher.
 fn console_of(shown: &str) -> (&str, u16) {
     let address = shown.lines().find_map(|line| line.strip_prefix("Console:  ")).expect(shown);
