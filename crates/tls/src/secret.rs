@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The rounds make guesses expensive. More of them would delay CONFIG SET noticeably.
-const ROUNDS: NonZeroU32 = NonZeroU32::new(100_000).unwrap();
+const ROUNDS: NonZeroU32 = NonZeroU32::new(20_000).unwrap();
 /// The nodes have nothing in common but the secret, so the salt is fixed.
 const SALT: &[u8] = b"shoal cluster-secret 1";
 /// The time in which the other nodes get the same change, before links with a removed secret end.
@@ -162,6 +162,8 @@ impl Key {
         let public = private.public_key()?.into_owned();
         let own = Arc::new(CertifiedKey::new(vec![public.to_vec().into()], private));
         let provider = Arc::new(default_provider());
+        // The library gathers entropy at its first use. This would stop the bus during its first handshake.
+        provider.secure_random.fill(&mut [0]).ok()?;
         let verifier = Arc::new(SameKey { public, algorithms: provider.signature_verification_algorithms });
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])

@@ -73,7 +73,7 @@ fn the_id_of_a_secret_proves_nothing() {
 /// Other versions must derive the same keys. Python's `hashlib` and `hmac` have computed the value.
 #[test]
 fn the_derivation_is_fixed() {
-    assert_eq!(required(&[b"right"]).ids().next(), Some(0xaf1c_06d7_fe78_e3aa));
+    assert_eq!(required(&[b"right"]).ids().next(), Some(0xa9fb_0dbb_4762_3014));
 }
 
 #[test]
