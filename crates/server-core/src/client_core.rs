@@ -117,12 +117,9 @@ impl ClientCore {
         }
         self.stats.connections += 1;
         let place = self.find_place(&identity).inspect_err(|_| self.stats.rejected_connections += 1)?;
-        if self.is_protected() && !identity.is_local {
-            self.stats.rejected_connections += 1;
-            return Err(ErrorReply::new(PROTECTED_MODE));
-        }
+
         let mut session = self.new_session(now, identity);
-        session.is_authenticated = self.users.is_open();
+        session.is_authenticated = self.users.is_open() && !self.is_protected_from(&session.identity);
         session.place = place;
         self.log_in_by_certificate(now, &mut session);
         let handle = self.clients.insert(session);
@@ -312,7 +309,7 @@ impl ClientCore {
     }
 }
 
-const PROTECTED_MODE: &str = "DENIED Redis is running in protected mode because protected mode is enabled and no \
+pub(crate) const PROTECTED_MODE: &str = "DENIED Redis is running in protected mode because protected mode is enabled and no \
 password is set for the default user. In this mode connections are only accepted from the loopback interface. If you \
 want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable \
 protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis \

@@ -116,7 +116,8 @@ impl ClientCore {
         Limits {
             max_bulk_bytes: i64::try_from(bulk_bytes).unwrap_or(i64::MAX),
             max_buffer_bytes: usize::try_from(buffer_bytes).unwrap_or(usize::MAX),
-            authenticated: session.is_some_and(|session| self.is_admitted(session)),
+            authenticated: session
+                .is_some_and(|session| self.is_admitted(session) && !self.needs_secret(session)),
         }
     }
 

@@ -8,7 +8,7 @@
 //!                                                     └─ other command, or silence ───▶ the error, and the end
 //! ```
 
-use crate::client_core::ClientCore;
+use crate::client_core::{ClientCore, PROTECTED_MODE};
 use crate::clients::Handle;
 use crate::session::{Close, Identity, Session};
 use shoal_acl::UserId;
@@ -70,6 +70,11 @@ impl ClientCore {
     }
 
     pub(crate) fn find_place(&self, identity: &Identity) -> Result<Place, ErrorReply> {
+        let may_wait = self.accepts_links(identity) && !identity.takes_last_files;
+        if self.is_protected_from(identity) {
+            let may_be_node = may_wait && !self.config.link_secrets().is_empty();
+            return if may_be_node { Ok(Place::Waiting) } else { Err(ErrorReply::new(PROTECTED_MODE)) };
+        }
         let count =
             if identity.takes_last_files { self.clients.count() } else { self.clients.limited_count() };
         match count.checked_sub(self.config.maxclients as usize) {
@@ -77,9 +82,19 @@ impl ClientCore {
             Some(over) if identity.is_local && over < self.config.maxclients_admin_reserve as usize => {
                 Ok(Place::Reserve)
             }
-            Some(_) if self.accepts_links(identity) && !identity.takes_last_files => Ok(Place::Waiting),
+            Some(_) if may_wait => Ok(Place::Waiting),
             Some(_) => Err(TOO_MANY_CLIENTS),
         }
+    }
+
+    pub(crate) fn is_protected_from(&self, identity: &Identity) -> bool {
+        self.is_protected() && !identity.is_local
+    }
+
+    /// Whether `protected-mode` refuses a new connection unless it proves `cluster-secret`.
+    #[inline]
+    pub(crate) fn needs_secret(&self, session: &Session) -> bool {
+        session.place == Place::Waiting && self.is_protected_from(&session.identity)
     }
 
     /// Records a new connection whose place is not granted.
@@ -122,13 +137,19 @@ impl ClientCore {
 
     #[cold]
     fn check_without_place(&mut self, session: &mut Session, command: &Command) -> Outcome {
+        if self.needs_secret(session) {
+            session.close = Close::AfterReply;
+            return Err(ErrorReply::new(PROTECTED_MODE));
+        }
+        // A replica begins with PING. Those of Redis continue after NOAUTH, and those of Shoal after both errors.
         if self.take_free_place(session)
+            || command.id == CommandId::Ping && !self.is_admitted(session)
             || command.id == CommandId::Auth
             || session.place == Place::Reserve && manages(command)
         {
             return Ok(());
         }
-        // A replica begins with PING, and continues after this error.
+
         if command.id != CommandId::Ping {
             session.close = Close::AfterReply;
         }
@@ -152,7 +173,9 @@ impl ClientCore {
         let is_used =
             session.place.is_granted() || session.place == Place::Reserve && session.traffic.commands > 0;
         if !is_used && session.close == Close::No && !self.take_free_place(&mut session) {
-            session.reply().error(&TOO_MANY_CLIENTS);
+            let error =
+                if self.needs_secret(&session) { ErrorReply::new(PROTECTED_MODE) } else { TOO_MANY_CLIENTS };
+            session.reply().error(&error);
             session.close = Close::AfterReply;
         }
         self.clients.put_back(handle, session);
@@ -160,7 +183,7 @@ impl ClientCore {
 
     fn take_free_place(&mut self, session: &mut Session) -> bool {
         let others = self.clients.limited_count() - usize::from(session.place.is_limited());
-        let is_free = others < self.config.maxclients as usize;
+        let is_free = others < self.config.maxclients as usize && !self.needs_secret(session);
         if is_free {
             self.assign(session, Place::Client);
         }
@@ -189,6 +212,7 @@ impl ClientCore {
         session.place != Place::Link
             && self.accepts_links(&session.identity)
             && self.is_admitted(session)
+            && !self.needs_secret(session)
             && proofs.iter().any(allows)
     }
 }

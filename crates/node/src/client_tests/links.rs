@@ -20,7 +20,7 @@ fn a_full_server_accepts_links_after_their_login() {
         fixture.check_as(program, "AUTH app word", "+OK");
         fixture.check_as(program, line, FULL);
         assert!(!fixture.is_connected(stranger) && !fixture.is_connected(program));
-        fixture.check_as(link, "PING", FULL);
+        fixture.check_start_as(link, "PING", "-NOAUTH");
         fixture.check_as(link, "AUTH word", "+OK");
         fixture.check_as(link, line, "+OK");
         links.push(link);
@@ -43,6 +43,7 @@ fn silent_clients_do_not_keep_links_out() {
     }
     assert!(fixture.node.base.core.clients.count() < 300);
     let link = fixture.connect();
+    fixture.check_as(link, "PING", FULL);
     fixture.check_as(link, "REPLCONF listening-port 1", "+OK");
     fixture.advance_ms(2100);
     assert_eq!(fixture.node.base.core.clients.count(), 2);
@@ -66,4 +67,21 @@ fn the_buffers_of_links_disconnect_no_one() {
         assert!(fixture.run_as(link, "EXEC").len() > 1_500_000, "{limit:?}");
         fixture.check("PING", "+PONG");
     }
+}
+
+#[test]
+fn protected_mode_lets_only_the_secret_in() {
+    let mut fixture = Fixture::with_configuration(&[("cluster-secret", "a-secret-of-20-bytes")]);
+    for line in ["GET k", "PING", "AUTH default x", "REPLCONF listening-port 1", "CLIENT SETNAME shoal-node"]
+    {
+        let client = fixture.connect_from("10.0.0.1:9", false).unwrap();
+        fixture.check_start_as(client, line, "-DENIED");
+        assert!(!fixture.is_connected(client));
+    }
+    let [node, silent] = [(); 2].map(|()| fixture.connect_from("10.0.0.1:9", false).unwrap());
+    fixture.node.base.core.admit_node(node, 1);
+    fixture.advance_ms(2100);
+    assert!(!fixture.is_connected(silent));
+    fixture.check("ACL SETUSER default reset", "+OK");
+    fixture.check_as(node, "EVAL \"return redis.call('INCR', 'k')\" 0", ":1");
 }

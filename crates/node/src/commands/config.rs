@@ -255,7 +255,7 @@ mod tests {
         fixture.check("PING", "+PONG");
         fixture.check_as(other, "PING", "-NOAUTH Authentication required.");
         let late = fixture.connect_from("10.0.0.1:9", false).unwrap();
-        fixture.check_as(late, "PING", "-ERR max number of clients reached");
+        fixture.check_as(late, "GET k", "-ERR max number of clients reached");
         fixture.check("CONFIG SET requirepass \"\"", "+OK");
         fixture.check_as(other, "PING", "+PONG");
     }
