@@ -129,6 +129,7 @@ fn subscribers_with_other_rules_must_leave() {
 fn broadcasts_name_only_keys_that_the_user_may_read() {
     let mut fixture = Fixture::with(&format!("{ONE_SERVER}users = ['default on nopass ~ok* %W~w +@all']"));
     let client = fixture.connect();
+    fixture.server.config.reported_redis_version = Some("8.8.0".to_owned());
     fixture.ask_all(client, "HELLO 3,CLIENT TRACKING ON BCAST");
     fixture.answer(7001, "%0\r\n+OK\r\n");
     fixture.output(client);
