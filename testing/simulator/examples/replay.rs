@@ -5,10 +5,13 @@
 
 use clap::Parser;
 use shoal_replication::quorum::Rule;
-use shoal_simulator::{Failure, Options, Promise, RULES, Report, Simulation};
+use shoal_simulator::{CountingAllocator, Failure, Options, Promise, RULES, Report, Simulation};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::ExitCode;
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 /// `cargo xtask sim --help` describes the options.
 #[derive(Clone, Copy, Parser)]

@@ -50,4 +50,4 @@ pub use runner::{Options, RULES, Simulation, Summary};
 pub use scale::{KillReport, ScaleOptions, ScaleProgress, ScaleReport, run_scale};
 pub use scenario::{FaultRates, Formation, Sabotage, Scenario};
 pub use steps::{Step, StepFault, StepFaultKind, Victim};
-pub use whole_nodes::Promise;
+pub use whole_nodes::{CountingAllocator, Promise};

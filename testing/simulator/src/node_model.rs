@@ -209,6 +209,7 @@ impl NodeModel {
         let status = NodeStatus {
             members: 0,
             follows_member: false,
+            is_unable: false,
             replication_offset: self.offset,
             primary_link: if self.link_up {
                 PrimaryLink::Up { last_interaction_ms: 0 }

@@ -98,8 +98,13 @@ impl Bus {
             self.give(outside, input);
         }
         if let Some(save) = self.save.take_if(|save| save.ends_us <= now.monotonic.0) {
-            outside.files.write_nodes_conf(now.monotonic.0, save.contents, save.is_durable);
-            self.give(outside, Input::Persisted { ticket: save.ticket });
+            let ticket = save.ticket;
+            let input = match outside.files.write_nodes_conf(now.monotonic.0, save.contents, save.is_durable)
+            {
+                Ok(()) => Input::Persisted { ticket },
+                Err(reason) => Input::PersistFailed { ticket, reason },
+            };
+            self.give(outside, input);
         }
         while let Some(socket) = outside.network.accept(actor) {
             let link = LinkId::accepted(self.accepted);
@@ -131,7 +136,7 @@ impl Bus {
         if let Some(save) = self.save
             && outside.network.rng.chance(1, 2)
         {
-            outside.files.write_nodes_conf(outside.network.now_us(), save.contents, false);
+            let _ = outside.files.write_nodes_conf(outside.network.now_us(), save.contents, false);
         }
     }
 

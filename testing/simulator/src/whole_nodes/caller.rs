@@ -71,6 +71,10 @@ impl Caller {
             self.connections.get_mut(&node).ok_or(Broken)?;
         while let Ok(value) = decoder.next_value() {
             match value {
+                // A full server closes the connection after this error.
+                Some(reply) if reply.as_error().is_some_and(|text| text.starts_with("ERR max number")) => {
+                    break;
+                }
                 Some(reply) if are_selects.pop_front() != Some(true) => return Ok(Some(reply)),
                 Some(reply) if reply.is_error() => break,
                 Some(_) => continue,

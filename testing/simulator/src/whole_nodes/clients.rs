@@ -30,7 +30,8 @@ const PAUSE_US: u64 = 150_000;
 /// The longest pause of a client of a forwarding port while the clients hurry.
 const PIPELINE_PAUSE_US: u64 = 50_000;
 /// The errors that tell that a command has not run. Any other error fails the run.
-pub(super) const REFUSALS: [&str; 9] = [
+pub(super) const REFUSALS: [&str; 10] = [
+    "MISCONF",
     "MOVED",
     "ASK",
     "CLUSTERDOWN",

@@ -2,6 +2,7 @@
 //! file of this simulation uses the node directly.
 
 use super::files::{CONFIGURATION_FILE, Files};
+use super::heap::outside;
 use super::network::{Actor, Network, Socket};
 use super::sabotage::Sabotage;
 use super::sockets::{Sockets, Wired, Wiring};
@@ -16,8 +17,10 @@ use shoal_server_core::{Committed, Io, ServerIdentity, run_turn};
 use shoal_state_machine::{Now, Rng};
 use std::collections::BTreeMap;
 
-/// The number of bytes that are loaded or written in one step. Files are small, so the steps are small too.
+/// The number of bytes that are loaded or written in one step. Small files also need several steps.
 const PIECE_BYTES: usize = 1024;
+/// Larger files have larger pieces.
+const PIECES_MAX: usize = 32;
 /// The longest time for one such step.
 const PIECE_MAX_US: u64 = 10_000;
 /// The time between two turns if the node has more work.
@@ -30,6 +33,8 @@ pub(super) trait NodeHost: Host + SentinelHost + 'static {
     fn network(&mut self) -> &mut Network;
     fn files(&mut self) -> &mut Files;
     fn sabotage(&self) -> Sabotage;
+    /// Whether idle clients take all places that `maxclients` allows.
+    fn is_crowded(&self) -> bool;
     fn accept(&mut self) -> Option<Socket>;
     /// Begins to connect to another node. Returns `None` if the process has ended.
     fn connect(&mut self, target: usize) -> Option<Socket>;
@@ -51,8 +56,8 @@ enum Stage {
 
 enum Source {
     Nothing,
-    /// The rest of the snapshot file.
-    Snapshot(Vec<u8>),
+    /// The snapshot file, from this position on.
+    Snapshot(usize),
     AppendOnlyFile,
 }
 
@@ -152,39 +157,55 @@ impl Executor {
 
     fn begin_load(&mut self, host: &mut impl NodeHost) -> Result<Source, String> {
         if self.node.core().config.appendonly {
-            let has_data = self.node.begin_startup_aof(host.now(), host)?;
+            let has_data = self
+                .node
+                .begin_startup_aof(host.now(), host)
+                .or_else(|reason| self.node.give_up_files(host.now(), host, reason).map(|()| false))?;
             return Ok(if has_data { Source::AppendOnlyFile } else { Source::Nothing });
         }
-        let file = host.files().host.snapshot_file.clone();
-        if file.is_empty() {
+        let size_bytes = host.files().host.snapshot_file.len();
+        if size_bytes == 0 {
             return Ok(Source::Nothing);
         }
-        self.node.begin_startup_load(host.now(), file.len() as u64);
-        Ok(Source::Snapshot(file))
+        self.node.begin_startup_load(host.now(), size_bytes as u64);
+        Ok(Source::Snapshot(0))
     }
 
     fn load_piece(&mut self, host: &mut impl NodeHost, mut source: Source) -> Result<Stage, String> {
         let now = host.now();
-        let is_done = match &mut source {
-            Source::Nothing => true,
-            Source::AppendOnlyFile => self.node.load_startup_aof(now, host, &mut [0; 8 * PIECE_BYTES])?,
-            Source::Snapshot(rest) => {
-                let piece: Vec<u8> = rest.drain(..PIECE_BYTES.min(rest.len())).collect();
-                piece.is_empty() || self.node.feed_startup_load(&piece).map_err(|error| error.to_string())?
-            }
-        };
-        if !is_done {
-            return Ok(Stage::Loading(source));
-        }
-        if !matches!(source, Source::Nothing) {
-            self.node
-                .finish_startup_load(now, host)
-                .map_err(|offset| format!("a file ends at byte {offset}"))?;
+        match self.feed(host, &mut source) {
+            Ok(false) => return Ok(Stage::Loading(source)),
+            Ok(true) => {}
+            Err(reason) => self.node.give_up_files(now, host, reason)?,
         }
         self.node.open_aof(now, host)?;
         host.files().sync_aof(now.monotonic.0, 0);
         self.node.cluster_data_loaded(now, host);
         Ok(Stage::Serving)
+    }
+
+    /// Returns true after the last piece.
+    fn feed(&mut self, host: &mut impl NodeHost, source: &mut Source) -> Result<bool, String> {
+        let now = host.now();
+        let is_done = match source {
+            Source::Nothing => true,
+            Source::AppendOnlyFile => {
+                let size_bytes = host.files().host.aof.files.values().map(Vec::len).sum();
+                self.node.load_startup_aof(now, host, &mut vec![0; 8 * piece_bytes(size_bytes)])?
+            }
+            Source::Snapshot(position) => {
+                let file = &host.files().host.snapshot_file;
+                let piece = file[*position..].chunks(piece_bytes(file.len())).next().unwrap_or_default();
+                *position += piece.len();
+                piece.is_empty() || self.node.feed_startup_load(piece).map_err(|error| error.to_string())?
+            }
+        };
+        if is_done && !matches!(source, Source::Nothing) {
+            self.node
+                .finish_startup_load(now, host)
+                .map_err(|offset| format!("a file ends at byte {offset}"))?;
+        }
+        Ok(is_done)
     }
 }
 
@@ -225,7 +246,9 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
             Action::DisconnectPrimary => self.drop_links_to_primary(),
             Action::SendSnapshotFile(handle) => {
                 self.shell.sockets.has_more = true;
-                self.shell.file_receivers.push((handle, self.host.files().host.snapshot_file.clone()));
+                self.shell
+                    .file_receivers
+                    .push((handle, outside(|| self.host.files().host.snapshot_file.clone())));
             }
             Action::Shutdown(_) => self.shell.has_stopped = true,
             Action::ShutdownAborted | Action::DelaySmallPackets(_) => {}
@@ -274,6 +297,7 @@ impl<H: NodeHost> Turn<'_, H> {
         if std::mem::take(&mut self.host.files().host.cancelled_snapshots) > 0
             && self.shell.child.take().is_some()
         {
+            self.host.files().encoder_bytes = 0;
             node.snapshot_ended(now, self.host, Err("terminated by signal 10".to_owned()));
         }
         let Some(child) = self.shell.child.as_mut().filter(|child| child.next_us <= now.monotonic.0) else {
@@ -281,7 +305,7 @@ impl<H: NodeHost> Turn<'_, H> {
         };
         if child.written < child.image.len() {
             child.next_us = wake_for_piece(self.host);
-            let end = (child.written + PIECE_BYTES).min(child.image.len());
+            let end = (child.written + piece_bytes(child.image.len())).min(child.image.len());
             if matches!(child.target, SnapshotTarget::Stream | SnapshotTarget::Slots) {
                 if !node.wants_snapshot_bytes() {
                     return;
@@ -291,12 +315,19 @@ impl<H: NodeHost> Turn<'_, H> {
             child.written = end;
         } else if let Some(Child { target, image, .. }) = self.shell.child.take() {
             let report = SnapshotReport { size_bytes: image.len() as u64, ..SnapshotReport::default() };
-            if target == SnapshotTarget::File {
-                self.host.files().host.snapshot_file = image;
-            }
-            node.snapshot_ended(now, self.host, Ok(report));
+            let files = self.host.files();
+            files.encoder_bytes = 0;
+            let result = match target {
+                SnapshotTarget::File => files.check_space().map(|()| files.host.snapshot_file = image),
+                _ => Ok(()),
+            };
+            node.snapshot_ended(now, self.host, result.map(|()| report));
         }
     }
+}
+
+fn piece_bytes(file_bytes: usize) -> usize {
+    PIECE_BYTES.max(file_bytes / PIECES_MAX)
 }
 
 /// Returns the time at which the next piece of a snapshot is ready.

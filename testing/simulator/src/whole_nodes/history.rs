@@ -46,6 +46,8 @@ pub(super) struct History {
     reads_after: Vec<(u64, u64, Option<u64>)>,
     /// The episodes with a takeover of each slot, in their order.
     takeovers: BTreeMap<u16, Vec<RangeInclusive<u64>>>,
+    /// The time up to which all writes of a slot may be lost, because a takeover has hit MIGRATE.
+    torn_until_us: BTreeMap<u16, u64>,
 }
 
 impl History {
@@ -78,6 +80,14 @@ impl History {
         self.takeovers.entry(slot).or_default().push(episode_us);
     }
 
+    pub fn record_torn_move(&mut self, slot: u16, end_us: u64) {
+        self.torn_until_us.insert(slot, end_us);
+    }
+
+    pub fn may_lose_keys(&self, slot: u16) -> bool {
+        self.torn_until_us.contains_key(&slot)
+    }
+
     /// Checks the history of a key against the numbers that it holds at the end. Returns the confirmed writes that are lost.
     pub fn check(&self, key: Key, numbers: &[u64], promise: Promise) -> Result<Vec<Write>, String> {
         let takeovers = self.takeovers.get(&key.slot).filter(|_| promise == Promise::Asynchronous);
@@ -97,7 +107,8 @@ impl History {
                 Outcome::Confirmed { end_us, is_replicated, .. } => {
                     let overlaps =
                         |span: &RangeInclusive<u64>| *span.start() <= end_us && write.begin_us <= *span.end();
-                    if is_replicated || !takeovers.iter().any(overlaps) {
+                    let is_torn = self.torn_until_us.get(&key.slot) >= Some(&write.begin_us);
+                    if !is_torn && (is_replicated || !takeovers.iter().any(overlaps)) {
                         return Err(format!("a confirmed write is lost: {number}, {write:?}"));
                     }
                     lost.push(*write);

@@ -1,5 +1,6 @@
 //! The log, the numbers and the first failure of a run.
 
+use super::heap::Account;
 use crate::report::Report;
 use std::fmt::Write as _;
 
@@ -28,9 +29,9 @@ const NUMBERS: &[&str] = &[
     "migrations by key",
     "returned slots",
     "changes of users",
-    // The operator had to send them back to their shard.
-    "stray nodes",
-    "stray slots",
+    "damaged directories",
+    "full disks",
+    "longest outage in ms",
     "joined nodes",
     "removed nodes",
 ];
@@ -55,6 +56,7 @@ impl Journal {
 
     pub fn record(&mut self, now_us: u64, text: impl FnOnce() -> String) {
         if self.keeps_log {
+            let _charging = Account::OUTSIDE.charge();
             let _ = writeln!(self.report.log, "{:>10.6} {}", now_us as f64 / 1e6, text());
         }
     }

@@ -1,5 +1,5 @@
 //! Simulates whole nodes with real keys and clients, in a cluster or under Sentinels. A seed decides the [`plan::Plan`] and all
-//! delays. With an odd seed, a cluster has two databases.
+//! delays.
 //!
 //! ```text
 //!  World ── Operator: failovers, moving slots, the look at the settled cluster
@@ -30,17 +30,23 @@
 //! 5. The confirmed writes of one connection to a forwarding port take effect in their order. At the end, each such port serves
 //!    all keys.
 //! 6. With shared settings, all nodes have the same users after each episode, and no deleted user returns.
+//! 7. Data that fit into the memory limit are not evicted, and values that no client changes stay the same.
+//! 8. A shard with a healthy majority confirms writes again within a bound, while the fault still lasts.
+//! 9. A half moved slot stays open on the primaries of both shards, and each of them names the other.
+//!
+//! MIGRATE does not wait for replicas either. So a takeover while it runs may lose whole keys.
 //!
 //! With [`Promise::Linearizable`], the nodes are durable, and the first two rules have no exceptions. A settled shard must then
-//! have all members in step, and confirm a write. The folder `plan/` names the combinations of faults that no seed chooses,
-//! because they lose more.
+//! have all members in step, and confirm a write. Seeds combine all faults after which the promise holds.
 
+mod ballast;
 mod bus;
 mod caller;
 mod clients;
 mod cluster;
 mod executor;
 mod files;
+mod heap;
 mod history;
 mod journal;
 mod keys;
@@ -59,6 +65,7 @@ mod watcher;
 mod world;
 
 use crate::report::{Failure, Report};
+pub use heap::CountingAllocator;
 pub use history::Promise;
 use plan::Plan;
 pub(crate) use plan::Topology;

@@ -1,5 +1,6 @@
 //! Virtual time, and connections that behave like TCP. A partition delays bytes, but does not lose them.
 
+use super::heap::Account;
 use crate::link::{Flow, Partitions, Quality};
 use shoal_node::testing::START_UNIX_US;
 use shoal_state_machine::{Monotonic, Now, Rng};
@@ -7,6 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The time after which a connection attempt without an answer fails.
 const CONNECT_TIMEOUT_US: u64 = 1_000_000;
+/// The most bytes that one read returns.
+const PACKET_MAX_BYTES: usize = 64 * 1024;
+/// The longest additional delay of the packets to a slow node.
+const SLOW_NODE_US: u64 = 60_000;
 /// The time at which a run begins. Nodes may take 0 for "never".
 const START_US: u64 = 1_000_000;
 /// The place of the first client in [`Partitions`]. The place of a node is its index.
@@ -66,6 +71,7 @@ pub(super) struct Network {
     pub rng: Rng,
     pub quality: Quality,
     pub partitions: Partitions,
+    pub slow_nodes: BTreeSet<usize>,
     now_us: u64,
     agenda: BTreeSet<(u64, Actor)>,
     ends: Vec<End>,
@@ -81,6 +87,7 @@ impl Network {
             rng,
             quality: Quality::good(),
             partitions: Partitions::default(),
+            slow_nodes: BTreeSet::new(),
             now_us: START_US,
             agenda: BTreeSet::new(),
             ends: Vec::new(),
@@ -98,6 +105,7 @@ impl Network {
     }
 
     pub fn wake(&mut self, actor: Actor, at_us: u64) {
+        let _charging = Account::OUTSIDE.charge();
         self.agenda.insert((at_us.max(self.now_us), actor));
     }
 
@@ -121,6 +129,7 @@ impl Network {
 
     /// Begins to connect. Bytes can be sent at once.
     pub fn connect(&mut self, from: Actor, to: Actor) -> Socket {
+        let _charging = Account::OUTSIDE.charge();
         let near = Socket(self.ends.len());
         self.ends.push(End { owner: from, incoming: Some(Flow::default()) });
         let there_us = self.arrival_us();
@@ -151,15 +160,17 @@ impl Network {
     }
 
     /// Sends bytes. Sometimes they arrive in two parts.
-    pub fn send(&mut self, socket: Socket, mut bytes: Vec<u8>) {
+    pub fn send(&mut self, socket: Socket, bytes: Vec<u8>) {
         if bytes.is_empty() || self.ends[socket.0].incoming.is_none() {
             return;
         }
-        let is_split = bytes.len() > 1 && self.rng.chance(1, 16);
-        let rest = is_split.then(|| bytes.split_off(1 + self.rng.index(bytes.len() - 1)));
-        for part in [Some(bytes), rest].into_iter().flatten() {
-            let at_us = self.arrival_us();
-            self.deliver(socket.peer(), at_us, Packet::Bytes(part));
+        let _charging = Account::OUTSIDE.charge();
+        let is_slow = self.slow_nodes.contains(&self.peer_of(socket).place());
+        let split_at = if self.rng.chance(1, 16) { self.rng.index(bytes.len()) } else { 0 };
+        let (first, rest) = bytes.split_at(split_at);
+        for part in first.chunks(PACKET_MAX_BYTES).chain(rest.chunks(PACKET_MAX_BYTES)) {
+            let at_us = self.arrival_us() + if is_slow { self.rng.below(SLOW_NODE_US) } else { 0 };
+            self.deliver(socket.peer(), at_us, Packet::Bytes(part.to_vec()));
         }
     }
 

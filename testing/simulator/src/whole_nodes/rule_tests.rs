@@ -4,7 +4,7 @@
 
 use super::clients::TIMEOUT_US;
 use super::history::Promise;
-use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who};
+use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who};
 use super::sabotage::Sabotage;
 use super::world::World;
 use shoal_replication::quorum::Rule;
@@ -43,6 +43,8 @@ fn plan(topology: Topology, steps: &[Timed]) -> Plan {
         replicas: 2,
         storage: Storage::Snapshots,
         has_automatic_failover: true,
+        values: Values::Small,
+        has_slow_replicas: false,
         directives: Vec::new(),
         timeout_us: TIMEOUT_US,
         sabotage: Sabotage::None,

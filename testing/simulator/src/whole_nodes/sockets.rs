@@ -1,6 +1,7 @@
 //! The connections of a node or a Sentinel, wired as in `crates/event-loop`.
 
 use super::executor::NodeHost;
+use super::heap::outside;
 use super::network::{Actor, Packet, Socket, node_at};
 use super::pipelines::PIPELINES;
 use crate::addresses::address;
@@ -23,6 +24,8 @@ pub(super) trait Wired: ClientService {
 pub(super) struct Sockets<L> {
     connections: BTreeMap<Handle, Connection<L>>,
     opening: Vec<(Socket, L)>,
+    /// Idle clients that take all free places.
+    crowd: Vec<Handle>,
     /// The next turn must begin at once.
     pub has_more: bool,
 }
@@ -47,7 +50,7 @@ pub(super) struct Wiring<'a, S: Wired, H> {
 
 impl<L> Sockets<L> {
     pub fn new() -> Self {
-        Self { connections: BTreeMap::new(), opening: Vec::new(), has_more: false }
+        Self { connections: BTreeMap::new(), opening: Vec::new(), crowd: Vec::new(), has_more: false }
     }
 
     /// Continues with the input of a client whose command has waited.
@@ -73,12 +76,16 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
 
     /// Sends all output, closes connections, and accepts new ones.
     pub fn send(&mut self, program: &mut S) {
+        if self.host.files().has_aborted() {
+            return;
+        }
         let mut pending = Vec::new();
         ClientService::take_pending(program, &mut pending);
         pending.retain(|&handle| self.write(program, handle));
         let ended = self.sockets.connections.iter().filter(|(_, connection)| connection.is_ended);
         pending.extend(ended.map(|(&handle, _)| handle));
         pending.into_iter().for_each(|handle| self.close(program, handle));
+        self.adjust_crowd(program);
         while let Some(socket) = self.host.accept() {
             let identity = self.identity(socket);
             match program.core_mut().connect(self.host.now(), identity) {
@@ -101,6 +108,23 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
     pub fn open(&mut self, link: S::Link, address: &str) {
         let socket = self.host.connect(node_at(address).unwrap_or(usize::MAX));
         self.sockets.opening.extend(socket.map(|socket| (socket, link)));
+    }
+
+    fn adjust_crowd(&mut self, program: &mut S) {
+        let now = self.host.now();
+        if !self.host.is_crowded() {
+            for handle in self.sockets.crowd.drain(..) {
+                ClientService::disconnected(program, now, S::host_of(self.host), handle);
+            }
+            return;
+        }
+
+        while let Ok(handle) = program.core_mut().connect(now, Identity::default()) {
+            if !program.core().clients.session(handle).is_some_and(|session| session.place().is_granted()) {
+                return ClientService::disconnected(program, now, S::host_of(self.host), handle);
+            }
+            self.sockets.crowd.push(handle);
+        }
     }
 
     fn identity(&mut self, socket: Socket) -> Identity {
@@ -164,7 +188,7 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
         {
             match packet {
                 Packet::Bytes(bytes) => {
-                    connection.unread.extend(bytes);
+                    outside(|| connection.unread.extend(bytes));
                     connection.is_queued = true;
                 }
                 _ => connection.is_ended = true,

@@ -2,7 +2,7 @@
 
 use super::clients::TIMEOUT_US;
 use super::history::{Outcome, Promise};
-use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who};
+use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who};
 use super::sabotage::Sabotage;
 use super::world::World;
 use crate::{Options, Simulation};
@@ -19,6 +19,8 @@ fn plan_with(step: Step) -> Plan {
         replicas: 1,
         storage: Storage::Always,
         has_automatic_failover: true,
+        values: Values::Small,
+        has_slow_replicas: false,
         directives: Vec::new(),
         timeout_us: TIMEOUT_US,
         sabotage: Sabotage::None,

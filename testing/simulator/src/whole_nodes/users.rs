@@ -42,7 +42,7 @@ impl Users {
         cluster.journal.count("changes of users", is_confirmed.into());
         // The only node that knows a deletion can be lost with its files.
         let loses_files = |(_, step): &(u64, Step)| {
-            matches!(step, Step::Leave(_) | Step::Fault { fault: Fault::LoseDisk, .. })
+            matches!(step, Step::Leave(_) | Step::Fault { fault: Fault::LoseDisk | Fault::OldDirectory, .. })
         };
         if is_confirmed && is_deletion && !episode.steps.iter().any(loses_files) {
             self.deleted.push(name);

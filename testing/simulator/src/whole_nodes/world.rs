@@ -1,12 +1,13 @@
 //! Runs the episodes of a plan, and checks the data at the end.
 
+use super::ballast::{Ballast, check_evictions};
 use super::clients::{Clients, TIMEOUT_US};
 use super::cluster::Cluster;
 use super::history::{Outcome, Write};
 use super::journal::Journal;
 use super::keys::{Key, numbers_in};
-use super::operator::{Layout, Operator, Strays};
-use super::plan::{Episode, Plan, Step};
+use super::operator::{Layout, Operator};
+use super::plan::{Durability, Episode, Fault, Plan, Step};
 use super::users::Users;
 use crate::report::{Failure, Report};
 use shoal_state_machine::Rng;
@@ -23,11 +24,19 @@ pub(super) struct World {
     cluster: Cluster,
     operator: Operator,
     users: Users,
+    ballast: Ballast,
     /// The layout and the time of the last settled cluster.
     layout: Layout,
     settled_us: u64,
     /// The confirmed writes that are missing at the end.
     pub lost: Vec<Write>,
+}
+
+/// The slot that an episode moves, its target, and the kind of the move.
+struct Move {
+    slot: u16,
+    to: usize,
+    step: Step,
 }
 
 impl World {
@@ -41,6 +50,7 @@ impl World {
             cluster,
             operator,
             users: Users::default(),
+            ballast: Ballast::default(),
             layout: Layout::default(),
             settled_us: 0,
             lost: Vec::new(),
@@ -49,6 +59,8 @@ impl World {
 
     pub fn run(&mut self) -> Result<Report, Failure> {
         let result = self.run_episodes();
+        // An eviction explains all later failures.
+        let result = check_evictions(&mut self.operator, &mut self.cluster).and(result);
         let (journal, now_us) = (&mut self.cluster.journal, self.cluster.network.now_us());
         journal.count("virtual ms", now_us / 1000);
         journal.count("lost writes", self.lost.len() as u64);
@@ -72,7 +84,8 @@ impl World {
     fn check_forwarding_ports(&mut self, count: usize) -> Result<(), String> {
         let shards = self.layout.shards.len();
         let mut operator = Operator::of_forwarding_ports(shards);
-        let keys: String = Key::all(shards).iter().map(|key| format!(" {key}")).collect();
+        let names = Key::all(shards).into_iter().map(|key| key.to_string()).chain(self.ballast.names());
+        let keys: String = names.map(|key| format!(" {key}")).collect();
         for &node in self.layout.shards.iter().flatten() {
             for line in ["DBSIZE".to_owned(), format!("EXISTS{keys}")] {
                 let mut found = 0;
@@ -94,7 +107,7 @@ impl World {
     /// Writes half of the keys.
     fn fill(&mut self) -> Result<(), String> {
         let Self { cluster, operator, .. } = self;
-        let (layout, _) = operator.settle(cluster, Strays::None)?;
+        let (layout, _) = operator.settle(cluster)?;
         for key in Key::all(layout.shards.len()).into_iter().step_by(2) {
             let node = layout.primary(layout.owners[&key.slot]);
             let number = cluster.clients.history.begin_write(key, cluster.network.now_us());
@@ -104,13 +117,17 @@ impl World {
             *cluster.clients.history.outcome_mut(number) =
                 Outcome::Confirmed { node, end_us, is_replicated: false };
         }
-        (self.layout, self.settled_us) = operator.settle(cluster, Strays::None)?;
+        let shard = self.plan.episodes.first().map_or(0, |episode| episode.shard);
+        let key = Key::all(layout.shards.len()).into_iter().find(|key| layout.owners[&key.slot] == shard);
+        self.ballast = Ballast::write(operator, cluster, layout.primary(shard), key.ok_or("no keys")?)?;
+        (self.layout, self.settled_us) = operator.settle(cluster)?;
         Ok(())
     }
 
     fn run_episode(&mut self, episode: &Episode) -> Result<(), String> {
-        let Self { cluster, operator, layout, users, .. } = self;
+        let Self { cluster, layout, .. } = self;
         cluster.record(|| format!("episode {episode:?} in {:?}, {:?}", layout.shards, layout.owners));
+        cluster.back_up();
         let begin_us = cluster.network.now_us();
         let slots: Vec<u16> = layout
             .owners
@@ -131,58 +148,83 @@ impl World {
                 end_us = end_us.max(begin_us + at_us + for_us);
             }
         }
-        let (mut forced, mut target) = (Vec::new(), None);
+        let moved = self.give_orders(episode, slot, begin_us)?;
+        self.operator.wait_until(&mut self.cluster, end_us)?;
+        if let Some(Move { step: Step::OpenSlot { .. }, .. }) = moved {
+            self.operator.check_open_slot(&mut self.cluster)?;
+        }
+        self.end_episode(episode, moved)
+    }
+
+    /// Runs the steps of the operator.
+    fn give_orders(&mut self, episode: &Episode, slot: u16, begin_us: u64) -> Result<Option<Move>, String> {
+        let Self { cluster, operator, layout, users, .. } = self;
+        let mut moved = None;
         for (at_us, step) in &episode.steps {
             operator.wait_until(cluster, begin_us + at_us)?;
             match *step {
                 Step::Command(who, line) => {
                     let _ = operator.order(cluster, layout.node(who), line);
-                    forced
-                        .extend((line.ends_with("FORCE") || line.ends_with("TAKEOVER")).then_some(who.shard));
                 }
                 Step::MoveSlot { to } if to != layout.owners[&slot] => {
                     operator.move_slot(cluster, layout, slot, to);
-                    target = Some(to);
+                    moved = Some(Move { slot, to, step: step.clone() });
                 }
-                Step::MoveKeys { to } if to != layout.owners[&slot] => {
-                    operator.move_keys(cluster, layout, slot, to)?;
+                Step::MoveKeys { to } | Step::OpenSlot { to } if to != layout.owners[&slot] => {
+                    operator.move_keys(cluster, layout, slot, to, matches!(step, Step::OpenSlot { .. }))?;
+                    moved = Some(Move { slot, to, step: step.clone() });
+                }
+                Step::ExpectService => {
+                    let nodes = answering_nodes(episode, layout);
+                    operator.expect_service(cluster, episode.shard, &nodes, begin_us)?;
                 }
                 Step::MoveBack { from } => operator.move_slot_back(cluster, layout, slot, from),
                 Step::ChangeUser => users.change(operator, cluster, layout, episode),
                 Step::Join => operator.add_node(cluster, layout, episode.shard),
                 Step::Leave(who) => operator.remove_node(cluster, layout, layout.node(who)),
-                Step::Fault { .. } | Step::MoveSlot { .. } | Step::MoveKeys { .. } => {}
+                Step::Fault { .. }
+                | Step::MoveSlot { .. }
+                | Step::MoveKeys { .. }
+                | Step::OpenSlot { .. } => {}
             }
         }
-        operator.wait_until(cluster, end_us)?;
-        self.end_episode(forced, target.map(|to| (slot, to)))
+        Ok(moved)
     }
 
-    /// Waits until the cluster has settled, and records the takeovers. `migration` names a slot and its target.
-    fn end_episode(&mut self, forced: Vec<usize>, migration: Option<(u16, usize)>) -> Result<(), String> {
-        let strays = match migration {
-            None => Strays::None,
-            Some((_, to)) if forced.contains(&to) => Strays::WithSlots,
-            Some(_) => Strays::Empty,
-        };
-        let (layout, settled_us) = self.operator.settle(&mut self.cluster, strays)?;
+    /// Waits until the cluster has settled, and records the takeovers.
+    fn end_episode(&mut self, episode: &Episode, moved: Option<Move>) -> Result<(), String> {
+        let (layout, settled_us) = self.operator.settle(&mut self.cluster)?;
+        check_evictions(&mut self.operator, &mut self.cluster)?;
         if self.plan.settings.shares_settings() {
             self.users.check(&mut self.operator, &mut self.cluster, &layout)?;
         }
         let journal = &mut self.cluster.journal;
         journal.count("episodes", 1);
-        if let Some((slot, to)) = migration {
+        if let Some(Move { slot, to, step: Step::MoveSlot { .. } }) = moved {
             journal
                 .count(if layout.owners[&slot] == to { "atomic migrations" } else { "failed migrations" }, 1);
         }
+        let forced = episode.steps.iter().filter_map(|(_, step)| match step {
+            Step::Command(who, line) if line.ends_with("FORCE") || line.ends_with("TAKEOVER") => {
+                Some(who.shard)
+            }
+            _ => None,
+        });
         let nodes = self.cluster.take_takeovers();
         let shards: BTreeSet<usize> =
             nodes.iter().map(|node| node % layout.shards.len()).chain(forced).collect();
         self.cluster.journal.count("episodes with takeovers", u64::from(!shards.is_empty()));
         self.cluster.record(|| format!("settled at {settled_us}, with takeovers of the shards {shards:?}"));
+        let migration = moved.as_ref().map(|moved| (moved.slot, moved.to));
         let owners = self.layout.owners.iter().map(|(&slot, &shard)| (slot, shard)).chain(migration);
         let slots: BTreeSet<u16> =
             owners.filter(|(_, shard)| shards.contains(shard)).map(|(slot, _)| slot).collect();
+        if let Some(Move { slot, step: Step::MoveKeys { .. }, .. }) = moved
+            && slots.contains(&slot)
+            && self.plan.settings.durability == Durability::Async
+        {
+            self.cluster.clients.history.record_torn_move(slot, settled_us);
+        }
         for slot in slots {
             self.cluster.clients.history.record_takeover(slot, self.settled_us..=settled_us);
         }
@@ -203,6 +245,8 @@ impl World {
             let lost = self.cluster.clients.history.check(key, &numbers, self.plan.promise);
             self.lost.extend(lost.map_err(|text| format!("{key}: {text}"))?);
         }
+        counts[self.layout.owners[&self.ballast.slot]] +=
+            self.ballast.check(&mut self.operator, &mut self.cluster, &self.layout)?;
         Ok(counts)
     }
 
@@ -227,4 +271,20 @@ impl World {
             Ok(())
         })
     }
+}
+
+/// The nodes of the episode's shard, without those that are stopped or cut off.
+fn answering_nodes(episode: &Episode, layout: &Layout) -> Vec<usize> {
+    let mut answering = layout.shards[episode.shard].clone();
+    for (_, step) in &episode.steps {
+        if let Step::Fault {
+            fault: Fault::PowerCut | Fault::Pause | Fault::Hang | Fault::CutOff { .. },
+            nodes,
+            ..
+        } = step
+        {
+            answering.retain(|&node| nodes.iter().all(|&who| layout.node(who) != node));
+        }
+    }
+    answering
 }

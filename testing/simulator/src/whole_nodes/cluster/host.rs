@@ -78,6 +78,10 @@ impl NodeHost for Cluster {
         self.settings.sabotage
     }
 
+    fn is_crowded(&self) -> bool {
+        self.members[self.node()].crowded_until_us > self.network.now_us()
+    }
+
     fn accept(&mut self) -> Option<Socket> {
         let actor = Actor::Executor(self.node());
         self.process_and_network()?.1.accept(actor)
@@ -107,12 +111,16 @@ impl CoreHost for Cluster {
 }
 
 impl Host for Cluster {
+    fn used_memory_bytes(&mut self) -> u64 {
+        self.used_memory_of(self.node())
+    }
+
     fn received_snapshot(&mut self) -> &mut dyn SnapshotFile {
         self.files()
     }
 
     fn snapshots(&mut self) -> &mut dyn Snapshots {
-        &mut self.files().host
+        self.files()
     }
 
     fn aof_files(&mut self) -> &mut dyn AppendOnlyFiles {
@@ -124,7 +132,7 @@ impl Host for Cluster {
     }
 
     fn configuration(&mut self) -> &mut dyn Configuration {
-        &mut self.files().host
+        self.files()
     }
 
     fn remote(&mut self) -> &mut dyn Remote {
@@ -132,6 +140,7 @@ impl Host for Cluster {
     }
 
     fn process(&mut self) -> &mut dyn shoal_node::Process {
+        self.files().host.facts.used_memory_bytes = self.used_memory_bytes();
         &mut self.files().host
     }
 }

@@ -1,15 +1,17 @@
 //! The nodes, their Sentinels and their clients on the network, and the faults that hit them.
 
+mod faults;
 mod host;
 
 use super::bus::{Bus, Outside};
 use super::caller::Caller;
 use super::clients::Clients;
-use super::executor::Executor;
+use super::executor::{Executor, TURN_US};
 use super::files::{CONFIGURATION_FILE, Files};
+use super::heap::Account;
 use super::journal::Journal;
 use super::network::{Actor, Network};
-use super::plan::{Fault, Settings, Topology};
+use super::plan::{Fault, Settings, Topology, Values};
 use super::sabotage::Sabotage;
 use super::watcher::{Watcher, ready_states};
 use crate::addresses::address;
@@ -17,7 +19,7 @@ use crate::link::Quality;
 use crate::queue::Queue;
 use crate::scenario::{Scenario, ready_configurations};
 use crate::world::PORT;
-use shoal_cluster::view::ViewRole;
+
 use shoal_cluster::{ClusterMachine, ClusterView};
 use shoal_sentinel::{Sentinel, State};
 use shoal_state_machine::Rng;
@@ -26,6 +28,8 @@ use std::sync::Arc;
 
 /// The interval of syncs with `appendfsync everysec`.
 const SYNC_INTERVAL_US: u64 = 1_000_000;
+/// No work of these small nodes needs more turns in a row.
+const BUSY_TURNS_MAX: u32 = 20_000;
 
 pub(super) struct Cluster {
     pub network: Network,
@@ -51,6 +55,9 @@ struct Member {
     process: Option<Process>,
     /// The number of processes that have ended.
     life: u64,
+    crowded_until_us: u64,
+    /// The balance of its account at the start of the process.
+    idle_bytes: i64,
 }
 
 struct Process {
@@ -68,6 +75,8 @@ struct Process {
     /// After SIGTERM: how long the node stays down.
     terminated_for_us: Option<u64>,
     has_signal: bool,
+    /// The number of turns since the executor has last had nothing to do.
+    busy_turns: u32,
 }
 
 enum Program {
@@ -80,6 +89,7 @@ enum Event {
     Fault { fault: Fault, nodes: Vec<usize>, for_us: u64 },
     Start(usize),
     NetworkRecovers,
+    DiskRecovers(usize),
 }
 
 impl Cluster {
@@ -106,6 +116,10 @@ impl Cluster {
             running: (0, 0),
             discarded_files: Files::default(),
         };
+        if cluster.settings.has_slow_replicas {
+            let end = cluster.settings.nodes();
+            cluster.network.slow_nodes.extend(end - cluster.settings.shards..end);
+        }
         first.for_each(|node| cluster.add(node, 0));
         cluster
     }
@@ -155,6 +169,7 @@ impl Cluster {
         deadline_us: u64,
         mut poll: impl FnMut(&mut Self) -> Option<T>,
     ) -> Option<T> {
+        let _charging = Account::OUTSIDE.charge();
         loop {
             if let Some(value) = poll(self) {
                 return Some(value);
@@ -199,8 +214,14 @@ impl Cluster {
         Some(executor.key_count())
     }
 
-    pub fn has_takeovers(&self) -> bool {
-        !self.takeovers.is_empty()
+    /// The memory that a process has allocated since its start. Without a limit the number is fixed, because
+    /// it varies a little with the earlier runs of the thread.
+    pub fn used_memory_of(&self, node: usize) -> u64 {
+        let Member { files, idle_bytes, .. } = &self.members[node];
+        if self.settings.values != Values::NearLimit {
+            return files.host.facts.used_memory_bytes;
+        }
+        files.encoder_bytes.saturating_add_signed(Account::of_node(node).balance_bytes() - idle_bytes)
     }
 
     /// Returns the nodes that were part of a takeover since the last call, without those that the operator has forced.
@@ -224,6 +245,7 @@ impl Cluster {
                 Event::Fault { fault, nodes, for_us } => self.cause(fault, &nodes, for_us),
                 Event::Start(node) if !self.members[node].is_present => {}
                 Event::Start(node) => self.start(node).unwrap_or_else(|text| self.fail(node, &text)),
+                Event::DiskRecovers(node) => self.members[node].files.fillers -= 1,
                 Event::NetworkRecovers => self.network.quality = Quality::good(),
             }
         }
@@ -257,25 +279,33 @@ impl Cluster {
             }
         }
         let outer = std::mem::replace(&mut self.running, (node, life));
+        let charging = Account::of_node(node).charge();
         let (next_us, has_stopped) = match &mut executor {
             Program::Node(executor) => (executor.turn(self), executor.has_stopped()),
             Program::Sentinel(watcher) => (Ok(watcher.turn(self)), watcher.has_stopped()),
         };
+        drop(charging);
         self.running = outer;
         let member = &mut self.members[node];
         let Some(process) = member.process.as_mut().filter(|_| member.life == life) else { return };
         member.files.sync_aof(now_us, SYNC_INTERVAL_US);
+        if member.files.has_aborted() {
+            return self.crash(node, Fault::Kill, faults::RESTART_US);
+        }
         if has_stopped {
             let down_us = process.terminated_for_us.unwrap_or(0);
             self.record(|| format!("n{node} has shut down"));
             return self.end_process(node, down_us);
         }
         process.executor = Some(executor);
+        let is_busy = next_us == Ok(Some(now_us + TURN_US));
+        process.busy_turns = if is_busy { process.busy_turns + 1 } else { 0 };
         match next_us {
+            Ok(_) if process.busy_turns > BUSY_TURNS_MAX => self.journal.fail(format!("n{node} never rests")),
             Ok(next_us) => {
                 next_us.into_iter().for_each(|at_us| self.network.wake(Actor::Executor(node), at_us));
             }
-            Err(text) => self.fail(node, &text),
+            Err(text) => self.handle_refusal(node, &text),
         }
     }
 
@@ -297,6 +327,7 @@ impl Cluster {
             });
             (Program::Node(Box::new(executor)), bus)
         };
+        member.idle_bytes = Account::of_node(node).balance_bytes();
         member.process = Some(Process {
             bus,
             executor: Some(program),
@@ -308,6 +339,7 @@ impl Cluster {
             executor_sleeps_until_us: 0,
             terminated_for_us: None,
             has_signal: false,
+            busy_turns: 0,
         });
         for actor in [Actor::Bus(node), Actor::Executor(node)] {
             self.network.listen(actor);
@@ -328,73 +360,5 @@ impl Cluster {
         network.end_process(node);
         journal.count("restarts", 1);
         self.schedule(self.network.now_us() + down_us, Event::Start(node));
-    }
-
-    fn cause(&mut self, fault: Fault, nodes: &[usize], for_us: u64) {
-        let until_us = self.network.now_us() + for_us;
-        match fault {
-            Fault::Kill | Fault::PowerCut | Fault::LoseKeys | Fault::LoseDisk => {
-                nodes.iter().for_each(|&node| self.crash(node, fault, for_us));
-            }
-            Fault::Terminate | Fault::Pause | Fault::Hang => {
-                nodes.iter().for_each(|&node| self.signal(node, fault, for_us));
-            }
-            Fault::CutOff { clients } => {
-                let clients_in =
-                    |range: std::ops::Range<usize>| range.map(|client| Actor::Client(client).place());
-                let inside: Vec<usize> = nodes.iter().copied().chain(clients_in(0..clients)).collect();
-                let others = (0..self.members.len()).filter(|node| !nodes.contains(node));
-                for outside in others.chain(clients_in(clients..Clients::COUNT)) {
-                    inside.iter().for_each(|&one| self.network.partitions.separate(one, outside, until_us));
-                }
-            }
-            Fault::Silence => {
-                let Some((&from, others)) = nodes.split_first() else { return };
-                others.iter().for_each(|&to| self.network.partitions.block(from, to, until_us));
-            }
-            Fault::BreakConnections => nodes.iter().for_each(|&node| self.network.break_connections(node)),
-            Fault::Slow => {
-                self.network.quality.max_delay_us = 80_000;
-                self.schedule(until_us, Event::NetworkRecovers);
-            }
-        }
-        // Input may wait for the end of the fault.
-        for node in 0..self.members.len() {
-            self.network.wake(Actor::Bus(node), until_us);
-            self.network.wake(Actor::Executor(node), until_us);
-        }
-    }
-
-    fn crash(&mut self, node: usize, fault: Fault, down_us: u64) {
-        let Member { files, process: Some(process), .. } = &mut self.members[node] else { return };
-        let is_primary =
-            process.bus.as_ref().and_then(Bus::view).is_some_and(|view| view.role == ViewRole::Primary);
-        if is_primary && self.settings.storage.loses_writes(fault) {
-            self.takeovers.insert(node);
-        }
-        let now_us = self.network.now_us();
-        if fault == Fault::PowerCut {
-            files.cut_power(now_us, &mut self.network.rng);
-            self.network.cut_power(node, now_us + down_us);
-        }
-        self.end_process(node, down_us);
-        match fault {
-            Fault::LoseKeys => self.members[node].files.lose_keys(),
-            Fault::LoseDisk => self.members[node].files.lose_disk(),
-            _ => {}
-        }
-    }
-
-    fn signal(&mut self, node: usize, fault: Fault, for_us: u64) {
-        let Some(process) = &mut self.members[node].process else { return };
-        let until_us = self.network.now_us() + for_us;
-        if fault == Fault::Terminate {
-            (process.has_signal, process.terminated_for_us) = (true, Some(for_us));
-            return self.network.wake(Actor::Executor(node), 0);
-        }
-        process.executor_sleeps_until_us = process.executor_sleeps_until_us.max(until_us);
-        if fault == Fault::Pause {
-            process.bus_sleeps_until_us = process.bus_sleeps_until_us.max(until_us);
-        }
     }
 }

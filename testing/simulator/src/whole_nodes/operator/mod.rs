@@ -2,6 +2,7 @@
 //! operator off.
 
 mod members;
+mod moves;
 
 use super::caller::Caller;
 use super::cluster::Cluster;
@@ -10,12 +11,12 @@ use super::network::{Actor, node_at};
 use super::pipelines::PIPELINES;
 use super::plan::{Durability, Topology, Who};
 use super::watcher::GROUP;
-use crate::addresses::address;
+
 use crate::checkers::check_views;
 use crate::replication::member::Facts;
-use crate::world::PORT;
-use shoal_cluster::view::{RestartStage, ViewRole};
-use shoal_cluster::{ClusterView, NodeId};
+use moves::KeyMove;
+use shoal_cluster::NodeId;
+use shoal_cluster::view::RestartStage;
 use shoal_node::testing::show;
 use shoal_protocol::value::Value;
 use shoal_sentinel::Phase;
@@ -23,7 +24,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 const REPLY_TIMEOUT_US: u64 = 1_500_000;
-const MIGRATE_TIMEOUT_MS: u64 = 1000;
+/// The time in which a shard with a healthy majority must serve again.
+pub(super) const OUTAGE_MAX_US: u64 = 10_000_000;
 /// The time between two attempts, and the time limit for all of them.
 const ATTEMPT_INTERVAL_US: u64 = 200_000;
 const ATTEMPTS_US: u64 = 40_000_000;
@@ -49,15 +51,6 @@ impl Layout {
     }
 }
 
-/// The primaries that may be left over beside the primary of their shard.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Strays {
-    None,
-    /// Primaries without slots. After an election that no operator has asked for, they may have slots.
-    Empty,
-    WithSlots,
-}
-
 pub(super) struct Operator {
     caller: Caller,
     /// The database of the next commands.
@@ -68,6 +61,8 @@ pub(super) struct Operator {
     joining: Vec<usize>,
     /// The nodes that have left the cluster.
     removed: Vec<NodeId>,
+    /// The move by keys of this episode.
+    key_move: Option<KeyMove>,
 }
 
 impl Operator {
@@ -79,6 +74,7 @@ impl Operator {
             keys: Key::all(shards),
             joining: Vec::new(),
             removed: Vec::new(),
+            key_move: None,
         }
     }
 
@@ -96,11 +92,11 @@ impl Operator {
         match cluster
             .run_until(deadline_us, |cluster| self.caller.receive(&mut cluster.network, node).transpose())
         {
-            Some(Ok(reply)) if reply.is_error() => Err(format!("n{node} {line}: {}", show(&reply))),
+            Some(Ok(reply)) if reply.is_error() => Err(format!("n{node} {line:.100}: {}", show(&reply))),
             Some(Ok(reply)) => Ok(reply),
             _ => {
                 self.caller.close(&mut cluster.network, node);
-                Err(format!("n{node} {line}: no reply"))
+                Err(format!("n{node} {line:.100}: no reply"))
             }
         }
     }
@@ -130,59 +126,34 @@ impl Operator {
         }
     }
 
-    /// Begins an atomic migration. A fault may prevent it.
-    pub fn move_slot(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, to: usize) {
-        let line = migration(slot, layout.ids[&layout.primary(to)]);
-        let _ = self.order(cluster, layout.primary(layout.owners[&slot]), &line);
-    }
-
-    /// Begins to return a slot to its owner in `layout`. The first migration may not have ended.
-    pub fn move_slot_back(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, from: usize) {
-        let line = migration(slot, layout.ids[&layout.primary(layout.owners[&slot])]);
-        let has_begun = self.order(cluster, layout.primary(from), &line).is_ok();
-        cluster.journal.count("returned slots", has_begun.into());
-    }
-
-    /// Moves a slot key by key, as `--cluster reshard` of Redis does.
-    pub fn move_keys(
+    /// Waits until a node of the shard confirms a write. The fault has begun at `since_us`.
+    pub fn expect_service(
         &mut self,
         cluster: &mut Cluster,
-        layout: &Layout,
-        slot: u16,
-        to: usize,
+        shard: usize,
+        nodes: &[usize],
+        since_us: u64,
     ) -> Result<(), String> {
-        let (source, target) = (layout.primary(layout.owners[&slot]), layout.primary(to));
-        let set = |state: &str, node: usize| format!("CLUSTER SETSLOT {slot} {state} {}", layout.ids[&node]);
-        self.insist(cluster, |operator, cluster| {
-            operator.order(cluster, target, &set("IMPORTING", source))?;
-            operator.order(cluster, source, &set("MIGRATING", target))?;
-            // Database 0 is asked without SELECT, which a node accepts only when the others are empty.
-            (0..cluster.settings.databases()).rev().try_for_each(|database| {
-                loop {
-                    operator.database = database;
-                    let keys = operator.ask(cluster, source, &format!("CLUSTER GETKEYSINSLOT {slot} 1"))?;
-                    let Some(key) = keys.as_elements().and_then(<[Value]>::first).and_then(Value::as_text)
-                    else {
-                        return Ok(());
-                    };
-                    let line = format!(
-                        "MIGRATE {} {PORT} {key} {database} {MIGRATE_TIMEOUT_MS} REPLACE",
-                        address(target)
-                    );
-                    operator.order(cluster, source, &line)?;
-                }
-            })
-        })?;
-        for node in [target, source] {
-            self.insist(cluster, |operator, cluster| operator.order(cluster, node, &set("NODE", target)))?;
+        let line = format!("SET {} 0 PX 1", Key::probe(self.shards, shard));
+        let mut errors = BTreeMap::new();
+        while cluster.network.now_us() < since_us + OUTAGE_MAX_US {
+            for &node in nodes {
+                let Err(text) = self.ask(cluster, node, &line) else {
+                    cluster
+                        .journal
+                        .count("longest outage in ms", (cluster.network.now_us() - since_us) / 1000);
+                    return Ok(());
+                };
+                errors.insert(node, text);
+            }
+            cluster.run_for(ATTEMPT_INTERVAL_US)?;
         }
-        cluster.journal.count("migrations by key", 1);
-        Ok(())
+        Err(format!("a healthy majority does not serve: {:?}", errors.values()))
     }
 
     /// Waits until the cluster has settled. Returns its layout, and a time. All nodes of a shard have the writes that were
     /// confirmed before this time.
-    pub fn settle(&mut self, cluster: &mut Cluster, strays: Strays) -> Result<(Layout, u64), String> {
+    pub fn settle(&mut self, cluster: &mut Cluster) -> Result<(Layout, u64), String> {
         let result = self.insist(cluster, |operator, cluster| {
             operator.change_members(cluster);
             if cluster.settings.topology == Topology::Sentinels
@@ -190,10 +161,8 @@ impl Operator {
             {
                 operator.forget_removed_members(cluster);
             }
+            operator.finish_key_move(cluster)?;
             let (layout, settled_us) = (operator.layout(cluster)?, cluster.network.now_us());
-            if strays != Strays::None {
-                operator.fetch_stray_nodes(cluster, &layout, strays)?;
-            }
             layout.shards.iter().try_for_each(|nodes| operator.check_shard(cluster, nodes))?;
             if cluster.settings.durability != Durability::Async {
                 (0..operator.shards).try_for_each(|shard| operator.check_promise(cluster, &layout, shard))?;
@@ -204,6 +173,7 @@ impl Operator {
                 Err("roles change".to_owned())
             }
         });
+        self.key_move = None;
         result.map_err(|text| format!("the cluster does not settle: {text}"))
     }
 
@@ -254,35 +224,6 @@ impl Operator {
         }
         let owners = self.keys.iter().map(|key| (key.slot, 0)).collect();
         Ok(Layout { shards: vec![nodes], owners, ids: BTreeMap::new(), sentinels })
-    }
-
-    /// A migration and a failover at the same time can leave a shard with two primaries. The old primary of the source may
-    /// lose its slots to two nodes, and then follows neither. After a takeover, the old primary of the target may keep the
-    /// moved slot.
-    fn fetch_stray_nodes(
-        &mut self,
-        cluster: &mut Cluster,
-        layout: &Layout,
-        strays: Strays,
-    ) -> Result<(), String> {
-        for nodes in &layout.shards {
-            for &node in &nodes[1..] {
-                let view = cluster.view(node).filter(|view| view.role == ViewRole::Primary);
-                let Some(facts) = view.as_deref().and_then(ClusterView::my_facts) else { continue };
-                let primary = layout.ids[&nodes[0]];
-                if let Some(slot) = facts.slots.iter().next() {
-                    if strays == Strays::WithSlots || cluster.has_takeovers() {
-                        self.order(cluster, node, &migration(slot, primary))?;
-                        cluster.journal.count("stray slots", 1);
-                    }
-                } else {
-                    self.order(cluster, node, &format!("CLUSTER REPLICATE {primary}"))?;
-                    cluster.journal.count("stray nodes", 1);
-                }
-                return Err(format!("n{node} has left its shard"));
-            }
-        }
-        Ok(())
     }
 
     /// Checks that no migration runs, and that the replicas reach the offset of the primary.
@@ -344,8 +285,4 @@ fn group_of(cluster: &Cluster, sentinel: usize) -> Option<(usize, Vec<usize>)> {
         node_at(&group.master.host)?,
         group.replicas.iter().filter_map(|replica| node_at(&replica.host)).collect(),
     ))
-}
-
-fn migration(slot: u16, target: NodeId) -> String {
-    format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {target}")
 }

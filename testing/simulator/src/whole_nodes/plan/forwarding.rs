@@ -11,7 +11,7 @@ const USER_CHANGES: u64 = 4;
 impl Plan {
     pub fn forwarding(seed: u64, promise: Promise) -> Self {
         let rng = &mut Rng::new(seed ^ 0x666f_7277);
-        let mut plan = Self::random(seed, Topology::Cluster, promise);
+        let mut plan = Self::without_forwarding(seed, Topology::Cluster, promise);
         plan.settings.directives.push(("cluster-forwarding", "yes"));
         plan.settings
             .directives

@@ -1,8 +1,10 @@
 //! The settings and the episodes of a run. A seed or a test chooses them.
 
 mod forwarding;
+mod outages;
 mod varied;
 
+use super::ballast::LIMIT_BYTES;
 use super::clients::{Clients, TIMEOUT_US};
 use super::history::Promise;
 use super::pipelines::USER;
@@ -21,7 +23,7 @@ const DIRECTIVES: &str = "\
     enable-debug-command yes\nrepl-timeout 3\nrepl-ping-replica-period 1\nrepl-diskless-sync-delay 0\n";
 
 /// Directives whose value a seed chooses.
-const CHOICES: [(&str, &[&str]); 7] = [
+const CHOICES: [(&str, &[&str]); 10] = [
     ("repl-diskless-sync", &["yes", "no"]),
     ("repl-diskless-load", &["disabled", "on-empty-db", "swapdb"]),
     ("dual-channel-replication-enabled", &["yes", "no"]),
@@ -29,8 +31,16 @@ const CHOICES: [(&str, &[&str]); 7] = [
     ("aof-use-rdb-preamble", &["yes", "no"]),
     ("cluster-require-full-coverage", &["yes", "no", "no"]),
     ("cluster-fast-failure-detection", &["yes", "yes", "no"]),
+    ("maxclients", &[FEW_CLIENTS.1, "10000"]),
+    ("maxmemory-policy", &["allkeys-lru", "allkeys-random", "noeviction"]),
+    ("replica-protect-data", &["yes", "auto"]),
 ];
 
+/// The faults that take synced data from a node.
+const DAMAGES: [Fault; 5] =
+    [Fault::LoseKeys, Fault::LoseDisk, Fault::FlipBit, Fault::ShortFile, Fault::OldDirectory];
+
+const FEW_CLIENTS: (&str, &str) = ("maxclients", "200");
 const TWO_DATABASES: (&str, &str) = ("cluster-databases", "2");
 
 #[derive(Clone, Debug)]
@@ -50,6 +60,9 @@ pub(super) struct Settings {
     pub storage: Storage,
     /// Without automatic failovers and with [`Storage::Always`], not even a long fault may lose a write.
     pub has_automatic_failover: bool,
+    pub values: Values,
+    /// All packets to the last node of each shard are late.
+    pub has_slow_replicas: bool,
     pub directives: Vec<(&'static str, &'static str)>,
     /// The time after which clients give up most requests.
     pub timeout_us: u64,
@@ -61,6 +74,15 @@ pub(crate) enum Topology {
     Cluster,
     /// One shard without cluster mode, and three Sentinels.
     Sentinels,
+}
+
+/// The values beside those of the clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Values {
+    Small,
+    Uneven,
+    /// The nodes also have a memory limit, and one value takes most of it.
+    NearLimit,
 }
 
 /// The value of the directive `durability`.
@@ -108,6 +130,12 @@ pub(super) enum Step {
     MoveKeys {
         to: usize,
     },
+    /// Moves one key in that way. The others follow at the end of the episode.
+    OpenSlot {
+        to: usize,
+    },
+    /// The shard of the episode must confirm a write before the faults end.
+    ExpectService,
     /// Changes or deletes a shared user on any node. It may fail.
     ChangeUser,
     /// A spare node joins the shard of the episode.
@@ -133,6 +161,15 @@ pub(super) enum Fault {
     LoseKeys,
     /// The same, and the loss of the file with the members of the shard.
     LoseDisk,
+    /// SIGKILL, and one changed bit in a file with keys or in the manifest.
+    FlipBit,
+    /// SIGKILL, and the loss of the end of such a file.
+    ShortFile,
+    /// SIGKILL, and all files are those from the begin of this or an earlier episode.
+    OldDirectory,
+    FullDisk,
+    /// Idle clients take all places that `maxclients` allows.
+    Crowd,
     /// SIGTERM.
     Terminate,
     /// SIGSTOP.
@@ -145,6 +182,8 @@ pub(super) enum Fault {
     },
     /// Nothing from the first node reaches the others.
     Silence,
+    /// The first node and the others do not reach each other, but all other nodes.
+    Separate,
     BreakConnections,
     /// All packets of the network are slow.
     Slow,
@@ -152,6 +191,13 @@ pub(super) enum Fault {
 
 impl Plan {
     pub fn random(seed: u64, topology: Topology, promise: Promise) -> Self {
+        match topology == Topology::Cluster && Rng::new(seed ^ 0x706f_7274).chance(1, 6) {
+            true => Self::forwarding(seed, promise),
+            false => Self::without_forwarding(seed, topology, promise),
+        }
+    }
+
+    fn without_forwarding(seed: u64, topology: Topology, promise: Promise) -> Self {
         let rng = &mut Rng::new(seed ^ 0x706c_616e);
         let storage =
             pick(rng, &[Storage::Always, Storage::Always, Storage::EverySecond, Storage::Snapshots]);
@@ -162,13 +208,13 @@ impl Plan {
             replicas: pick(rng, &[1, 1, 2]),
             storage,
             has_automatic_failover: storage != Storage::Always || rng.chance(1, 2),
+            values: pick(rng, &[Values::Small, Values::Uneven, Values::NearLimit]),
+            has_slow_replicas: rng.chance(1, 5),
             directives: CHOICES.iter().map(|(name, values)| (*name, pick(rng, values))).collect(),
             timeout_us: TIMEOUT_US,
             sabotage: Sabotage::None,
         };
-        // A base of commands has no replication offset. After a power cut, a primary may then be unable to compare its data.
-        settings.directives.retain(|&(name, _)| name != "aof-use-rdb-preamble" || storage == Storage::Always);
-        if topology == Topology::Cluster && seed % 2 == 1 {
+        if rng.chance(1, 2) {
             settings.directives.push(TWO_DATABASES);
         }
         if topology == Topology::Sentinels || promise == Promise::Linearizable {
@@ -221,15 +267,21 @@ impl Settings {
         let mode = if self.topology == Topology::Cluster { "cluster-enabled yes\n" } else { "" };
         let durability = match self.durability {
             Durability::Async => "",
-            Durability::Replicated => {
-                "durability replicated\ndurability-timeout 2000\nreplica-protect-data yes\n"
+            Durability::Replicated => "durability replicated\ndurability-timeout 2000\n",
+            Durability::Disk => "durability disk\ndurability-timeout 2000\n",
+        };
+        let limit = match self.values {
+            Values::NearLimit => {
+                format!(
+                    "maxmemory {LIMIT_BYTES}\nmaxmemory-clients 64mb\nrepl-backlog-size 16kb\nrdbcompression no\n"
+                )
             }
-            Durability::Disk => "durability disk\ndurability-timeout 2000\nreplica-protect-data yes\n",
+            Values::Small | Values::Uneven => String::new(),
         };
         let user = if self.forwards() { format!("user {} {}\n", USER.0, USER.1) } else { String::new() };
         let shared = if self.shares_settings() { super::users::configuration() } else { String::new() };
         format!(
-            "{mode}{user}{shared}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{durability}"
+            "{mode}{user}{shared}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{limit}{durability}"
         )
     }
 }
@@ -240,7 +292,7 @@ impl Storage {
         match fault {
             Fault::Kill => self == Self::Snapshots,
             Fault::PowerCut => self != Self::Always,
-            _ => matches!(fault, Fault::LoseKeys | Fault::LoseDisk),
+            _ => DAMAGES.contains(&fault),
         }
     }
 }
@@ -263,26 +315,22 @@ impl<'a> Dice<'a> {
     }
 
     fn episode(mut self) -> Episode {
-        let steps = if self.rng.chance(1, 7) { self.move_of_keys() } else { self.mixture() };
-        let mut steps: Vec<(u64, Step)> = steps.into_iter().map(|step| (self.time_us(&step), step)).collect();
+        let mut steps = match self.rng.index(14) {
+            0 if self.settings.has_automatic_failover => self.outage(),
+            1 if self.settings.has_automatic_failover => self.late_replicas(),
+            2 => self.failover_of_open_slot(),
+            _ => self.mixture().into_iter().map(|step| self.timed(step)).collect(),
+        };
         steps.sort_by_key(|(at_us, _)| *at_us);
         Episode { shard: self.shard, steps }
     }
 
-    /// Replicas do not learn that a slot moves key by key. So a failover would lose its keys, as in Redis.
-    fn move_of_keys(&mut self) -> Vec<Step> {
-        let (fault, who) = match self.rng.index(4) {
-            0 => (Fault::BreakConnections, self.anyone()),
-            1 => (Fault::Slow, self.anyone()),
-            2 | 3 if !self.settings.has_automatic_failover => {
-                (pick(self.rng, &[Fault::Kill, Fault::PowerCut]), self.anyone())
-            }
-            _ => (Fault::Kill, self.replica()),
-        };
-        vec![
-            Step::MoveKeys { to: self.other },
-            Step::Fault { fault, nodes: vec![who], for_us: self.duration_us() },
-        ]
+    fn move_of_slot(&mut self) -> Step {
+        if self.rng.chance(1, 3) {
+            Step::MoveKeys { to: self.other }
+        } else {
+            Step::MoveSlot { to: self.other }
+        }
     }
 
     fn mixture(&mut self) -> Vec<Step> {
@@ -295,7 +343,7 @@ impl<'a> Dice<'a> {
         let lossy = faults.iter().position(is_lossy);
         let mut steps = lossy.map(|index| vec![faults.swap_remove(index)]).unwrap_or(faults);
         let moves_slot = self.rng.chance(1, 2);
-        steps.extend(moves_slot.then_some(Step::MoveSlot { to: self.other }));
+        steps.extend(moves_slot.then(|| self.move_of_slot()));
         // TAKEOVER asks no other node. So it may take back a slot that has just moved, and no quorum can make it safe.
         let may_take_over = lossy.is_none() && !moves_slot;
         let primary = Who { shard: self.shard, rank: 0 };
@@ -313,7 +361,7 @@ impl<'a> Dice<'a> {
 
     fn fault(&mut self) -> Step {
         let (mut nodes, for_us) = (vec![self.anyone()], self.duration_us());
-        let fault = match self.rng.index(16) {
+        let fault = match self.rng.index(22) {
             0..=2 => Fault::Kill,
             3 | 4 => Fault::PowerCut,
             5 if self.settings.storage == Storage::Always || self.settings.durability == Durability::Disk => {
@@ -321,7 +369,13 @@ impl<'a> Dice<'a> {
                 nodes = (0..self.settings.shards).flat_map(ranks).collect();
                 Fault::PowerCut
             }
-            6 if self.settings.has_automatic_failover => Fault::LoseKeys,
+            6 | 16..=18 if self.settings.has_automatic_failover => pick(self.rng, &DAMAGES),
+            19 => Fault::FullDisk,
+            20 if self.settings.directives.contains(&FEW_CLIENTS)
+                && nodes[0].shard < self.settings.shards =>
+            {
+                Fault::Crowd
+            }
             5..=7 => Fault::Terminate,
             8 => Fault::Pause,
             9 => Fault::Hang,
@@ -330,9 +384,9 @@ impl<'a> Dice<'a> {
                 nodes.extend(self.rng.chance(1, 3).then_some(companion));
                 Fault::CutOff { clients: self.rng.index(Clients::COUNT) }
             }
-            13 => {
+            13 | 20 | 21 => {
                 nodes.extend([self.anyone(), self.anyone()]);
-                Fault::Silence
+                pick(self.rng, &[Fault::Silence, Fault::Separate])
             }
             14 => Fault::BreakConnections,
             _ => Fault::Slow,

@@ -1,6 +1,6 @@
 //! The plans for durable nodes and for Sentinels. Durable plans combine all faults that the promise covers.
 
-use super::{Dice, Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who, pick};
+use super::{DAMAGES, Dice, Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who, pick};
 use crate::whole_nodes::history::Promise;
 use shoal_state_machine::Rng;
 
@@ -10,7 +10,7 @@ const MEMBERS_MAX: usize = 5;
 const REPLACEMENT_US: u64 = 3_000_000;
 
 /// Steps, and their times since the begin of the episode in microseconds.
-type Steps = Vec<(u64, Step)>;
+pub(super) type Steps = Vec<(u64, Step)>;
 
 impl Plan {
     pub(super) fn varied(mut settings: Settings, promise: Promise, rng: &mut Rng) -> Self {
@@ -46,6 +46,9 @@ impl Plan {
 impl Dice<'_> {
     /// Returns one failover, or one fault that keeps all files.
     fn gentle_steps(&mut self) -> Steps {
+        if self.rng.chance(1, 8) {
+            return self.outage();
+        }
         let faults = [
             Fault::Kill,
             Fault::Terminate,
@@ -63,20 +66,19 @@ impl Dice<'_> {
     }
 
     fn durable_steps(&mut self) -> Steps {
-        let mut steps = match self.rng.index(10) {
+        let mut steps = match self.rng.index(13) {
             0 | 1 => self.replaced_primary(),
             2 => self.one_way_partition(),
             3 => self.preferred_replica_lags(),
             4 => vec![(50_000, self.failover()), (50_000 + self.duration_us() / 4, self.failover())],
             5 | 6 => self.change_of_members(),
+            7 | 8 if self.sizes[self.shard] > 2 => return self.outage(),
+            9 if self.settings.topology == Topology::Cluster => return self.failover_of_open_slot(),
             _ => Vec::new(),
         };
         let counts: &[usize] = if steps.is_empty() { &[1, 2, 3, 4] } else { &[0, 0, 1, 2] };
         for _ in 0..pick(self.rng, counts) {
-            let mut step = self.fault();
-            if let Step::Fault { fault: fault @ Fault::LoseKeys, .. } = &mut step {
-                *fault = pick(self.rng, &[Fault::LoseKeys, Fault::LoseDisk]);
-            }
+            let step = self.fault();
             let (at_us, step) = self.timed(step);
             // A late fault hits the election, or the new primary.
             let delay_us = if self.rng.chance(1, 4) { self.duration_us() / 2 } else { 0 };
@@ -91,7 +93,7 @@ impl Dice<'_> {
             2 => Some(Step::Command(self.anyone(), pick(self.rng, &["BGSAVE", "BGREWRITEAOF"]))),
             _ => None,
         };
-        let orders = order.into_iter().chain(moves_slot.then_some(Step::MoveSlot { to: self.other }));
+        let orders = order.into_iter().chain(moves_slot.then(|| self.move_of_slot()));
         steps.extend(orders.map(|step| self.timed(step)));
         steps
     }
@@ -168,8 +170,10 @@ impl Dice<'_> {
     /// Whether at most a minority of each shard loses its data, or one of two members.
     fn is_covered(&self, steps: &Steps) -> bool {
         let is_lossy = |fault| match fault {
-            Fault::Kill | Fault::PowerCut | Fault::Terminate => self.settings.durability != Durability::Disk,
-            _ => matches!(fault, Fault::LoseKeys | Fault::LoseDisk),
+            Fault::Kill | Fault::PowerCut | Fault::Terminate | Fault::FullDisk => {
+                self.settings.durability != Durability::Disk
+            }
+            _ => DAMAGES.contains(&fault),
         };
         let loses_data = |who: Who| {
             steps.iter().any(|(_, step)| match step {
@@ -182,11 +186,11 @@ impl Dice<'_> {
         })
     }
 
-    fn member(&self, rank: usize) -> Who {
+    pub(super) fn member(&self, rank: usize) -> Who {
         Who { shard: self.shard, rank }
     }
 
-    fn timed(&mut self, step: Step) -> (u64, Step) {
+    pub(super) fn timed(&mut self, step: Step) -> (u64, Step) {
         (self.time_us(&step), step)
     }
 }

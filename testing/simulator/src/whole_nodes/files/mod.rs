@@ -1,12 +1,14 @@
 //! The files of a node. All written bytes survive the end of the process. Only synced bytes survive a power cut.
 
+mod host;
+
+use super::heap::outside;
 use shoal_cluster::nodes_conf::NodesConf;
-use shoal_config::AppendFsync;
+use shoal_node::SnapshotTarget;
 use shoal_node::testing::TestHost;
-use shoal_node::{AofHealth, AppendOnlyFiles, SnapshotContext, SnapshotFile, SnapshotTarget};
 use shoal_sentinel::State;
 use shoal_state_machine::Rng;
-use shoal_store::Keyspace;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The path of the configuration file in [`TestHost::files`]. All files there are always synced.
@@ -26,12 +28,29 @@ pub(super) struct Files {
     pub sentinel: Option<Arc<State>>,
     /// The disk ignores the syncs of the policy `always`.
     pub is_lying: bool,
+    /// The number of faults that fill the disk now.
+    pub fillers: usize,
+    /// Files have other bytes than the node has written.
+    pub is_damaged: bool,
+    /// The most memory that the encoder of the running snapshot needs.
+    pub encoder_bytes: u64,
+    /// Bytes of the append-only file that wait for space.
+    unwritten: Vec<u8>,
+    backup: Option<Backup>,
     /// The number of bytes at the end of the open append-only file that are not synced.
     unsynced_bytes: usize,
     aof_synced_us: u64,
     nodes_conf: Option<Arc<NodesConf>>,
     /// The nodes.conf that a power cut brings back, and the time until which it does.
     older_nodes_conf: Option<(Arc<NodesConf>, u64)>,
+}
+
+/// An earlier state of the directory.
+struct Backup {
+    snapshot_file: Vec<u8>,
+    aof_files: BTreeMap<String, Vec<u8>>,
+    other_files: BTreeMap<String, Vec<u8>>,
+    nodes_conf: Option<Arc<NodesConf>>,
 }
 
 impl Files {
@@ -45,12 +64,28 @@ impl Files {
         NodesConf::parse(&contents.to_string()).map_err(|error| error.to_string())
     }
 
-    pub fn write_nodes_conf(&mut self, now_us: u64, contents: Arc<NodesConf>, is_durable: bool) {
+    pub fn write_nodes_conf(
+        &mut self,
+        now_us: u64,
+        contents: Arc<NodesConf>,
+        is_durable: bool,
+    ) -> Result<(), String> {
+        self.check_space()?;
         let replaced = self.nodes_conf.replace(contents);
         let unsynced = self.older_nodes_conf.take().filter(|&(_, until_us)| until_us > now_us);
         if !is_durable {
             self.older_nodes_conf = unsynced.or(replaced.map(|older| (older, now_us + NODES_CONF_SYNC_US)));
         }
+        Ok(())
+    }
+
+    pub fn check_space(&self) -> Result<(), String> {
+        if self.fillers == 0 { Ok(()) } else { Err("No space left on device".to_owned()) }
+    }
+
+    /// Whether the process has decided to end at once.
+    pub fn has_aborted(&self) -> bool {
+        !self.host.crashes.is_empty()
     }
 
     /// Syncs the append-only file if the last sync is at least this old.
@@ -68,7 +103,8 @@ impl Files {
             return None;
         }
         // The host needs the image again if it becomes the base of the append-only file.
-        Some((self.host.snapshots.pop()?, self.host.images.last()?.clone()))
+        self.host.images.drain(..self.host.images.len().saturating_sub(1));
+        outside(|| Some((self.host.snapshots.pop()?, self.host.images.last()?.clone())))
     }
 
     /// Loses a random part of the bytes that are not synced.
@@ -87,10 +123,48 @@ impl Files {
         let old = std::mem::take(&mut self.host);
         (self.host.snapshot_file, self.host.aof.files) = (old.snapshot_file, old.aof.files);
         (self.host.files, self.unsynced_bytes, self.aof_synced_us) = (old.files, 0, 0);
+        self.unwritten.clear();
+        self.encoder_bytes = 0;
+    }
+
+    /// Copies the directory, unless an older copy exists and `is_renewed` is false.
+    pub fn back_up(&mut self, is_renewed: bool) {
+        self.backup.take_if(|_| is_renewed);
+        self.backup.get_or_insert_with(|| Backup {
+            snapshot_file: self.host.snapshot_file.clone(),
+            aof_files: self.host.aof.files.clone(),
+            other_files: self.host.files.clone(),
+            nodes_conf: self.nodes_conf.clone(),
+        });
+    }
+
+    /// Returns to the copy of the directory. The configuration file is in another one.
+    pub fn restore_backup(&mut self) {
+        let Some(mut backup) = self.backup.take() else { return };
+        backup.other_files.extend(self.host.files.remove_entry(CONFIGURATION_FILE));
+        self.host.snapshot_file = backup.snapshot_file;
+        self.host.aof.files = backup.aof_files;
+        self.host.files = backup.other_files;
+        self.nodes_conf = backup.nodes_conf;
+        self.older_nodes_conf = None;
+    }
+
+    /// Changes one of the files that the next start loads. `change` receives a random position in it.
+    pub fn damage(&mut self, rng: &mut Rng, change: impl FnOnce(&mut Vec<u8>, usize)) {
+        let snapshot = self.host.aof.files.is_empty().then_some(&mut self.host.snapshot_file);
+        let files = self.host.aof.files.values_mut().chain(snapshot);
+        let mut files: Vec<_> = files.filter(|file| !file.is_empty()).collect();
+        if !files.is_empty() {
+            let file = files.swap_remove(rng.index(files.len()));
+            let position = rng.index(file.len());
+            change(file, position);
+            self.is_damaged = true;
+        }
     }
 
     /// Loses the snapshot and the append-only files.
     pub fn lose_keys(&mut self) {
+        self.is_damaged = false;
         self.host = TestHost { files: std::mem::take(&mut self.host.files), ..TestHost::default() };
     }
 
@@ -98,84 +172,5 @@ impl Files {
     pub fn lose_disk(&mut self) {
         self.lose_keys();
         self.host.files.retain(|path, _| path == CONFIGURATION_FILE);
-    }
-}
-
-/// Passes methods of [`AppendOnlyFiles`] to the test host.
-macro_rules! delegate {
-    ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
-        $(fn $name(&mut self, $($argument: $kind),*) -> $result {
-            AppendOnlyFiles::$name(&mut self.host, $($argument),*)
-        })*
-    };
-}
-
-/// Counts the bytes that are not synced, and reports them to the node.
-impl AppendOnlyFiles for Files {
-    fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth {
-        let health = self.host.append(bytes, policy);
-        let is_synced = policy == AppendFsync::Always;
-        self.unsynced_bytes = if is_synced && !self.is_lying { 0 } else { self.unsynced_bytes + bytes.len() };
-        let pending_bytes = if is_synced { 0 } else { self.unsynced_bytes as u64 };
-        AofHealth { synced_bytes: health.synced_bytes - pending_bytes, ..health }
-    }
-
-    fn open(&mut self, name: &str, is_new: bool) -> Result<u64, String> {
-        self.unsynced_bytes = 0;
-        self.host.open(name, is_new)
-    }
-
-    fn close(&mut self) {
-        self.unsynced_bytes = 0;
-        self.host.close();
-    }
-
-    delegate! {
-        write_base(keyspace: &Keyspace, context: &SnapshotContext, name: &str) -> Result<u64, String>;
-        adopt_base(process_id: u32, name: &str) -> Result<u64, String>;
-        discard_base(process_id: u32) -> ();
-        read(name: &str) -> Result<Option<Vec<u8>>, String>;
-        replace(name: &str, bytes: &[u8]) -> Result<(), String>;
-        rename(from: &str, to: &str) -> Result<(), String>;
-        remove(name: &str) -> ();
-        size(name: &str) -> Result<u64, String>;
-        read_piece(name: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String>;
-        truncate(name: &str, size: u64) -> Result<(), String>;
-        changed_us(name: &str) -> Result<u64, String>;
-        snapshot_start() -> Vec<u8>;
-        copy_snapshot(name: &str) -> Result<bool, String>;
-        list() -> Result<Vec<String>, String>;
-        has_old(name: &str) -> bool;
-        move_old(name: &str) -> Result<(), String>;
-    }
-}
-
-/// A complete snapshot from the primary replaces the snapshot file.
-impl SnapshotFile for Files {
-    fn begin(&mut self) -> Result<(), String> {
-        self.host.received_snapshot.begin()
-    }
-
-    fn append(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.host.received_snapshot.append(bytes)
-    }
-
-    fn finish(&mut self) -> Result<u64, String> {
-        let size_bytes = self.host.received_snapshot.finish()?;
-        self.host.snapshot_file.clone_from(&self.host.received_snapshot.complete);
-        Ok(size_bytes)
-    }
-
-    fn keep_old(&mut self) -> Result<String, String> {
-        self.host.snapshot_file.clear();
-        self.host.received_snapshot.keep_old()
-    }
-
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
-        self.host.received_snapshot.read(offset, buffer)
-    }
-
-    fn discard(&mut self) {
-        self.host.received_snapshot.discard();
     }
 }

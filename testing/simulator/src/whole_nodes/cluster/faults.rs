@@ -1,0 +1,128 @@
+//! The effects of faults on processes, disks and the network.
+
+use super::{Cluster, Event, Member};
+use crate::whole_nodes::bus::Bus;
+use crate::whole_nodes::clients::Clients;
+use crate::whole_nodes::network::Actor;
+use crate::whole_nodes::plan::{Durability, Fault};
+use shoal_cluster::view::ViewRole;
+
+/// The time after which a process that has ended by itself starts again.
+pub(super) const RESTART_US: u64 = 500_000;
+
+impl Cluster {
+    /// Copies the directories of the nodes, for [`Fault::OldDirectory`]. Some nodes keep an older copy.
+    pub fn back_up(&mut self) {
+        for member in self.members.iter_mut().filter(|member| member.is_present) {
+            member.files.back_up(self.network.rng.chance(1, 2));
+        }
+    }
+
+    /// Handles a node that refuses to start. The operator deletes damaged files, except those of a durable
+    /// member, which must repair itself.
+    pub(super) fn handle_refusal(&mut self, node: usize, text: &str) {
+        self.record(|| format!("n{node} cannot start: {text}"));
+        self.end_process(node, RESTART_US);
+        let files = &mut self.members[node].files;
+        if files.is_damaged && self.settings.durability == Durability::Async {
+            files.lose_keys();
+        } else if files.check_space().is_ok() {
+            self.fail(node, text);
+        }
+    }
+
+    pub(super) fn cause(&mut self, fault: Fault, nodes: &[usize], for_us: u64) {
+        let until_us = self.network.now_us() + for_us;
+        match fault {
+            Fault::Kill
+            | Fault::PowerCut
+            | Fault::LoseKeys
+            | Fault::LoseDisk
+            | Fault::FlipBit
+            | Fault::ShortFile
+            | Fault::OldDirectory => {
+                nodes.iter().for_each(|&node| self.crash(node, fault, for_us));
+            }
+            Fault::Terminate | Fault::Pause | Fault::Hang => {
+                nodes.iter().for_each(|&node| self.signal(node, fault, for_us));
+            }
+            Fault::CutOff { clients } => {
+                let clients_in =
+                    |range: std::ops::Range<usize>| range.map(|client| Actor::Client(client).place());
+                let inside: Vec<usize> = nodes.iter().copied().chain(clients_in(0..clients)).collect();
+                let others = (0..self.members.len()).filter(|node| !nodes.contains(node));
+                for outside in others.chain(clients_in(clients..Clients::COUNT)) {
+                    inside.iter().for_each(|&one| self.network.partitions.separate(one, outside, until_us));
+                }
+            }
+            Fault::Silence => {
+                let Some((&from, others)) = nodes.split_first() else { return };
+                others.iter().for_each(|&to| self.network.partitions.block(from, to, until_us));
+            }
+            Fault::Separate => {
+                let Some((&one, others)) = nodes.split_first() else { return };
+                others.iter().for_each(|&other| self.network.partitions.separate(one, other, until_us));
+            }
+            Fault::FullDisk => {
+                for &node in nodes {
+                    self.members[node].files.fillers += 1;
+                    self.journal.count("full disks", 1);
+                    self.schedule(until_us, Event::DiskRecovers(node));
+                }
+            }
+            Fault::Crowd => nodes.iter().for_each(|&node| self.members[node].crowded_until_us = until_us),
+            Fault::BreakConnections => nodes.iter().for_each(|&node| self.network.break_connections(node)),
+            Fault::Slow => {
+                self.network.quality.max_delay_us = 80_000;
+                self.schedule(until_us, Event::NetworkRecovers);
+            }
+        }
+        // Input may wait for the end of the fault.
+        for node in 0..self.members.len() {
+            self.network.wake(Actor::Bus(node), until_us);
+            self.network.wake(Actor::Executor(node), until_us);
+        }
+    }
+
+    pub(super) fn crash(&mut self, node: usize, fault: Fault, down_us: u64) {
+        let Member { files, process: Some(process), .. } = &mut self.members[node] else { return };
+        let is_primary =
+            process.bus.as_ref().and_then(Bus::view).is_some_and(|view| view.role == ViewRole::Primary);
+        if is_primary && self.settings.storage.loses_writes(fault) {
+            self.takeovers.insert(node);
+        }
+        let now_us = self.network.now_us();
+        if fault == Fault::PowerCut {
+            files.cut_power(now_us, &mut self.network.rng);
+            self.network.cut_power(node, now_us + down_us);
+        }
+        self.end_process(node, down_us);
+        let files = &mut self.members[node].files;
+        let rng = &mut self.network.rng;
+        match fault {
+            Fault::LoseKeys => files.lose_keys(),
+            Fault::LoseDisk => files.lose_disk(),
+            Fault::FlipBit => {
+                let bit = 1 << rng.index(8);
+                files.damage(rng, |file, position| file[position] ^= bit);
+            }
+            Fault::ShortFile => files.damage(rng, Vec::truncate),
+            Fault::OldDirectory => files.restore_backup(),
+            _ => return,
+        }
+        self.journal.count("damaged directories", 1);
+    }
+
+    fn signal(&mut self, node: usize, fault: Fault, for_us: u64) {
+        let Some(process) = &mut self.members[node].process else { return };
+        let until_us = self.network.now_us() + for_us;
+        if fault == Fault::Terminate {
+            (process.has_signal, process.terminated_for_us) = (true, Some(for_us));
+            return self.network.wake(Actor::Executor(node), 0);
+        }
+        process.executor_sleeps_until_us = process.executor_sleeps_until_us.max(until_us);
+        if fault == Fault::Pause {
+            process.bus_sleeps_until_us = process.bus_sleeps_until_us.max(until_us);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Moves slots, atomically or key by key.
+
+use super::{Layout, Operator};
+use crate::addresses::address;
+use crate::whole_nodes::cluster::Cluster;
+use crate::world::PORT;
+use shoal_cluster::{ClusterView, NodeId};
+use shoal_protocol::value::Value;
+use std::sync::Arc;
+
+/// Longer than all faults, as the minute of `redis-cli` is. After a timeout, a key can still arrive at any time.
+const MIGRATE_TIMEOUT_MS: u64 = 15_000;
+
+/// A slot, and the shards between which it moves.
+#[derive(Clone, Copy)]
+pub(super) struct KeyMove {
+    slot: u16,
+    from: usize,
+    to: usize,
+}
+
+/// The present primary of a shard.
+struct Side {
+    node: usize,
+    id: NodeId,
+    view: Arc<ClusterView>,
+}
+
+impl Operator {
+    /// Begins an atomic migration. A fault may prevent it.
+    pub fn move_slot(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, to: usize) {
+        let line = migration(slot, layout.ids[&layout.primary(to)]);
+        let _ = self.order(cluster, layout.primary(layout.owners[&slot]), &line);
+    }
+
+    /// Begins to return a slot to its owner in `layout`. The first migration may not have ended.
+    pub fn move_slot_back(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, from: usize) {
+        let line = migration(slot, layout.ids[&layout.primary(layout.owners[&slot])]);
+        let has_begun = self.order(cluster, layout.primary(from), &line).is_ok();
+        cluster.journal.count("returned slots", has_begun.into());
+    }
+
+    /// Moves a slot key by key, as `--cluster reshard` of Redis does. With `is_partial`, only one key moves now.
+    pub fn move_keys(
+        &mut self,
+        cluster: &mut Cluster,
+        layout: &Layout,
+        slot: u16,
+        to: usize,
+        is_partial: bool,
+    ) -> Result<(), String> {
+        let key_move = *self.key_move.insert(KeyMove { slot, from: layout.owners[&slot], to });
+        cluster.journal.count("migrations by key", 1);
+        self.insist(cluster, |operator, cluster| match is_partial {
+            true => operator.send_keys(cluster, slot, &key_move.sides(cluster)?, 1),
+            false => operator.finish_key_move(cluster),
+        })
+    }
+
+    /// Checks that both primaries of a half moved slot name each other.
+    pub fn check_open_slot(&mut self, cluster: &mut Cluster) -> Result<(), String> {
+        let Some(key_move) = self.key_move else { return Ok(()) };
+        self.insist(cluster, |_, cluster| {
+            let [source, target] = key_move.sides(cluster)?;
+            let named = [
+                target.view.route(key_move.slot).importing_from,
+                source.view.route(key_move.slot).migrating_to,
+            ];
+            match named.map(|node| node.map(|node| node.id)) == [Some(source.id), Some(target.id)] {
+                true => Ok(()),
+                false => Err(format!(
+                    "redirections do not follow a failover: n{} to n{}",
+                    source.node, target.node
+                )),
+            }
+        })
+    }
+
+    /// Sends the missing commands, as `--cluster fix` does. A failover can open a slot again.
+    pub(super) fn finish_key_move(&mut self, cluster: &mut Cluster) -> Result<(), String> {
+        let Some(key_move @ KeyMove { slot, .. }) = self.key_move else { return Ok(()) };
+        let sides = key_move.sides(cluster)?;
+        let [source, target] = &sides;
+        let line = format!("CLUSTER SETSLOT {slot} NODE {}", target.id);
+        if !target.view.owns(slot) {
+            if source.view.owns(slot) {
+                self.send_keys(cluster, slot, &sides, usize::MAX)?;
+            }
+            self.order(cluster, target.node, &line)?;
+        }
+        if source.view.owns(slot) || source.view.migrating.contains_key(&slot) {
+            self.order(cluster, source.node, &line)?;
+        }
+        Ok(())
+    }
+
+    /// Opens a slot, and moves at most `count` keys.
+    fn send_keys(
+        &mut self,
+        cluster: &mut Cluster,
+        slot: u16,
+        sides: &[Side; 2],
+        mut count: usize,
+    ) -> Result<(), String> {
+        let [source, target] = sides;
+        self.order(cluster, target.node, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id))?;
+        self.order(cluster, source.node, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id))?;
+        // Database 0 is asked without SELECT, which a node accepts only when the others are empty.
+        for database in (0..cluster.settings.databases()).rev() {
+            self.database = database;
+            while count > 0 {
+                let keys = self.order(cluster, source.node, &format!("CLUSTER GETKEYSINSLOT {slot} 1"))?;
+                let Some(key) = keys.as_elements().and_then(<[Value]>::first).and_then(Value::as_text) else {
+                    break;
+                };
+                let host = address(target.node);
+                let line = format!("MIGRATE {host} {PORT} {key} {database} {MIGRATE_TIMEOUT_MS} REPLACE");
+                self.order(cluster, source.node, &line)?;
+                count -= 1;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl KeyMove {
+    /// Returns the source and the target.
+    fn sides(self, cluster: &Cluster) -> Result<[Side; 2], String> {
+        Ok([primary_of(cluster, self.from)?, primary_of(cluster, self.to)?])
+    }
+}
+
+fn primary_of(cluster: &Cluster, shard: usize) -> Result<Side, String> {
+    let claim = |node| {
+        let view = cluster.view(node)?;
+        let facts = view.my_facts().filter(|facts| !facts.slots.is_empty())?;
+        Some((facts.config_epoch, Side { node, id: facts.id, view }))
+    };
+    let claims = cluster.nodes().filter(|node| node % cluster.settings.shards == shard).filter_map(claim);
+    let newest = claims.max_by_key(|(epoch, _)| *epoch).map(|(_, side)| side);
+    newest.filter(|side| side.view.is_ok).ok_or_else(|| format!("shard {shard} has no primary"))
+}
+
+fn migration(slot: u16, target: NodeId) -> String {
+    format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {target}")
+}
