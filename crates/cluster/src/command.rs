@@ -39,6 +39,10 @@ pub enum ClusterCommand {
         /// How many keys the slot holds here.
         keys_in_slot: u64,
     },
+    /// Continues the moves of an earlier primary of this shard.
+    ResumeMoves {
+        moves: Vec<crate::KeyMove>,
+    },
     Replicate {
         node: NodeName,
         /// No database holds a key.

@@ -27,6 +27,7 @@ pub mod failure_reports;
 pub mod flags;
 pub mod host_address;
 pub mod interface;
+mod key_move;
 pub mod link_id;
 pub mod machine;
 pub mod messages;
@@ -49,6 +50,7 @@ pub use host_address::HostAddress;
 pub use interface::{
     Input, LogLevel, MachineMessage, NodeMessage, NodeOrder, NodeStatus, Output, PrimaryLink,
 };
+pub use key_move::{KeyMove, MoveSide};
 pub use link_id::LinkId;
 pub use machine::ClusterMachine;
 pub use messages::Message;

@@ -28,6 +28,7 @@ mod fixture;
 mod gossip;
 mod hand_over;
 mod health;
+mod key_moves;
 mod links;
 mod migration;
 mod name_search;
@@ -59,6 +60,7 @@ use failure::FailureDetector;
 use gossip::{Extent, Gossip};
 use hand_over::HandOver;
 use health::Health;
+use key_moves::KeyMoves;
 use links::{Links, Peer};
 use restart::Step;
 use shoal_state_machine::{Machine, Monotonic, Now, Rng};
@@ -79,6 +81,7 @@ pub struct ClusterMachine {
     election: Election,
     hand_over: HandOver,
     slot_claims: SlotClaims,
+    key_moves: KeyMoves,
     health: Health,
     announcements: Announcements,
 }
@@ -150,6 +153,7 @@ impl ClusterMachine {
             election: Election::new(&mut state, saved),
             hand_over: HandOver::default(),
             slot_claims: SlotClaims::new(&state),
+            key_moves: KeyMoves::new(&mut state),
             health: Health::new(&state),
             announcements,
             state,
@@ -183,6 +187,8 @@ impl ClusterMachine {
             let effects = self.election.run(&mut self.state, &mut self.rng, self.health.status());
             self.carry_out(effects);
         }
+        let pings = self.key_moves.review(&mut self.state);
+        self.carry_out(pings);
         if self.state.take(Check::Health) {
             self.health.update(&mut self.state);
         }
@@ -292,6 +298,8 @@ impl ClusterMachine {
         let (orders, unaware) = self.state.change_slots(|slots, nodes| slots.review_keys(nodes));
         self.state.order(orders);
         self.carry_out(unaware.into_iter().map(Effect::Ping));
+        let pings = self.key_moves.cron(&self.state);
+        self.carry_out(pings);
         let ping = self.hand_over.cron(&mut self.state);
         self.carry_out(ping);
         let news = self.election.review_relief(&mut self.state, self.health.status());
@@ -384,6 +392,10 @@ impl ClusterMachine {
                 self.learn_about_sender(link, sender, message);
                 self.learn_gossip(sender, &gossip.entries);
                 self.learn_extensions(sender, header, &gossip.extensions);
+                // A node that has just started sends neither its shard nor its moves.
+                if link.is_accepted() && gossip.extensions.shard_id.is_some() && header.shoal_version > 0 {
+                    self.key_moves.record_heard(&self.state, sender, &gossip.extensions.key_moves);
+                }
             }
         } else if let Some(sender) = sender.filter(|&sender| sender != self.state.myself()) {
             self.on_message_of(sender, header, body);
@@ -480,6 +492,7 @@ impl ClusterMachine {
         self.election.settle_votes(&mut self.state, sender);
         let orders = self.state.change_slots(|slots, nodes| slots.record_shown(nodes, sender, header));
         self.state.order(orders);
+        key_moves::record_shown(&mut self.state, sender, header);
         epochs::resolve_collision(&mut self.state, sender, header);
     }
 
@@ -552,6 +565,7 @@ impl ClusterMachine {
     fn follow(&mut self, primary: NodeKey) {
         if primary != self.state.myself() {
             self.election.record_follow(&self.state, primary);
+            self.key_moves.record_follow(&self.state, primary);
             self.health.record_follow(self.hand_over.offset_for(primary));
             self.hand_over.end_pause(&mut self.state);
             slots::follow(&mut self.state, primary);
@@ -565,6 +579,7 @@ impl ClusterMachine {
         let Some(old) = state.my_primary() else { return };
         slots::set_as_primary(state, state.myself());
         state.change_slots(|slots, nodes| slots.inherit(nodes, old));
+        self.key_moves.record_promotion(state, old);
         self.election.record_promotion(Some(old));
         state.timers().clear(Timer::Election);
         self.health.record_promotion(state);
@@ -609,6 +624,7 @@ impl ClusterMachine {
                 extensions.shard_id = Some(self.announcements.shard_id());
                 extensions.take_over = self.hand_over.asks(state, key);
                 extensions.claims = self.slot_claims.to_vote_on(state, key);
+                extensions.key_moves = self.key_moves.for_receiver(state, key);
             }
             extensions.wants_relief = self.election.wants_relief() && node.is_shoal;
             extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal);
@@ -667,6 +683,7 @@ impl ClusterMachine {
             owners: state.slots().owners().clone(),
             migrating: state.slots().migrating().clone(),
             importing: state.slots().importing().clone(),
+            key_moves: self.key_moves.own().clone(),
             current_epoch: state.current_epoch(),
             last_vote_epoch: state.last_vote_epoch(),
             size: self.health.size(),

@@ -155,6 +155,8 @@ pub struct Extensions {
     pub copy: Option<ReplicaCopy>,
     /// The claims for which the sender asks for votes. It is about to take these slots after a migration (Shoal).
     pub claims: Vec<ClaimRequest>,
+    /// The moves by keys of the sender that concern the shard of the receiver, which is a replica (Shoal).
+    pub key_moves: Vec<crate::KeyMove>,
 }
 
 /// The keys of its shard that a replica holds. The numbers are those on the wire.

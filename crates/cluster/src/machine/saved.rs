@@ -2,10 +2,11 @@
 
 use super::state::State;
 use crate::nodes_conf::{NodesConf, SavedNode};
-use crate::tables::{Node, NodeTable, OpenSlots, SlotTable};
+use crate::tables::{Node, NodeTable, SlotTable};
 use crate::view::NodeKey;
 use crate::{NodeFlags, NodeId};
 use shoal_state_machine::{Monotonic, Rng};
+use std::collections::BTreeMap;
 
 /// Returns the tables of nodes.conf, or those of a new node.
 pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> (NodeTable, SlotTable) {
@@ -44,8 +45,12 @@ pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> 
 /// Returns the current contents of nodes.conf, without the nodes in handshake and without the facts of elections.
 pub(super) fn nodes_conf(state: &State) -> NodesConf {
     let name = |key: NodeKey| state.node(key).map(|node| node.id);
-    let open =
-        |slots: &OpenSlots| slots.iter().filter_map(|(&slot, &key)| Some((slot, name(key)?))).collect();
+    let open = |slots: &BTreeMap<u16, NodeKey>| {
+        slots.iter().filter_map(|(&slot, &key)| Some((slot, name(key)?))).collect()
+    };
+    let taken = state.slots().ended_moves().iter().filter(|(_, ended)| ended.is_taken);
+    let mut importing: BTreeMap<u16, NodeKey> = taken.map(|(&slot, ended)| (slot, ended.other)).collect();
+    importing.extend(state.slots().importing().iter());
     let mut nodes = Vec::with_capacity(state.nodes().len());
     let known = state.nodes().iter().filter(|(_, node)| !node.is_in_handshake());
     nodes.extend(known.map(|(_, node)| SavedNode {
@@ -70,7 +75,7 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         last_vote_epoch: state.last_vote_epoch(),
         nodes,
         migrating: open(state.slots().migrating()),
-        importing: open(state.slots().importing()),
+        importing: open(&importing),
         stale_keys: state.slots().stale_keys(state.nodes()),
         // A grant ends with the process. So after a restart this node claims the slots that it has granted now.
         unclaimed: state.slots().unclaimed().minus(state.me().slots()),

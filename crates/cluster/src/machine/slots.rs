@@ -12,6 +12,7 @@
 //!   owner of that slot.
 
 use super::effects::{Action, Effect};
+use super::key_moves;
 use super::state::State;
 use crate::messages::Header;
 use crate::tables::Claim;
@@ -37,7 +38,11 @@ pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<
         node.config_epoch = header.config_epoch;
         state.changed();
     }
+    let was_my_replica = state.node(sender).is_some_and(|node| node.primary == Some(state.myself()));
     learn_role(state, sender, header);
+    if was_my_replica && has_won_my_epoch(state, header) {
+        return Vec::from_iter(decide_to_follow(state, SHARD_IS_EMPTY, sender));
+    }
     learn_slots(state, sender, header, known_epoch)
 }
 
@@ -140,6 +145,15 @@ pub(super) fn follow(state: &mut State, primary: NodeKey) {
     state.health_changed();
 }
 
+/// Whether a former replica was elected in the epoch that this node has taken without votes, for example for
+/// SETSLOT NODE. The usual end of a collision could give the shard back to this node and its older data.
+fn has_won_my_epoch(state: &State, header: &Header) -> bool {
+    header.primary.is_none()
+        && header.config_epoch == state.me().config_epoch
+        && !header.slots.is_disjoint(state.me().slots())
+        && !state.slots().has_grants()
+}
+
 /// Records whether a node is a primary, or which primary it follows.
 fn learn_role(state: &mut State, sender: NodeKey, header: &Header) {
     let Some(primary_id) = header.primary else {
@@ -214,14 +228,16 @@ fn answer_old_claims(state: &mut State, sender: NodeKey, epoch: u64, slots: &Slo
 /// Assigns the slots of a claim, and adapts this node. If its shard has lost its last slot, it
 /// follows the new owner. Otherwise it deletes the keys of the lost slots.
 fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
-    let learned = state.change_slots(|table, nodes| table.learn_claim(nodes, claim));
+    let mut learned = state.change_slots(|table, nodes| table.learn_claim(nodes, claim));
+    let reopened =
+        learned.lost.extract_if(.., |slot| key_moves::reopen_lost(state, *slot, claim.claimant)).count();
     if learned.won > 0 {
         state.health_changed();
     } else if learned.has_given_up {
         state.changed();
     }
     let taken = learned.taken_from_shard;
-    let is_emptied = taken > 0 && state.nodes().slots(state.nodes().my_shard()).is_empty();
+    let is_emptied = taken > 0 && reopened == 0 && state.nodes().slots(state.nodes().my_shard()).is_empty();
     // The members of a shard stay together, even if another shard has taken its last slots.
     let may_follow =
         |key: &NodeKey| state.config().is_durable || state.node(*key).is_some_and(|node| node.is_shoal);

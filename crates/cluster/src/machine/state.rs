@@ -165,6 +165,10 @@ impl State {
         self.node(self.my_primary()?)
     }
 
+    pub fn is_of_my_shard(&self, key: NodeKey) -> bool {
+        self.node(key).is_some_and(|node| node.shard_id == self.me().shard_id)
+    }
+
     pub fn votes(&self, key: NodeKey) -> bool {
         self.node(key).is_some_and(Node::votes)
     }

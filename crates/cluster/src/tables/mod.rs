@@ -8,4 +8,4 @@ mod retained_keys;
 mod slot_table;
 
 pub use node_table::{Node, NodeTable, Ports};
-pub use slot_table::{Claim, OpenSlots, SlotTable};
+pub use slot_table::{Claim, EndedMove, OpenSlots, SlotTable};

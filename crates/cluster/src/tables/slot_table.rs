@@ -60,6 +60,16 @@ pub struct Learned {
     pub has_given_up: bool,
 }
 
+/// A move by keys that CLUSTER SETSLOT NODE has ended here, and that a failover can still open again.
+#[derive(Debug)]
+pub struct EndedMove {
+    /// This node was the target.
+    pub is_taken: bool,
+    pub other: NodeKey,
+    /// The nodes that have not shown that they know the new owner.
+    pub unaware: Vec<NodeKey>,
+}
+
 /// See the module's comment.
 #[derive(Debug, Default)]
 pub struct SlotTable {
@@ -74,6 +84,7 @@ pub struct SlotTable {
     outdated_claims: BTreeMap<NodeKey, SlotSet>,
     migrating: OpenSlots,
     importing: OpenSlots,
+    ended_moves: BTreeMap<u16, EndedMove>,
     /// Slots of this node that another node may claim at any moment. Each grant has the greatest epoch with which this node has
     /// claimed its slots.
     grants: Vec<(SlotSet, u64)>,
@@ -101,6 +112,14 @@ impl SlotTable {
 
     pub fn importing(&self) -> &OpenSlots {
         &self.importing
+    }
+
+    pub fn ended_moves(&self) -> &BTreeMap<u16, EndedMove> {
+        &self.ended_moves
+    }
+
+    pub fn ended_moves_mut(&mut self) -> &mut BTreeMap<u16, EndedMove> {
+        &mut self.ended_moves
     }
 
     /// The slots that their owners do not claim.
@@ -244,6 +263,7 @@ impl SlotTable {
     /// Forgets all migrating and importing states.
     pub fn close_all(&mut self) {
         (self.migrating, self.importing) = Default::default();
+        self.ended_moves.clear();
     }
 
     /// Claims slots whose keys a migration has copied to this node.
@@ -277,8 +297,15 @@ impl SlotTable {
     /// unknown, the node deletes the keys when it learns the owner. It keeps those of slots that an operator has given up,
     /// because no other node may have them.
     pub fn inherit(&mut self, nodes: &mut NodeTable, primary: NodeKey) {
+        self.end_imports(&nodes.slots(primary));
         self.assign(nodes, &nodes.slots(primary), Some(nodes.myself()), Cause::Promotion);
-        self.mark_stale(nodes, &SlotSet::full().minus(nodes.me().slots()).minus(&self.deleted_slots));
+        self.mark_stale(
+            nodes,
+            &SlotSet::full()
+                .minus(nodes.me().slots())
+                .minus(&self.deleted_slots)
+                .minus(&self.importing.keys().copied().collect()),
+        );
     }
 
     /// Takes all slots from a node that has become a replica.
@@ -290,6 +317,7 @@ impl SlotTable {
     pub fn remove_node(&mut self, nodes: &mut NodeTable, key: NodeKey) -> Option<Node> {
         self.release(nodes, key, Cause::Removal);
         self.outdated_claims.remove(&key);
+        self.ended_moves.retain(|_, ended| ended.other != key);
         for open in [&mut self.migrating, &mut self.importing] {
             if open.values().any(|&other| other == key) {
                 Arc::make_mut(open).retain(|_, &mut other| other != key);
@@ -331,8 +359,6 @@ impl SlotTable {
         (learned.won, learned.lost) = (won.len(), won.iter().filter(is_lost).collect());
         learned.taken_from_shard = won.intersection(&nodes.slots(shard)).len();
         self.assign(nodes, &won, Some(claimant), Cause::Claim(epoch));
-        let importing: SlotSet = won.iter().filter(|slot| self.importing.contains_key(slot)).collect();
-        importing.iter().for_each(|slot| self.set_importing(slot, Some(claimant)));
         self.deleted_slots = self.deleted_slots.minus(&won);
         if is_overtaken {
             // The claimant has not claimed the slots with its current epoch.
@@ -370,8 +396,8 @@ impl SlotTable {
         (orders, self.retained_keys.unaware_replicas(nodes).map(|(replica, _)| replica).collect())
     }
 
-    /// Whether a node gets a slot that it claims with `epoch`. Only a command or a failover of its source can change the owner of
-    /// an importing slot.
+    /// Whether a node gets a slot that it claims with `epoch`. An importing slot can only pass to another node in
+    /// the shard of its source, or in that of this node.
     ///
     /// A greater epoch than that of the owner always wins. A smaller one is enough if the owner has given up the slot, because
     /// an operator can give it to another node with DELSLOTS and ADDSLOTS. But the owner may also have granted it to a node
@@ -379,10 +405,12 @@ impl SlotTable {
     fn may_claim(&self, nodes: &NodeTable, claimant: NodeKey, slot: u16, epoch: u64) -> bool {
         let is_outdated = || self.outdated_claims.get(&claimant).is_some_and(|slots| slots.contains(slot));
         let shard = |key| nodes.get(key).map(|node| node.shard_id);
-        let is_successor = |source: &NodeKey| {
-            *source != claimant
-                && shard(*source) == shard(claimant)
-                && self.owner(slot) != Some(nodes.myself())
+        let is_successor = |&source: &NodeKey| {
+            let owner = self.owner(slot);
+            let is_failover = source != claimant || owner.is_none_or(|owner| shard(owner) == shard(source));
+            [shard(source), shard(nodes.myself())].contains(&shard(claimant))
+                && is_failover
+                && owner != Some(nodes.myself())
         };
         self.importing.get(&slot).is_none_or(is_successor)
             && self.claim(nodes, slot).is_none_or(|(owner, claimed_with)| {

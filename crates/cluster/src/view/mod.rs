@@ -2,18 +2,13 @@
 
 mod render;
 
-use crate::command::{ClusterCommand, SetSlotAction};
 use crate::link_id::LinkId;
 use crate::messages::MESSAGE_TYPES;
-use crate::{ClientAddress, ClusterConfig, HostAddress, NodeFlags, NodeId, SlotRanges, SlotSet};
+use crate::{ClientAddress, ClusterConfig, HostAddress, KeyMove, NodeFlags, NodeId, SlotRanges, SlotSet};
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The signs between an open slot and the other node.
-const MIGRATING: char = '>';
-const IMPORTING: char = '<';
 
 pub use render::{NodeLine, ShardInfo, SlotRangeInfo, node_line};
 
@@ -84,6 +79,8 @@ pub struct ClusterView {
     pub migrating: Arc<BTreeMap<u16, NodeKey>>,
     /// Slots whose keys come from another node.
     pub importing: Arc<BTreeMap<u16, NodeKey>>,
+    /// The moves by keys that a successor of this node must continue.
+    pub key_moves: Arc<[KeyMove]>,
     /// The greatest epoch seen.
     pub current_epoch: u64,
     pub last_vote_epoch: u64,
@@ -225,30 +222,16 @@ impl ClusterView {
         key.and_then(|key| self.node(key)).map(|node| node.slots.ranges()).unwrap_or_default()
     }
 
-    /// The slots that move key by key, as words for [`ClusterView::reopening`].
+    /// The slots that move key by key, as words for [`KeyMove::parse`].
     pub fn open_slots(&self) -> Vec<String> {
-        let words = [(&self.migrating, MIGRATING), (&self.importing, IMPORTING)].into_iter().flat_map(
-            |(slots, sign)| {
-                slots
-                    .iter()
-                    .filter_map(move |(slot, key)| Some(format!("{slot}{sign}{}", self.node(*key)?.id)))
-            },
-        );
-        words.collect()
+        self.key_moves.iter().map(KeyMove::to_string).collect()
     }
 
-    /// The command with which this node opens a slot that another primary of its shard had open. The other side of the move may
-    /// have been replaced too.
-    pub fn reopening(&self, word: &str) -> Option<ClusterCommand> {
-        let (slot, name) = word.split_once([MIGRATING, IMPORTING])?;
-        let node = self.node_by_name(name.as_bytes())?;
-        let name = node.primary.and_then(|key| self.node(key)).unwrap_or(node).id.as_bytes().to_vec().into();
-        let action = if word.contains(MIGRATING) {
-            SetSlotAction::Migrating(name)
-        } else {
-            SetSlotAction::Importing(name)
-        };
-        let slot = slot.parse().ok().filter(|slot| *slot < shoal_protocol::slot::SLOT_COUNT)?;
-        Some(ClusterCommand::SetSlot { slot, action, keys_in_slot: 0 })
+    /// The other primaries in the shard of this node. After a failover, the old primary is one until it follows.
+    pub fn rivals(&self) -> impl Iterator<Item = &NodeFacts> {
+        let shard = self.my_facts().map(|myself| myself.shard_id);
+        self.nodes.iter().filter(move |node| {
+            Some(node.shard_id) == shard && node.key != self.myself && node.flags.has(NodeFlags::PRIMARY)
+        })
     }
 }

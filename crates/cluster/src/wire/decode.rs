@@ -3,14 +3,15 @@
 use super::{
     EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORT,
     EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_COPY, EXTENSION_DURABLE,
-    EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_PAUSE, EXTENSION_PRIORITY,
-    EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED,
-    GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE, WireError,
+    EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE, EXTENSION_PAUSE,
+    EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, FLAG_EXTENSIONS,
+    FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE,
+    WireError,
 };
 use crate::messages::{
     Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, ReplicaCopy,
 };
-use crate::{ClientAddress, HostAddress, NodeFlags, NodeId, SlotSet};
+use crate::{ClientAddress, HostAddress, KeyMove, NodeFlags, NodeId, SlotSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -205,6 +206,11 @@ fn extension_data(
                 3 => ReplicaCopy::Linked,
                 _ => ReplicaCopy::Missing,
             });
+        }
+        EXTENSION_KEY_MOVE => {
+            let slot = data.u16()?;
+            let [sign] = data.array()?;
+            extensions.key_moves.extend(KeyMove::new(slot, sign, data.name()?));
         }
         EXTENSION_CLAIM => {
             let (epoch, source_epoch) = (data.u64()?, data.u64()?);

@@ -2,10 +2,10 @@
 
 use super::{
     EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORTS, EXTENSION_COPY,
-    EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_PAUSE,
-    EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, FLAG_EXTENSIONS,
-    FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, LIGHT_HEADER_LENGTH, LIGHT_KIND,
-    SIGNATURE,
+    EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE,
+    EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER,
+    FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH,
+    LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
 };
 use crate::messages::{Body, Extensions, Gossip, GossipEntry, Message, Publication};
 
@@ -229,6 +229,12 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
     }
     if let Some(pause_ms) = extensions.pause_ms {
         append(EXTENSION_PAUSE, &[&pause_ms.to_be_bytes()]);
+    }
+    for key_move in &extensions.key_moves {
+        append(
+            EXTENSION_KEY_MOVE,
+            &[&key_move.slot.to_be_bytes(), &[key_move.side as u8], key_move.other.as_bytes()],
+        );
     }
     for claim in &extensions.claims {
         let (epochs, slots) =

@@ -73,6 +73,7 @@ const EXTENSION_COPY: u16 = 0x5305;
 const EXTENSION_DURABLE: u16 = 0x5306;
 const EXTENSION_PAUSE: u16 = 0x5307;
 const EXTENSION_RELIEF: u16 = 0x5308;
+const EXTENSION_KEY_MOVE: u16 = 0x5310;
 
 /// The reasons why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

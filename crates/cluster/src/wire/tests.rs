@@ -78,6 +78,7 @@ fn bodies() -> Vec<Body> {
                 is_durable: true,
                 wants_relief: true,
                 pause_ms: Some(9000),
+                key_moves: Vec::from_iter(crate::KeyMove::parse(&format!("7={}", "c".repeat(40)))),
                 claims: vec![claim(8), claim(9)],
                 ..Extensions::default()
             },

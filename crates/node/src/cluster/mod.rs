@@ -27,8 +27,8 @@ use events::ClusterEvents;
 use routing::{Router, refusal_to_wait};
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
 use shoal_cluster::{
-    ClusterCommand, ClusterConfig, ClusterView, CommandResult, MachineMessage, NodeMessage, NodeOrder,
-    NodeStatus, SlotSet,
+    ClusterCommand, ClusterConfig, ClusterView, CommandResult, KeyMove, MachineMessage, NodeMessage,
+    NodeOrder, NodeStatus, SlotSet,
 };
 use shoal_config::Config;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
@@ -252,15 +252,17 @@ impl ClusterState {
         persistence: &mut Persistence,
         replication: &mut Replication,
     ) {
-        let Some(view) = below.view().cloned().filter(|_| !replication.is_replica()) else { return };
+        if below.view().is_none() || replication.is_replica() {
+            return;
+        }
         if below.is_replica() {
             self.migrations.abort_exports(below, "The source has lost the lead of its shard");
         }
-        for command in
-            replication.quorum.take_inherited_slots().iter().filter_map(|word| view.reopening(word))
-        {
-            // The slot may have another owner by now.
-            let _ = self.run_command(below, persistence, replication, command);
+        let words = replication.quorum.take_inherited_slots();
+        if !words.is_empty() {
+            let moves = words.iter().filter_map(|word| KeyMove::parse(word)).collect();
+            // The moves continue even if nodes.conf cannot be saved now.
+            let _ = self.run_command(below, persistence, replication, ClusterCommand::ResumeMoves { moves });
         }
         if !below.is_replica() {
             self.migrations.spare_keys_of_others(below);

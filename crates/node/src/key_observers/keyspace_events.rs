@@ -130,6 +130,7 @@ mod tests {
             messages_received: [0; MESSAGE_TYPES],
             links_over_limit: 0,
             manual_failover: false,
+            key_moves: Default::default(),
             restart: shoal_cluster::view::RestartStage::Settled,
             config: Arc::new(ClusterConfig::default()),
         };

@@ -63,6 +63,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
         messages_received: Default::default(),
         links_over_limit: 0,
         manual_failover: false,
+        key_moves: Default::default(),
         restart: shoal_cluster::view::RestartStage::Settled,
         config: Arc::default(),
     }

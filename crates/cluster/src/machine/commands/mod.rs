@@ -4,7 +4,7 @@ mod slots;
 
 use super::effects::{Action, Check, Effect, Save};
 use super::slots::set_as_primary;
-use super::{ClusterMachine, epochs, gossip};
+use super::{ClusterMachine, epochs, gossip, key_moves};
 use crate::command::{NodeName, unknown_node};
 use crate::config::BUS_PORT_OFFSET;
 use crate::messages::Body;
@@ -59,6 +59,7 @@ impl ClusterMachine {
             ClusterCommand::Replicate { node, database_is_empty } => {
                 self.replicate(&node, database_is_empty)?;
             }
+            ClusterCommand::ResumeMoves { moves } => key_moves::resume(&mut self.state, &moves),
             ClusterCommand::LeaveShard => {
                 self.leave_shard();
                 self.state.health_changed();

@@ -4,7 +4,7 @@ use super::{Outcome, refuse_if};
 use crate::command::{INVALID_SLOT, NodeName, SetSlotAction, unknown_node};
 use crate::machine::effects::Action;
 use crate::machine::slots::{SHARD_IS_EMPTY, decide_to_follow};
-use crate::machine::{ClusterMachine, epochs};
+use crate::machine::{ClusterMachine, epochs, key_moves};
 use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeId, SlotRanges, SlotSet};
@@ -29,6 +29,7 @@ impl ClusterMachine {
         refuse_if(self.state.me().is_replica(), "ERR Please use SETSLOT only with masters.")?;
         refuse_if(slot >= SLOT_COUNT, INVALID_SLOT)?;
         let is_mine = self.state.owns(slot);
+        let names_owner = matches!(action, SetSlotAction::Node(_));
         match action {
             SetSlotAction::Migrating(name) => {
                 if !is_mine {
@@ -50,8 +51,14 @@ impl ClusterMachine {
             }
             SetSlotAction::Node(name) => {
                 let node = self.lookup(&name).ok_or_else(|| unknown_node(&name))?;
-                self.set_slot_owner(slot, node, keys_in_slot)?;
+                // The operator may not know that the target has been replaced.
+                let successor = key_moves::successor(&self.state, node);
+                let is_replaced = self.state.slots().migrating().get(&slot) == Some(&successor);
+                self.set_slot_owner(slot, if is_replaced { successor } else { node }, keys_in_slot)?;
             }
+        }
+        if !names_owner {
+            self.state.slots_mut().ended_moves_mut().remove(&slot);
         }
         self.state.health_changed();
         Ok(())
@@ -147,6 +154,9 @@ impl ClusterMachine {
             return Err(text.into());
         }
         if keys_in_slot == 0 {
+            if self.state.slots().migrating().get(&slot) == Some(&owner) {
+                key_moves::record_end(&mut self.state, slot, owner, false);
+            }
             self.state.slots_mut().set_migrating(slot, None);
         }
         self.state.change_slots(|slots, nodes| slots.give(nodes, slot, owner));
@@ -156,11 +166,13 @@ impl ClusterMachine {
             let effect = decide_to_follow(&mut self.state, SHARD_IS_EMPTY, owner);
             self.carry_out(effect);
         }
-        if owner == self.state.myself() && self.state.slots().importing().contains_key(&slot) {
+        if owner == self.state.myself()
+            && let Some(&source) = self.state.slots().importing().get(&slot)
+        {
             if epochs::bump_config_epoch(&mut self.state) {
                 self.state.log(LogLevel::Warning, format!("configEpoch updated after importing slot {slot}"));
             }
-            self.state.slots_mut().set_importing(slot, None);
+            key_moves::record_end(&mut self.state, slot, source, true);
             self.state.when_safe(Action::BroadcastPong);
         }
         Ok(())
