@@ -4,7 +4,7 @@ use crate::id::ReplicationId;
 
 /// The state of a node's stream.
 #[derive(Clone, Copy, Debug)]
-pub struct History {
+pub struct Continuable {
     pub id: ReplicationId,
     /// The previous replication ID, and the first offset for which it is not valid.
     pub second: Option<(ReplicationId, u64)>,
@@ -39,7 +39,7 @@ pub enum Refusal {
 }
 
 /// Chooses the reply to `PSYNC id offset`.
-pub fn choose(history: &History, id: &[u8], offset: i64) -> Choice {
+pub fn choose(history: &Continuable, id: &[u8], offset: i64) -> Choice {
     if !history.id.matches(id) {
         match history.second {
             Some((second, valid_before)) if second.matches(id) => {
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn answers_to_psync() {
         let id = |byte: u8| ReplicationId::parse(&[byte; 40]).unwrap();
-        let history = History { id: id(b'a'), second: Some((id(b'b'), 120)), first: Some(100), end: 150 };
+        let history = Continuable { id: id(b'a'), second: Some((id(b'b'), 120)), first: Some(100), end: 150 };
         let cases: [(&[u8], i64, Choice); 14] = [
             (&[b'a'; 40], 100, Choice::Partial(100)),
             (&[b'A'; 40], 150, Choice::Partial(150)),
@@ -86,9 +86,9 @@ mod tests {
         for (asked, offset, expected) in cases {
             assert_eq!(choose(&history, asked, offset), expected, "{asked:?} {offset}");
         }
-        let nothing_kept = History { first: None, ..history };
+        let nothing_kept = Continuable { first: None, ..history };
         assert_eq!(choose(&nothing_kept, &[b'a'; 40], 150), Choice::Full(Refusal::TooOld));
-        let one_history = History { second: None, ..history };
+        let one_history = Continuable { second: None, ..history };
         assert_eq!(choose(&one_history, &[b'b'; 40], 110), Choice::Full(Refusal::OtherHistory));
     }
 }

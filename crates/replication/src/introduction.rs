@@ -2,6 +2,7 @@
 //!
 //! An address does not identify a server. Another one may have taken it, or the primary may have returned without its data.
 
+use crate::history::{Comparison, History};
 use crate::id::ReplicationId;
 use std::fmt;
 
@@ -70,7 +71,7 @@ impl Consent {
             Self::None => false,
             Self::Next => true,
             Self::Process(process) => process == other.process,
-            Self::History(id) => other.histories().any(|(known, _)| known == id),
+            Self::History(id) => other.history().end_of(id).is_some(),
         }
     }
 }
@@ -86,8 +87,9 @@ impl Expectation {
         } else if !self.protects_keys || self.consent.covers(other) {
             None
         } else if self.node.is_some() {
-            // In a cluster the primary decides which data count.
-            (other.yields && !other.has_keys && self.own.end >= other.end).then_some(Objection::Empty)
+            // In a cluster the primary decides which data count. It knows only the offset of this replica.
+            let own = History { id: None, second: None, ..self.own.history() };
+            (other.yields && own.compare(&other.history()) == Comparison::Lost).then_some(Objection::Empty)
         } else {
             self.own.loss_by_copying(other)
         }
@@ -97,21 +99,21 @@ impl Expectation {
 impl Introduction {
     /// The reason why a copy of `other` may lack data of this server.
     pub fn loss_by_copying(&self, other: &Self) -> Option<Objection> {
-        match self.common_end(other) {
-            Some(common_end) => (common_end < self.end).then_some(Objection::Behind),
-            None if other.has_keys => Some(Objection::OtherHistory),
-            None => Some(Objection::Empty),
+        match self.history().compare(&other.history()) {
+            Comparison::Complete => None,
+            Comparison::Behind => Some(Objection::Behind),
+            Comparison::Shorter | Comparison::Unrelated => Some(Objection::OtherHistory),
+            Comparison::Lost | Comparison::Emptied => Some(Objection::Empty),
         }
     }
 
     /// The first offset that the streams of the two servers do not share. `None` without a common ID.
     pub fn common_end(&self, other: &Self) -> Option<u64> {
-        let end_at_other = |id| other.histories().find(|&(known, _)| known == id).map(|(_, end)| end);
-        self.histories().find_map(|(id, end)| Some(end.min(end_at_other(id)?)))
+        self.history().common_end(&other.history())
     }
 
-    fn histories(&self) -> impl Iterator<Item = (ReplicationId, u64)> {
-        std::iter::once((self.id, self.end)).chain(self.second)
+    fn history(&self) -> History {
+        History { id: Some(self.id), end: self.end, second: self.second, has_keys: self.has_keys }
     }
 
     /// Parses the text of [`fmt::Display`]. Further words are ignored.

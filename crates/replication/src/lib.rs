@@ -6,6 +6,7 @@
 mod choice;
 mod dual_channel;
 mod handshake;
+mod history;
 mod id;
 mod introduction;
 mod line;
@@ -13,11 +14,12 @@ pub mod quorum;
 mod stream;
 mod transfer;
 
-pub use choice::{Choice, History, Refusal, choose};
+pub use choice::{Choice, Continuable, Refusal, choose};
 pub use dual_channel::{MainChannel, SnapshotChannel, SnapshotEnd};
 pub use handshake::{
     ARRAYS_CAPABILITY, Failure, Handshake, HandshakeSettings, LINE_MAX_BYTES, Note, Output, Resume,
 };
+pub use history::{Comparison, History};
 pub use id::ReplicationId;
 pub use introduction::{Consent, Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
 pub use stream::Stream;

@@ -1,6 +1,7 @@
 //! Reads the reply to INFO.
 
 use crate::interface::Address;
+use shoal_replication::{History, ReplicationId};
 
 /// The role that a server reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,6 +56,8 @@ pub struct Dataset {
     pub id: Option<String>,
     /// The ID before the last promotion or restart.
     pub previous_id: Option<String>,
+    /// The first offset for which that ID is not valid.
+    pub previous_end: u64,
     pub offset: u64,
     /// A master without a backlog takes an unrelated ID when a replica connects.
     pub has_backlog: bool,
@@ -77,7 +80,13 @@ impl Dataset {
     }
 
     pub(crate) fn is_related_to(&self, other: &Self) -> bool {
-        self.ids().any(|id| other.ids().any(|other| other == id))
+        self.history().common_end(&other.history()).is_some()
+    }
+
+    pub(crate) fn history(&self) -> History {
+        let parse = |id: &Option<String>| ReplicationId::parse(id.as_ref()?.as_bytes());
+        let second = parse(&self.previous_id).map(|id| (id, self.previous_end));
+        History { id: parse(&self.id), second, ..History::at_offset(self.offset, self.has_keys) }
     }
 
     fn read_field(&mut self, name: &str, value: &str) {
@@ -85,6 +94,7 @@ impl Dataset {
         match name {
             "master_replid" => self.id = id(),
             "master_replid2" => self.previous_id = id(),
+            "second_repl_offset" => self.previous_end = value.parse().unwrap_or(0),
             "master_repl_offset" => self.offset = value.parse().unwrap_or(0),
             "repl_backlog_active" => self.has_backlog = value == "1",
             "aof_enabled" => self.has_append_only_file = value == "1",

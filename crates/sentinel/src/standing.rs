@@ -242,8 +242,8 @@ impl Group {
                 // An append-only file has the confirmed writes, also if it ends before the last PING to the replicas.
                 Standing::Unproven => {
                     // A replica that has missed two restarts refuses too.
-                    let is_ahead = self.is_copy_of_master(server)
-                        || report.replica.offset > master.report.dataset.offset;
+                    let is_ahead =
+                        report.dataset.history().compare(&master.report.dataset.history()).lacks_writes();
                     report.replica.is_refusing
                         && is_ahead
                         && self.is_followed_by(common, report)

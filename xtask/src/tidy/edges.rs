@@ -34,8 +34,8 @@ const LAYERS: &[Layer] = &[
     pure("server-core", &["state-machine", "protocol", "acl", "config"]),
     pure("script", &["protocol"]),
     pure("replication", &["state-machine", "protocol", "formats"]),
-    pure("cluster", &["state-machine", "protocol", "formats"]),
-    pure("sentinel", &["state-machine", "protocol", "acl", "config", "server-core"]),
+    pure("cluster", &["state-machine", "protocol", "formats", "replication"]),
+    pure("sentinel", &["state-machine", "protocol", "acl", "config", "server-core", "replication"]),
     pure("upstream", &["state-machine", "protocol", "acl", "config", "server-core"]),
     pure("proxy", &["state-machine", "protocol", "acl", "config", "server-core", "upstream"]),
     pure(

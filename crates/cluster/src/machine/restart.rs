@@ -10,6 +10,7 @@ use crate::messages::ReplicaCopy;
 use crate::tables::Node;
 use crate::view::{NodeKey, RestartStage};
 use crate::{NodeFlags, NodeStatus, PrimaryLink};
+use shoal_replication::{Comparison, History};
 use shoal_state_machine::Monotonic;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -157,11 +158,10 @@ impl RestartCheck {
 /// Files of a replica do not count against keys of the primary, because an operator may have stopped all nodes to restore a
 /// backup. Keys without an offset cannot be compared.
 fn holds_more(replica: &Node, copy: ReplicaCopy, own: &NodeStatus) -> bool {
-    match (copy, own.has_keys_of_shard) {
-        (ReplicaCopy::Missing | ReplicaCopy::Linked, _) | (ReplicaCopy::Stored, true) => false,
-        (ReplicaCopy::Stored | ReplicaCopy::Live, false) => {
-            replica.replication_offset >= own.replication_offset
-        }
-        (ReplicaCopy::Live, true) => (1..replica.replication_offset).contains(&own.replication_offset),
+    let of_primary = History::at_offset(own.replication_offset, own.has_keys_of_shard);
+    match History::at_offset(replica.replication_offset, true).compare(&of_primary) {
+        Comparison::Lost => matches!(copy, ReplicaCopy::Stored | ReplicaCopy::Live),
+        Comparison::Shorter => copy == ReplicaCopy::Live && own.replication_offset > 0,
+        _ => false,
     }
 }

@@ -4,7 +4,7 @@ use super::primary::Primary;
 use super::wants_good_replicas;
 use crate::base::{Base, Below};
 use shoal_protocol::Reply;
-use shoal_replication::{History, ReplicationId};
+use shoal_replication::{Continuable, ReplicationId};
 use std::fmt::Write as _;
 
 pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut String) {
@@ -25,7 +25,7 @@ pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut Str
 }
 
 pub(super) fn stream_info(base: &Base, primary: &Primary, failover_state: &str, text: &mut String) {
-    let History { id, second, first, end } = primary.history(base);
+    let Continuable { id, second, first, end } = primary.history(base);
     let (second_id, second_offset) =
         second.map_or((ReplicationId::NONE, -1), |(id, offset)| (id, offset.cast_signed()));
     let waiting = primary.replicas().iter().filter(|(_, replica)| replica.awaits_main_connection()).count();

@@ -33,7 +33,7 @@ use sharing::{is_enough_for_snapshot, joinable_origin, rdb_version_for};
 use shoal_config::Durability;
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::Choice;
-use shoal_replication::{History, ReplicationId, SnapshotEnd, choose};
+use shoal_replication::{Continuable, ReplicationId, SnapshotEnd, choose};
 use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::Snapshot;
@@ -100,10 +100,10 @@ impl Primary {
 
     /// Describes the available part of the stream. This part has the size of the backlog, and older bytes that a slow replica
     /// still needs.
-    pub(super) fn history(&self, base: &Base) -> History {
+    pub(super) fn history(&self, base: &Base) -> Continuable {
         let stream = &base.changes.stream;
         let first = stream.bytes().kept_from().max(self.first_needed(base));
-        History {
+        Continuable {
             id: stream.id(),
             second: stream.second_id(),
             first: stream.has_backlog().then_some(first),
