@@ -59,6 +59,8 @@ pub struct ClusterConfig {
     pub migration_barrier: usize,
     /// The shard has `durability`. Its members keep their data across failovers, whichever of them is promoted.
     pub is_durable: bool,
+    /// `replica-protect-data` is not `no`.
+    pub protects_data: bool,
     pub allow_replica_migration: bool,
     pub require_full_coverage: bool,
     pub replica_no_failover: bool,
@@ -104,6 +106,7 @@ impl Default for ClusterConfig {
             replication_ping_period_s: 10,
             migration_barrier: 1,
             is_durable: false,
+            protects_data: true,
             allow_replica_migration: true,
             require_full_coverage: true,
             replica_no_failover: false,

@@ -154,7 +154,7 @@ impl ClusterMachine {
             hand_over: HandOver::default(),
             slot_claims: SlotClaims::new(&state),
             key_moves: KeyMoves::new(&mut state),
-            health: Health::new(&state),
+            health: Health::new(&state, saved.is_some_and(|saved| saved.had_keys)),
             announcements,
             state,
             rng,
@@ -200,7 +200,10 @@ impl ClusterMachine {
         if self.state.take(Check::Unpause) {
             self.state.tell_executor(MachineMessage::Unpause);
         }
-        let contents = |state: &State| self.election.add_to(state, saved::nodes_conf(state));
+        let contents = |state: &State| NodesConf {
+            had_keys: self.health.had_keys(),
+            ..self.election.add_to(state, saved::nodes_conf(state))
+        };
         for action in self.announcements.settle(&mut self.state, contents) {
             self.act(action);
         }
@@ -566,7 +569,7 @@ impl ClusterMachine {
         if primary != self.state.myself() {
             self.election.record_follow(&self.state, primary);
             self.key_moves.record_follow(&self.state, primary);
-            self.health.record_follow(self.hand_over.offset_for(primary));
+            self.health.record_follow(&self.state, primary, self.hand_over.offset_for(primary));
             self.hand_over.end_pause(&mut self.state);
             slots::follow(&mut self.state, primary);
         }
@@ -632,7 +635,10 @@ impl ClusterMachine {
                 self.health.own_copy().filter(|_| node.is_shoal && target == state.my_primary());
         }
         // Redis 7.2 sends its own extensions only to nodes that set this flag. Redis 7.0 understands the flag correctly.
-        let header = Header { extensions_understood: true, ..self.header() };
+        let mut header = Header { extensions_understood: true, ..self.header() };
+        if extensions.copy.is_some() {
+            header.replication_offset = self.health.offset_of_copy();
+        }
         self.send(Some(link), header, body(messages::Gossip { entries, extensions }));
     }
 

@@ -163,12 +163,21 @@ pub struct Extensions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaCopy {
     Missing = 0,
-    /// Keys from the files of the replica, or from an earlier primary.
+    /// Keys from the files of the replica.
     Stored = 1,
-    /// Keys that the running process has received from this primary.
+    /// Keys that the running process has received from a primary of this shard, or has served itself.
     Live = 2,
     /// The link of replication is up, as far as the replica knows.
     Linked = 3,
+    /// Like `Live`, and the link to this primary was up a short time ago. Older nodes read it as `Live`.
+    Recent = 0x1_0002,
+}
+
+impl ReplicaCopy {
+    /// Whether the replica has keys that it keeps apart from its primary.
+    pub fn has_keys(self) -> bool {
+        matches!(self, Self::Stored | Self::Live | Self::Recent)
+    }
 }
 
 /// The request of a primary for a vote, before it claims slots of another node.

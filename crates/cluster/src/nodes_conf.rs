@@ -29,6 +29,8 @@ const VOTED_AGAINST: &str = "votedAgainst";
 
 /// Shoal's own variable, which is 1 if this replica has never had the data of its primary.
 const NEVER_IN_STEP: &str = "neverInStep";
+/// The variable for [`NodesConf::had_keys`].
+const HAD_KEYS: &str = "hadKeys";
 
 /// Shoal's own variable for the addresses of nodes for clients. The format is `NODE,client-ipv4=ADDRESS,…`, separated by
 /// semicolons. The fields are those of Valkey 9.
@@ -52,6 +54,8 @@ pub struct NodesConf {
     pub unclaimed: SlotSet,
     /// Whether this node is a replica that has received no data since it began to follow its primary.
     pub never_synced: bool,
+    /// Whether this node has had keys in its shard. After a start without them, it waits for its replicas.
+    pub had_keys: bool,
     /// This node's votes, as pairs of the primary to replace and the replica. Contains only votes for elections whose result is
     /// not known.
     pub voted_against: Vec<(NodeId, NodeId)>,
@@ -162,6 +166,7 @@ impl NodesConf {
                 match value.parse().map_err(|_| "a variable that is not a number")? {
                     value if is("currentEpoch") => self.current_epoch = value,
                     value if is(NEVER_IN_STEP) => self.never_synced = value != 0,
+                    value if is(HAD_KEYS) => self.had_keys = value != 0,
                     value if is("lastVoteEpoch") => self.last_vote_epoch = value,
                     _ => {}
                 }
@@ -392,6 +397,9 @@ impl fmt::Display for NodesConf {
         for (index, (id, client)) in with_client.enumerate() {
             let before = if index == 0 { format!(" {CLIENT_ADDRESSES} ") } else { ";".to_owned() };
             write!(formatter, "{before}{id}{}", client_fields(client))?;
+        }
+        if self.had_keys {
+            write!(formatter, " {HAD_KEYS} 1")?;
         }
         if self.never_synced {
             write!(formatter, " {NEVER_IN_STEP} 1")?;

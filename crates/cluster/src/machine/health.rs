@@ -34,8 +34,9 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub fn new(state: &State) -> Self {
-        Self { restart_check: RestartCheck::new(state.now(), state.me().votes()), ..Self::default() }
+    /// `had_keys` comes from nodes.conf.
+    pub fn new(state: &State, had_keys: bool) -> Self {
+        Self { restart_check: RestartCheck::new(state, had_keys), ..Self::default() }
     }
 
     pub fn is_ok(&self) -> bool {
@@ -52,6 +53,7 @@ impl Health {
 
     pub fn record_status(&mut self, state: &mut State, status: NodeStatus) {
         self.status = status;
+        self.restart_check.record_keys(state, &status);
         if self.restart_check.record_status() {
             state.request(Check::Health);
         }
@@ -98,13 +100,21 @@ impl Health {
         self.restart_check.own_copy(&self.status)
     }
 
+    pub fn offset_of_copy(&self) -> u64 {
+        self.restart_check.offset_of_copy(&self.status)
+    }
+
+    pub fn had_keys(&self) -> bool {
+        self.restart_check.had_keys()
+    }
+
     pub fn record_loaded(&mut self) {
         self.restart_check.record_loaded();
     }
 
     /// Records that this node follows another primary. After a handover to that primary, it has the offset of the pause.
-    pub fn record_follow(&mut self, handed_over_at: Option<u64>) {
-        self.restart_check.record_follow(handed_over_at);
+    pub fn record_follow(&mut self, state: &State, primary: NodeKey, handed_over_at: Option<u64>) {
+        self.restart_check.record_follow(state, primary, &self.status, handed_over_at);
     }
 
     /// Records what the sender holds, if it is a replica of this node.
@@ -132,6 +142,7 @@ impl Health {
     pub fn update_restart_stage(&mut self, state: &mut State) -> Option<Step> {
         let before = self.restart_check.stage();
         let step = self.restart_check.advance(state, &self.status);
+        self.restart_check.record_keys(state, &self.status);
         if self.restart_check.stage() != before {
             state.request(Check::Health);
             state.request(Check::View);

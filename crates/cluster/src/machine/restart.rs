@@ -3,17 +3,24 @@
 //! A primary can return without its keys, or with an old snapshot, before any node has missed it. Its replicas would copy it
 //! and delete the better data. So it serves neither clients nor replicas until they have reported what they hold. If one of
 //! them holds more, the primary asks it to take over.
+//!
+//! A primary that has lost all keys waits for a silent replica without a time limit, because that replica may
+//! hold the last copy.
 
 use super::health::WRITABLE_DELAY_MS;
 use super::state::State;
 use crate::messages::ReplicaCopy;
 use crate::tables::Node;
 use crate::view::{NodeKey, RestartStage};
-use crate::{NodeFlags, NodeStatus, PrimaryLink};
+use crate::{LogLevel, NodeFlags, NodeStatus, PrimaryLink};
 use shoal_replication::{Comparison, History};
 use shoal_state_machine::Monotonic;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// The time for which a copy counts as recent after its link has ended. It is far below the default of
+/// `repl-backlog-ttl`, after which the newer files of the primary have no offset.
+const RECENT_MS: u64 = 600_000;
 
 /// The next step of the primary.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,6 +38,13 @@ pub(super) struct RestartCheck {
     started_at: Monotonic,
     is_loaded: bool,
     has_had_keys: bool,
+    /// See [`crate::nodes_conf::NodesConf::had_keys`].
+    had_keys: bool,
+    /// The replicas that may hold the last copy of the keys that this node had before its start.
+    keepers: Vec<NodeKey>,
+    has_logged_wait: bool,
+    /// This replica was in step with an earlier primary of its shard, or was that primary.
+    was_in_step: bool,
     /// This process may have replicas.
     has_served: bool,
     /// A replica has reported keys since the last status. They may come from writes that this status does not show.
@@ -42,9 +56,27 @@ pub(super) struct RestartCheck {
 }
 
 impl RestartCheck {
-    pub fn new(now: Monotonic, owns_slots: bool) -> Self {
-        let stage = if owns_slots { RestartStage::Comparing } else { RestartStage::Settled };
-        Self { stage, started_at: now, ..Self::default() }
+    pub fn new(state: &State, had_keys: bool) -> Self {
+        let stage = if state.me().votes() { RestartStage::Comparing } else { RestartStage::Settled };
+        let replicas = || state.nodes().replicas_of(state.myself()).filter(|_| had_keys);
+        // Clusters often list replicas that were replaced long ago.
+        let are_all_failed = replicas().all(|(_, node)| node.is_failed());
+        let keepers =
+            replicas().filter(|(_, node)| are_all_failed || !node.is_failed()).map(|(key, _)| key).collect();
+        Self { stage, started_at: state.now(), had_keys, keepers, ..Self::default() }
+    }
+
+    pub fn had_keys(&self) -> bool {
+        self.had_keys
+    }
+
+    /// Updates the fact for nodes.conf. It outlasts the deletion of all keys, so that it rarely changes.
+    pub fn record_keys(&mut self, state: &mut State, status: &NodeStatus) {
+        let had_keys = state.me().votes()
+            && (status.has_keys_of_shard || self.had_keys && self.stage != RestartStage::Empty);
+        if std::mem::replace(&mut self.had_keys, had_keys) != had_keys {
+            state.request_save();
+        }
     }
 
     pub fn stage(&self) -> RestartStage {
@@ -64,7 +96,19 @@ impl RestartCheck {
         }
     }
 
-    pub fn record_follow(&mut self, handed_over_at: Option<u64>) {
+    pub fn record_follow(
+        &mut self,
+        state: &State,
+        primary: NodeKey,
+        status: &NodeStatus,
+        handed_over_at: Option<u64>,
+    ) {
+        let is_current = match state.me().is_primary() {
+            true => self.stage != RestartStage::Comparing,
+            false => self.was_in_step || status.has_been_in_step,
+        };
+        self.was_in_step = is_current && state.is_of_my_shard(primary);
+        self.keepers.clear();
         self.handed_over_at = handed_over_at;
     }
 
@@ -75,8 +119,7 @@ impl RestartCheck {
         let is_news = !is_outdated
             && self.stage != RestartStage::Settled
             && self.copies.insert(replica, copy) != Some(copy);
-        self.needs_status |=
-            is_news && self.has_served && matches!(copy, ReplicaCopy::Stored | ReplicaCopy::Live);
+        self.needs_status |= is_news && self.has_served && copy.has_keys();
         is_news
     }
 
@@ -91,17 +134,26 @@ impl RestartCheck {
 
     /// The report of this node for its own primary. `None` while the files are being loaded.
     pub fn own_copy(&self, status: &NodeStatus) -> Option<ReplicaCopy> {
-        let is_live = status.has_been_in_step || self.handed_over_at == Some(status.replication_offset);
+        let is_live = status.has_been_in_step || self.was_in_step;
+        let is_recent = matches!(status.primary_link, PrimaryLink::Down { since_ms } if since_ms < RECENT_MS);
         self.is_loaded.then_some(match (status.has_keys_of_shard, is_live) {
             _ if matches!(status.primary_link, PrimaryLink::Up { .. }) => ReplicaCopy::Linked,
             (false, _) => ReplicaCopy::Missing,
             (true, false) => ReplicaCopy::Stored,
+            (true, true) if is_recent && status.has_been_in_step => ReplicaCopy::Recent,
             (true, true) => ReplicaCopy::Live,
         })
     }
 
+    /// The offset that belongs to this report. An import can extend the stream after a handover, but adds no
+    /// writes of clients.
+    pub fn offset_of_copy(&self, status: &NodeStatus) -> u64 {
+        let handed_over_at = self.handed_over_at.filter(|_| !status.has_been_in_step);
+        status.replication_offset.min(handed_over_at.unwrap_or(u64::MAX))
+    }
+
     /// Updates the stage.
-    pub fn advance(&mut self, state: &State, status: &NodeStatus) -> Option<Step> {
+    pub fn advance(&mut self, state: &mut State, status: &NodeStatus) -> Option<Step> {
         self.has_served |= self.stage != RestartStage::Comparing;
         self.has_had_keys |= status.has_keys_of_shard;
         let has_served_writes = self.stage == RestartStage::Empty && status.has_keys_of_shard;
@@ -139,11 +191,16 @@ impl RestartCheck {
             };
             silent.extend(state.nodes().iter().filter(is_doubtful).map(|(key, _)| key));
         }
-        let step = if silent.is_empty() {
-            best.map(|(key, _)| Step::HandOver(key))
-        } else {
-            Some(Step::Ask(silent))
-        };
+        let best = best.map(|(key, _)| key);
+        if silent.is_empty()
+            && best.is_none()
+            && is_empty
+            && status.replication_offset == 0
+            && !self.has_served
+        {
+            silent = self.silent_keepers(state);
+        }
+        let step = if silent.is_empty() { best.map(Step::HandOver) } else { Some(Step::Ask(silent)) };
         self.stage = match step {
             Some(_) => RestartStage::Comparing,
             None if is_empty => RestartStage::Empty,
@@ -151,17 +208,39 @@ impl RestartCheck {
         };
         step
     }
+
+    fn silent_keepers(&mut self, state: &mut State) -> Vec<NodeKey> {
+        let is_awaited = |(key, node): &(NodeKey, &Node)| {
+            self.keepers.contains(key)
+                && !self.copies.contains_key(key)
+                && !node.flags.has(NodeFlags::NO_FAILOVER)
+        };
+        let replicas = state.nodes().replicas_of(state.myself()).filter(|_| state.config().protects_data);
+        let (silent, names): (Vec<_>, Vec<_>) =
+            replicas.filter(is_awaited).map(|(key, node)| (key, node.id.to_string())).unzip();
+        if !silent.is_empty() && !std::mem::replace(&mut self.has_logged_wait, true) {
+            let text = format!(
+                "This node has started without keys, and waits for the replicas that may have them: {}. \
+                 To serve without these keys, use CLUSTER FORGET or set 'replica-protect-data no'.",
+                names.join(", ")
+            );
+            state.log(LogLevel::Warning, text);
+        }
+        silent
+    }
 }
 
 /// Whether a replica has data that this primary has lost.
 ///
 /// Files of a replica do not count against keys of the primary, because an operator may have stopped all nodes to restore a
-/// backup. Keys without an offset cannot be compared.
+/// backup. Keys without an offset are older than a recent copy, but can be newer than another one.
 fn holds_more(replica: &Node, copy: ReplicaCopy, own: &NodeStatus) -> bool {
     let of_primary = History::at_offset(own.replication_offset, own.has_keys_of_shard);
     match History::at_offset(replica.replication_offset, true).compare(&of_primary) {
-        Comparison::Lost => matches!(copy, ReplicaCopy::Stored | ReplicaCopy::Live),
-        Comparison::Shorter => copy == ReplicaCopy::Live && own.replication_offset > 0,
+        Comparison::Lost => copy.has_keys(),
+        Comparison::Shorter => {
+            copy == ReplicaCopy::Recent || copy == ReplicaCopy::Live && own.replication_offset > 0
+        }
         _ => false,
     }
 }

@@ -81,6 +81,7 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         unclaimed: state.slots().unclaimed().minus(state.me().slots()),
         voted_against: Vec::new(),
         never_synced: false,
+        had_keys: false,
         auxiliary: !state.config().nodes_conf_without_auxiliary,
     }
 }

@@ -216,7 +216,7 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
         append(EXTENSION_PRIORITY, &[&priority.to_be_bytes()]);
     }
     if let Some(copy) = extensions.copy {
-        append(EXTENSION_COPY, &[&(copy as u16).to_be_bytes()]);
+        append(EXTENSION_COPY, &[&(copy as u32).rotate_left(16).to_be_bytes()]);
     }
     if extensions.is_durable {
         append(EXTENSION_DURABLE, &[]);

@@ -114,9 +114,9 @@ fn a_sealed_message_has_the_form_of_a_message_between_modules() {
 #[test]
 fn a_primary_asks_to_be_replaced_and_a_replica_reports_its_copy() {
     let take_over = ping(Extensions { take_over: true, ..Extensions::default() });
-    let copy = ping(Extensions { copy: Some(crate::messages::ReplicaCopy::Live), ..Extensions::default() });
+    let copy = ping(Extensions { copy: Some(crate::messages::ReplicaCopy::Recent), ..Extensions::default() });
     assert_eq!(encode(&take_over)[HEADER_LENGTH..], [0, 0, 0, 8, 0x53, 0x01, 0, 0]);
-    assert_eq!(encode(&copy)[HEADER_LENGTH..], [0, 0, 0, 16, 0x53, 0x05, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(encode(&copy)[HEADER_LENGTH..], [0, 0, 0, 16, 0x53, 0x05, 0, 0, 0, 2, 0, 1, 0, 0, 0, 0]);
     for message in [take_over, copy] {
         assert_eq!(decode(&encode(&message)), Ok(Some(message)));
     }

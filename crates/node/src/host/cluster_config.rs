@@ -31,6 +31,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
             tls_port: config.cluster_announce_client_tls_port,
         }
         .if_any(),
+        protects_data: config.replica_protect_data != shoal_config::ProtectData::No,
         preferred_endpoint: match config.cluster_preferred_endpoint_type {
             EndpointType::Ip => EndpointKind::Ip,
             EndpointType::Hostname => EndpointKind::Hostname,

@@ -8,7 +8,7 @@ use crate::view::RestartStage;
 /// A primary that has loaded its files.
 fn restarted(has_keys_of_shard: bool, replication_offset: u64) -> Bench {
     let mut bench = Bench::new(0);
-    bench.machine.health = Health::new(&bench.machine.state);
+    bench.machine.health = Health::new(&bench.machine.state, false);
     let status = NodeStatus { replication_offset, has_keys_of_shard, ..NodeStatus::default() };
     bench.tell(NodeMessage::Status(status));
     bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
@@ -38,7 +38,9 @@ fn a_primary_that_has_lost_data_hands_over() {
         (true, 100, ReplicaCopy::Live, RestartStage::Settled),
         // A backup was restored.
         (true, 99, ReplicaCopy::Stored, RestartStage::Settled),
+        // The files have no offset.
         (true, 0, ReplicaCopy::Live, RestartStage::Settled),
+        (true, 0, ReplicaCopy::Recent, RestartStage::Comparing),
     ];
     for case @ (has_keys, offset, copy, stage) in cases {
         let mut bench = restarted(has_keys, offset);
@@ -76,7 +78,7 @@ fn a_primary_asks_all_members_of_its_shard() {
         } else {
             bench.pong(Header { primary: None, slots: SlotSet::empty().into(), ..header(3) });
         }
-        bench.machine.health = Health::new(&bench.machine.state);
+        bench.machine.health = Health::new(&bench.machine.state, false);
         let status = NodeStatus { replication_offset: 99, has_keys_of_shard: true, ..NodeStatus::default() };
         bench.tell(NodeMessage::Status(status));
         bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
@@ -86,13 +88,10 @@ fn a_primary_asks_all_members_of_its_shard() {
 
 /// The new primary may lose its unsynced data before this node has connected to it.
 #[test]
-fn a_primary_that_has_handed_over_has_a_live_copy() {
-    let cases = [
-        (true, 4321, ReplicaCopy::Live),
-        (true, 4400, ReplicaCopy::Stored),
-        (false, 4321, ReplicaCopy::Stored),
-    ];
-    for (pauses, replication_offset, copy) in cases {
+fn a_replaced_primary_has_a_live_copy() {
+    for (pauses, replication_offset, reported) in
+        [(true, 4321, 4321), (true, 4400, 4321), (false, 4400, 4400)]
+    {
         let mut bench = Bench::new(0);
         bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
         if pauses {
@@ -101,7 +100,27 @@ fn a_primary_that_has_handed_over_has_a_live_copy() {
         bench.pong(Header { primary: None, config_epoch: 7, ..in_epoch(3, 7) });
         let status = NodeStatus { replication_offset, has_keys_of_shard: true, ..NodeStatus::default() };
         bench.tell(NodeMessage::Status(status));
-        assert_eq!(bench.machine.health.own_copy(), Some(copy));
+        assert_eq!(bench.machine.health.own_copy(), Some(ReplicaCopy::Live));
+        assert_eq!(bench.machine.health.offset_of_copy(), reported);
+    }
+}
+
+#[test]
+fn a_primary_that_has_lost_all_keys_waits_for_its_replica_or_the_operator() {
+    let decisions: [fn(&mut Bench) -> Outputs; 2] = [
+        |bench| bench.command(ClusterCommand::Forget { node: name(3) }),
+        |bench| bench.configure(ClusterConfig { protects_data: false, ..config() }),
+    ];
+    for decide in decisions {
+        let saved = restarted(true, 100).outputs.saved().to_string();
+        let had_keys = NodesConf::parse(&saved).unwrap().unwrap().had_keys;
+        let mut bench = Bench::new(0);
+        bench.machine.health = Health::new(&bench.machine.state, had_keys);
+        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+        bench.after(TIMEOUT_MS * 20);
+        assert_eq!(bench.machine.health.restart_stage(), RestartStage::Comparing);
+        decide(&mut bench);
+        assert_eq!(bench.machine.health.restart_stage(), RestartStage::Empty);
     }
 }
 
