@@ -73,6 +73,11 @@ fn shown(reply: &[u8]) -> &[u8] {
     if reply.starts_with(b"-MOVED ") || reply.starts_with(b"-ASK ") { UNSETTLED } else { reply }
 }
 
+/// Each held request ends once. A second end would run it twice, or answer it twice.
+fn release(held_bytes: &mut usize, bytes: usize) {
+    *held_bytes = held_bytes.checked_sub(bytes).expect("a held request ends twice");
+}
+
 impl Upstream {
     /// A server has answered a request, or has lost it.
     #[inline]
@@ -153,7 +158,7 @@ impl Upstream {
         all[place].expected.task = Task::Usual;
         if let Some(redirection) = Redirection::read(reply) {
             let Held { expected, home, is_read, request, error, .. } = all.remove(place);
-            self.held_bytes -= request.len();
+            release(&mut self.held_bytes, request.len());
             if self.is_temporary(&redirection, reply) {
                 self.follow(
                     core,
@@ -272,7 +277,7 @@ impl Upstream {
     /// The client gets the errors of these requests.
     pub(crate) fn end_held(&mut self, core: &mut ClientCore, ended: Vec<Held>) {
         for held in ended {
-            self.held_bytes -= held.request.len();
+            release(&mut self.held_bytes, held.request.len());
             self.refuse(core, &held.expected, &held.error);
         }
     }
@@ -430,7 +435,7 @@ impl Upstream {
     }
 
     fn retry(&mut self, core: &mut ClientCore, now: Now, held: Held, way: Option<(usize, bool)>) {
-        self.held_bytes -= held.request.len();
+        release(&mut self.held_bytes, held.request.len());
         let expected = held.expected;
         let may_wait = match way {
             Some((server, is_asking)) => {
@@ -457,7 +462,7 @@ impl Upstream {
     /// A client has left.
     pub(crate) fn drop_held(&mut self, client: Handle) {
         let held = std::mem::take(&mut self.clients[client.0 as usize].held);
-        self.held_bytes -= held.iter().map(|held| held.request.len()).sum::<usize>();
+        release(&mut self.held_bytes, held.iter().map(|held| held.request.len()).sum::<usize>());
         self.holding.retain(|other| *other != client);
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn bump_config_epoch(state: &mut State) -> bool {
     if mine != 0 && mine == greatest {
         return false;
     }
-    set_config_epoch(state, state.current_epoch().saturating_add(1));
+    set_config_epoch(state, state.current_epoch().max(mine).saturating_add(1));
     true
 }
 
@@ -40,6 +40,7 @@ pub(super) fn resolve_collision(state: &mut State, sender: NodeKey, header: &Hea
 }
 
 pub(super) fn set_config_epoch(state: &mut State, epoch: u64) {
+    assert!(epoch >= state.me().config_epoch, "the config epoch falls to {epoch}");
     state.raise_epoch(epoch);
     state.me_mut().config_epoch = epoch;
     state.log(LogLevel::Warning, format!("New configEpoch set to {epoch}"));

@@ -338,7 +338,7 @@ impl SlotClaims {
 
     fn begin_attempt(&mut self, state: &mut State, rng: &mut Rng, index: usize) {
         let Some(agreement) = self.claims.get(index) else { return };
-        let epoch = state.current_epoch().max(agreement.above).saturating_add(1);
+        let epoch = state.current_epoch().max(state.last_vote_epoch()).max(agreement.above).saturating_add(1);
         // A primary that has sent nothing since this node started may be able to vote, so this node waits for its vote. Without
         // any votes, another node could have the same epoch.
         let (myself, me) = (state.myself(), state.me());
@@ -351,7 +351,8 @@ impl SlotClaims {
             true => check_confirmation(state, myself, me.slots(), me.config_epoch, &request.slots),
             false => self.check_claim(state, myself, me.slots(), me.config_epoch, &request),
         };
-        let own_vote = me.votes() && (known.is_some() || check().is_ok());
+        // A peer can announce the greatest epoch, which has no successor.
+        let own_vote = me.votes() && epoch > state.last_vote_epoch() && (known.is_some() || check().is_ok());
         let jitter_ms = rng.below(agreement.attempt_ms);
         let now = state.now();
         let Some(agreement) = self.claims.get_mut(index) else { return };

@@ -113,6 +113,7 @@ impl State {
     }
 
     pub fn record_vote(&mut self, epoch: u64) {
+        assert!(epoch > self.epochs.last_vote, "a second vote in epoch {epoch}");
         self.epochs.last_vote = epoch;
         self.raise_epoch(epoch);
         self.changed();

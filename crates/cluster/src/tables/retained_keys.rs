@@ -47,10 +47,7 @@ impl RetainedKeys {
             self.shown.clear();
         }
         let kept = lost.minus(&due);
-        debug_assert!(
-            nodes.me().slots().is_disjoint(&kept.union(&due)),
-            "the keys of an own slot are given up"
-        );
+        assert!(nodes.me().slots().is_disjoint(&kept.union(&due)), "the keys of an own slot are given up");
         let hide = (!kept.is_empty()).then(|| NodeOrder::HideSlots { slots: kept.ranges() });
         let drop = (!due.is_empty()).then(|| NodeOrder::DropSlots { slots: due.ranges() });
         hide.into_iter().chain(drop).collect()

@@ -1,6 +1,6 @@
 //! The owners of the slots, and all else that this node knows about a slot.
 //!
-//! Debug builds check these rules with each change:
+//! Each change asserts these rules. Rules 1 and 3 need a look at all nodes, so only debug builds check them.
 //!
 //! 1. The owner of a slot, the slot set of that node and the number of voters agree.
 //! 2. Each change of an owner has a [`Cause`]. A claim needs a greater epoch than the last one, unless another node owns the
@@ -420,7 +420,7 @@ impl SlotTable {
     }
 
     fn mark_stale(&mut self, nodes: &NodeTable, slots: &SlotSet) {
-        debug_assert!(slots.is_disjoint(nodes.me().slots()), "the keys of an own slot are marked as stale");
+        assert!(slots.is_disjoint(nodes.me().slots()), "the keys of an own slot are marked as stale");
         self.stale_keys = self.stale_keys.union(slots);
     }
 
@@ -462,10 +462,7 @@ impl SlotTable {
             if previous == owner {
                 continue;
             }
-            debug_assert!(
-                self.is_allowed(nodes, slot, owner, cause),
-                "{cause:?} gives slot {slot} to {owner:?}"
-            );
+            assert!(self.is_allowed(nodes, slot, owner, cause), "{cause:?} gives slot {slot} to {owner:?}");
             if let Some(previous) = previous {
                 if owner.is_some() && !self.unclaimed.contains(slot) {
                     self.outdated_claims.entry(previous).or_default().insert(slot);

@@ -127,6 +127,7 @@ impl ReplyQueue {
             self.pop_front();
         }
         if self.entries.is_empty() {
+            assert!(self.ready_bytes == 0, "a reply has left the queue without being sent");
             self.entries.shrink_to(KEPT_ENTRIES);
         }
     }

@@ -360,3 +360,17 @@ fn no_vote_against_the_claim_of_the_target() {
         assert_eq!(outputs.updates(SLOT).contains(&(id(1), 60, true)), is_claimed);
     }
 }
+
+#[test]
+fn odd_epochs_from_a_file_or_a_peer_break_no_assertion() {
+    for (current_epoch, last_vote_epoch) in [(0, 0), (6, 9), (u64::MAX, 0), (u64::MAX, u64::MAX)] {
+        let mut bench =
+            Bench::start(config(), Some(&NodesConf { current_epoch, last_vote_epoch, ..saved(1) }));
+        bench.command(ClusterCommand::BumpEpoch);
+        bench.tell(NodeMessage::AgreeOnEpoch { ticket: 1, above: 0, source: id(0), slots: only(0) });
+        bench.after(3 * TIMEOUT_MS);
+        bench.pong(in_epoch(2, u64::MAX));
+        bench.after(3 * TIMEOUT_MS);
+        assert!(bench.outputs.saved().last_vote_epoch >= last_vote_epoch);
+    }
+}
