@@ -198,6 +198,8 @@ pub enum NodeMessage {
         source: NodeId,
         slots: SlotRanges,
     },
+    /// This node has the keys of slots that the primary which it has replaced still owns, and that primary is down.
+    InheritSlots,
     /// CONFIG SET changed the configuration.
     ConfigChanged(Arc<ClusterConfig>),
 }

@@ -178,7 +178,7 @@ impl ClusterMachine {
         for link in links {
             self.send_gossip(link, Body::Pong, entries.clone());
         }
-        self.election.inherit_late(&mut self.state);
+        self.election.inherit_late(&mut self.state, false);
         if self.state.take(Check::ManualFailover) {
             self.election.run_manual(&mut self.state, self.health.status());
         }
@@ -376,6 +376,7 @@ impl ClusterMachine {
                     self.run_slot_claims();
                 }
             }
+            NodeMessage::InheritSlots => self.election.inherit_late(state, true),
             NodeMessage::Progress => {}
             NodeMessage::ConfigChanged(config) => announce::apply_config(state, config),
         }

@@ -121,7 +121,7 @@ impl SlotSet {
         self.combine(other, |mine, theirs| mine & theirs)
     }
 
-    pub(crate) fn is_disjoint(&self, other: &Self) -> bool {
+    pub fn is_disjoint(&self, other: &Self) -> bool {
         self.intersection(other).is_empty()
     }
 

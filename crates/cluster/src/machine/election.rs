@@ -249,7 +249,7 @@ impl Election {
 
     /// Records that this node is about to follow `primary`.
     pub fn record_follow(&mut self, state: &State, primary: NodeKey) {
-        let is_same_shard = state.node(primary).is_some_and(|node| node.shard_id == state.me().shard_id);
+        let is_same_shard = state.is_of_my_shard(primary);
         self.never_synced |=
             state.my_primary() != Some(primary) && !(state.config().is_durable && is_same_shard);
         (self.phase, self.manual, self.replaced) = (Phase::Idle, None, None);
@@ -262,15 +262,18 @@ impl Election {
         self.relief = Relief::default();
     }
 
-    /// Takes the slots that the replaced primary had claimed without the knowledge of this node. With `durability`, this node
-    /// has their keys, and the other one can never serve them.
-    pub fn inherit_late(&mut self, state: &mut State) {
+    /// Takes the slots that the replaced primary had claimed without the knowledge of this node. This node has their
+    /// keys with `durability`, if it imports them, or if the executor says so with `has_keys`.
+    pub fn inherit_late(&mut self, state: &mut State, has_keys: bool) {
         self.replaced.take_if(|key| state.node(*key).is_none_or(Node::is_replica));
-        let has_leftovers = |node: &Node| node.has_slots() && node.config_epoch < state.me().config_epoch;
-        if let Some(old) = self
-            .replaced
-            .filter(|key| state.config().is_durable && state.node(*key).is_some_and(has_leftovers))
-        {
+        let has_leftovers = |node: &Node| {
+            let is_imported =
+                || node.slots().iter().all(|slot| state.slots().importing().contains_key(&slot));
+            node.has_slots()
+                && node.config_epoch < state.me().config_epoch
+                && (has_keys || state.config().is_durable || is_imported())
+        };
+        if let Some(old) = self.replaced.filter(|key| state.node(*key).is_some_and(has_leftovers)) {
             state.log(LogLevel::Warning, "Taking the slots that the replaced master had just claimed.");
             state.change_slots(|slots, nodes| slots.inherit(nodes, old));
             state.health_changed();

@@ -15,7 +15,7 @@ use super::effects::{Action, Effect};
 use super::key_moves;
 use super::state::State;
 use crate::messages::Header;
-use crate::tables::Claim;
+use crate::tables::{Claim, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeFlags, NodeId, SlotSet};
 use std::sync::Arc;
@@ -193,19 +193,20 @@ fn learn_slots(state: &mut State, sender: NodeKey, header: &Header, known_epoch:
             effects.extend(learn_claims(state, Claim { claimant: sender, epoch, slots, known_epoch }));
         }
         state.nodes_mut().share_slots(sender, slots);
-        if state.config().is_durable
-            && let Some(node) = state.node_mut(sender)
-        {
+        if let Some(node) = state.node_mut(sender) {
             node.withholds_slots = !is_known && !node.slots().minus(slots).is_empty();
         }
         // The sender may have replaced a node that had just claimed slots.
-        let replaced = state
-            .config()
-            .is_durable
+        let replaced = (state.config().is_durable || !is_known && header.shoal_version > 0)
             .then(|| primary_of_shard(state, sender))
             .flatten()
             .filter(|key| state.nodes().config_epoch(*key) < epoch);
         effects.extend(replaced.map(|about| Effect::Update { receiver: sender, about, granted: Vec::new() }));
+        // The claim of the replaced node can also arrive last.
+        let successor = if is_known { sender } else { key_moves::successor(state, sender) };
+        if successor != sender && state.votes(sender) && header.shoal_version > 0 {
+            effects.push(Effect::Update { receiver: successor, about: sender, granted: Vec::new() });
+        }
     }
     if !is_known {
         effects.extend(answer_old_claims(state, sender, epoch, slots));
@@ -239,8 +240,9 @@ fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
     let taken = learned.taken_from_shard;
     let is_emptied = taken > 0 && reopened == 0 && state.nodes().slots(state.nodes().my_shard()).is_empty();
     // The members of a shard stay together, even if another shard has taken its last slots.
-    let may_follow =
-        |key: &NodeKey| state.config().is_durable || state.node(*key).is_some_and(|node| node.is_shoal);
+    // After a restart, the news can come before the first message of the successor.
+    let may_be_shoal = |node: &Node| node.is_shoal || node.votes_on_claims.is_none();
+    let may_follow = |key: &NodeKey| state.config().is_durable || state.node(*key).is_some_and(may_be_shoal);
     let successor = is_emptied.then(|| primary_of_shard(state, state.nodes().my_shard())).flatten();
     if let Some(successor) = successor.filter(may_follow) {
         return decide_to_follow(state, SHARD_IS_EMPTY, successor);

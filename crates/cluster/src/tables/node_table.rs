@@ -77,7 +77,7 @@ pub struct Node {
     /// The time of this node's last vote for a replica of the node, and that replica. `None` once the result of the election is
     /// known.
     pub voted_at: Option<(Monotonic, NodeKey)>,
-    /// See [`crate::view::NodeFacts::withholds_slots`]. Only nodes with `durability` record it.
+    /// See [`crate::view::NodeFacts::withholds_slots`].
     pub withholds_slots: bool,
     /// The slots that the replica has claimed in the vote of `voted_at`. `None` after a restart.
     pub voted_slots: Option<Arc<SlotSet>>,

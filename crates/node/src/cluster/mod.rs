@@ -4,6 +4,7 @@
 mod claims;
 mod events;
 mod forwarding;
+mod leftovers;
 mod routing;
 mod shared;
 mod slot_migration;
@@ -24,6 +25,7 @@ use crate::persistence::Persistence;
 use crate::replication::{Reason, Replication};
 use claims::Claims;
 use events::ClusterEvents;
+use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
 use shoal_cluster::{
@@ -48,6 +50,7 @@ pub(crate) struct ClusterState {
     pub migrations: Migrations,
     pub targets: Targets,
     pub claims: Claims,
+    leftovers: Leftovers,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
     /// `None` without `cluster-forwarding`.
@@ -284,6 +287,7 @@ impl ClusterState {
         self.router = Router::new(&view);
         if let Some(old) = below.set_view(Arc::clone(&view)) {
             self.events.record(below.now, &old, &view);
+            self.leftovers.see_view(below, &mut self.migrations, &old, &view);
             if let Some(stats) = self.slot_stats.as_mut().filter(|_| !Arc::ptr_eq(&old.owners, &view.owners))
             {
                 stats.reset(|slot| !view.owns(slot));
@@ -321,6 +325,7 @@ impl ClusterState {
                     replication.unset_primary(below, Reason::Cluster);
                     // A candidate decides after its election.
                     if !below.is_replica() {
+                        self.migrations.spare_imported_keys(below);
                         self.migrations.drop_keys_of_others(below);
                     }
                 }

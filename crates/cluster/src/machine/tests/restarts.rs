@@ -176,3 +176,24 @@ fn a_lost_node_gets_one_ping_at_its_host_name() {
     let outputs = bench.receive_on(link, header(1), Body::Pong(Gossip::default()));
     assert_eq!(pick!(outputs.all, Output::Close { link } => *link), [link]);
 }
+
+#[test]
+fn a_primary_that_has_lost_its_slots_to_two_nodes_follows_its_successor() {
+    let mut bench =
+        Bench::start(ClusterConfig { allow_replica_migration: false, ..config() }, Some(&saved(0)));
+    for (node, config_epoch, slots) in [(3, 8, without(0, 0)), (1, 7, with(1, 0))] {
+        bench.receive(header(2), Body::Update { node: id(node), config_epoch, slots: slots.into() });
+    }
+    assert_eq!(bench.me().primary, Some(NodeKey(3)));
+}
+
+#[test]
+fn a_successor_inherits_a_late_claim_only_with_its_keys() {
+    let mut bench = Bench::new(4);
+    bench.pong(in_epoch(2, 7));
+    bench.failover(FailoverKind::Takeover);
+    bench.receive(header(0), Body::Update { node: id(1), config_epoch: 7, slots: Arc::new(only(0)) });
+    assert_eq!(bench.owner(0), Some(1));
+    bench.tell(NodeMessage::InheritSlots);
+    assert_eq!(bench.owner(0), Some(4));
+}

@@ -525,6 +525,17 @@ impl Migrations {
         self.hide_slots(below);
     }
 
+    /// Hides the keys that the replaced primary has imported, because it may have claimed their slots.
+    pub(super) fn spare_imported_keys(&mut self, below: &mut Below<'_>) {
+        let Some(view) = below.view().filter(|view| view.rivals().next().is_some()) else { return };
+        let last =
+            self.past.front().filter(|facts| facts.is_import && facts.state == Outcome::Success.word());
+        let slots =
+            self.imports.iter().map(ImportJob::facts).chain(last).flat_map(|facts| facts.slots.iter());
+        let slots = slots.filter(|slot| !view.owns(*slot) && !view.importing.contains_key(slot));
+        self.spared = Spared::new(below, slots.collect());
+    }
+
     /// Ends the imports of a predecessor, because a new one wants their slots.
     pub fn end_spared(&mut self, below: &mut Below<'_>, slots: &SlotSet) {
         let overlaps = |job: &&ImportJob| {
@@ -538,10 +549,12 @@ impl Migrations {
     }
 
     fn decide_spared(&mut self, below: &mut Below<'_>) {
-        if let Some(view) = below.view().filter(|_| !self.spared.slots().is_empty() && !below.is_replica()) {
-            let decided = self.spared.take_decided(view, below.now.monotonic);
-            self.settle_spared(below, &decided);
-        }
+        let decided = self.spared.take_decided(below);
+        let Some(view) = below.view().filter(|_| !decided.is_empty()).cloned() else { return };
+        self.drops.add(&decided.iter().filter(|slot| !view.owns(*slot)).collect());
+        self.show_to_imports(below, &view);
+        self.finish_drops_of_own_slots(below, &view);
+        self.hide_slots(below);
     }
 
     fn settle_spared(&mut self, below: &mut Below<'_>, slots: &SlotRanges) {

@@ -1,11 +1,12 @@
-//! The keys of foreign slots that an elected primary with `durability` must not delete yet.
+//! The keys of foreign slots that a promoted primary must not delete yet.
 //!
 //! Its predecessor may have claimed these slots, or may still do so. The source then deletes its keys, and this node inherits the
 //! slots as soon as it learns about that claim.
 
 use crate::base::Below;
 use shoal_cluster::slot_migration::PAUSE_MAX_MS;
-use shoal_cluster::{ClusterView, NodeFlags, SlotRanges, SlotSet};
+use shoal_cluster::{NodeFlags, NodeMessage, SlotRanges, SlotSet};
+use shoal_config::Durability;
 use shoal_state_machine::Monotonic;
 
 #[derive(Debug, Default)]
@@ -17,7 +18,9 @@ pub(super) struct Spared {
 
 impl Spared {
     pub fn new(below: &Below<'_>, slots: SlotSet) -> Self {
-        let wait_ms = PAUSE_MAX_MS.saturating_add(below.core.config.cluster_node_timeout_ms);
+        // With `async`, a predecessor that gets a late grant moves the keys here again.
+        let pause_ms = if below.core.config.durability == Durability::Async { 0 } else { PAUSE_MAX_MS };
+        let wait_ms = pause_ms.saturating_add(below.core.config.cluster_node_timeout_ms);
         Self { slots, decided_at: below.now.monotonic.plus_ms(wait_ms) }
     }
 
@@ -31,10 +34,20 @@ impl Spared {
     }
 
     /// Ends the wait of the slots whose owner is certain. Returns them.
-    pub fn take_decided(&mut self, view: &ClusterView, now: Monotonic) -> SlotRanges {
+    pub fn take_decided(&mut self, below: &mut Below<'_>) -> SlotRanges {
+        let Some(view) = below.view().filter(|_| !self.slots.is_empty() && !below.is_replica()).cloned()
+        else {
+            return SlotRanges::default();
+        };
+        if view.rivals().any(|node| node.flags.has(NodeFlags::FAILED) && !node.slots.is_disjoint(&self.slots))
+        {
+            below.host.cluster_bus().notify(NodeMessage::InheritSlots);
+        }
+        let is_due = below.now.monotonic >= self.decided_at
+            || below.core.config.durability == Durability::Async && view.rivals().next().is_none();
         let shard = view.my_facts().map(|myself| myself.shard_id);
         let is_decided = |slot: &u16| {
-            let stays_foreign = now >= self.decided_at
+            let stays_foreign = is_due
                 && view.route(*slot).owner.is_some_and(|owner| {
                     let is_silent =
                         owner.flags.has(NodeFlags::SUSPECTED) || owner.flags.has(NodeFlags::FAILED);
