@@ -384,7 +384,8 @@ impl ClusterMachine {
 
     fn on_message(&mut self, link: LinkId, message: &Message) {
         let Message { header, body } = message;
-        if !self.links.admit(&mut self.state, link, body) {
+        if slots::denies_own_promotion(&self.state, header) || !self.links.admit(&mut self.state, link, body)
+        {
             return;
         }
         let sender = self.links.identify(&mut self.state, link, header);

@@ -46,6 +46,16 @@ pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<
     learn_slots(state, sender, header, known_epoch)
 }
 
+/// Whether the owner of slots claims to follow its own replica, without a new epoch. It has started with a
+/// nodes.conf from before its promotion. Its messages are ignored, so it fails and a replica replaces it.
+/// Otherwise the shard would have no primary.
+pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
+    let followed = header.primary.and_then(|id| state.node(state.nodes().find(&id)?));
+    let sender = followed.and_then(|node| state.node(node.primary?)).filter(|node| node.id == header.sender);
+    header.shoal_version > 0
+        && sender.is_some_and(|node| node.votes() && header.config_epoch <= node.config_epoch)
+}
+
 /// Handles the UPDATE message, in which one node describes the slots of another.
 pub(super) fn on_update(state: &mut State, node: NodeId, epoch: u64, slots: &Arc<SlotSet>) -> Option<Effect> {
     let key = state.nodes().find(&node)?;

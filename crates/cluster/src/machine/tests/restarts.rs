@@ -197,3 +197,12 @@ fn a_successor_inherits_a_late_claim_only_with_its_keys() {
     bench.tell(NodeMessage::InheritSlots);
     assert_eq!(bench.owner(0), Some(4));
 }
+
+#[test]
+fn a_primary_with_a_file_from_before_its_promotion_is_not_believed() {
+    for (config_epoch, owner) in [(1, Some(1)), (2, Some(1)), (7, None)] {
+        let mut bench = Bench::new(0);
+        bench.pong(Header { primary: Some(id(4)), config_epoch, ..header(1) });
+        assert_eq!(bench.owner(1), owner);
+    }
+}
