@@ -223,8 +223,11 @@ impl Aof {
         self.is_sync_pending = health.is_sync_pending;
 
         if self.state == AofState::On && health.sync_error.is_none() {
+            // An event causes another turn, in which a member with `disk` tries its full disk again.
+            if health.error.is_none() || health.synced_bytes != self.synced_bytes {
+                below.raise(Event::Synced);
+            }
             self.record_synced(health.synced_bytes, below.changes.positions());
-            below.raise(Event::Synced);
         }
         if let Some(reason) = health.sync_error {
             self.record_lost_sync(below, &reason);
