@@ -24,7 +24,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             match secrets.judge(connection.stream.secret()) {
                 Verdict::Stays => {}
                 Verdict::EndsWhenIdle if service.is_link_busy(link) => {
-                    self.review_at_us = now_us + SHORT_INTERVAL_US
+                    self.review_at_us = now_us + SHORT_INTERVAL_US;
                 }
                 Verdict::EndsWhenIdle | Verdict::Ends => ending.push(connection.handle),
             }

@@ -1,7 +1,7 @@
 //! The directives that follow from the options of `shoal up`.
 //!
-//! `redis.conf` belongs to the user, so it only includes the files that the launcher rewrites. A node that the user
-//! restarts from that file then has all its settings.
+//! `redis.conf` belongs to the user, so it only includes the files that the launcher rewrites. A node that
+//! the user restarts from that file then has all its settings.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -11,7 +11,8 @@ use super::directory::{DataDirectory, SECRET_FILE};
 use super::plan::Plan;
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
-/// These names are relative to the directory of a node, because `include` would read `[` in a path as a pattern.
+/// These names are relative to the directory of a node, because `include` would read `[` in a path as a
+/// pattern.
 const COMMON_FILE: &str = "../shoal.conf";
 const METRICS_FILE: &str = "shoal.metrics";
 

@@ -5,7 +5,7 @@
 //! ```text
 //!  local, within maxclients-admin-reserve ─▶ Reserve ─┬─ begins a link between nodes ─▶ Link
 //!  otherwise ──────────────────────────────▶ Waiting ─┼─ other clients have left ─────▶ Client
-//!                                                     └─ other command, or silence ───▶ the error, and the end
+//!                                                     └─ other command, or silence ───▶ refused
 //! ```
 
 use crate::client_core::{ClientCore, PROTECTED_MODE};
@@ -141,7 +141,8 @@ impl ClientCore {
             session.close = Close::AfterReply;
             return Err(ErrorReply::new(PROTECTED_MODE));
         }
-        // A replica begins with PING. Those of Redis continue after NOAUTH, and those of Shoal after both errors.
+        // A replica begins with PING. Those of Redis continue after NOAUTH, and those of Shoal after both
+        // errors.
         if self.take_free_place(session)
             || command.id == CommandId::Ping && !self.is_admitted(session)
             || command.id == CommandId::Auth

@@ -1,7 +1,8 @@
 //! The trusted authorities, and the check of a certificate against them.
 //!
-//! AWS-LC decides, with the rules of OpenSSL. webpki only names the reason of a refusal: it knows only the forms of
-//! the public web, and ignores several limits. Both see only the authorities that are valid at that moment.
+//! AWS-LC decides, with the rules of OpenSSL. webpki only names the reason of a refusal: it knows only the
+//! forms of the public web, and ignores several limits. Both see only the authorities that are valid at that
+//! moment.
 
 use crate::certificate::{self, CertificateFacts, Purpose};
 use crate::libcrypto::{self, Certificate, INTERMEDIATES_MAX};

@@ -37,7 +37,8 @@ const BUSY_LIMIT: Duration = Duration::from_secs(10);
 
 pub type SecretId = u64;
 
-/// The protocol inside a link. The handshake names it, so messages of the bus cannot be passed off as commands.
+/// The protocol inside a link. The handshake names it, so messages of the bus cannot be passed off as
+/// commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Traffic {
     Bus,

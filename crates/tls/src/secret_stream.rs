@@ -187,7 +187,7 @@ impl<S: Read + Write> Read for SecretStream<S> {
             match buffer[..count].first() {
                 None => return Ok(0),
                 first if first == OFFER.as_bytes().first() => {
-                    self.line = buffer[..count.min(LINE_MAX_BYTES)].to_vec()
+                    self.line = buffer[..count.min(LINE_MAX_BYTES)].to_vec();
                 }
                 Some(_) if self.may_be_plain() => {
                     self.state = self.take_socket().map_or(State::Empty, State::Plain);

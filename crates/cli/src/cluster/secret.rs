@@ -20,7 +20,7 @@ pub(super) fn give(known: &mut Member, new: &mut Member) -> Step {
     let address = new.node.address();
     match rule.get(REQUIRED) {
         None => {
-            fail!("[ERR] Node {address} cannot use {SECRET}. Set {REQUIRED} no on all other nodes first.")
+            fail!("[ERR] Node {address} cannot use {SECRET}. Set {REQUIRED} no on all other nodes first.");
         }
         Some(value) if value == b"yes" => return Ok(()),
         Some(_) => {}

@@ -1,8 +1,8 @@
 //! Removes the entries of deleted names, without letting an old copy bring them back.
 //!
-//! When all nodes have the same table, one of them adds a *mark* for each origin. A table with this mark has seen
-//! all changes of that origin up to the mark's time. If it lacks such an entry, the entry was deleted. So marks
-//! travel only together with all other entries that the receiver lacks.
+//! When all nodes have the same table, one of them adds a *mark* for each origin. A table with this mark has
+//! seen all changes of that origin up to the mark's time. If it lacks such an entry, the entry was deleted.
+//! So marks travel only together with all other entries that the receiver lacks.
 //!
 //! A mark has the form of a deleted directive, which earlier versions pass on.
 
