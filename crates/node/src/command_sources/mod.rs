@@ -41,7 +41,9 @@ impl Node {
         loop {
             while let Some(event) = below.next_event() {
                 match event {
-                    Event::Synced | Event::Acknowledged => {
+                    // A tick reports a sync, so a sync must not ask for the next tick.
+                    Event::Synced => replication.waits.serve(below, &replication.primary, &persistence.aof),
+                    Event::Acknowledged => {
                         cluster.migrations.record_acknowledged();
                         replication.waits.serve(below, &replication.primary, &persistence.aof);
                     }
