@@ -48,7 +48,7 @@ mod vote;
 use crate::messages::{self, Body, Extensions, GossipEntry, Header, Message};
 use crate::nodes_conf::NodesConf;
 use crate::tables::Node;
-use crate::view::{ClusterView, NodeKey};
+use crate::view::{ClusterView, NodeKey, RestartStage};
 use crate::{
     ClusterConfig, Input, LinkId, LogLevel, MachineMessage, NodeFlags, NodeId, NodeMessage, NodeStatus,
     Output,
@@ -499,6 +499,12 @@ impl ClusterMachine {
         self.state.order(orders);
         key_moves::record_shown(&mut self.state, sender, header);
         epochs::resolve_collision(&mut self.state, sender, header);
+        if slots::knows_forgotten_claim(&self.state, header)
+            && self.health.restart_stage() != RestartStage::Comparing
+            && !self.hand_over.is_asking(&self.state)
+        {
+            self.carry_out_one(Effect::HandOver);
+        }
     }
 
     /// Handles the news about other nodes. This function removes no node from the table.

@@ -66,6 +66,10 @@ impl HandOver {
         Some(self.ask(state, replica))
     }
 
+    pub fn is_asking(&self, state: &State) -> bool {
+        self.asked.is_some_and(|(replica, _)| self.asks(state, replica))
+    }
+
     /// Whether messages to `target` ask it to take over.
     pub fn asks(&self, state: &State, target: NodeKey) -> bool {
         self.asked.is_some_and(|(replica, until)| replica == target && state.now() < until)

@@ -46,14 +46,24 @@ pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<
     learn_slots(state, sender, header, known_epoch)
 }
 
-/// Whether the owner of slots claims to follow its own replica, without a new epoch. It has started with a
-/// nodes.conf from before its promotion. Its messages are ignored, so it fails and a replica replaces it.
-/// Otherwise the shard would have no primary.
+/// Whether the owner of slots claims to follow its own replica or an unknown node, without a new epoch. It has
+/// started with a nodes.conf from before its promotion. Its messages are ignored, so it fails and a replica
+/// replaces it. Otherwise the shard would have no primary.
 pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
-    let followed = header.primary.and_then(|id| state.node(state.nodes().find(&id)?));
-    let sender = followed.and_then(|node| state.node(node.primary?)).filter(|node| node.id == header.sender);
-    header.shoal_version > 0
-        && sender.is_some_and(|node| node.votes() && header.config_epoch <= node.config_epoch)
+    let Some(primary) = header.primary.filter(|_| header.shoal_version > 0) else { return false };
+    let nodes = state.nodes();
+    let Some(sender) = nodes.find(&header.sender).filter(|&key| state.votes(key)) else { return false };
+    header.config_epoch <= nodes.config_epoch(sender)
+        && nodes.find(&primary).and_then(|key| nodes.get(key)).is_none_or(|node| node.primary == Some(sender))
+}
+
+/// Whether a replica knows a later claim of this node, which has started with a nodes.conf from before it.
+pub(super) fn knows_forgotten_claim(state: &State, header: &Header) -> bool {
+    let me = state.me();
+    header.primary == Some(me.id)
+        && header.config_epoch > me.config_epoch
+        && me.is_primary()
+        && !header.slots.minus(me.slots()).is_empty()
 }
 
 /// Handles the UPDATE message, in which one node describes the slots of another.

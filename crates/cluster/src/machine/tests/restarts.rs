@@ -3,7 +3,6 @@
 use super::addresses::names_on;
 use super::*;
 use crate::messages::ReplicaCopy;
-use crate::view::RestartStage;
 
 /// A primary that has loaded its files.
 fn restarted(has_keys_of_shard: bool, replication_offset: u64) -> Bench {
@@ -200,9 +199,21 @@ fn a_successor_inherits_a_late_claim_only_with_its_keys() {
 
 #[test]
 fn a_primary_with_a_file_from_before_its_promotion_is_not_believed() {
-    for (config_epoch, owner) in [(1, Some(1)), (2, Some(1)), (7, None)] {
+    for (primary, config_epoch, owner) in
+        [(4, 1, Some(1)), (4, 2, Some(1)), (STRANGER, 1, Some(1)), (4, 7, None), (2, 1, None)]
+    {
         let mut bench = Bench::new(0);
-        bench.pong(Header { primary: Some(id(4)), config_epoch, ..header(1) });
+        bench.pong(Header { primary: Some(id(primary)), config_epoch, ..header(1) });
         assert_eq!(bench.owner(1), owner);
+    }
+}
+
+#[test]
+fn a_primary_with_a_file_from_before_its_last_claim_hands_over() {
+    for (config_epoch, is_asked) in [(1, false), (7, true)] {
+        let mut bench = Bench::new(0);
+        bench.pong(header(3));
+        let outputs = bench.pong(Header { config_epoch, slots: with(0, 1).into(), ..header(3) });
+        assert_eq!(outputs.gossip().any(|(_, ping)| ping.extensions.take_over), is_asked);
     }
 }
