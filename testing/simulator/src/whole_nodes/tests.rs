@@ -200,6 +200,38 @@ fn a_power_cut_while_keys_move_loses_nothing() {
 }
 
 #[test]
+fn a_target_that_is_replaced_as_it_claims_leaves_no_slots_behind() {
+    let target = Who { shard: 1, rank: 0 };
+    for (seed, at_us) in (0..).zip((215_000..275_000).step_by(5000)) {
+        let mut plan = Plan { promise: Promise::Asynchronous, ..plan_with(Step::MoveSlot { to: 1 }) };
+        let fault = Step::Fault {
+            fault: Fault::CutOff { clients: 0 },
+            nodes: vec![target, PRIMARY],
+            for_us: 4_000_000,
+        };
+        plan.episodes[0].steps.push((at_us, fault));
+        plan.settings.shards = 5;
+        plan.episodes[0]
+            .steps
+            .insert(0, (0, Step::Command(REPLICA, "CONFIG SET cluster-replica-no-failover yes")));
+        World::new(seed, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+#[test]
+fn a_node_that_waits_for_its_disk_or_its_replica_rests() {
+    let mut plan = plan_with(Step::Fault { fault: Fault::FullDisk, nodes: vec![PRIMARY], for_us: 1_000_000 });
+    plan.settings.durability = Durability::Disk;
+    plan.settings.storage = Storage::EverySecond;
+    check_passes(&plan);
+    let nodes = vec![Who { shard: 1, rank: 1 }];
+    let mut plan = plan_with(Step::Fault { fault: Fault::Pause, nodes, for_us: 1_000_000 });
+    plan.episodes[0].steps.push((200_000, Step::MoveSlot { to: 1 }));
+    plan.settings.storage = Storage::EverySecond;
+    check_passes(&plan);
+}
+
+#[test]
 fn a_disk_that_does_not_sync_is_found() {
     let nodes = (0..3).flat_map(|shard| [0, 1].map(|rank| Who { shard, rank })).collect();
     let step = Step::Fault { fault: Fault::PowerCut, nodes, for_us: 100_000 };
