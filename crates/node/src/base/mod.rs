@@ -64,7 +64,7 @@ pub(crate) struct Base {
     pub dataset: Dataset,
     pub changes: ChangeLog,
     pub observers: KeyObservers,
-    pub snapshots: Snapshots,
+    snapshots: Snapshots,
     pub hot_keys: Option<Box<HotKeys>>,
     pub pauses: Pauses,
     pub stats: NodeStats,

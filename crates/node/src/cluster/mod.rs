@@ -333,7 +333,7 @@ impl ClusterState {
                 NodeOrder::DropSlots { slots } => self.migrations.drop_slots(below, &slots),
                 NodeOrder::DropAllKeys => {
                     below.record_all_keys(None);
-                    below.dataset.keys_mut().clear_all();
+                    below.dataset.clear_keys();
                     // The files must not bring the keys back at the next start.
                     below.changes.add_own(0, ["FLUSHALL"]);
                     persistence.save_emptiness(below);

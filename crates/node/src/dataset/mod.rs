@@ -77,10 +77,6 @@ impl Dataset {
         ((&mut self.keyspace).into(), &self.options)
     }
 
-    pub fn keys_mut(&mut self) -> &mut Keyspace {
-        &mut self.keyspace
-    }
-
     pub fn options(&self) -> &StoreOptions {
         &self.options
     }

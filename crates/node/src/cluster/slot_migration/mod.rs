@@ -746,7 +746,7 @@ impl Migrations {
             let ranges: Vec<_> = imported
                 .chain(self.drops.hidden().chain(self.spared.slots().iter()).map(|slot| (slot, slot)))
                 .collect();
-            base.dataset.keys_mut().hide_slots(&ranges);
+            base.dataset.hide_slots(&ranges);
         }
     }
 }

@@ -560,7 +560,7 @@ impl Primary {
         handle: Handle,
         session: &mut Session,
     ) {
-        let text = match below.snapshots.running().map(|snapshot| snapshot.target) {
+        let text = match below.snapshots().running().map(|snapshot| snapshot.target) {
             Some(SnapshotTarget::File) => {
                 if let Some(origin) = joinable_origin(&self.replicas, below, handle) {
                     let mut own = Some((handle, session));
@@ -595,7 +595,7 @@ impl Primary {
 
     /// Starts a snapshot for waiting replicas if it is due.
     fn start_due_snapshot(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
-        if below.snapshots.running().is_some() {
+        if below.snapshots().running().is_some() {
             return;
         }
         let waited_ms = |stage: Stage| match stage {
@@ -740,7 +740,7 @@ impl Primary {
         let Stage::InSnapshot { target: SnapshotTarget::File, .. } = left.stage else {
             return self.cancel_useless_stream(below, left);
         };
-        let is_writing = below.snapshots.is_writing(SnapshotTarget::File);
+        let is_writing = below.snapshots().is_writing(SnapshotTarget::File);
         let others = self.replicas.in_stage(|replica| matches!(replica.stage, Stage::InSnapshot { .. }));
         // With save points, the file is also needed for persistence.
         if is_writing && others.is_empty() && below.core.config.save.0.is_empty() {
@@ -751,7 +751,7 @@ impl Primary {
     }
 
     fn cancel_useless_stream(&mut self, below: &mut Below<'_>, replica: &Replica) {
-        let is_streaming = below.snapshots.is_writing(SnapshotTarget::Stream);
+        let is_streaming = below.snapshots().is_writing(SnapshotTarget::Stream);
         if is_streaming
             && self.snapshot_receivers().is_empty()
             && matches!(replica.stage, Stage::InSnapshot { .. })
