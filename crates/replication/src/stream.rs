@@ -57,7 +57,7 @@ impl Stream {
 
     /// The allocated memory in bytes.
     pub fn size_bytes(&self) -> usize {
-        self.size_bytes
+        self.size_bytes + size_class(self.blocks.capacity() * size_of::<Vec<u8>>())
     }
 
     pub fn append(&mut self, bytes: &[u8]) {
@@ -83,6 +83,9 @@ impl Stream {
             self.kept_from = end;
             self.size_bytes -= size_class(block.capacity());
             self.blocks.pop_front();
+if self.blocks.len() < self.blocks.capacity() / 4 {
+self.blocks.shrink_to(2 * self.blocks.len());
+}
         }
     }
 
