@@ -22,6 +22,8 @@ const RETRY_MS: u64 = 100;
 const IGNORED_BYTES: u64 = 1024 * 1024;
 /// The time for which a measurement of all clients is used. Growth after the measurement counts immediately.
 const MEASUREMENT_MS: u64 = 100;
+/// The data of all clients from which they are measured before a large eviction.
+const NOTICED_BYTES: u64 = 32 * 1024;
 /// Measuring a client takes less time than evicting this many bytes.
 const MEASUREMENT_COST_BYTES: u64 = 1024;
 
@@ -140,14 +142,14 @@ impl ClientCore {
     }
 
     /// Measures the clients again before this many bytes of keys are evicted, if that takes much longer. A
-    /// reply may have become the only owner of a large value.
+    /// reply may have become the only owner of a large value, or evictions may have caused many messages.
     pub fn measure_clients_before(
         &mut self,
         evicted_bytes: u64,
         now: Now,
         own: Option<&mut (Handle, &mut Session)>,
     ) {
-        if self.client_memory.measured.is_some()
+        if self.client_memory.data_bytes >= NOTICED_BYTES
             && evicted_bytes > self.clients.count() as u64 * MEASUREMENT_COST_BYTES
         {
             self.count_all_clients(now, own);

@@ -172,6 +172,20 @@ fn slow_clients_do_not_cause_eviction() {
 }
 
 #[test]
+fn messages_about_evicted_keys_evict_no_further_keys() {
+    let mut fixture = fixture("allkeys-lru");
+    fixture.configure(&["notify-keyspace-events", "Ee"]);
+    for _ in 0..10 {
+        let listener = fixture.connect();
+        fixture.run_as(listener, "SUBSCRIBE __keyevent@0__:evicted");
+    }
+    (0..80).for_each(|number| fixture.check(&format!("SET {number:01000} v"), "+OK"));
+    fixture.check("CONFIG SET maxmemory 1060000", "+OK");
+    (0..5).for_each(|_| fixture.check("PING", "+PONG"));
+    assert!((50..60).contains(&fixture.node.keyspace().len()), "{}", fixture.node.keyspace().len());
+}
+
+#[test]
 fn a_lower_limit_takes_effect_at_once() {
     let mut fixture = fixture("allkeys-random");
     let value = "x".repeat(1000);
