@@ -83,9 +83,9 @@ impl Stream {
             self.kept_from = end;
             self.size_bytes -= size_class(block.capacity());
             self.blocks.pop_front();
-if self.blocks.len() < self.blocks.capacity() / 4 {
-self.blocks.shrink_to(2 * self.blocks.len());
-}
+            if self.blocks.len() < self.blocks.capacity() / 4 {
+                self.blocks.shrink_to(2 * self.blocks.len());
+            }
         }
     }
 

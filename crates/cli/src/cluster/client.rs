@@ -167,7 +167,7 @@ impl Member {
     pub(super) fn known_nodes(&mut self) -> Step<Vec<Node>> {
         match self.call(&["PING"]) {
             Err(CallError::Refused(text)) if text.starts_with("LOADING ") => {
-                drop(self.call_or_complain(&["PING"])?)
+                drop(self.call_or_complain(&["PING"])?);
             }
             Ok(_) | Err(CallError::Refused(_)) => {}
             Err(error) => return Err(self.complain(&error)),

@@ -61,7 +61,7 @@ pub(super) fn write_in_pieces(
 ) {
     match text {
         RdbString::Bytes(bytes) if bytes.len() > PIECE_BYTES => {
-            write_long(bytes, compressor.is_some(), output, &mut drain)
+            write_long(bytes, compressor.is_some(), output, &mut drain);
         }
         _ => write_string(text, compressor, output),
     }

@@ -37,7 +37,7 @@ fn rewritten(fixture: &Fixture, max_string_bytes: usize) -> Fixture {
     options.store.max_string_bytes = max_string_bytes;
     let mut reader = RequestReader::new();
     reader.feed(&Snapshot::new(&fixture.keyspace, &options).to_vec());
-    let mut copy = Fixture::default();
+    let mut copy = Fixture::after(&[]);
     copy.now_ms = fixture.now_ms;
     while let Some(request) = reader.next(&Limits::default()).unwrap() {
         let reply = copy.run_request(&OwnedRequest::copy(&request));
