@@ -7,7 +7,7 @@
 use super::effects::Effect;
 use super::state::State;
 use crate::tables::Node;
-use crate::{LogLevel, NodeStatus};
+use crate::{LogLevel, NodeStatus, PrimaryLink};
 use shoal_state_machine::Monotonic;
 
 /// The shortest trouble after which a primary wants to be replaced. Otherwise that time is node-timeout.
@@ -34,7 +34,9 @@ impl Relief {
         let (has_trouble, wait_ms) = match state.my_primary_node() {
             Some(primary) => {
                 let is_fit = status.members > 1 && !status.is_unable;
-                (is_fit && (primary.wants_relief || primary.is_suspected()), REPLICA_WAIT_MS)
+                let is_weak =
+                    primary.wants_relief || primary.is_suspected() || has_lost_stream(state, status);
+                (is_fit && is_weak, REPLICA_WAIT_MS)
             }
             None => (status.is_unable, state.config().node_timeout_ms.max(PRIMARY_WAIT_MIN_MS)),
         };
@@ -59,4 +61,14 @@ impl Relief {
         let others = state.nodes().replicas_of(primary).filter(|(_, node)| agrees(node));
         1 + others.count() > status.members / 2
     }
+}
+
+/// Whether the primary has refused this replica for long. A process that starts again and again, for example on
+/// a full disk, answers on the bus, but never lives long enough to ask for relief.
+fn has_lost_stream(state: &State, status: &NodeStatus) -> bool {
+    let wait_ms = state.config().node_timeout_ms.max(PRIMARY_WAIT_MIN_MS).saturating_mul(2);
+    // The offset is 0 during a full synchronisation.
+    status.has_been_in_step
+        && status.replication_offset > 0
+        && matches!(status.primary_link, PrimaryLink::Down { since_ms } if since_ms >= wait_ms)
 }
