@@ -110,12 +110,10 @@ fn a_durable_group_under_sentinels_is_linearizable() {
 #[test]
 fn durable_shards_recover_from_rare_orders_of_events() {
     let options = Options { promise: Promise::Linearizable, ..Options::default() };
-    // A late order promotes a replica, while the restarted primary needs its vote.
-    Simulation::WholeGroup.passes(1901..1902, options);
-    // A power cut just after the first synchronisation of the only member that returns.
-    Simulation::WholeNodes.passes(979..980, options);
-    // The target of a migration restarts between the grant and its claim.
-    Simulation::WholeNodes.passes(1144..1145, options);
+    // A primary returns with a directory in which it follows a forgotten node.
+    Simulation::WholeNodes.passes(90..91, options);
+    // The target of a migration returns with a directory from before its claim.
+    Simulation::WholeNodes.passes(121..122, options);
 }
 
 #[test]
@@ -228,6 +226,17 @@ fn a_node_that_waits_for_its_disk_or_its_replica_rests() {
     let mut plan = plan_with(Step::Fault { fault: Fault::Pause, nodes, for_us: 1_000_000 });
     plan.episodes[0].steps.push((200_000, Step::MoveSlot { to: 1 }));
     plan.settings.storage = Storage::EverySecond;
+    check_passes(&plan);
+}
+
+#[test]
+fn a_primary_that_starts_again_and_again_is_replaced() {
+    let mut plan =
+        plan_with(Step::Fault { fault: Fault::FullDisk, nodes: vec![PRIMARY], for_us: 10_000_000 });
+    plan.episodes[0].steps.push((1_500_000, Step::ExpectService));
+    plan.settings.durability = Durability::Replicated;
+    plan.settings.replicas = 2;
+    plan.settings.directives.push(("cluster-fast-failure-detection", "no"));
     check_passes(&plan);
 }
 
