@@ -28,6 +28,9 @@ const NUMBERS: &[&str] = &[
     "failed migrations",
     "migrations by key",
     "returned slots",
+    // A replaced target had just claimed them.
+    "handed slots",
+    "inherited slots",
     "changes of users",
     "damaged directories",
     "full disks",
@@ -37,7 +40,9 @@ const NUMBERS: &[&str] = &[
 ];
 
 /// Beginnings of log lines of a node, and the numbers that count them.
-const COUNTED_LINES: [(&str, &str); 3] = [
+const COUNTED_LINES: [(&str, &str); 5] = [
+    ("This node has been replaced", "handed slots"),
+    ("Taking the slots that the replaced", "inherited slots"),
     ("Failover election won", "promotions"),
     ("+promoted-slave", "promotions"),
     ("Full resync from master", "full syncs"),

@@ -200,19 +200,20 @@ fn a_power_cut_while_keys_move_loses_nothing() {
 #[test]
 fn a_target_that_is_replaced_as_it_claims_leaves_no_slots_behind() {
     let target = Who { shard: 1, rank: 0 };
-    for (seed, at_us) in (0..).zip((215_000..275_000).step_by(5000)) {
-        let mut plan = Plan { promise: Promise::Asynchronous, ..plan_with(Step::MoveSlot { to: 1 }) };
-        let fault = Step::Fault {
-            fault: Fault::CutOff { clients: 0 },
-            nodes: vec![target, PRIMARY],
-            for_us: 4_000_000,
-        };
-        plan.episodes[0].steps.push((at_us, fault));
-        plan.settings.shards = 5;
-        plan.episodes[0]
-            .steps
-            .insert(0, (0, Step::Command(REPLICA, "CONFIG SET cluster-replica-no-failover yes")));
-        World::new(seed, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"));
+    let cut_off = |nodes, for_us| Step::Fault { fault: Fault::CutOff { clients: 0 }, nodes, for_us };
+    for (absence_us, name) in [(100_000, "handed slots"), (4_000_000, "inherited slots")] {
+        let is_reached = (215_000..290_000).step_by(3000).any(|at_us| {
+            let mut plan = Plan { promise: Promise::Asynchronous, ..plan_with(Step::Join) };
+            plan.settings.shards = 5;
+            plan.episodes[0].steps = vec![
+                (200_000, Step::MoveSlot { to: 1 }),
+                (at_us, cut_off(vec![target, PRIMARY], 400_000)),
+                (at_us, Step::Command(Who { shard: 1, rank: 1 }, "CLUSTER FAILOVER FORCE")),
+                (at_us + 100_000, cut_off(vec![target], absence_us)),
+            ];
+            World::new(at_us, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"))[name] > 0
+        });
+        assert!(is_reached, "no run has {name}");
     }
 }
 
