@@ -27,15 +27,17 @@ impl Leftovers {
         old: &ClusterView,
         view: &ClusterView,
     ) {
+        let now = below.now.monotonic;
         let is_async = below.core.config.durability == Durability::Async;
         let myself = view.my_facts().filter(|myself| is_async && !myself.slots.is_empty());
         let successor =
             view.rivals().filter(|node| !node.slots.is_empty()).max_by_key(|node| node.config_epoch);
         let Some((myself, successor)) = myself.zip(successor) else {
-            self.next_attempt_at = None;
+            // An overtaken message can show the successor as a replica for a moment.
+            self.next_attempt_at.take_if(|at| myself.is_none() || *at <= now);
             return;
         };
-        let now = below.now.monotonic;
+
         let was_replica = old.node(successor.key).is_some_and(|node| node.flags.has(NodeFlags::REPLICA));
         let is_due = self.next_attempt_at.is_some_and(|at| at <= now);
         if is_due || was_replica && successor.slots.iter().any(|slot| old.owns(slot)) {
