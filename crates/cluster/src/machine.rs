@@ -479,7 +479,7 @@ impl ClusterMachine {
                 self.gossip.record_newcomer(key);
                 return Some(key);
             }
-            Peer::Wrong(effect) => self.carry_out(effect),
+            Peer::Wrong(effect) => self.carry_out(effect.map(|effect| *effect)),
         }
         None
     }

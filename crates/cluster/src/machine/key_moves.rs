@@ -140,7 +140,7 @@ pub(super) fn resume(state: &mut State, moves: &[KeyMove]) {
         match (side, state.owns(slot)) {
             (MoveSide::Migrating, true) => state.slots_mut().set_migrating(slot, Some(other)),
             (MoveSide::Importing | MoveSide::Taken, false) => {
-                state.slots_mut().set_importing(slot, Some(other))
+                state.slots_mut().set_importing(slot, Some(other));
             }
             _ => {}
         }

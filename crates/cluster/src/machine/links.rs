@@ -59,7 +59,7 @@ pub(super) enum Peer {
     /// The peer has just completed the handshake and sent its name.
     Introduced(NodeKey),
     /// The peer is another node, or the link does not exist any more.
-    Wrong(Option<Effect>),
+    Wrong(Option<Box<Effect>>),
 }
 
 /// A connection of the bus.
@@ -246,7 +246,7 @@ impl Links {
                     // The known node has answered at an address that this node was told to meet.
                     self.set_address(state, sender, host, header);
                 }
-                return Peer::Wrong(Some(Effect::Remove(key)));
+                return Peer::Wrong(Some(Box::new(Effect::Remove(key))));
             }
             state.nodes_mut().rename(key, header.sender);
             if let Some(node) = state.node_mut(key) {
@@ -268,7 +268,7 @@ impl Links {
                 );
                 state.log(LogLevel::Warning, text);
                 state.changed();
-                return Peer::Wrong(record_stranger(state, key));
+                return Peer::Wrong(record_stranger(state, key).map(Box::new));
             }
             return Peer::Wrong(None);
         }
