@@ -366,6 +366,7 @@ directives! {
     replica_priority: u32 = 100, "replica-priority" / "slave-priority", integer(0, INT), [];
     /// Whether a replica outside a cluster keeps its keys when its primary returns empty, with older data or as another server.
     /// `REPLICAOF` lets it follow again. `auto` protects while Shoal's Sentinels watch the replica.
+    /// In a cluster, `no` limits the time that an empty primary waits for its replicas.
     replica_protect_data: ProtectData = ProtectData::Auto, "replica-protect-data", Kind::Choice(ProtectData::WORDS), [NEWER];
     /// Whether a replica refuses writes.
     replica_read_only: bool = true, "replica-read-only" / "slave-read-only", Kind::Bool, [];
