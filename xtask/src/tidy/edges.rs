@@ -35,7 +35,10 @@ const LAYERS: &[Layer] = &[
     pure("script", &["protocol"]),
     pure("replication", &["state-machine", "protocol", "formats"]),
     pure("cluster", &["state-machine", "protocol", "formats", "replication"]),
-    pure("sentinel", &["state-machine", "protocol", "acl", "config", "server-core", "replication"]),
+    pure(
+        "sentinel",
+        &["state-machine", "protocol", "acl", "config", "server-core", "replication", "formats"],
+    ),
     pure("upstream", &["state-machine", "protocol", "acl", "config", "server-core"]),
     pure("proxy", &["state-machine", "protocol", "acl", "config", "server-core", "upstream"]),
     pure(
@@ -102,7 +105,10 @@ const LAYERS: &[Layer] = &[
     shell("cli", &["protocol", "client", "formats", "tls"]),
     shell("console", &["protocol", "formats", "tls", "client", "cli"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
-    shell("launcher", &["state-machine", "protocol", "formats", "cluster", "system", "tls", "client", "cli"]),
+    shell(
+        "launcher",
+        &["state-machine", "protocol", "formats", "cluster", "system", "tls", "client", "cli", "replication"],
+    ),
     shell("model", &["state-machine", "protocol", "formats", "replication"]),
     shell(
         "simulator",
