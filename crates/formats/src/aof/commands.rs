@@ -98,7 +98,7 @@ impl CommandReader {
         self.previous_size.filter(|_| !self.ignores_checksums)
     }
 
-    /// Continues without a check in the block in which the file ends. Returns `None` if there is no such block, or if
+    /// Continues without a check in the block in which the file ends. Returns `None` without such a block, or if
     /// it may have lost a sector.
     pub fn enter_short_block(&mut self) -> Option<ShortBlock> {
         let (line, next) = self.line().ok()??;

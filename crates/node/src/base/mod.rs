@@ -15,7 +15,7 @@ pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
 pub(crate) use pause::{
-    Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, is_paused, may_write, needed_access,
+    Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys, is_paused, may_write, needed_access,
 };
 pub(crate) use record::Cause;
 pub use stats::NodeStats;

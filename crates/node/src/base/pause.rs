@@ -3,7 +3,7 @@
 use shoal_cluster::SlotSet;
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
-use shoal_protocol::{Command, CommandId, ErrorReply};
+use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::Monotonic;
 
@@ -197,6 +197,14 @@ const UNFLAGGED_READS: [CommandId; 5] = [
     CommandId::FunctionDump,
     CommandId::FunctionList,
 ];
+
+/// Whether a request is a subcommand of DEBUG that shows keys.
+pub(crate) fn inspects_keys(command: &Command, request: &Request<'_>) -> bool {
+    const NAMES: [&str; 7] =
+        ["DIGEST", "DIGEST-VALUE", "HTSTATS", "HTSTATS-KEY", "LISTPACK", "OBJECT", "QUICKLIST"];
+    let is_listed = |word: &[u8]| NAMES.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(word));
+    command.id == CommandId::Debug && request.iter().nth(1).is_some_and(is_listed)
+}
 
 /// The smallest gate that stops a command. `None` if its reply shows no data. Messages of Pub/Sub are not data.
 pub(crate) fn needed_access(session: &Session, command: &Command, flags: Flags) -> Option<Hold> {

@@ -1,7 +1,7 @@
 //! Decides whether a command can run now. The order of the checks is the same as in Redis.
 
 use super::{Admission, Refusal};
-use crate::base::{Base, Hold, PauseKind, Pressure, is_paused, may_write, needed_access};
+use crate::base::{Base, Hold, PauseKind, Pressure, inspects_keys, is_paused, may_write, needed_access};
 use crate::cluster::{Knowledge, Misroute, RequestKeys, UNINFORMED};
 use crate::commands::{needs_shared_settings, waits_for_name};
 use crate::context::{Caller, Source};
@@ -125,7 +125,9 @@ impl Node {
         // ASK and TRYAGAIN show which keys exist.
         if let Some(gate) = self.base.pauses.gate().filter(|_| !self.base.dataset.is_loading())
             && matches!(misroute, None | Some(Misroute::HalfMoved | Misroute::Elsewhere { is_ask: true, .. }))
-            && needed_access(session, command, flags).is_some_and(|needed| needed <= gate.stops)
+            && needed_access(session, command, flags)
+                .or(inspects_keys(command, &keys.request).then_some(Hold::All))
+                .is_some_and(|needed| needed <= gate.stops)
         {
             return Err(Refusal::Gate);
         }
@@ -157,6 +159,11 @@ impl Node {
         if self.replication.has_replaced_data() && needed_access(session, command, flags).is_some() {
             return Err(ErrorReply::new(
                 "MASTERDOWN This former primary has not caught up with the new one.",
+            ));
+        }
+        if self.replication.quorum.is_damaged() && needed_access(session, command, flags).is_some() {
+            return Err(ErrorReply::new(
+                "MASTERDOWN This member has damaged files, and has not caught up yet.",
             ));
         }
         if self.replication.is_stale(config) {

@@ -287,7 +287,9 @@ impl Replication {
     pub fn tick(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         self.waits.expire(below, &self.primary, &persistence.aof);
         self.advance_failover(below);
-        self.quorum.review_outage(below.now.monotonic, persistence.check_disk(&below.core.config).is_ok());
+        let has_disk = persistence.check_disk(&below.core.config).is_ok();
+        let (quorum, wiring) = self.wiring(&mut persistence.aof);
+        quorum.review_outage(below.now.monotonic, &wiring, has_disk);
         self.primary.close_replicas_over_soft_limit(below);
         if below.now.monotonic < self.next_cron_at {
             return;

@@ -1,18 +1,17 @@
 //! Tests for files with flipped bits, lost sectors and missing ends.
 
 use super::tests::{FIRST, started};
+use crate::change_log::encoded;
 use crate::host::SnapshotReport;
 use crate::testing::Fixture;
+use shoal_formats::aof::BlockHead;
 use std::collections::BTreeMap;
 
 type Files = BTreeMap<String, Vec<u8>>;
 
-/// Writes one block for each batch of commands.
-fn write(fixture: &mut Fixture, batches: &[&[&str]]) -> Files {
-    for lines in batches {
-        lines.iter().for_each(|line| drop(fixture.run(line)));
-        fixture.node.flush_aof(&mut fixture.host);
-    }
+fn write(fixture: &mut Fixture, lines: &[&str]) -> Files {
+    lines.iter().for_each(|line| drop(fixture.run(line)));
+    fixture.node.flush_aof(&mut fixture.host);
     fixture.host.aof.files.clone()
 }
 
@@ -37,7 +36,7 @@ fn load(files: Files, checksums: &str) -> Result<Fixture, String> {
 fn no_flipped_bit_changes_the_data() {
     for name in [FIRST, "appendonly.aof.2.base.aof"] {
         let mut fixture = started(&[("aof-use-rdb-preamble", "no")]);
-        write(&mut fixture, &[&["SET a balance=1000", "INCR b"], &["SET c 0123456789"]]);
+        write(&mut fixture, &["SET a balance=1000", "INCR b", "SET c 0123456789"]);
         if name != FIRST {
             fixture.run("BGREWRITEAOF");
             fixture.end_snapshot(Ok(SnapshotReport::default()));
@@ -46,7 +45,7 @@ fn no_flipped_bit_changes_the_data() {
         for at in 0..files[name].len() {
             match load(changed(&files, name, |bytes| bytes[at] ^= 1 << (at % 8)), "yes") {
                 Ok(mut loaded) => {
-                    assert_eq!(loaded.run("MGET a b c"), fixture.run("MGET a b c"), "{name} {at}")
+                    assert_eq!(loaded.run("MGET a b c"), fixture.run("MGET a b c"), "{name} {at}");
                 }
                 Err(reason) => assert!(reason.contains(name) && reason.contains("offset"), "{reason}"),
             }
@@ -56,7 +55,7 @@ fn no_flipped_bit_changes_the_data() {
 
 #[test]
 fn an_edited_file_loads_without_the_check() {
-    let files = write(&mut started(&[]), &[&["SET a 1", "FLUSHDB"], &["SET b 2"]]);
+    let files = write(&mut started(&[]), &["SET a 1", "FLUSHDB", "SET b 2"]);
     let files = changed(&files, FIRST, |bytes| {
         *bytes = String::from_utf8_lossy(bytes).replace("*1\r\n$7\r\nFLUSHDB\r\n", "").into_bytes();
     });
@@ -66,11 +65,15 @@ fn an_edited_file_loads_without_the_check() {
 
 #[test]
 fn a_torn_block_keeps_its_whole_commands_and_can_be_continued() {
-    let files = write(&mut started(&[]), &[&["INCR n"], &["INCR n", "INCR n", "INCR n"]]);
+    let block = encoded(&["INCR", "n"]).repeat(3);
+    let files = changed(&write(&mut started(&[]), &["INCR n"]), FIRST, |bytes| {
+        bytes.extend(BlockHead::of(&[&block], 0).to_line());
+        bytes.extend(block);
+    });
     for size in 0..files[FIRST].len() {
         let whole = String::from_utf8_lossy(&files[FIRST][..size]).matches("\nn\r\n").count();
         let mut loaded = load(changed(&files, FIRST, |bytes| bytes.truncate(size)), "yes").unwrap();
-        let mut again = load(write(&mut loaded, &[&["INCRBY n 10"]]), "yes").unwrap();
+        let mut again = load(write(&mut loaded, &["INCRBY n 10"]), "yes").unwrap();
         assert_eq!(again.run("GET n"), format!("\"{}\"", whole + 10), "{size}");
     }
 }
@@ -81,7 +84,7 @@ fn a_lost_sector_is_a_torn_end_only_before_its_sync() {
     for is_synced in [false, true] {
         let mut fixture = started(&[]);
         fixture.host.aof.synced_bytes = (!is_synced).then_some(0);
-        let files = write(&mut fixture, &[&["SET a 1"], &[&long], &["SET b 1"]]);
+        let files = write(&mut fixture, &["SET a 1", &long, "SET b 1"]);
         let loaded = load(changed(&files, FIRST, |bytes| bytes[512..1024].fill(0)), "yes");
         assert_eq!(
             loaded.ok().map(|mut loaded| loaded.run("DBSIZE")).as_deref(),
@@ -93,7 +96,7 @@ fn a_lost_sector_is_a_torn_end_only_before_its_sync() {
 #[test]
 fn a_shortened_file_before_the_last_is_refused() {
     let mut fixture = started(&[]);
-    let files = write(&mut fixture, &[&["SET a 1"], &["BGREWRITEAOF", "SET b 1"]]);
+    let files = write(&mut fixture, &["SET a 1", "BGREWRITEAOF", "SET b 1"]);
     assert_eq!(load(files.clone(), "yes").unwrap().run("DBSIZE"), ":2");
     let reason = load(changed(&files, FIRST, Vec::clear), "yes").err().unwrap();
     assert!(reason.contains("1.incr.aof ends at offset 0"), "{reason}");

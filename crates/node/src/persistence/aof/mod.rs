@@ -184,6 +184,9 @@ impl Aof {
         below.notice(&format!("{verb} AOF incr file {name} on server start"));
         self.state = AofState::On;
         below.changes.aof.open();
+        if !below.changes.aof.is_empty() {
+            self.sync(below);
+        }
         self.delete_history(below);
         Ok(())
     }

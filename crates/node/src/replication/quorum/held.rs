@@ -1,6 +1,6 @@
 //! The replies that wait for a majority. Each turn puts the new output of a client behind one mark.
 
-use crate::base::Base;
+use crate::base::{Base, Below};
 use shoal_replication::quorum::Rule;
 use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
@@ -25,6 +25,8 @@ struct Mark {
     client: u64,
     bytes: usize,
     need: Need,
+    /// The end of the commands, before the sync of this node.
+    held_at: Monotonic,
 }
 
 #[derive(Debug, Default)]
@@ -51,7 +53,7 @@ impl HeldReplies {
     }
 
     /// Holds the new output of all clients. Without a need, output is only held behind earlier output.
-    pub fn hold(&mut self, base: &mut Base, need: Option<Need>) {
+    pub fn hold(&mut self, base: &mut Base, need: Option<Need>, held_at: Monotonic) {
         let need = need.filter(|_| Rule::HoldReplies.applies());
         base.core.clients.for_each_pending(|handle, session| {
             let behind = || self.marks.back().filter(|_| session.output.has_held()).map(|mark| mark.need);
@@ -64,6 +66,7 @@ impl HeldReplies {
                         client: session.id,
                         bytes,
                         need,
+                        held_at,
                     }));
                 }
                 None => session.output.approve_new(),
@@ -72,8 +75,14 @@ impl HeldReplies {
     }
 
     /// Lets the output leave whose need is met.
-    pub fn release(&mut self, base: &mut Base, is_met: impl Fn(Need) -> bool) {
-        self.take_while(base, is_met, |session, bytes| session.output.release(bytes));
+    pub fn release(&mut self, below: &mut Below<'_>, is_met: impl Fn(Need) -> bool) {
+        for mark in self.marks.iter().take_while(|mark| is_met(mark.need)) {
+            let wait_us = below.now.monotonic.0.saturating_sub(mark.held_at.0);
+            below.stats.durability_waits.record_us(wait_us);
+            below.stats.durability_wait_us += wait_us;
+            below.base.core.record_latency(below.now, "durability-wait", wait_us);
+        }
+        self.take_while(below, is_met, |session, bytes| session.output.release(bytes));
     }
 
     /// Disconnects the clients of these needs, because their outcome is unknown. Returns their number.

@@ -167,7 +167,7 @@ impl Leading {
         }
     }
 
-    fn sort_output(&mut self, below: &mut Below<'_>, now: Monotonic, _ran_at: Monotonic) {
+    fn sort_output(&mut self, below: &mut Below<'_>, now: Monotonic, ran_at: Monotonic) {
         let (confirmed, lease_until) =
             (self.confirmed().filter(|_| self.has_slots), self.leader.lease_until());
         let is_met =
@@ -175,7 +175,7 @@ impl Leading {
         self.held.release(below, is_met);
         let has_shown_data = below.pauses.gate().is_none_or(|gate| gate.stops != Hold::All);
         let need = Need { offset: below.changes.stream.changed_until(), at: now };
-        self.held.hold(below, Some(need).filter(|need| has_shown_data && !is_met(*need)));
+        self.held.hold(below, Some(need).filter(|need| has_shown_data && !is_met(*need)), ran_at);
     }
 
     fn revise(&mut self, below: &mut Below<'_>, own: &mut Own, peers: &mut Peers, facts: Facts) -> bool {

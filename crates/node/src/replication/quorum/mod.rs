@@ -321,14 +321,19 @@ impl Quorum {
     }
 
     /// Runs at each tick. `has_disk` is false while data files cannot be written.
-    pub(super) fn review_outage(&mut self, now: Monotonic, has_disk: bool) {
+    pub(super) fn review_outage(&mut self, now: Monotonic, wiring: &Wiring<'_>, has_disk: bool) {
         let Some(own) = &self.own else { return };
         self.has_disk = has_disk && own.file.error().is_none();
         let answers = |id| id == own.seat.id() || self.peers.answering(id).is_some();
         let is_out = match (&self.role, own.seat.members()) {
-            (Role::Follower(following), _) => following.notice().is_none(),
+            (Role::Follower(following), _) => {
+                let has_stream = |upstream: &Upstream| upstream.is_up() || upstream.is_synchronising();
+                following.notice().is_none() || !wiring.upstream.as_ref().is_some_and(has_stream)
+            }
             (Role::Candidate(_) | Role::Leader(_), _) if !self.has_disk => true,
-            (Role::Leader(_), Some(members)) => !members.is_majority(answers),
+            (Role::Leader(_), Some(members)) => {
+                !members.is_majority(answers) || wiring.primary.replicas().count() < members.current.len() / 2
+            }
             (Role::Candidate(campaign), _) => campaign.lacks_voters(own, &self.peers),
             _ => false,
         };
@@ -587,6 +592,10 @@ fn facts_of(below: &Below<'_>, aof: &Aof) -> Facts {
 
 /// Brings all changes and the offset after them to the disk.
 fn sync_files(below: &mut Below<'_>, aof: &mut Aof) {
+    // Messages advance the offset without a command in the file, and a restart must find each acknowledged offset.
+    if below.changes.stream.has_backlog() {
+        below.changes.note_place();
+    }
     if !below.changes.aof.is_empty() || aof.synced_offset() != Some(below.changes.stream.offset()) {
         aof.sync(below);
     }

@@ -28,7 +28,7 @@ fn save_before_sync(below: &mut Below<'_>, persistence: &mut Persistence) -> Res
     persistence.save_now(below)?;
     if below.core.config.durability != Durability::Async {
         let last = format!("{}.before-sync", below.core.config.dbfilename);
-        // Usually there is no such file.
+        // Usually the file does not exist.
         let _ = below.host.configuration().rename(&last, &format!("{last}.older"));
     }
     below.host.received_snapshot().keep_old()
