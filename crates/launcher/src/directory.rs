@@ -32,7 +32,8 @@ const MANAGER_LOG: &str = "shoal.manager.log";
 pub(super) const SECRET_FILE: &str = "shoal.secret";
 /// The directives that a new node copies from an existing one, so that its keys are as safe as the others.
 /// Without `cluster-databases`, the node could not hold all keys.
-const STORAGE_DIRECTIVES: [&str; 4] = ["cluster-databases", "appendonly", "appendfsync", "save"];
+const STORAGE_DIRECTIVES: [&str; 6] =
+    ["cluster-databases", "appendonly", "appendfsync", "save", "maxmemory", "maxmemory-policy"];
 /// The beginning of every configuration file that this launcher writes.
 const MARK: &str = "# Written by `shoal up`.";
 /// The node timeout. It allows a failover within a few seconds, but is long enough for a busy machine.

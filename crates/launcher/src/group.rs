@@ -69,7 +69,7 @@ pub(super) fn ask(mut client: Client, is_sentinel: bool) -> Result<Answer, Clien
     let answer = if is_sentinel {
         read_sentinel(client.text(&["SENTINEL", "MYID"])?, &client.text(&["INFO", "sentinel"])?)
     } else {
-        read_server(&client.text(&["INFO", "server"])?, &client.text(&["INFO", "replication"])?)
+        read_server(&client.text(&["INFO", "server"])?, &client.text(&["INFO"])?)
     };
     answer.ok_or(ClientError::UnexpectedReply)
 }
@@ -86,6 +86,7 @@ fn read_server(server: &str, replication: &str) -> Option<Answer> {
         is_copying: field("master_sync_in_progress") == Some("1"),
         online_replicas: online_replicas(replication),
         durability: Durability::read(replication),
+        disk_fault: shoal_cli::disk_fault(replication),
         ..Answer::default()
     })
 }

@@ -57,6 +57,8 @@ pub(super) struct Answer {
     pub watched: Option<Watched>,
     /// The report of a server whose level is not `async`.
     pub durability: Option<Durability>,
+    /// The work on the disk that fails.
+    pub disk_fault: Option<&'static str>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -143,7 +145,11 @@ pub(super) fn ask_node(
 /// Checks the health of the cluster or group. The error is the first problem found.
 pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
     if plan.is_cluster() { cluster_health(reports) } else { group::health(plan, reports) }?;
-    promise::readiness(reports)
+    let disk_fault = |report: &NodeReport| {
+        let work = report.answer.as_ref().ok()?.disk_fault?;
+        Some(format!("{} cannot {work}", report.address()))
+    };
+    reports.iter().find_map(disk_fault).map_or_else(|| promise::readiness(reports), Err)
 }
 
 fn cluster_health(reports: &[NodeReport]) -> Result<(), String> {
@@ -226,7 +232,7 @@ pub(super) fn nodes_when_loaded(client: &mut Client) -> Result<String, ClientErr
 fn ask(mut client: Client) -> Result<Answer, ClientError> {
     let nodes = nodes_when_loaded(&mut client)?;
     let cluster = client.text(&["CLUSTER", "INFO"])?;
-    let replication = client.text(&["INFO", "replication"])?;
+    let replication = client.text(&["INFO"])?;
     read(&nodes, &cluster, &replication).ok_or(ClientError::UnexpectedReply)
 }
 
@@ -253,6 +259,7 @@ fn read(nodes: &str, cluster: &str, replication: &str) -> Option<Answer> {
         online_replicas: online_replicas(replication),
         watched: None,
         durability: Durability::read(replication),
+        disk_fault: shoal_cli::disk_fault(replication),
     })
 }
 

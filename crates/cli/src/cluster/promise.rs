@@ -51,7 +51,7 @@ impl Promise {
                     log!(Error, "[ERR] {shard}: {}\n", report.verdict());
                 }
                 Some(report) if report.holds && report.lagging.is_empty() => {
-                    log!(Success, "[OK] {shard}: {}\n", report.verdict())
+                    log!(Success, "[OK] {shard}: {}\n", report.verdict());
                 }
                 Some(report) => log!(Warning, "[WARNING] {shard}: {}\n", report.verdict()),
             }

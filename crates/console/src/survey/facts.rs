@@ -4,13 +4,6 @@ use super::topology::Form;
 use crate::text::property;
 use shoal_cli::{Durability, info_field, info_number};
 
-/// The fields of INFO that say `err` if data do not reach the disk, and the failed work.
-const DISK_FAULTS: [(&str, &str); 3] = [
-    ("aof_last_write_status", "write its append-only file"),
-    ("rdb_last_bgsave_status", "save a snapshot"),
-    ("aof_last_bgrewrite_status", "rewrite its append-only file"),
-];
-
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Facts {
     pub form: Form,
@@ -112,7 +105,7 @@ impl Facts {
             clients_max: number("maxclients"),
             durability: Durability::read(info),
             has_append_only_file: number("aof_enabled") == 1,
-            disk_fault: DISK_FAULTS.iter().find(|(field, _)| text(field) == "err").map(|(_, work)| *work),
+            disk_fault: shoal_cli::disk_fault(info),
             is_cluster_down: state == Some("fail"),
             settings_digest: info_field(info, "shared_settings_digest").map(str::to_owned),
             id: None,
