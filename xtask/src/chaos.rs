@@ -9,7 +9,7 @@ pub struct Options {
     /// Duration of the faults
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Selects the faults and the load
+    /// Selects the settings, the faults and the load
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Run shards of three members with this level, and allow no loss at a failover. Needs Go. The level async fails

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 /// The port on which the nodes listen.
 pub const PORT: u16 = 7000;
+const FORWARDING_PORT: u16 = PORT + 1000;
 const TIMEOUTS: Timeouts =
     Timeouts { connect: Some(Duration::from_millis(300)), reply: Some(Duration::from_millis(1000)) };
 const REDIRECTIONS_MAX: usize = 5;
@@ -33,6 +34,14 @@ pub enum Answer {
 /// Connects to a node. Returns `None` if the node does not answer in time.
 fn connect(target: SocketAddr, timeouts: Timeouts) -> Option<Connection> {
     Connection::connect(&target.into(), timeouts).ok()
+}
+
+/// Opens a connection to the ordinary port of a node. Its replies may take longer than `durability-timeout`.
+pub fn open(node: usize) -> Option<Connection> {
+    connect(
+        SocketAddr::new(address(node).into(), PORT),
+        Timeouts { reply: Some(Duration::from_secs(7)), ..TIMEOUTS },
+    )
 }
 
 /// Sends one command to a node on a new connection. Returns `None` if the node does not answer.
@@ -67,6 +76,8 @@ pub struct Client {
     pub reach: Reach,
     timeouts: Timeouts,
     nodes: usize,
+    port: u16,
+    database: usize,
     rng: Rng,
     connections: BTreeMap<SocketAddr, Connection>,
     owners: BTreeMap<u16, SocketAddr>,
@@ -83,7 +94,24 @@ pub struct Written<'a> {
 impl Client {
     pub fn new(nodes: usize, rng: Rng) -> Self {
         let (connections, owners) = (BTreeMap::new(), BTreeMap::new());
-        Self { reach: Reach::All, timeouts: TIMEOUTS, nodes, rng, connections, owners }
+        Self {
+            reach: Reach::All,
+            timeouts: TIMEOUTS,
+            nodes,
+            port: PORT,
+            database: 0,
+            rng,
+            connections,
+            owners,
+        }
+    }
+
+    pub fn in_database(self, database: usize) -> Self {
+        Self { database, ..self }
+    }
+
+    pub fn forwarded(self) -> Self {
+        Self { port: FORWARDING_PORT, ..self }
     }
 
     /// Sets the time after which the outcome of a request is unknown.
@@ -106,7 +134,7 @@ impl Client {
     pub fn call(&mut self, key: &str, words: &[&str]) -> (Answer, Option<SocketAddr>) {
         let slot = key_slot(key.as_bytes());
         let node = if let Reach::Only(node) = self.reach { node } else { self.rng.index(self.nodes) };
-        let anyone = SocketAddr::new(address(node).into(), PORT);
+        let anyone = SocketAddr::new(address(node).into(), self.port);
         let mut target = self.owners.get(&slot).copied().unwrap_or(anyone);
         let mut is_asking = false;
         for _ in 0..REDIRECTIONS_MAX {
@@ -127,7 +155,9 @@ impl Client {
             let error = String::from_utf8_lossy(error).into_owned();
             let Some(next) = redirection(&error) else {
                 self.owners.remove(&slot);
-                return (Answer::Refused(error), None);
+                // A forwarding node names the node at which it has lost a request.
+                let is_lost = error.contains(&format!(":{PORT}"));
+                return (if is_lost { Answer::Unknown } else { Answer::Refused(error) }, None);
             };
             is_asking = error.starts_with("ASK ");
             if !is_asking {
@@ -157,7 +187,11 @@ impl Client {
             return None;
         }
         if let std::collections::btree_map::Entry::Vacant(entry) = self.connections.entry(target) {
-            entry.insert(connect(target, self.timeouts)?);
+            let mut connection = connect(target, self.timeouts)?;
+            if self.database > 0 {
+                connection.text(&["SELECT", &self.database.to_string()]).ok()?;
+            }
+            entry.insert(connection);
         }
         self.connections.get_mut(&target)
     }

@@ -124,7 +124,12 @@ impl Cluster {
         words.extend(["--cluster-replicas", &replicas, "--cluster-yes"]);
         cluster.manage(&words)?;
         cluster.wait_until_whole()?;
+        settings.variety.fill(nodes)?;
         Ok(cluster)
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     pub fn len(&self) -> usize {
@@ -149,6 +154,7 @@ impl Cluster {
         command.args(["--bind", &address, "--protected-mode", "no", "--save", ""]);
         command.args(["--cluster-enabled", "yes", "--cluster-node-timeout", &NODE_TIMEOUT_MS.to_string()]);
         command.args(self.persistence_options(index));
+        command.args(self.settings.variety.options());
         // Replicas must keep their primary.
         command.args(["--cluster-allow-replica-migration", "no", "--cluster-announce-ip", &address]);
         command.arg("--dir").arg(self.disks[index].directory());

@@ -67,6 +67,36 @@ impl Disk {
             .map_err(|error| format!("deleting the data of a node: {error}"))
     }
 
+    /// Changes one of the append-only files that are not empty. `choice` is any number.
+    ///
+    /// # Errors
+    /// The file cannot be changed.
+    pub fn change_file(&self, choice: usize, change: impl FnOnce(&mut Vec<u8>)) -> Outcome<()> {
+        let attempt = || {
+            let entries = fs::read_dir(self.directory.join("appendonlydir"))?.flatten();
+            let mut paths: Vec<PathBuf> = entries
+                .filter(|entry| entry.file_name().to_string_lossy().starts_with("appendonly"))
+                .filter(|entry| entry.metadata().is_ok_and(|facts| facts.len() > 0))
+                .map(|entry| entry.path())
+                .collect();
+            paths.sort();
+            let path = paths.get(choice % paths.len().max(1)).ok_or(ErrorKind::NotFound)?;
+            let mut bytes = fs::read(path)?;
+            change(&mut bytes);
+            fs::write(path, bytes)
+        };
+        attempt().map_err(|error: std::io::Error| format!("damaging a file: {error}"))
+    }
+
+    /// Replaces the files with those of [`Disk::copy_to`].
+    ///
+    /// # Errors
+    /// The files cannot be replaced.
+    pub fn restore_from(&self, copy: &Path) -> Outcome<()> {
+        self.lose_data()?;
+        run(Command::new("cp").arg("-rT").arg(copy).arg(&self.directory))
+    }
+
     /// Copies the files to `target`, which outlives this process.
     ///
     /// # Errors

@@ -13,6 +13,7 @@
 //! - Every slot has one owner, and all nodes agree about it. No short fault caused a failover.
 //! - No write is missing that WAIT confirmed on every replica of its shard. No write is there twice.
 //! - The history of each key is linearizable between unplanned failovers.
+//! - No key is evicted. Each seed draws its [settings](variety), and the data always fit.
 //!
 //! The module [`strict`] has the runs for the directive `durability`, which allow no loss at a failover.
 
@@ -25,5 +26,6 @@ pub mod network;
 pub mod proxy;
 pub mod run;
 pub mod strict;
+pub mod variety;
 
 pub use shoal_harness::Outcome;

@@ -124,6 +124,8 @@ pub fn run(number: usize, settings: &Settings, mut rng: Rng, common: &Common) ->
     let is_strict = settings.durability.is_some();
     let (timeout, writes) = STRICT_ROLES[number % STRICT_ROLES.len()];
     let direct = Client::new(settings.nodes, rng.fork());
+    let is_forwarded = is_strict && settings.variety.has_forwarding && number >= STRICT_ROLES.len();
+    let direct = if is_forwarded { direct.forwarded() } else { direct };
     let (direct, pace) =
         if is_strict { (direct.with_reply_timeout(timeout), STRICT_PACE) } else { (direct, PACE) };
     let mut client = Caller { direct, proxy: settings.has_proxy.then(ProxyClient::default), is_strict };

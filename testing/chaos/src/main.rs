@@ -6,6 +6,8 @@ use shoal_chaos::cluster::Durability;
 use shoal_chaos::network::Network;
 use shoal_chaos::run::{Settings, run};
 use shoal_chaos::strict::porcupine;
+use shoal_chaos::variety::Variety;
+use shoal_state_machine::Rng;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
@@ -16,6 +18,7 @@ const USAGE: &str = "Usage: shoal-chaos --program PATH [--seed S] [--seconds N] 
 Runs a cluster of PATH, each node in a network namespace, under faults and load, and compares in the end. Takes root's
 rights for the namespaces. With --proxy, the clients use a proxy that knows the cluster. --keep leaves the nodes' files and logs, and says where.
 
+The seed chooses the settings of the nodes, and without --nodes and --proxy also their durability.
 With --durability, each shard has three members and no failover may lose a write. Porcupine also checks the history, which
 needs Go. --experiment only cuts a primary off with its client, and counts the lost writes. It needs redis-cli.";
 
@@ -54,6 +57,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             replicas: 0,
             durability: None,
             is_experiment: false,
+            variety: Variety::default(),
             clients: 0,
             has_proxy: false,
             uses_tls: false,
@@ -88,6 +92,12 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
     }
     if settings.is_experiment {
         settings.durability.get_or_insert(Durability::Async);
+    } else {
+        let rng = &mut Rng::new(settings.seed).fork();
+        settings.variety = Variety::draw(rng);
+        if settings.durability.is_none() && nodes.is_none() && !settings.has_proxy {
+            settings.durability = [None, Some(Durability::Replicated), Some(Durability::Disk)][rng.index(3)];
+        }
     }
     let is_strict = settings.durability.is_some();
     settings.replicas = replicas.unwrap_or(if is_strict { 2 } else { 1 });

@@ -8,6 +8,7 @@ use crate::load::{self, Common, History, TakeOver};
 use crate::network::Network;
 use crate::proxy::Proxy;
 use crate::strict;
+use crate::variety::Variety;
 use shoal_client::wait_for;
 use shoal_state_machine::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,7 @@ pub struct Settings {
     pub durability: Option<Durability>,
     /// Whether the run is the [fixed scenario](strict::experiment).
     pub is_experiment: bool,
+    pub variety: Variety,
     pub clients: usize,
     /// Whether the clients use a proxy in front of the cluster.
     pub has_proxy: bool,
@@ -55,6 +57,7 @@ pub fn run(settings: &Settings, prefix: &str, directory: &Path, mut say: impl Fn
     if settings.is_experiment {
         return strict::experiment::run(settings, prefix, directory, say);
     }
+    say(&format!("durability {:?}, options: {}", settings.durability, settings.variety.options().join(" ")));
     if settings.durability.is_some() {
         return strict::run(settings, prefix, directory, say);
     }
@@ -136,6 +139,7 @@ fn break_things(
         fault.carry_out(cluster, network).map_err(context)?;
         let ended = Instant::now();
         let after = cluster.wait_until_whole().map_err(context)?;
+        settings.variety.check(settings.nodes).map_err(context)?;
         let changed = changed_slots(&before, &after);
         let healing_s = ended.elapsed().as_secs_f64();
         say(&format!(

@@ -2,12 +2,13 @@
 //!
 //! Below `disk`, a killed node can lose data. So a fault kills at most one member of a shard.
 
+use super::harm::Harm;
 use crate::Outcome;
-use crate::client::ask;
+use crate::client::{PORT, ask, open};
 use crate::cluster::{Cluster, Durability, NODE_TIMEOUT_MS, View};
 use crate::faults::Fault as Plain;
 use crate::load::Common;
-use crate::network::Network;
+use crate::network::{Network, address};
 use crate::run::Settings;
 use shoal_client::wait_for;
 use shoal_protocol::cluster_nodes::parse_node;
@@ -16,6 +17,7 @@ use std::fmt;
 use std::time::Duration;
 
 const MOVED_SLOTS_MAX: u64 = 1500;
+const SLOTS_BY_KEYS_MAX: u16 = 100;
 /// The time limit for the start of a migration, and for its end.
 const MOVE_LIMIT: Duration = Duration::from_secs(30);
 /// A migration of the few keys of a run takes about this long.
@@ -62,6 +64,9 @@ pub enum Fault {
         down_ms: u64,
     },
     Move(Migration),
+    /// Slots move key by key, with the commands of `redis-cli`.
+    MoveKeys(Migration),
+    Harm(Harm),
     /// A fault hits the source or the target soon after the start of a migration.
     MoveAnd {
         migration: Migration,
@@ -89,6 +94,9 @@ impl Fault {
     /// Chooses a random fault for a healthy cluster with this view.
     pub fn draw(rng: &mut Rng, view: &View, settings: &Settings) -> Self {
         let mut shard = draw_shard(rng, view);
+        if rng.chance(2, 5) {
+            return Self::Harm(Harm::draw(rng, view, shard, settings));
+        }
         let (primary, replica) = (shard[0], shard[1]);
         // Half of the faults of single nodes hit a primary.
         let node = if rng.chance(1, 2) { primary } else { replica };
@@ -115,7 +123,12 @@ impl Fault {
                 }
             }
             12 => Self::KillAhead { primary, replica, behind_ms: 200 + rng.below(NODE_TIMEOUT_MS), down_ms },
-            13 | 14 => Self::Plain(Plain::Failover { replica }),
+            13 => Self::Plain(Plain::Failover { replica }),
+            14 => {
+                let migration = Migration::draw(rng, view);
+                let last = migration.last.min(migration.first + SLOTS_BY_KEYS_MAX);
+                Self::MoveKeys(Migration { last, ..migration })
+            }
             15 => Self::Move(Migration::draw(rng, view)),
             16 => {
                 let migration = Migration::draw(rng, view);
@@ -184,6 +197,8 @@ impl Fault {
                 last(*down_ms);
                 cluster.start_node(*node)?;
             }
+            Self::Harm(harm) => harm.carry_out(cluster, network, common)?,
+            Self::MoveKeys(migration) => migration.move_keys(cluster.settings().variety.databases())?,
             Self::Move(migration) => {
                 migration.start()?;
                 wait_for("the target owns the slots", MOVE_LIMIT, || migration.is_complete())?;
@@ -218,6 +233,28 @@ impl Migration {
             reply if reply == "OK" => Ok(()),
             reply => Err(format!("CLUSTER MIGRATESLOTS: {reply}")),
         }
+    }
+
+    fn move_keys(&self, databases: usize) -> Outcome<()> {
+        let mut source = open(self.from).ok_or("the source does not answer")?;
+        let mut target = open(self.to).ok_or("the target does not answer")?;
+        let from = source.text(&["CLUSTER", "MYID"])?;
+        let to = target.text(&["CLUSTER", "MYID"])?;
+        let host = address(self.to).to_string();
+        for slot in (self.first..=self.last).map(|slot| slot.to_string()) {
+            target.text(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from])?;
+            source.text(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to])?;
+            for database in (0..databases).map(|database| database.to_string()) {
+                source.text(&["SELECT", &database])?;
+                let keys = source.call(&["CLUSTER", "GETKEYSINSLOT", &slot, "1000"])?;
+                for key in keys.as_elements().unwrap_or_default().iter().filter_map(|key| key.as_text()) {
+                    source.text(&["MIGRATE", &host, &PORT.to_string(), &key, &database, "5000"])?;
+                }
+            }
+            target.text(&["CLUSTER", "SETSLOT", &slot, "NODE", &to])?;
+            source.text(&["CLUSTER", "SETSLOT", &slot, "NODE", &to])?;
+        }
+        Ok(())
     }
 
     fn is_complete(&self) -> bool {
@@ -267,6 +304,8 @@ impl fmt::Display for Fault {
             Self::LoseData { node, down_ms } => {
                 write!(formatter, "node {node} is killed and back without its data after {down_ms} ms")
             }
+            Self::Harm(harm) => harm.fmt(formatter),
+            Self::MoveKeys(migration) => write!(formatter, "{migration}, key by key"),
             Self::Move(migration) => migration.fmt(formatter),
             Self::MoveAnd { migration, after_ms, fault } => {
                 write!(formatter, "{migration}, and after {after_ms} ms {fault}")

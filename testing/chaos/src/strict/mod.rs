@@ -7,6 +7,7 @@
 
 pub mod experiment;
 mod faults;
+mod harm;
 pub mod porcupine;
 
 use crate::Outcome;
@@ -82,6 +83,7 @@ fn break_things(
         fault.carry_out(cluster, network, common).map_err(context)?;
         let ended = Instant::now();
         let after = cluster.wait_until_whole().map_err(context)?;
+        settings.variety.check(settings.nodes).map_err(context)?;
         let (healing_s, changed) = (ended.elapsed().as_secs_f64(), changed_slots(&before, &after).len());
         say(&format!(
             "{at:7.1} s  {fault}; whole after {healing_s:.1} s, {changed} slots have another owner"

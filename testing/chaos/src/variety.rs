@@ -1,0 +1,99 @@
+//! The settings that a seed chooses, so that features meet each other.
+
+use crate::Outcome;
+use crate::client::{Client, ask};
+use crate::load::read;
+use shoal_harness::field;
+use shoal_state_machine::Rng;
+
+/// The limit of a node with few clients. A run needs less than half of them.
+pub const CLIENTS_MAX: usize = 150;
+/// All data of a run fit into one node with this limit. Two copies of the largest value do not.
+const MEMORY_LIMIT: &str = "32mb";
+const LARGEST_VALUE_BYTES: usize = 16 << 20;
+const BALLAST_KEYS: usize = 200;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Variety {
+    pub has_memory_limit: bool,
+    /// The cluster holds values of very different sizes, which no client changes.
+    pub has_ballast: bool,
+    /// These values are in a second database.
+    pub has_databases: bool,
+    /// Some clients of a strict run use the forwarding port.
+    pub has_forwarding: bool,
+    pub has_few_clients: bool,
+    /// Full synchronisations are frequent and slow.
+    pub has_slow_replicas: bool,
+}
+
+impl Variety {
+    pub fn draw(rng: &mut Rng) -> Self {
+        Self {
+            has_memory_limit: rng.chance(2, 3),
+            has_ballast: rng.chance(2, 3),
+            has_databases: rng.chance(1, 2),
+            has_forwarding: rng.chance(1, 2),
+            has_few_clients: rng.chance(1, 2),
+            has_slow_replicas: rng.chance(1, 3),
+        }
+    }
+
+    /// The options of each node.
+    pub fn options(&self) -> Vec<String> {
+        let lines = [
+            (self.has_memory_limit, format!("--maxmemory {MEMORY_LIMIT} --maxmemory-policy allkeys-lru")),
+            (self.has_memory_limit || self.has_slow_replicas, "--repl-backlog-size 64kb".to_owned()),
+            (self.has_databases, "--cluster-databases 2".to_owned()),
+            (self.has_forwarding, "--cluster-forwarding yes".to_owned()),
+            (self.has_few_clients, format!("--maxclients {CLIENTS_MAX}")),
+            (self.has_slow_replicas, "--rdb-key-save-delay 2000 --key-load-delay 1000".to_owned()),
+        ];
+        let chosen = lines.iter().filter(|(is_chosen, _)| *is_chosen);
+        chosen.flat_map(|(_, line)| line.split(' ').map(str::to_owned)).collect()
+    }
+
+    pub fn databases(&self) -> usize {
+        1 + usize::from(self.has_databases)
+    }
+
+    /// Writes the values that no client changes.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub fn fill(&self, nodes: usize) -> Outcome<()> {
+        let mut client = self.ballast_client(nodes);
+        self.ballast().try_for_each(|(key, size)| {
+            read(&mut client, &key, &["SETRANGE", &key, &(size - 1).to_string(), "x"]).map(drop)
+        })
+    }
+
+    /// Checks that the data, which fit, have stayed.
+    ///
+    /// # Errors
+    /// A key is missing or was evicted.
+    pub fn check(&self, nodes: usize) -> Outcome<()> {
+        for node in 0..nodes {
+            let evicted = field(&ask(node, &["INFO", "stats"]).unwrap_or_default(), "evicted_keys");
+            if let Some(count) = evicted.filter(|count| count != "0") {
+                return Err(format!("node {node} has evicted {count} keys, although all data fit"));
+            }
+        }
+        let mut client = self.ballast_client(nodes);
+        self.ballast().try_for_each(|(key, size)| {
+            match read(&mut client, &key, &["STRLEN", &key])?.as_integer() {
+                Some(found) if found == size as i64 => Ok(()),
+                found => Err(format!("{key} had {size} bytes, and has {found:?}")),
+            }
+        })
+    }
+
+    fn ballast(&self) -> impl Iterator<Item = (String, usize)> {
+        let count = if self.has_ballast { BALLAST_KEYS } else { 0 };
+        (1..=count).map(|rank| (format!("ballast:{rank}"), LARGEST_VALUE_BYTES / rank.pow(3)))
+    }
+
+    fn ballast_client(&self, nodes: usize) -> Client {
+        Client::new(nodes, Rng::new(0)).in_database(self.databases() - 1)
+    }
+}
