@@ -1,8 +1,10 @@
 //! `durability` in one group of real processes. The simulator and `cargo xtask chaos` combine faults at random.
 
 mod cluster;
+mod damage;
 mod members;
 mod replies;
+mod sentinels;
 
 use crate::support::{LATER, Server, Setup, wait_for};
 
@@ -16,6 +18,10 @@ fn group(members: usize, lines: &str) -> Vec<Server> {
     servers.extend((1..members).map(|_| setup.clone().conf(&follow).start()));
     wait_for_members(&servers[0], members);
     servers
+}
+
+fn members_file(server: &Server) -> std::path::PathBuf {
+    server.path(&format!("members-{}.conf", server.port()))
 }
 
 fn field(server: &Server, name: &str) -> String {
@@ -46,6 +52,12 @@ fn promote(replica: &Server) {
 
 fn follow(replica: &Server, primary: &Server) {
     assert_eq!(replica.call(&["REPLICAOF", primary.host(), &primary.port().to_string()]), "OK");
+}
+
+/// Keeps the replicas from receiving the stream of this primary.
+fn lock_replicas_out(primary: &Server) {
+    assert_eq!(primary.call(&["ACL", "SETUSER", "default", "-psync", "-sync"]), "OK");
+    primary.call(&["CLIENT", "KILL", "TYPE", "replica"]);
 }
 
 /// Repeats a command while it is refused. Returns its reply.

@@ -9,7 +9,7 @@ use crate::support::{LATER, Port, SHOAL, Server, Setup, wait_for};
 use shoal_protocol::value::Value;
 use tempfile::TempDir;
 
-const FORMATS: [&str; 3] = ["stored/format-1", "stored/format-2", "stored/format-3"];
+const FORMATS: [&str; 4] = ["stored/format-1", "stored/format-2", "stored/format-3", "stored/format-10"];
 
 /// The first port of the nodes that `stored/write` has started with `shoal up`.
 const LAUNCHED_PORT: u16 = 20_500;
@@ -84,6 +84,24 @@ fn snapshots_replace_older_append_only_files() {
     let mut server = server(&format.join("switched-off"), "appendonly yes");
     server.start();
     assert_whole(&server, &format, "switched off");
+}
+
+#[test]
+fn a_base_of_commands_with_checksums_opens() {
+    let format = source("stored/format-10");
+    let mut server = server(&format.join("commands"), "appendonly yes");
+    server.start();
+    assert_eq!(server.call(&["GET", "a"]), "2");
+    assert_eq!(server.call(&["XLEN", "s"]), "1");
+}
+
+#[test]
+fn shared_settings_with_appended_changes_open() {
+    let lines = "cluster-enabled yes\ncluster-shared-settings yes\ncluster-secret a-secret-of-20-bytes";
+    let mut server = Setup::shoal().conf(lines).prepare();
+    fs::copy(source("stored/format-10/nodes.conf.shared"), server.path("nodes.conf.shared")).unwrap();
+    server.start();
+    assert_eq!(server.cli(&["ACL", "USERS"]), "alice\ndefault");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `durability` in a cluster.
 
-use super::{REFUSED, insist, wait_for_members};
+use super::{REFUSED, insist, lock_replicas_out, wait_for_members};
 use crate::support::{Cluster, Kind, LATER, wait_for};
 use shoal_harness::cluster::key_of;
 
@@ -93,4 +93,33 @@ fn a_slot_that_moves_key_by_key_stays_open_after_failovers() {
         connection.call(&["ASKING"]);
         connection.text(&["GET", &key]) == "1"
     });
+}
+
+#[test]
+fn a_primary_without_its_disk_or_its_members_hands_over() {
+    let cluster = cluster(3);
+    let keys = [0, 1].map(|shard| key_of(shard, 3, 0));
+    for (primary, key) in cluster.nodes.iter().zip(&keys) {
+        assert_eq!(insist(primary, &["SET", key, "1"]), "OK");
+    }
+    let snapshot = cluster.nodes[0].path("dump.rdb");
+    let _ = std::fs::remove_file(&snapshot);
+    std::fs::create_dir(snapshot).unwrap();
+    assert_eq!(cluster.nodes[0].call(&["CONFIG", "SET", "save", "1 1"]), "OK");
+    lock_replicas_out(&cluster.nodes[1]);
+    for (shard, key) in keys.iter().enumerate() {
+        let mut replicas = [shard + 3, shard + 6].into_iter().cycle();
+        wait_for("a replica that serves", LATER, || {
+            cluster.nodes[replicas.next().unwrap()].call(&["GET", key]) == "1"
+        });
+        cluster.nodes[shard].wait_for_info("replication", "role", "slave");
+    }
+}
+
+#[test]
+fn a_forgotten_member_stops_counting_although_it_runs() {
+    let cluster = cluster(3);
+    let id = cluster.nodes[6].call(&["CLUSTER", "MYID"]);
+    assert_eq!(cluster.nodes[0].call(&["CLUSTER", "FORGET", &id]), "OK");
+    wait_for_members(&cluster.nodes[0], 2);
 }

@@ -1,11 +1,7 @@
 //! Elections, restarts and changes of members outside a cluster.
 
-use super::{REFUSED, field, follow, group, insist, promote, wait_for_members, wait_for_state};
+use super::{REFUSED, field, follow, group, insist, members_file, promote, wait_for_members, wait_for_state};
 use crate::support::{LATER, Server, Setup, wait_for};
-
-fn members_file(server: &Server) -> std::path::PathBuf {
-    server.path(&format!("members-{}.conf", server.port()))
-}
 
 #[test]
 fn a_promoted_replica_first_gets_the_writes_that_it_has_missed() {
@@ -84,9 +80,11 @@ fn an_operator_can_force_a_promotion() {
     assert_eq!(servers[0].call(&["SET", "key", "1"]), "OK");
     wait_for("the copy", LATER, || servers[2].call(&["GET", "key"]) == "1");
     servers.drain(..2);
-    assert_eq!(servers[0].call(&["REPLICAOF", "NO", "ONE"]), "OK");
-    assert!(servers[0].call(&["INCR", "key"]).starts_with(REFUSED), "the first command only asks for votes");
-    assert_eq!(servers[0].call(&["REPLICAOF", "NO", "ONE"]), "OK");
+    for _ in 0..2 {
+        assert_eq!(servers[0].call(&["REPLICAOF", "NO", "ONE"]), "OK");
+        assert!(servers[0].call(&["INCR", "key"]).starts_with(REFUSED), "the command only asks for votes");
+    }
+    assert_eq!(servers[0].call(&["REPLICAOF", "NO", "ONE", "FORCE"]), "OK");
     assert_eq!(insist(&servers[0], &["INCR", "key"]), "2");
     servers[0].wait_for_log("Confirmed writes after that offset are given up");
     wait_for_members(&servers[0], 1);
@@ -162,7 +160,11 @@ fn a_damaged_file_of_members_stops_the_start() {
 /// `stored/write` has killed a primary and its only replica.
 #[test]
 fn stored_members_elect_their_primary() {
-    let stored = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/format-6/members");
+    ["tests/stored/format-6/members", "tests/stored/format-10/members"].into_iter().for_each(elect_from);
+}
+
+fn elect_from(files: &str) {
+    let stored = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(files);
     let [mut primary, mut replica] = [(); 2].map(|()| Setup::shoal().conf("durability disk").prepare());
     for (server, port) in [(&mut primary, 20_500), (&mut replica, 20_501)] {
         let mut copy = std::process::Command::new("cp");
@@ -174,10 +176,31 @@ fn stored_members_elect_their_primary() {
                 .unwrap()
                 .success()
         );
-        std::fs::rename(server.path(&format!("members-{port}.conf")), members_file(server)).unwrap();
         server.start();
         assert_eq!([field(server, "is_member"), field(server, "members")], ["1", "2"]);
     }
     follow(&replica, &primary);
     assert_eq!(insist(&primary, &["INCR", "a"]), "2");
+}
+
+#[test]
+fn a_member_stays_a_member_at_another_port() {
+    let mut servers = group(3, "durability disk");
+    assert_eq!(servers[0].call(&["SET", "key", "1"]), "OK");
+    servers[0].kill();
+    let directory = servers[0].directory().to_str().unwrap();
+    let moved = Setup::shoal().conf("durability disk").arguments(&["--dir", directory]).start();
+    assert!(moved.call(&["INCR", "key"]).starts_with(REFUSED));
+    follow(&servers[1], &moved);
+    assert_eq!(insist(&moved, &["INCR", "key"]), "2");
+}
+
+#[test]
+fn a_silent_member_is_replaced() {
+    let servers = group(3, "");
+    servers[2].signal("STOP");
+    let new = Server::shoal("durability replicated");
+    follow(&new, &servers[0]);
+    wait_for("the new member", LATER, || field(&new, "is_member") == "1");
+    wait_for_members(&servers[0], 3);
 }

@@ -37,18 +37,25 @@ fn replies_and_messages_wait_for_a_majority() {
     assert_eq!(reader.read().as_text().as_deref(), Some("1"));
     assert_eq!(waiter.read().as_elements().map(<[_]>::len), Some(2));
     assert_eq!(listener.read().as_elements().unwrap()[2].as_text().as_deref(), Some("set"));
+    assert!(field(&servers[0], "wait_usec").parse::<u128>().unwrap() >= QUIET.as_micros());
 }
 
 #[test]
 fn an_unknown_outcome_ends_the_connection_and_later_writes_are_refused() {
-    let servers = group(3, "durability-timeout 300");
+    let servers = group(3, "durability-timeout 300\nenable-debug-command yes");
     pause_replicas(&servers, &["CLIENT", "PAUSE", "60000", "WRITE"]);
     assert_eq!(servers[0].connect().try_call(&["INCR", "counter"]), None);
     assert_eq!(field(&servers[0], "unknown_outcomes"), "1");
 
     servers[1..].iter().for_each(|replica| replica.signal("STOP"));
     wait_for_state(&servers[0], "no_majority");
-    for words in [&["INCR", "counter"][..], &["GET", "counter"], &["EVAL", "return 1", "0"]] {
+    for words in [
+        &["INCR", "counter"][..],
+        &["GET", "counter"],
+        &["EVAL", "return 1", "0"],
+        &["FUNCTION", "LIST"],
+        &["DEBUG", "DIGEST"],
+    ] {
         assert!(servers[0].call(words).starts_with(REFUSED), "{words:?}");
     }
     assert_eq!(servers[0].call(&["PUBLISH", "news", "x"]), "0");
@@ -175,4 +182,26 @@ fn a_former_primary_saves_the_writes_that_it_discards() {
             .success()
     );
     assert_eq!([new.call(&["GET", "a"]), new.cli(&["-n", "3", "LLEN", "b"])], ["1", "2"]);
+}
+
+#[test]
+fn a_slow_command_disconnects_no_waiting_client() {
+    let servers = group(3, "durability-timeout 4000\nenable-debug-command yes");
+    let [mut writer, mut sleeper] = [(); 2].map(|()| servers[0].connect());
+    pause_replicas(&servers, &["CLIENT", "PAUSE", "60000", "WRITE"]);
+    writer.send(&["INCR", "counter"]);
+    wait_for("the held reply", LATER, || field(&servers[0], "held_bytes") != "0");
+    assert_eq!(sleeper.text(&["DEBUG", "SLEEP", "4.1"]), "OK");
+    pause_replicas(&servers, &["CLIENT", "UNPAUSE"]);
+    assert_eq!(writer.read().as_integer(), Some(1));
+}
+
+#[test]
+fn members_that_confirm_nothing_show_in_the_state() {
+    let servers = group(2, "durability-timeout 100");
+    pause_replicas(&servers, &["CLIENT", "PAUSE", "60000", "WRITE"]);
+    assert_eq!(servers[0].connect().try_call(&["INCR", "counter"]), None);
+    wait_for_state(&servers[0], "stalled");
+    pause_replicas(&servers, &["CLIENT", "UNPAUSE"]);
+    wait_for_state(&servers[0], "ok");
 }

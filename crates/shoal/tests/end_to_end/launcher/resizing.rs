@@ -123,10 +123,10 @@ fn a_durable_cluster_keeps_its_promise_at_each_size() {
     succeed(&mut place.up(""));
     place.fill();
     succeed(&mut place.up("--nodes 12"));
-    assert_ready(&place, "replicated", 4, 3);
+    assert_ready(&place, "disk", 4, 3);
     place.assert_shards(4, 2);
     succeed(&mut place.up("--nodes 9 --yes"));
-    assert_ready(&place, "replicated", 3, 3);
+    assert_ready(&place, "disk", 3, 3);
     place.assert_shards(3, 2);
 }
 
