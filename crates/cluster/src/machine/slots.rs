@@ -58,12 +58,13 @@ pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
 }
 
 /// Whether a replica knows a later claim of this node, which has started with a nodes.conf from before it.
+/// With `durability`, even the same slots cannot be served, because no voter confirms the old epoch.
 pub(super) fn knows_forgotten_claim(state: &State, header: &Header) -> bool {
     let me = state.me();
     header.primary == Some(me.id)
         && header.config_epoch > me.config_epoch
         && me.is_primary()
-        && !header.slots.minus(me.slots()).is_empty()
+        && (state.config().is_durable || !header.slots.minus(me.slots()).is_empty())
 }
 
 /// Handles the UPDATE message, in which one node describes the slots of another.

@@ -114,6 +114,8 @@ fn durable_shards_recover_from_rare_orders_of_events() {
     Simulation::WholeNodes.passes(90..91, options);
     // The target of a migration returns with a directory from before its claim.
     Simulation::WholeNodes.passes(121..122, options);
+    // The same, after a slot has moved away and back.
+    Simulation::Forwarding.passes(26..27, options);
 }
 
 #[test]
