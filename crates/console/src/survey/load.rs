@@ -152,7 +152,7 @@ mod tests {
         };
         let expected = json!({"requests_per_s": 100.0, "latency_mean_us": 5.0, "latency_p99_us": 64, "hit_percent": 75.0});
         assert_eq!(rate(false).to_json(), expected);
-        assert_eq!(percentile_us(&(rate(true).requests, rate(true).latencies, 0.99)), (50.0, Some(2)));
+        assert_eq!((rate(true).requests, percentile_us(&rate(true).latencies, 0.99)), (50.0, Some(2)));
         let after_reset = Load::default().rate_since(&rate(false), 0);
         assert_eq!(after_reset, Load::default());
         assert!(after_reset.to_json()["latency_p99_us"].is_null());
