@@ -105,9 +105,9 @@ impl Harm {
         cluster.disk(primary).change_file(self.choice, |bytes| {
             let at = self.choice / 8 % bytes.len();
             if self.kind == Kind::ShortFile {
-                bytes.truncate(at)
+                bytes.truncate(at);
             } else {
-                bytes[at] ^= 1 << (self.choice % 8)
+                bytes[at] ^= 1 << (self.choice % 8);
             }
         })?;
         cluster.start_node(primary)?;
