@@ -60,6 +60,7 @@ impl Node {
             session.choices.follows_redirects && replication.is_replica() && !base.is_cluster();
         let serves = !replication.is_stale(config)
             && !replication.has_replaced_data()
+            && !replication.quorum.is_damaged()
             && replication.load_kind() == LoadKind::Hidden
             && !is_redirected;
         let is_ordinary =
