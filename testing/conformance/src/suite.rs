@@ -23,7 +23,7 @@ const DIRECTIVES: &str = "conformance/directives.conf";
 /// keeps small lists as a listpack, and no directive can turn this off.
 const WITHOUT_ENCODINGS: &[&str] = &["unit/type/list", "unit/type/list-2", "unit/type/list-3", "unit/sort"];
 /// The files with tests that read an append-only file, and do not skip its annotations. They get `aof-checksums no`.
-const WITH_PLAIN_FILES: &[&str] = &["unit/expire", "unit/multi"];
+const WITH_PLAIN_FILES: &[&str] = &["integration/aof", "unit/expire", "unit/multi"];
 /// The files with tests that count forks, or look for the child process. Shoal runs them with `snapshot-method fork`.
 const WITH_CHILDREN: &[&str] = &[
     "integration/aof-multi-part",

@@ -178,7 +178,8 @@ fn switched_on_while_clients_write(kind: Kind) {
 #[test]
 #[ignore = "needs Redis"]
 fn an_incomplete_append_only_file_is_loaded() {
-    let mut server = Server::shoal("appendonly yes");
+    // The test compares sizes, and those of the checksums depend on the time of the last sync.
+    let mut server = Server::shoal("appendonly yes\naof-checksums no");
     server.call(&["SET", "a", "1"]);
     let before = contents(&server);
     server.call(&["SET", "b", "2"]);
