@@ -6,7 +6,9 @@ use super::{Own, PATIENCE_MS, Wiring, facts_of, sync_files};
 use crate::base::{Base, Below};
 use crate::replication::replica::{Permit, Upstream};
 use shoal_config::{Durability, ProtectData};
-use shoal_replication::quorum::{Candidate, Leader, MemberId, Members, Others, Position, Verdict, Victory};
+use shoal_replication::quorum::{
+    Candidate, Leader, MemberId, Members, Others, Position, Report, Verdict, Victory,
+};
 use shoal_state_machine::Monotonic;
 
 /// The time that an empty server waits for a Sentinel or a member before it takes itself for new. Sentinels try to
@@ -15,6 +17,8 @@ const DISCOVERY_MS: u64 = 1500;
 /// The time that a victory with restarted voters waits for the other members. A voter cannot know that its whole
 /// directory is an old copy.
 const LATE_VOTERS_MS: u64 = 2000;
+/// The time after which an election does without a voter that does not deliver its data, if it can.
+const FETCH_START_MS: u64 = 3000;
 
 /// Whether a candidate may begin a new shard if no node knows one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +38,8 @@ pub(super) struct Campaign {
     began_at: Monotonic,
     /// The voter whose data this node copies, and their end.
     fetch: Option<(MemberId, Position)>,
+    /// The voter that was last asked for its data, and the last time at which that copy began or ran.
+    source: Option<(MemberId, Monotonic)>,
     /// The time at which this node first had enough votes.
     won_at: Option<Monotonic>,
     /// The greatest number of replicas that a Sentinel has named. Each of them may know an older shard.
@@ -54,6 +60,7 @@ impl Campaign {
             founding,
             began_at: now,
             fetch: None,
+            source: None,
             won_at: None,
             known_replicas: 0,
             is_forced: false,
@@ -112,7 +119,8 @@ impl Campaign {
         let name = peers.own_name(below);
         let forgotten = own.forgotten_nodes(below, peers);
         peers.drop_silent(below, &forgotten);
-        let others = Others { reports: peers.reports(), forgotten: &forgotten };
+        let reports = self.usable_reports(own, peers, wiring, below.now.monotonic);
+        let others = Others { reports: &reports, forgotten: &forgotten };
         let verdict =
             own.with_disk(below, |seat, disk| self.candidate.count(seat, &name, facts, others, disk));
         let fetch = if let Verdict::Fetch(id, position) = verdict { Some((id, position)) } else { None };
@@ -148,6 +156,32 @@ impl Campaign {
         if let Some(mut upstream) = self.fetch.take().and_then(|_| wiring.upstream.take()) {
             upstream.drop_link(below);
         }
+    }
+
+    /// Leaves out a voter that does not deliver its data, while the others are an intact majority.
+    fn usable_reports(
+        &mut self,
+        own: &Own,
+        peers: &Peers,
+        wiring: &Wiring<'_>,
+        now: Monotonic,
+    ) -> Vec<Report> {
+        let is_running = wiring.upstream.as_ref().is_some_and(|link| link.is_up() || link.is_synchronising());
+        let is_overdue = |at| now.ms_since(at) >= FETCH_START_MS;
+        if let Some((id, _)) = self.fetch
+            && self.source.is_none_or(|(last, at)| if last == id { is_running } else { !is_overdue(at) })
+        {
+            self.source = Some((id, now));
+        }
+        let is_intact = |id| match id == own.seat.id() {
+            true => own.seat.is_complete_member(),
+            false => peers.answering(id).is_some_and(|report| report.is_complete),
+        };
+        let is_spare = |voter| {
+            own.seat.members().is_some_and(|members| members.is_majority(|id| id != voter && is_intact(id)))
+        };
+        let left_out = self.source.filter(|(id, at)| is_overdue(*at) && is_spare(*id)).map(|(id, _)| id);
+        peers.reports().iter().filter(|report| Some(report.id) != left_out).cloned().collect()
     }
 
     fn awaits_late_voters(&self, own: &Own, others: Others<'_>, members: &Members, now: Monotonic) -> bool {
