@@ -46,7 +46,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "newer-errors",
         peers: &[Reference::Redis72],
-        commands: &["bitcount", "bitpos"],
+        commands: &["bitcount", "bitpos", "sort", "sort_ro"],
         accepts: newer_error,
     },
     Rule {
@@ -328,6 +328,10 @@ fn newer_error(words: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
             begins("NOGROUP") || begins("WRONGTYPE")
         }
         b"xread" | b"xreadgroup" => begins("ERR Unbalanced 'xread") && theirs.is_error(),
+        b"sort" | b"sort_ro" => theirs
+            .as_bytes()
+            .and_then(|text| text.strip_suffix(b"."))
+            .is_some_and(|text| text.ends_with(b"denied in Cluster mode") && ours.starts_with(text)),
         b"lpos" => begins("ERR value is out of range, value must between -9223372036854775807"),
         _ => false,
     }

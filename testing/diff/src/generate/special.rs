@@ -133,7 +133,10 @@ impl Generator {
         }
         for _ in 0..self.rng.below(3) {
             if self.rng.chance(1, patterns) {
-                words.extend([b"GET".to_vec(), self.pick(values::SORT_PATTERNS)]);
+                let pattern = self.pick(values::SORT_PATTERNS);
+                // A cluster of Redis 7 also refuses `#`, which newer servers allow.
+                let is_newer = self.choice.is_cluster && !self.choice.is_forwarded && pattern == b"#";
+                words.extend([b"GET".to_vec(), if is_newer { b"*".to_vec() } else { pattern }]);
             }
         }
         if self.rng.chance(1, 3) {

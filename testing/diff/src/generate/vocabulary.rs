@@ -36,6 +36,8 @@ impl Vocabulary {
 
     pub fn has_argument(&self, command: &str, argument: &Argument) -> bool {
         match self {
+            // Only Shoal has this word.
+            _ if command == "replicaof" && argument.token == Some("FORCE") => false,
             // The table gives no version for WITHSCORE, which is from 7.2.
             Self::Redis70 => !is_newer(argument.since) && argument.token != Some("WITHSCORE"),
             Self::Documented(_) => {
