@@ -134,8 +134,9 @@ impl Generator {
         for _ in 0..self.rng.below(3) {
             if self.rng.chance(1, patterns) {
                 let pattern = self.pick(values::SORT_PATTERNS);
-                // A cluster of Redis 7 also refuses `#`, which newer servers allow.
-                let is_newer = self.choice.is_cluster && !self.choice.is_forwarded && pattern == b"#";
+                // A cluster of Redis 7 also refuses patterns that name no key, such as `#`.
+                let is_newer =
+                    self.choice.is_cluster && !self.choice.is_forwarded && !pattern.contains(&b'*');
                 words.extend([b"GET".to_vec(), if is_newer { b"*".to_vec() } else { pattern }]);
             }
         }
