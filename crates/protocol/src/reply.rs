@@ -365,7 +365,7 @@ mod tests {
         output.expected = BLOCK_BYTES;
         Reply::new(&mut output, false).integer(1);
         output.share(&Arc::new(vec![0; 2000]));
-        assert_eq!(output.own_bytes(), output.len());
+        assert_eq!(output.requested_bytes(), output.len());
     }
 
     #[test]
@@ -424,7 +424,8 @@ mod tests {
         let mut output = OutputBuffer::new();
         let mut reply = Reply::new(&mut output, false);
         (0..1000).for_each(|_| reply.bulk(&[b'x'; 1000]));
-        assert!(output.own_bytes() < output.len() * 11 / 10, "{} for {}", output.own_bytes(), output.len());
+        let requested = output.requested_bytes();
+        assert!(requested < output.len() * 11 / 10, "{requested} for {}", output.len());
     }
 
     #[test]

@@ -124,6 +124,16 @@ impl OutputBuffer {
         size_class(self.tail.capacity()) + self.sealed.iter().map(own_part).sum::<usize>()
     }
 
+    /// The memory that the blocks have asked for, before the allocator rounds it up.
+    #[cfg(test)]
+    pub(super) fn requested_bytes(&self) -> usize {
+        let capacity = |block: &Block| match block {
+            Block::Owned(bytes) => bytes.capacity(),
+            Block::Shared(bytes) => bytes.capacity(),
+        };
+        self.tail.capacity() + self.sealed.iter().map(capacity).sum::<usize>()
+    }
+
     /// The size of the values that this buffer shares with keys or other buffers.
     pub fn shared_bytes(&self) -> usize {
         self.sealed.iter().map(|block| if let Block::Shared(bytes) = block { bytes.len() } else { 0 }).sum()
