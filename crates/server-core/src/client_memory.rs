@@ -18,8 +18,8 @@ use shoal_state_machine::{Monotonic, Now};
 const LIMIT_MIN_BYTES: u64 = 128 * 1024;
 /// The time until the next attempt, after all evictable clients were disconnected and the total was still too high.
 const RETRY_MS: u64 = 100;
-/// Less data of all clients together is ignored when the node looks for the cause of a memory shortage.
-const IGNORED_BYTES: u64 = 1024 * 1024;
+/// With less data in all clients together, growth also ends the use of a measurement.
+const SMALL_BYTES: u64 = 1024 * 1024;
 /// The time for which a measurement of all clients is used. Growth after the measurement counts immediately.
 const MEASUREMENT_MS: u64 = 100;
 /// The data of all clients from which they are measured before a large eviction.
@@ -127,16 +127,18 @@ impl ClientCore {
         self.client_memory.leaving_bytes
     }
 
-    /// Measures the data of all clients, unless there is little or the last measurement is recent.
+    /// Measures the data of all clients, unless there is none or the last measurement is recent.
     pub fn measure_clients(&mut self, now: Now, own: Option<&mut (Handle, &mut Session)>) {
         let memory = &self.client_memory;
-        if memory.data_bytes < IGNORED_BYTES && !memory.is_outdated {
+        if memory.data_bytes == 0 && !memory.is_outdated {
             self.client_memory.measured = None;
             return;
         }
         let is_recent =
             memory.measured.is_some_and(|measured| now.monotonic.ms_since(measured.at) < MEASUREMENT_MS);
-        if !is_recent || memory.is_outdated {
+        let has_grown = memory.data_bytes < SMALL_BYTES
+            && memory.grown_bytes > self.clients.count() as u64 * MEASUREMENT_COST_BYTES;
+        if !is_recent || has_grown || memory.is_outdated {
             self.count_all_clients(now, own);
         }
     }

@@ -44,10 +44,10 @@ pub(crate) struct Housekeeping {
 }
 
 impl Housekeeping {
-    /// The memory of all housekeeping, without the replies.
+    /// The memory of all housekeeping, including the backlog, without the replies.
     pub fn bytes(&self, base: &Base) -> u64 {
         self.link_bytes
-            + base.replica_output_bytes()
+            + base.changes.stream.bytes().size_bytes() as u64
             + base.changes.aof.memory_bytes()
             + base.changes.exported.memory_bytes()
             + base.dataset.keys().accounted_bytes()
@@ -56,7 +56,7 @@ impl Housekeeping {
     /// The memory that does not count for the limit.
     fn uncounted_bytes(&self, base: &Base) -> u64 {
         let of_lua = (base.dataset.scripts.held_bytes() + base.dataset.libraries.held_bytes()) as u64;
-        // The data of clients include held replies, but are measured only if they are large.
+        // The data of clients include held replies, but miss the small buffer that each client keeps.
         let of_clients = base.core.client_data_bytes().max(self.held_reply_bytes) + base.core.leaving_bytes();
         self.bytes(base) + of_clients + of_lua
     }

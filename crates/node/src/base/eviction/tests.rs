@@ -244,6 +244,35 @@ fn nothing_is_evicted_while_clients_are_paused() {
 }
 
 #[test]
+fn the_backlog_costs_no_keys() {
+    let mut fixture = fixture("allkeys-lru");
+    let base = &mut fixture.node.base;
+    base.changes.stream.begin_history(&mut base.rng);
+    let value = "x".repeat(1000);
+    for _ in 0..200 {
+        fixture.check(&format!("SET k {value}"), "+OK");
+    }
+    let backlog_bytes = fixture.node.base.changes.stream.bytes().size_bytes() as u64;
+    assert!(backlog_bytes > 200_000);
+    fixture.base_memory_bytes = Some(BASE_BYTES + backlog_bytes);
+    fixture.check("DBSIZE", ":1");
+    assert_eq!(info(&mut fixture, "evicted_keys"), 0);
+}
+
+#[test]
+fn small_buffers_of_clients_cost_no_keys() {
+    let mut fixture = fixture("allkeys-lru");
+    let queuing = fixture.connect();
+    fixture.check("SET k x", "+OK");
+    fixture.run_as(queuing, "MULTI");
+    for _ in 0..300 {
+        fixture.run_as(queuing, &format!("SET other {}", "x".repeat(500)));
+    }
+    assert!(used_bytes(&mut fixture) > 1_100_000);
+    fixture.check("DBSIZE", ":1");
+}
+
+#[test]
 fn tenacity_sets_a_time_limit() {
     let limits: Vec<_> = [0, 1, 10, 11, 50, 99, 100].map(time_limit_us).to_vec();
     assert_eq!(limits[..4], [0, 50, 500, 575]);
