@@ -18,12 +18,15 @@ pub(crate) struct Authority {
     pub der: CertificateDer<'static>,
     facts: CertificateFacts,
     name: String,
+    issuer: String,
     anchor: Option<TrustAnchor<'static>>,
     parsed: Option<Certificate>,
     valid_unix_s: RangeInclusive<i64>,
     purposes: Vec<Purpose>,
     is_root: bool,
     may_sign: bool,
+    /// The key is short, or the signature of another authority is weak.
+    is_weak: bool,
 }
 
 impl Authority {
@@ -37,16 +40,22 @@ impl Authority {
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates([der.clone()]);
         let parsed = Certificate::parse(&der);
+        let is_root = fields.subject() == fields.issuer();
+        let is_weak = certificate::has_short_curve(&fields)
+            || parsed.as_ref().is_some_and(|own| own.has_short_key() || !is_root && own.has_weak_signature());
         Some(Self {
             facts: CertificateFacts::read(file, &der)?,
             name: fields.subject().to_string(),
+            issuer: fields.issuer().to_string(),
             anchor: store.roots.pop(),
-            may_sign: parsed.as_ref().map_or(fields.is_ca(), Certificate::is_authority)
-                || certificate::is_old_authority(&fields),
+            may_sign: !certificate::is_proxy(&der)
+                && (parsed.as_ref().map_or(fields.is_ca(), Certificate::is_authority)
+                    || certificate::is_old_authority(&fields)),
             parsed,
             valid_unix_s: fields.validity().not_before.timestamp()..=fields.validity().not_after.timestamp(),
             purposes,
-            is_root: fields.subject() == fields.issuer(),
+            is_root,
+            is_weak,
             der,
         })
     }
@@ -66,13 +75,8 @@ pub(crate) struct Authorities {
 
 impl Authorities {
     pub fn new(all: Vec<Authority>) -> Self {
-        let signers = |signed: &Authority| {
-            (0..all.len())
-                .filter(|&index| !signed.is_root && all[index].has_signed(signed.parsed.as_ref()))
-                .collect()
-        };
         Self {
-            signers: all.iter().map(signers).collect(),
+            signers: all.iter().map(|signed| signers_of(signed, &all)).collect(),
             all,
             provider: Arc::new(aws_lc_rs::default_provider()),
         }
@@ -94,6 +98,11 @@ impl Authorities {
             if !authority.valid_unix_s.contains(&unix_s(now)) {
                 return Some(format!(
                     "The authority {place} has expired or is not valid yet. It is not trusted"
+                ));
+            }
+            if authority.is_weak {
+                return Some(format!(
+                    "The authority {place} has a short key, or a signature with MD5 or SHA-1. It is not trusted"
                 ));
             }
             (!authority.may_sign && signers.is_empty()).then(|| {
@@ -160,11 +169,28 @@ impl Authorities {
     fn is_trusted(&self, index: usize, purpose: Purpose, now: UnixTime, depth: usize) -> bool {
         let (authority, signers) = (&self.all[index], &self.signers[index]);
         authority.valid_unix_s.contains(&unix_s(now))
+            && !authority.is_weak
             && authority.purposes.contains(&purpose)
             && (signers.is_empty()
                 || depth == 0
                 || signers.iter().any(|&signer| self.is_trusted(signer, purpose, now, depth - 1)))
     }
+}
+
+/// The positions of the authorities above `signed`. AWS-LC does not confirm the signature of an unfit one, so
+/// its name decides. Otherwise `signed` would become a topmost authority, and keep its trust.
+fn signers_of(signed: &Authority, all: &[Authority]) -> Vec<usize> {
+    if signed.is_root {
+        return Vec::new();
+    }
+    let positions = |is_signer: &dyn Fn(&Authority) -> bool| -> Vec<usize> {
+        (0..all.len()).filter(|&index| is_signer(&all[index])).collect()
+    };
+    let confirmed = positions(&|other| other.has_signed(signed.parsed.as_ref()));
+    if !confirmed.is_empty() {
+        return confirmed;
+    }
+    positions(&|other| other.name == signed.issuer && (other.is_weak || !other.may_sign))
 }
 
 fn has_path(
@@ -175,8 +201,9 @@ fn has_path(
     purpose: Purpose,
     now: UnixTime,
 ) -> bool {
-    let Some(own) = Certificate::parse(own) else { return false };
-    let others: Vec<_> = intermediates.iter().filter_map(|other| Certificate::parse(other)).collect();
+    let parse = |der: &CertificateDer<'_>| Certificate::parse(der).filter(|_| !certificate::is_proxy(der));
+    let Some(own) = parse(own) else { return false };
+    let others: Vec<_> = intermediates.iter().filter_map(parse).collect();
     // Authorities can have the same name, and AWS-LC would try only one of them.
     lower.sort_by_cached_key(|authority| !authority.has_signed(Some(&own)));
     let lower: Vec<_> = lower.iter().filter_map(|authority| authority.parsed.as_ref()).collect();

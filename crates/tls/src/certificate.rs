@@ -4,7 +4,13 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::FromDer;
+use x509_parser::public_key::PublicKey;
 use x509_parser::x509::X509Version;
+
+/// The limit of OpenSSL's security level 2.
+const CURVE_MIN_BITS: usize = 224;
+/// The extension `proxyCertInfo` of RFC 3820.
+const PROXY_EXTENSION: &str = "1.3.6.1.5.5.7.1.14";
 
 /// What INFO shows about a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +73,18 @@ pub(crate) fn is_old_authority(fields: &X509Certificate<'_>) -> bool {
         }
         _ => false,
     }
+}
+
+/// AWS-LC cannot judge these keys, because it lacks their curves.
+pub(crate) fn has_short_curve(fields: &X509Certificate<'_>) -> bool {
+    matches!(fields.public_key().parsed(), Ok(PublicKey::EC(point)) if point.key_size() < CURVE_MIN_BITS)
+}
+
+/// OpenSSL refuses a path with a proxy certificate. AWS-LC ignores the extension.
+pub(crate) fn is_proxy(certificate: &CertificateDer<'_>) -> bool {
+    parse(certificate).is_some_and(|fields| {
+        fields.extensions().iter().any(|extension| extension.oid.to_id_string() == PROXY_EXTENSION)
+    })
 }
 
 /// Removes the settings that follow the certificate in a `TRUSTED CERTIFICATE`.

@@ -9,7 +9,8 @@ use std::ptr::null_mut;
 
 /// The maximum number of intermediate certificates, as in webpki.
 pub(crate) const INTERMEDIATES_MAX: usize = 6;
-const RSA_MIN_BITS: c_int = 2048;
+/// The limit of OpenSSL's security level 2, for RSA and DSA.
+const MODULUS_MIN_BITS: c_int = 2048;
 
 /// An object of the library, which is never null.
 #[derive(Debug)]
@@ -42,9 +43,9 @@ unsafe impl Send for Certificate {}
 // SAFETY: no function here changes a certificate, and the library locks its cached values.
 unsafe impl Sync for Certificate {}
 
-/// The part of a valid path below the first configured authority.
+/// A valid path.
 pub(crate) struct Path {
-    /// A signature uses SHA-1, or an RSA key is short.
+    /// A signature uses MD5 or SHA-1, or a key is short.
     pub is_weak: bool,
 }
 
@@ -79,6 +80,16 @@ impl Certificate {
             let _owner = Owned::new(output.cast(), ffi::OPENSSL_free)?;
             String::from_utf8(std::slice::from_raw_parts(output, length).to_vec()).ok()
         }
+    }
+
+    pub fn has_weak_signature(&self) -> bool {
+        // SAFETY: the certificate lives.
+        unsafe { has_weak_signature(self.0.pointer) }
+    }
+
+    pub fn has_short_key(&self) -> bool {
+        // SAFETY: the certificate lives.
+        unsafe { has_short_key(self.0.pointer) }
     }
 
     pub fn is_authority(&self) -> bool {
@@ -130,17 +141,7 @@ impl Certificate {
                     below += 1;
                 }
             }
-            let first = chain.iter().position(|&link| configured.iter().any(|known| known.0.pointer == link));
-            let count = first.map_or(chain.len(), |index| index + 1);
-            let is_weak = chain[..count].windows(2).any(|pair| {
-                let mut digest = 0;
-                ffi::X509_get_signature_info(pair[0], &mut digest, null_mut(), null_mut(), null_mut());
-                let key = ffi::X509_get0_pubkey(pair[1]);
-                digest == ffi::NID_sha1
-                    || key.is_null()
-                    || [ffi::EVP_PKEY_RSA, ffi::EVP_PKEY_RSA_PSS].contains(&ffi::EVP_PKEY_id(key))
-                        && ffi::EVP_PKEY_bits(key) < RSA_MIN_BITS
-            });
+            let is_weak = chain.windows(2).any(|pair| has_weak_signature(pair[0]) || has_short_key(pair[1]));
             Some(Path { is_weak })
         }
     }
@@ -179,6 +180,27 @@ pub(crate) fn read_key(pem: &[u8], password: &str) -> Option<Vec<u8>> {
         let length = usize::try_from(ffi::i2d_PKCS8_PRIV_KEY_INFO(key.pointer, &mut output)).ok()?;
         let _owner = Owned::new(output.cast(), ffi::OPENSSL_free)?;
         Some(std::slice::from_raw_parts(output, length).to_vec())
+    }
+}
+
+/// # Safety
+/// The certificate lives.
+unsafe fn has_weak_signature(certificate: *mut ffi::X509) -> bool {
+    let mut digest = 0;
+    // SAFETY: the caller guarantees the certificate. The other outputs are optional.
+    unsafe { ffi::X509_get_signature_info(certificate, &mut digest, null_mut(), null_mut(), null_mut()) };
+    [ffi::NID_md5, ffi::NID_sha1].contains(&digest)
+}
+
+/// # Safety
+/// The certificate lives.
+unsafe fn has_short_key(certificate: *mut ffi::X509) -> bool {
+    // SAFETY: the key is a part of the certificate.
+    unsafe {
+        let key = ffi::X509_get0_pubkey(certificate);
+        !key.is_null()
+            && [ffi::EVP_PKEY_RSA, ffi::EVP_PKEY_RSA_PSS, ffi::EVP_PKEY_DSA].contains(&ffi::EVP_PKEY_id(key))
+            && ffi::EVP_PKEY_bits(key) < MODULUS_MIN_BITS
     }
 }
 
