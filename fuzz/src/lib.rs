@@ -8,6 +8,7 @@ mod aof_files;
 pub mod memory;
 mod mutate;
 mod scripts;
+mod secret_line;
 mod targets;
 mod tls;
 mod users;

@@ -54,6 +54,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "acl_rules", run: crate::users::acl_rules },
     Target { name: "first_bytes", run: crate::users::first_bytes },
     Target { name: "tls_directives", run: crate::tls::directives },
+    Target { name: "secret_line", run: crate::secret_line::secret_line },
 ];
 
 /// Reads the requests of a client. The first byte is the length of the pieces.
