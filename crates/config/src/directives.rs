@@ -450,9 +450,9 @@ directives! {
     lfu_decay_time_minutes: u32 = 1, "lfu-decay-time", integer(0, INT), [];
     /// How slowly the use counter of a key grows.
     lfu_log_factor: u32 = 10, "lfu-log-factor", integer(0, INT), [];
-    /// The memory limit. 0 means no limit. It does not include append-only buffers, replica output that exceeds the backlog, data
-    /// that waits for clients, and the memory of Lua. With `maxmemory-policy noeviction`, writes that need memory fail at the
-    /// limit.
+    /// The memory limit. 0 means no limit. It does not include housekeeping, such as snapshots and the
+    /// backlog, data that waits for clients, and the memory of Lua. With `maxmemory-policy noeviction`, writes
+    /// that need memory fail at the limit.
     maxmemory_bytes: u64 = 0, "maxmemory", memory(0, UNSIGNED_LONG), [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
