@@ -27,4 +27,4 @@ pub use command::{Command, CommandId};
 pub use library::Library;
 pub use reply::{ErrorReply, Outcome, OutputBuffer, Reply};
 pub use request::{OwnedRequest, Request, RequestReader, SharedBytes};
-pub use size_class::size_class;
+pub use size_class::{block_bytes, size_class};

@@ -16,7 +16,7 @@ mod owned;
 
 use crate::quoting;
 use crate::reply::{OutputBuffer, Reply};
-use crate::size_class;
+use crate::{block_bytes, size_class};
 use ahead::{Ahead, whole_request};
 pub use error::ProtocolError;
 use memchr::memchr;
@@ -416,7 +416,7 @@ impl RequestReader {
             State::LargeBody { .. } => self.words.extra_bytes(),
             _ => self.words.extra_bytes() + self.position.saturating_sub(self.word_bytes),
         };
-        buffer + size_class(self.large.capacity()).saturating_sub(self.position) + words
+        buffer + block_bytes(self.large.capacity()).saturating_sub(self.position) + words
     }
 
     /// The size of the allocated memory.

@@ -12,3 +12,12 @@ pub const fn size_class(bytes: usize) -> usize {
         bytes.next_multiple_of(1 << ((bytes - 1).ilog2() - 2))
     }
 }
+
+/// The memory of a block that was requested with any size, such as a buffer. The allocator rounds a large
+/// block only to whole pages, so its size class can be a quarter too high. The result is never too low.
+#[inline]
+pub const fn block_bytes(bytes: usize) -> usize {
+    const PAGE_MAX_BYTES: usize = 64 * 1024;
+    const CLASS_MAX_BYTES: usize = 8 * PAGE_MAX_BYTES;
+    if bytes <= CLASS_MAX_BYTES { size_class(bytes) } else { bytes.next_multiple_of(PAGE_MAX_BYTES) }
+}

@@ -11,7 +11,7 @@
 //! Offsets count bytes from 1, as in PSYNC. `end` is the offset of the next byte. A reader is only an offset. The owner
 //! calls [`Stream::trim`] with the oldest offset that is still needed.
 
-use shoal_protocol::size_class;
+use shoal_protocol::block_bytes;
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
@@ -57,7 +57,7 @@ impl Stream {
 
     /// The allocated memory in bytes.
     pub fn size_bytes(&self) -> usize {
-        self.size_bytes + size_class(self.blocks.capacity() * size_of::<Vec<u8>>())
+        self.size_bytes + block_bytes(self.blocks.capacity() * size_of::<Vec<u8>>())
     }
 
     pub fn append(&mut self, bytes: &[u8]) {
@@ -67,7 +67,7 @@ impl Stream {
             _ => {
                 let mut block = Vec::with_capacity(BLOCK_BYTES.max(bytes.len()));
                 block.extend_from_slice(bytes);
-                self.size_bytes += size_class(block.capacity());
+                self.size_bytes += block_bytes(block.capacity());
                 self.blocks.push_back(block);
             }
         }
@@ -81,7 +81,7 @@ impl Stream {
                 return;
             }
             self.kept_from = end;
-            self.size_bytes -= size_class(block.capacity());
+            self.size_bytes -= block_bytes(block.capacity());
             self.blocks.pop_front();
             if self.blocks.len() < self.blocks.capacity() / 4 {
                 self.blocks.shrink_to(2 * self.blocks.len());

@@ -135,6 +135,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_size_of_a_large_buffer_is_known() {
+        for size in (12..30).flat_map(|bits| [1 << bits, (1 << bits) + 1, (5 << (bits - 2)) + 30]) {
+            let excess = shoal_protocol::block_bytes(size) as i64 - class_bytes(size);
+            assert!((0..128 * 1024).contains(&excess), "{size}: {excess}");
+        }
+    }
+
+    #[test]
     fn failed_allocations_are_not_counted() {
         let huge = Layout::array::<u8>(1 << 60).unwrap();
         let small = Layout::new::<u64>();

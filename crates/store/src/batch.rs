@@ -5,7 +5,7 @@ use crate::database::Garbage;
 use crate::entry::{Entry, Text, Value};
 use crate::table::{Item, Table};
 use crate::types::Object;
-use shoal_protocol::size_class;
+use shoal_protocol::block_bytes;
 use std::sync::Arc;
 
 /// A value of at least this size is lent to the batch. Smaller ones are copied.
@@ -144,9 +144,10 @@ impl Batch {
         };
         let key_bytes = entry.key().len();
         self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
-        let list_bytes = size_class(self.saved.capacity() * size_of::<Saved>());
-        self.claim
-            .raise_to(size_of::<Self>() + size_class(self.bytes.capacity()) + list_bytes + self.copied_bytes);
+        let list_bytes = block_bytes(self.saved.capacity() * size_of::<Saved>());
+        self.claim.raise_to(
+            size_of::<Self>() + block_bytes(self.bytes.capacity()) + list_bytes + self.copied_bytes,
+        );
     }
 
     /// Adds the keys of a table from the hash `from` on, except those that are saved already.

@@ -340,7 +340,7 @@ impl Entry {
             }
             Value::String(Text::Integer(_) | Text::Bytes(_)) => 0,
             Value::String(Text::Shared(bytes)) => {
-                size_class(bytes.capacity()) + size_of::<Vec<u8>>() + 2 * size_of::<usize>()
+                shoal_protocol::block_bytes(bytes.capacity()) + size_of::<Vec<u8>>() + 2 * size_of::<usize>()
             }
             Value::List(list) => list.size_bytes(samples),
             Value::Set(set) => set.size_bytes(samples),

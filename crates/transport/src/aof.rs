@@ -16,7 +16,7 @@ use crate::disk::{self, DiskFile, DiskWriter, SharedDisk};
 use shoal_config::AppendFsync;
 use shoal_event_loop::error_text;
 use shoal_node::{AofHealth, AppendOnlyFiles, SnapshotContext};
-use shoal_protocol::size_class;
+use shoal_protocol::block_bytes;
 use shoal_store::Keyspace;
 use shoal_system::processors::{Work, run_as};
 use std::fs;
@@ -74,7 +74,7 @@ impl State {
             error: self.error.clone(),
             sync_error: self.sync_error.clone(),
             queued_bytes: self.queue.len() as u64,
-            memory_bytes: (size_class(self.queue.capacity()) + self.writing_bytes) as u64,
+            memory_bytes: (block_bytes(self.queue.capacity()) + self.writing_bytes) as u64,
             is_sync_pending: self.is_syncing,
             delayed_syncs: self.delayed_syncs,
             synced_bytes: self.synced_bytes,
@@ -555,7 +555,7 @@ fn write(shared: &Shared) {
 fn write_queued<'a>(shared: &'a Shared, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
     let Some(file) = state.file.clone() else { return state };
     let bytes = std::mem::take(&mut state.queue);
-    state.writing_bytes = size_class(bytes.capacity());
+    state.writing_bytes = block_bytes(bytes.capacity());
     state.writing_since = state.queued_since.take();
     state.is_busy = true;
     drop(state);

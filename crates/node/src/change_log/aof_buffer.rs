@@ -5,7 +5,7 @@ use crate::host::AofHealth;
 use shoal_config::Config;
 use shoal_formats::ReplicationPlace;
 use shoal_formats::aof::{BlockHead, PREVIOUS_SIZE_PREFIX};
-use shoal_protocol::size_class;
+use shoal_protocol::block_bytes;
 use shoal_state_machine::Now;
 
 /// The maximum capacity that the buffer keeps after a flush.
@@ -61,7 +61,7 @@ impl AofBuffer {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        size_class(self.buffer.capacity()) as u64 + self.queue_memory_bytes
+        block_bytes(self.buffer.capacity()) as u64 + self.queue_memory_bytes
     }
 
     /// Sets the time for the timestamps of the commands that follow.

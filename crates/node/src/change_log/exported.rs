@@ -3,7 +3,7 @@
 use shoal_cluster::SlotSet;
 use shoal_protocol::keys;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, Request, size_class};
+use shoal_protocol::{Command, Request, block_bytes};
 
 #[derive(Debug, Default)]
 pub(crate) struct ExportedChanges {
@@ -38,7 +38,7 @@ impl ExportedChanges {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        (self.bytes + size_class(self.changes.capacity() * size_of::<ExportedChange>())) as u64
+        (self.bytes + block_bytes(self.changes.capacity() * size_of::<ExportedChange>())) as u64
     }
 
     pub fn take(&mut self) -> Vec<ExportedChange> {
@@ -66,7 +66,7 @@ impl ExportedChanges {
         keys::for_each(command, request, |key| slot = slot.or_else(|| Some(key_slot(key))));
         if let Some(slot) = slot.filter(|slot| self.slots.as_ref().is_some_and(|slots| slots.contains(*slot)))
         {
-            self.bytes += size_class(bytes.len());
+            self.bytes += block_bytes(bytes.len());
             self.changes.push(ExportedChange { slot, database, bytes: bytes.to_vec() });
         }
     }

@@ -7,8 +7,8 @@
 //!
 //! Short replies are written into the tail. Large values are not copied. The buffer keeps a reference to them.
 
+use crate::block_bytes;
 use crate::request::SharedBytes;
-use crate::size_class;
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -118,10 +118,10 @@ impl OutputBuffer {
     /// The memory that would be free without this buffer. Shared values count in equal parts for all their users.
     pub fn own_bytes(&self) -> usize {
         let own_part = |block: &Block| match block {
-            Block::Owned(bytes) => size_class(bytes.capacity()),
-            Block::Shared(bytes) => size_class(bytes.capacity()) / Arc::strong_count(bytes),
+            Block::Owned(bytes) => block_bytes(bytes.capacity()),
+            Block::Shared(bytes) => block_bytes(bytes.capacity()) / Arc::strong_count(bytes),
         };
-        size_class(self.tail.capacity()) + self.sealed.iter().map(own_part).sum::<usize>()
+        block_bytes(self.tail.capacity()) + self.sealed.iter().map(own_part).sum::<usize>()
     }
 
     /// The memory that the blocks have asked for, before the allocator rounds it up.
