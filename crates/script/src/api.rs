@@ -130,7 +130,7 @@ fn read_words(arguments: Arguments<'_>, request: &mut OwnedRequest) -> Result<()
 fn push_number(request: &mut OwnedRequest, value: f64) {
     /// Whole numbers below this have the same digits in every notation.
     const PLAIN_BELOW: i64 = 1_000_000_000_000_000;
-    match whole(value).filter(|value| value.abs() < PLAIN_BELOW && *value != 0) {
+    match whole(value).filter(|value| value.abs() < PLAIN_BELOW) {
         Some(value) => request.push(itoa::Buffer::new().format(value).as_bytes()),
         None => request.push(DoubleText::shortest(value).as_bytes()),
     }

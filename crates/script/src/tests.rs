@@ -209,7 +209,7 @@ fn commands_receive_their_arguments() {
     check(&[
         (
             "return redis.call('words', 1, 0.5, 1e20, -0.0, 2^53, '007')",
-            "*6\r\n$1\r\n1\r\n$3\r\n0.5\r\n$5\r\n1e+20\r\n$2\r\n-0\r\n$16\r\n9007199254740992\r\n$3\r\n007\r\n",
+            "*6\r\n$1\r\n1\r\n$3\r\n0.5\r\n$5\r\n1e+20\r\n$1\r\n0\r\n$16\r\n9007199254740992\r\n$3\r\n007\r\n",
         ),
         (
             "return redis.call()",

@@ -87,7 +87,7 @@ impl Shebang {
         let Some((engine, options)) = words.split_first() else {
             return Err(ErrorReply::new("ERR Invalid engine in script shebang"));
         };
-        if engine != b"#!lua" {
+        if !engine.eq_ignore_ascii_case(b"#!lua") {
             return Err(ErrorReply::with_words("ERR Unexpected engine in script shebang: {}", &[engine]));
         }
         let mut flags = ScriptFlags::default();
@@ -117,6 +117,7 @@ mod tests {
         let read = |text: &str| Shebang::read(text.as_bytes());
         assert_eq!(read("return 1"), Ok(Shebang { flags: ScriptFlags::UNDECLARED, length: 0 }));
         assert_eq!(read("#!lua\nreturn 1"), Ok(Shebang { flags: ScriptFlags::default(), length: 5 }));
+        assert_eq!(read("#!LUA\nreturn 1"), read("#!lua\nreturn 1"));
         let both = read("#!lua flags=no-writes,allow-stale\n").unwrap().flags;
         assert_eq!(both.names().collect::<Vec<_>>(), ["no-writes", "allow-stale"]);
         for (text, message) in [
