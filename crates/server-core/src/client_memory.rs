@@ -92,6 +92,14 @@ impl ClientCore {
         self.client_limit() != Limit::None
     }
 
+    /// The memory above which clients are disconnected.
+    pub fn client_limit_bytes(&self) -> Option<u64> {
+        match self.client_limit() {
+            Limit::None => None,
+            Limit::Total(bytes) | Limit::Data(bytes) => Some(bytes),
+        }
+    }
+
     /// Records that the limit, or the set of evictable clients, may have changed.
     pub fn client_limit_changed(&mut self) {
         self.client_memory.is_outdated = true;

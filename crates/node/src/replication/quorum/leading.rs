@@ -10,6 +10,8 @@ use shoal_state_machine::Monotonic;
 
 /// Commands wait while the held replies, or the unconfirmed changes, exceed this size.
 const HELD_MAX_BYTES: u64 = 64 * 1024 * 1024;
+/// Held replies take at most this part of the limit for clients, so that a slow member disconnects no client.
+const HELD_SHARE: u64 = 4;
 /// A longer time between two turns is a slow command or a pause of this process.
 const STALL_MS: u64 = 500;
 /// The longest time that members get to repeat a slow command, beyond the usual limits.
@@ -228,7 +230,9 @@ impl Leading {
         }
         let unconfirmed_bytes =
             self.confirmed().map(|confirmed| below.changes.stream.changed_until().saturating_sub(confirmed));
-        let is_full = unconfirmed_bytes.unwrap_or(0).max(self.held_bytes() as u64) > HELD_MAX_BYTES;
+        let held_max_bytes = below.core.client_limit_bytes().unwrap_or(u64::MAX) / HELD_SHARE;
+        let is_full = unconfirmed_bytes > Some(HELD_MAX_BYTES)
+            || self.held_bytes() as u64 > held_max_bytes.min(HELD_MAX_BYTES);
         if self.has_majority && !is_full {
             self.stopped_since = None;
             return below.set_gate(None);
