@@ -28,6 +28,9 @@ const KEYS_PER_LOOK: usize = 16;
 const AHEAD_SHARE: u64 = 4096;
 const AHEAD_MAX_BYTES: u64 = 4096;
 
+/// Moved keys leave this part of `maxmemory` free, because their tables grow too.
+const RESERVE_SHARE: u64 = 64;
+
 /// The memory and the work of the subsystems above the base.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Housekeeping {
@@ -61,13 +64,28 @@ impl Housekeeping {
         self.bytes(base) + of_clients + of_lua
     }
 
-    /// The counted memory over the limit. It is too high while large values of other owners are unmeasured.
-    fn apparent_excess_bytes(&self, below: &mut Below<'_>) -> u64 {
+    /// The memory that moved keys can take without causing an eviction. `None` if this node evicts nothing.
+    pub fn room_bytes(&self, below: &mut Below<'_>, mut own: Own<'_>) -> Option<usize> {
+        let limit = below.core.config.maxmemory_bytes;
+        if limit == 0 || policy_of(below.core.config.maxmemory_policy).is_none() || below.is_replica() {
+            return None;
+        }
+        below.free_garbage();
+        below.base.core.measure_clients(below.now, own.as_mut());
+        usize::try_from((limit - limit / RESERVE_SHARE).saturating_sub(self.apparent_bytes(below))).ok()
+    }
+
+    /// The counted memory. It is too high while large values of other owners are unmeasured.
+    fn apparent_bytes(&self, below: &mut Below<'_>) -> u64 {
         // Other threads claim memory before they allocate it, and free it before their claim ends.
         let before = self.uncounted_bytes(below);
         let used = below.host.used_memory_bytes();
         let uncounted = before.max(self.uncounted_bytes(below));
-        used.saturating_sub(uncounted).saturating_sub(below.core.config.maxmemory_bytes)
+        used.saturating_sub(uncounted)
+    }
+
+    fn apparent_excess_bytes(&self, below: &mut Below<'_>) -> u64 {
+        self.apparent_bytes(below).saturating_sub(below.core.config.maxmemory_bytes)
     }
 
     /// The counted memory over the limit. `None` while memory of unknown size is being freed, unless the

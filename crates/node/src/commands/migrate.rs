@@ -19,6 +19,7 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::value::{Value, encode_request};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_server_core::{ClientKind, LINK_NAME, Session};
+use shoal_store::commands::restore_within;
 use shoal_store::context::{Change, StoreOptions};
 use shoal_store::snapshot::dump;
 use shoal_store::{KeyContext, Value as StoredValue};
@@ -152,6 +153,15 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
     outcome.map_err(|failed| failed.error)?;
     context.reply().ok();
     Ok(())
+}
+
+/// RESTORE-ASKING, which MIGRATE sends. A key that would evict others stays on its source.
+pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+    let (housekeeping, own) = (context.node.housekeeping(), (context.handle, &mut *context.session));
+    let is_from_client = own.1.kind == ClientKind::Normal && !own.1.is_internal;
+    let below = &mut context.node.base.below(context.now, context.host);
+    let room_bytes = is_from_client.then(|| housekeeping.room_bytes(below, Some(own))).flatten();
+    context.with_store(|store| restore_within(store, arguments, room_bytes))
 }
 
 /// A link with `cluster-secret` has all rights on the target. So this node applies the user's rule `db=`.

@@ -273,6 +273,24 @@ fn small_buffers_of_clients_cost_no_keys() {
 }
 
 #[test]
+fn a_moved_key_that_does_not_fit_evicts_nothing() {
+    let mut fixture = fixture("allkeys-lru");
+    // The payload is much smaller than the value.
+    fixture.check("SETRANGE first 50000 x", ":50001");
+    let client = fixture.first();
+    fixture.send_as(client, &["DUMP", "first"]);
+    let payload = fixture.values(client)[0].as_bytes().unwrap().to_vec();
+    let mut restore = |key: &[u8]| {
+        fixture.send_as(client, &[b"RESTORE-ASKING".as_slice(), key, b"0", &payload, b"REPLACE"]);
+        fixture.received(client).concat()
+    };
+    assert!(restore(b"second").starts_with("-OOM The moved key does not fit"));
+    assert_eq!(restore(b"first"), "+OK");
+    fixture.check("DBSIZE", ":1");
+    assert_eq!(info(&mut fixture, "evicted_keys"), 0);
+}
+
+#[test]
 fn tenacity_sets_a_time_limit() {
     let limits: Vec<_> = [0, 1, 10, 11, 50, 99, 100].map(time_limit_us).to_vec();
     assert_eq!(limits[..4], [0, 50, 500, 575]);

@@ -14,6 +14,8 @@ const INVALID_IDLE_TIME: ErrorReply = ErrorReply::new("ERR Invalid IDLETIME valu
 const INVALID_FREQUENCY: ErrorReply = ErrorReply::new("ERR Invalid FREQ value, must be >= 0 and <= 255");
 const WRONG_PAYLOAD: ErrorReply = ErrorReply::new("ERR DUMP payload version or checksum are wrong");
 const BAD_FORMAT: ErrorReply = ErrorReply::new("ERR Bad data format");
+const NO_ROOM: ErrorReply =
+    ErrorReply::new("OOM The moved key does not fit into 'maxmemory'. Raise it, and continue the move");
 
 pub(crate) fn dump(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let Some(found) = context.find_for_read(arguments.take()?) else { return reply_null(context) };
@@ -51,8 +53,19 @@ impl Options {
     }
 }
 
-/// RESTORE, and RESTORE-ASKING, which MIGRATE sends.
-pub(crate) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+pub(crate) fn restore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    restore_within(context, arguments, None)
+}
+
+/// Runs RESTORE, unless the keys would grow by more than `room_bytes`.
+///
+/// # Errors
+/// Those of RESTORE, or the key does not fit.
+pub fn restore_within(
+    context: &mut KeyContext<'_, '_>,
+    mut arguments: Arguments<'_>,
+    room_bytes: Option<usize>,
+) -> Outcome {
     let (key, ttl, payload) = (arguments.take()?, arguments.take()?, arguments.take()?);
     let options = Options::parse(arguments)?;
     if !options.replace && context.find_for_write(key).is_some() {
@@ -94,6 +107,12 @@ pub(crate) fn restore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         }
         context.reply.ok();
         return Ok(());
+    }
+    if let Some(room_bytes) = room_bytes {
+        let freed_bytes = before.map_or(0, |found| context.database().entry(found).size_bytes(0));
+        if entry.size_bytes(0).saturating_sub(freed_bytes) > room_bytes {
+            return Err(NO_ROOM);
+        }
     }
     entry.set_access(access::restored(
         &context.keyspace,
