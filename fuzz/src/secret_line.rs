@@ -1,13 +1,13 @@
 //! The fuzz target for the opening line of a link with `cluster-secret`, and for the handshake after it.
 
-use shoal_tls::{SecretStream, Secrets, SharedTls, Traffic};
+use shoal_tls::{Demand, SecretStream, Secrets, SharedTls, Traffic};
 use std::io::{self, Read, Write};
 use std::sync::LazyLock;
 
 /// The corpus has the id of this secret. Its derivation is too slow for each input.
 static SECURITY: LazyLock<SharedTls> = LazyLock::new(|| {
     let security = SharedTls::default();
-    security.replace_secrets(Secrets::new(&[b"right"], true, None).expect("each text gives a key"));
+    security.replace_secrets(Secrets::new(&[b"right"], Demand::Always, None).expect("each text gives a key"));
     security
 });
 

@@ -182,6 +182,16 @@ choices! {
         No = "no",
     }
 
+    /// Whether nodes without `cluster-secret` are refused.
+    SecretRequired {
+        /// Once all known nodes of the cluster have the secret.
+        Auto = "auto",
+        /// Always.
+        Yes = "yes",
+        /// Never.
+        No = "no",
+    }
+
     /// Whether TLS clients must show a certificate.
     AuthClients {
         /// Clients do not need a certificate.

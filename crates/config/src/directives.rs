@@ -628,8 +628,8 @@ directives! {
     cluster_secret: Vec<u8> = Vec::new(), "cluster-secret", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
     /// A second valid secret, while `cluster-secret` is being replaced.
     cluster_secret_previous: Vec<u8> = Vec::new(), "cluster-secret-previous", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
-    /// Whether nodes without the secret are refused. Redis, Valkey and older versions of Shoal need `no`.
-    cluster_secret_required: bool = false, "cluster-secret-required", Kind::Bool, [NEWER] => secrets exchanges;
+    /// Whether nodes without the secret are refused. With `auto`, a cluster refuses them once all its nodes have the secret.
+    cluster_secret_required: SecretRequired = SecretRequired::Auto, "cluster-secret-required", Kind::Choice(SecretRequired::WORDS), [NEWER] => secrets exchanges;
     /// Like `cluster-slot-migration-handoff-max-lag-bytes`; the greater one counts. -1 means no limit.
     slot_migration_max_failover_repl_bytes: i64 = 0, "slot-migration-max-failover-repl-bytes", memory(-1, LONG), [NEWER];
     // Monitoring

@@ -44,8 +44,8 @@ pub use change::{Change, SetContext, SetError};
 pub use choices::{
     AclPubsubDefault, AppendFsync, AuthClients, DisklessLoad, Durability, EndpointType, LogFormat, LogLevel,
     LogTimestampFormat, MaxmemoryPolicy, OomScoreAdjust, PropagationErrorBehavior, ProtectData,
-    ProtectedAction, RdbVersionCheck, SanitizePayload, SaveBehavior, SnapshotMethod, Supervised,
-    SyslogFacility, TlsClientUser,
+    ProtectedAction, RdbVersionCheck, SanitizePayload, SaveBehavior, SecretRequired, SnapshotMethod,
+    Supervised, SyslogFacility, TlsClientUser,
 };
 pub use command_line::{Invocation, RunOptions};
 pub use composite::{

@@ -1,7 +1,7 @@
 //! Refuses values that ask for something that this version does not have. Otherwise the server would behave differently than its
 //! configuration says.
 
-use crate::{Config, LoadError};
+use crate::{Config, LoadError, SecretRequired};
 
 /// A value that the server does not accept.
 struct Unsupported {
@@ -27,7 +27,10 @@ const UNSUPPORTED: &[Unsupported] = &[
     },
     Unsupported {
         directive: "cluster-secret-required",
-        is_set: |config| config.cluster_secret_required && config.cluster_secret.len() < SECRET_MIN_BYTES,
+        is_set: |config| {
+            config.cluster_secret_required == SecretRequired::Yes
+                && config.cluster_secret.len() < SECRET_MIN_BYTES
+        },
         reason: "Set cluster-secret to the same random text of at least 16 characters on all nodes",
     },
 ];

@@ -1,9 +1,9 @@
 //! The certificates that the configuration names: their loading, their reloading, and warnings before they expire.
 
 use crate::log_line;
-use shoal_config::{AuthClients, Config, Reconfigured};
+use shoal_config::{AuthClients, Config, Reconfigured, SecretRequired};
 use shoal_state_machine::Now;
-use shoal_tls::{ClientCertificates, Identity, Secrets, Settings, SharedTls, Tls, Trust};
+use shoal_tls::{ClientCertificates, Demand, Identity, Secrets, Settings, SharedTls, Tls, Trust};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -46,11 +46,15 @@ impl Certificates {
     /// The text to show.
     pub fn apply_secrets(&self, config: &Config) -> Reconfigured {
         let texts = config.link_secrets();
-        let is_required = config.cluster_secret_required;
-        if texts.is_empty() && is_required {
+        let demand = match config.cluster_secret_required {
+            SecretRequired::Yes => Demand::Always,
+            SecretRequired::Auto if config.cluster_enabled && !texts.is_empty() => Demand::UnlessMixed,
+            SecretRequired::Auto | SecretRequired::No => Demand::Never,
+        };
+        if texts.is_empty() && demand == Demand::Always {
             return Err("cluster-secret-required needs a cluster-secret of at least 16 characters".to_owned());
         }
-        if !texts.is_empty() && !is_required {
+        if !texts.is_empty() && demand == Demand::Never {
             log_line!(
                 Warning,
                 "Nodes without cluster-secret are still accepted. Set cluster-secret-required yes when all have it."
@@ -58,7 +62,7 @@ impl Certificates {
         }
         let earlier = self.security.secrets();
         if !texts.is_empty() || earlier.is_some() {
-            self.security.replace_secrets(Secrets::new(&texts, is_required, earlier.as_deref())?);
+            self.security.replace_secrets(Secrets::new(&texts, demand, earlier.as_deref())?);
         }
         Ok(())
     }

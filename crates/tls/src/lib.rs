@@ -29,7 +29,7 @@ mod trust;
 pub use certificate::CertificateFacts;
 pub use load::{ClientCertificates, Identity, Settings, Tls, Trust};
 pub use make::{MadeFiles, make_certificates};
-pub use secret::{SecretId, Secrets, Traffic, Verdict};
+pub use secret::{Demand, SecretId, Secrets, Traffic, Verdict};
 pub use secret_stream::{SecretStream, lacks_secret};
 pub use shared::SharedTls;
 pub use stream::TlsStream;

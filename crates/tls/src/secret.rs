@@ -53,11 +53,21 @@ pub enum Verdict {
     Ends,
 }
 
+/// When other nodes must have the secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Demand {
+    Never,
+    /// Unless a known node of the cluster lacks it.
+    UnlessMixed,
+    Always,
+}
+
 /// The secrets of a node, the preferred one first.
 #[derive(Debug)]
 pub struct Secrets {
     keys: Vec<Arc<Key>>,
-    is_required: bool,
+    demand: Demand,
+    is_mixed: bool,
     since: Instant,
 }
 
@@ -66,7 +76,7 @@ impl Secrets {
     ///
     /// # Errors
     /// The library has refused a key.
-    pub fn new(texts: &[&[u8]], is_required: bool, earlier: Option<&Self>) -> Result<Self, String> {
+    pub fn new(texts: &[&[u8]], demand: Demand, earlier: Option<&Self>) -> Result<Self, String> {
         let key = |text: &&[u8]| match earlier
             .and_then(|earlier| earlier.keys.iter().find(|key| key.text == *text))
         {
@@ -75,9 +85,24 @@ impl Secrets {
         };
         Ok(Self {
             keys: texts.iter().map(key).collect::<Result<_, _>>()?,
-            is_required,
+            demand,
+            is_mixed: false,
             since: Instant::now(),
         })
+    }
+
+    /// The same secrets, for a cluster with or without nodes that lack them.
+    pub(crate) fn with_mixed(&self, is_mixed: bool) -> Self {
+        Self { keys: self.keys.clone(), demand: self.demand, is_mixed, since: Instant::now() }
+    }
+
+    pub fn demand(&self) -> Demand {
+        self.demand
+    }
+
+    /// The secret that new links use.
+    pub fn preferred(&self) -> Option<SecretId> {
+        self.ids().next()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -86,12 +111,12 @@ impl Secrets {
 
     /// Whether nodes without a secret are refused.
     pub fn is_required(&self) -> bool {
-        self.is_required
+        self.demand == Demand::Always || self.demand == Demand::UnlessMixed && !self.is_mixed
     }
 
     /// Judges a link that was opened with this secret, or without any.
     pub fn judge(&self, id: Option<SecretId>) -> Verdict {
-        let is_valid = id.map_or(!self.is_required, |id| self.find(id).is_some());
+        let is_valid = id.map_or(!self.is_required(), |id| self.find(id).is_some());
         if is_valid || id.is_some() && self.since.elapsed() < GRACE {
             Verdict::Stays
         } else if self.since.elapsed() < BUSY_LIMIT {

@@ -11,6 +11,7 @@ pub struct SharedTls(Arc<RwLock<Current>>);
 struct Current {
     tls: Option<Arc<Tls>>,
     secrets: Option<Arc<Secrets>>,
+    is_mixed: bool,
 }
 
 impl SharedTls {
@@ -29,7 +30,15 @@ impl SharedTls {
     }
 
     pub fn replace_secrets(&self, secrets: Secrets) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).secrets = Some(Arc::new(secrets));
+        let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        current.secrets = Some(Arc::new(secrets.with_mixed(current.is_mixed)));
+    }
+
+    /// Records whether a known node of the cluster lacks the secret.
+    pub fn set_mixed(&self, is_mixed: bool) {
+        let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        current.is_mixed = is_mixed;
+        current.secrets = current.secrets.as_ref().map(|secrets| Arc::new(secrets.with_mixed(is_mixed)));
     }
 
     pub fn has_secret(&self) -> bool {

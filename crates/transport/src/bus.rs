@@ -22,11 +22,11 @@ use shoal_cluster::machine::ClusterMachine;
 use shoal_cluster::messages::Message;
 use shoal_cluster::nodes_conf::NodesConf;
 use shoal_cluster::wire::{Decoder, Encoder};
-use shoal_cluster::{ClusterCommand, ClusterConfig, Input, MachineMessage, NodeMessage, Output};
+use shoal_cluster::{ClusterCommand, ClusterConfig, Input, MachineMessage, NodeId, NodeMessage, Output};
 use shoal_event_loop::{Clock, Listeners, Log, Resolver, Stream, connect};
 use shoal_node::{BusTraffic, ClusterAnswer, LinkBuffer, LogLevel};
 use shoal_state_machine::{Machine, Rng};
-use shoal_tls::{SharedTls, Traffic};
+use shoal_tls::{SecretId, SharedTls, Traffic};
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
@@ -131,6 +131,7 @@ impl BusHandle {
             poll.registry().register(listener, Token(FIRST_LISTENER + index), Interest::READABLE)?;
         }
         let (random, config) = (Rng::new(settings.seed), Arc::new(settings.config));
+        let strangers = Strangers::new(listeners.security.clone(), Arc::clone(&log));
         let mut bus = Bus {
             machine: ClusterMachine::new(clock.now(), random, config, settings.saved.as_ref()),
             clock,
@@ -144,7 +145,7 @@ impl BusHandle {
             saver,
             lookups: BusLookups::new(Resolver::new(move || drop(waker.wake()))),
             source_address: settings.source_address,
-            strangers: Strangers::new(),
+            strangers,
             links: HashMap::new(),
             tokens: BTreeMap::new(),
             next_token: FIRST_LINK,
@@ -278,6 +279,10 @@ struct Link {
     peer: IpAddr,
     /// The order for a link that this node opens.
     wanted: Option<Wanted>,
+    /// The node that has sent the first message.
+    sender: Option<NodeId>,
+    /// The preferred secret of this node when the link was opened.
+    own_secret: Option<SecretId>,
     created_at: Instant,
 }
 
@@ -414,6 +419,7 @@ impl Bus {
         match output {
             Output::Connect { link, host, port, own_host } => {
                 let wanted = Wanted { link, host, port, own_host };
+                self.strangers.record_call(&wanted);
                 match wanted.host.parse() {
                     Ok(address) => self.connect(wanted, Some(address), true),
                     Err(_) => self.lookups.begin(wanted),
@@ -505,6 +511,8 @@ impl Bus {
             is_connecting: wanted.is_some(),
             peer,
             wanted,
+            sender: None,
+            own_secret: self.listeners.security.secrets().and_then(|secrets| secrets.preferred()),
             created_at: Instant::now(),
         };
         self.links.insert(token, link);
@@ -554,8 +562,8 @@ impl Bus {
 
     fn fail_to_connect(&mut self, token: usize, error: &io::Error) {
         let Some(link) = self.drop_link(token) else { return };
-        let Some(wanted) = link.wanted.filter(|_| self.listeners.security.may_omit_secret(error)) else {
-            self.strangers.record(&*self.log, link.peer, error);
+        let Some(wanted) = link.wanted.filter(|wanted| self.strangers.may_omit_secret(wanted, error)) else {
+            self.strangers.record_failure(link.peer, error);
             return self.give(Input::LinkRefused { link: link.id, by_peer: is_refusal(error) });
         };
         self.connect(wanted, Some(link.peer), false);
@@ -569,7 +577,7 @@ impl Bus {
 
     /// Closes the links that lack a valid secret.
     fn review_links(&mut self) {
-        for token in self.strangers.find(&self.listeners.security, &self.links) {
+        for token in self.strangers.find(&self.links) {
             self.close_broken(token, false);
         }
     }
@@ -629,7 +637,7 @@ impl Bus {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
-                    self.strangers.record(&*self.log, link.peer, &error);
+                    self.strangers.record_failure(link.peer, &error);
                     return self.close_broken(token, false);
                 }
             }
@@ -649,6 +657,10 @@ impl Bus {
             match link.decoder.next_message() {
                 Ok(Some(message)) => {
                     self.shared.traffic().received.add(&message.body, before - link.decoder.waiting_bytes());
+                    if link.sender.is_none() {
+                        link.sender = Some(message.header.sender);
+                        self.strangers.record_answer(link);
+                    }
                     self.give(Input::Message { link: id, message: Arc::new(message) });
                 }
                 Ok(None) => return true,

@@ -301,7 +301,11 @@ fn assign_slots(members: &mut [Member], plan: &CreatePlan) -> Step {
 fn meet(members: &mut [Member]) -> Step {
     let Some((first, others)) = members.split_first_mut() else { return Ok(()) };
     let words = meet_words(&first.node)?;
-    others.iter_mut().try_for_each(|member| member.call_or_complain(&words).map(drop))
+    for member in others {
+        super::secret::invite(first, member)?;
+        member.call_or_complain(&words)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -54,6 +54,7 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         }
         let address = member.node.address();
         log!(Information, ">>> Send CLUSTER MEET to node {address} to make it join the cluster.\n");
+        super::secret::invite(&mut cluster.members[0], &mut member)?;
         let words = meet_words(&cluster.members[0].node)?;
         member.call_or_complain(&words)?;
     }

@@ -1,7 +1,8 @@
-//! Gives a new node the `cluster-secret` without which its cluster would refuse it.
+//! Lets a new node into a cluster that has a `cluster-secret`.
 
 use super::client::Member;
 use super::equipment::pairs;
+use super::joining::meet_words;
 use super::log::log;
 use crate::exit::{Step, fail};
 
@@ -9,23 +10,15 @@ const SECRET: &str = "cluster-secret";
 const PREVIOUS: &str = "cluster-secret-previous";
 const REQUIRED: &str = "cluster-secret-required";
 
-/// Does nothing if a node refuses CONFIG. The secret is read only if the new node has none.
+/// Gives the secret to a new node that has none. Does nothing if a node refuses CONFIG.
 pub(super) fn give(known: &mut Member, new: &mut Member) -> Step {
-    if pairs(known, &["CONFIG", "GET", REQUIRED])
-        .is_none_or(|found| found.values().all(|value| value != b"yes"))
-    {
-        return Ok(());
-    }
-    let Some(rule) = pairs(new, &["CONFIG", "GET", REQUIRED]) else { return Ok(()) };
+    let Some(rule) = rule_of(known).filter(|rule| rule != b"no") else { return Ok(()) };
+    let Some(offered) = pairs(new, &["CONFIG", "GET", REQUIRED]) else { return Ok(()) };
     let address = new.node.address();
-    match rule.get(REQUIRED) {
-        None => {
-            fail!("[ERR] Node {address} cannot use {SECRET}. Set {REQUIRED} no on all other nodes first.");
-        }
-        Some(value) if value == b"yes" => return Ok(()),
-        Some(_) => {}
+    if offered.is_empty() && rule == b"yes" {
+        fail!("[ERR] Node {address} cannot use {SECRET}. Set {REQUIRED} no on all other nodes first.");
     }
-    if pairs(new, &["CONFIG", "GET", SECRET]).is_none_or(|found| found.values().any(|own| !own.is_empty())) {
+    if offered.is_empty() || rule_of(new).is_some() {
         return Ok(());
     }
     log!(Information, ">>> Give node {address} the {SECRET} of the cluster.\n");
@@ -37,4 +30,20 @@ pub(super) fn give(known: &mut Member, new: &mut Member) -> Step {
         log!(Warning, "[WARNING] Node {address} has not saved {SECRET}. It needs it at its next start.\n");
     }
     Ok(())
+}
+
+/// Makes a known node call a new one without the secret, because it would refuse the calls of that node.
+pub(super) fn invite(known: &mut Member, new: &mut Member) -> Step {
+    if rule_of(known).is_some_and(|rule| rule == b"auto") && rule_of(new).is_none() {
+        let address = new.node.address();
+        log!(Warning, "[WARNING] Node {address} has no {SECRET}. So the bus accepts any program.\n");
+        known.call_or_complain(&meet_words(&new.node)?)?;
+    }
+    Ok(())
+}
+
+/// The value of `cluster-secret-required`, if the node has a secret.
+fn rule_of(member: &mut Member) -> Option<Vec<u8>> {
+    let mut values = pairs(member, &["CONFIG", "GET", SECRET, REQUIRED])?;
+    values.remove(REQUIRED).filter(|_| values.get(SECRET).is_some_and(|secret| !secret.is_empty()))
 }

@@ -9,7 +9,7 @@ fn holder(secrets: Secrets) -> SharedTls {
 }
 
 fn required(texts: &[&[u8]]) -> Secrets {
-    Secrets::new(texts, true, None).unwrap()
+    Secrets::new(texts, crate::Demand::Always, None).unwrap()
 }
 
 fn sockets() -> [UnixStream; 2] {

@@ -69,6 +69,8 @@ fn a_running_cluster_gets_and_replaces_its_secret() {
         }
     };
     set_all(&["cluster-secret", OLD]);
+    wait_for("the bus closes", LATER, || !servers.iter().any(answers_plain_ping));
+    set_all(&["cluster-secret-required", "no"]);
     assert!(answers_plain_ping(&servers[0]));
     set_all(&["cluster-secret-required", "yes"]);
     assert!(!answers_plain_ping(&servers[0]));
@@ -81,6 +83,25 @@ fn a_running_cluster_gets_and_replaces_its_secret() {
     nodes.cluster.wait_until_ready();
     assert_eq!(client.text(&["GET", &key]), "1");
     assert_eq!(servers[1].info("stats", "sync_full").as_deref(), Some("1"));
+}
+
+#[test]
+fn the_bus_is_open_only_while_a_known_node_lacks_the_secret() {
+    let own = Cluster::setup(Kind::Shoal).conf(&format!("cluster-secret {OLD}"));
+    let cluster = Cluster::start(vec![own.clone(), own, Cluster::setup(Kind::Shoal)]);
+    let (first, last) = (&cluster.nodes[0], &cluster.nodes[2]);
+    assert!(!answers_plain_ping(first));
+    cluster.meet();
+    assert!(answers_plain_ping(first));
+    assert_eq!(last.call(&["CONFIG", "SET", "cluster-secret", OLD]), "OK");
+    wait_for("the bus closes", LATER, || !cluster.nodes.iter().any(answers_plain_ping));
+    // A program that takes the place of this node would look the same.
+    assert_eq!(last.call(&["CONFIG", "SET", "cluster-secret", ""]), "OK");
+    let id = cluster.id(2);
+    wait_for("the node is suspected", LATER, || {
+        cluster.table(0).iter().any(|line| line.id == id && (line.has("fail?") || line.has("fail")))
+    });
+    assert!(!answers_plain_ping(first));
 }
 
 #[test]
