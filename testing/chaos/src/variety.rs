@@ -25,6 +25,7 @@ pub struct Variety {
     pub has_few_clients: bool,
     /// Full synchronisations are frequent and slow.
     pub has_slow_replicas: bool,
+    pub has_secret: bool,
 }
 
 impl Variety {
@@ -36,6 +37,7 @@ impl Variety {
             has_forwarding: rng.chance(1, 2),
             has_few_clients: rng.chance(1, 2),
             has_slow_replicas: rng.chance(1, 3),
+            has_secret: rng.chance(1, 2),
         }
     }
 
@@ -48,6 +50,7 @@ impl Variety {
             (self.has_forwarding, "--cluster-forwarding yes".to_owned()),
             (self.has_few_clients, format!("--maxclients {CLIENTS_MAX}")),
             (self.has_slow_replicas, "--rdb-key-save-delay 2000 --key-load-delay 1000".to_owned()),
+            (self.has_secret, "--cluster-secret a-secret-of-20-bytes".to_owned()),
         ];
         let chosen = lines.iter().filter(|(is_chosen, _)| *is_chosen);
         chosen.flat_map(|(_, line)| line.split(' ').map(str::to_owned)).collect()
