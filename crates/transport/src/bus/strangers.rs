@@ -149,7 +149,7 @@ impl Strangers {
         let was_closed = std::mem::replace(&mut self.was_closed, is_closed);
         match is_closed.filter(|_| is_closed != was_closed) {
             Some(true) => {
-                self.log.write(LogLevel::Notice, "The cluster bus refuses nodes without cluster-secret.")
+                self.log.write(LogLevel::Notice, "The cluster bus refuses nodes without cluster-secret.");
             }
             Some(false) => self.log.write(
                 LogLevel::Warning,
