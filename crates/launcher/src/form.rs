@@ -11,6 +11,8 @@ use shoal_client::{Client, ClientError};
 
 /// The timeout until all nodes know each other.
 const MEET_TIMEOUT: Duration = Duration::from_secs(30);
+/// The interval between introductions. On a busy machine, a handshake can expire.
+const MEET_INTERVAL: Duration = Duration::from_secs(8);
 /// The time limit for retries of a command that fails for a temporary reason.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -26,10 +28,9 @@ pub(super) fn form(plan: &Plan, progress: &mut Progress, interrupt: &mut Interru
     for (index, port) in plan.ports().enumerate() {
         call(port, &["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()], interrupt)?;
     }
-    for port in plan.ports().skip(1) {
-        call(plan.port, &meet_words(port).each_ref().map(String::as_str), interrupt)?;
-    }
+    meet(plan, interrupt)?;
     let start = Instant::now();
+    let mut met_at = start;
     let mut strangers: Vec<u16> = plan.ports().collect();
     while !strangers.is_empty() {
         let mut left = Vec::new();
@@ -50,12 +51,24 @@ pub(super) fn form(plan: &Plan, progress: &mut Progress, interrupt: &mut Interru
                 plan.port + super::plan::BUS_PORT_OFFSET + plan.nodes - 1,
             ));
         }
+        if met_at.elapsed() > MEET_INTERVAL && !strangers.is_empty() {
+            meet(plan, interrupt)?;
+            met_at = Instant::now();
+        }
         interrupt.pause(POLL_INTERVAL)?;
     }
     for (replica, primary) in plan.replica_pairs() {
         progress.show(phase, &format!("{replica} replicates {primary}"));
         let id = connect(primary)?.text(&["CLUSTER", "MYID"]).map_err(|error| refused(primary, &error))?;
         call(replica, &["CLUSTER", "REPLICATE", &id], interrupt)?;
+    }
+    Ok(())
+}
+
+/// Introduces all nodes to the first one.
+fn meet(plan: &Plan, interrupt: &mut Interrupt) -> Result<(), Failure> {
+    for port in plan.ports().skip(1) {
+        call(plan.port, &meet_words(port).each_ref().map(String::as_str), interrupt)?;
     }
     Ok(())
 }

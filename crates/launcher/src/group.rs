@@ -2,7 +2,7 @@
 
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport, Role, info_field, online_replicas};
-use shoal_cli::Durability;
+use shoal_cli::{Durability, NodeFault};
 use shoal_client::{Client, ClientError};
 
 /// The name of the group for clients of Sentinel.
@@ -86,7 +86,7 @@ fn read_server(server: &str, replication: &str) -> Option<Answer> {
         is_copying: field("master_sync_in_progress") == Some("1"),
         online_replicas: online_replicas(replication),
         durability: Durability::read(replication),
-        disk_fault: shoal_cli::disk_fault(replication),
+        faults: NodeFault::find_all(replication),
         ..Answer::default()
     })
 }

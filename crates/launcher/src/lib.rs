@@ -327,9 +327,14 @@ fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Fa
 fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Result<i32, Failure> {
     if options.detach {
         warn(console::start(directory, plan, &options.console));
-        show(plan, &added::complete(directory, plan, survey::survey(directory, plan)));
+        let reports = added::complete(directory, plan, survey::survey(directory, plan));
+        show(plan, &reports);
         say(&report::services(directory, plan));
         say(&format!("The cluster in {} was running already.\n", directory.shown()));
+        let health = survey::verdict(plan, &reports);
+        if health.is_err() {
+            say(&report::summary(directory, &reports, &health));
+        }
         return Ok(0);
     }
     Err(format!(
@@ -423,7 +428,7 @@ fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     if !state.is_formed && reports.iter().all(|report| report.process.is_none()) {
         return Err(half_made(&directory));
     }
-    let health = survey::health(&plan, &reports);
+    let health = survey::verdict(&plan, &reports);
     if options.json {
         say(&report::json(&directory, &plan, &reports, &health));
     } else {

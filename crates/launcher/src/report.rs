@@ -8,7 +8,7 @@ use super::console;
 use super::directory::DataDirectory;
 use super::group::NAME;
 use super::plan::Plan;
-use super::survey::NodeReport;
+use super::survey::{Answer, NodeReport};
 
 /// The columns that only a cluster has: the slots and the id.
 const CLUSTER_COLUMNS: [usize; 2] = [2, 5];
@@ -88,6 +88,7 @@ pub(super) fn summary(
 ) -> String {
     let running = reports.iter().filter(|report| report.process.is_some()).count();
     let option = directory.option();
+    let is_apart = |answer: &Answer| !answer.cluster_state.is_empty() && answer.known_nodes < running;
     match health {
         Ok(()) if reports.iter().any(NodeReport::is_sentinel) => {
             "All is well: every replica is connected, and every Sentinel knows the primary.\n".into()
@@ -101,6 +102,9 @@ pub(super) fn summary(
                 "Not all is well: {reason}. `shoal up --detach{option}` starts the nodes that do not run.\n"
             )
         }
+        Err(reason) if reports.iter().flat_map(|report| &report.answer).any(is_apart) => format!(
+            "Not all is well: {reason}. `shoal down{option}` and `shoal up{option}` bring the nodes together.\n"
+        ),
         Err(reason) => format!("Not all is well: {reason}.\n"),
     }
 }
@@ -174,7 +178,7 @@ fn row(report: &NodeReport) -> [String; 6] {
 
 #[cfg(test)]
 mod tests {
-    use super::super::survey::{Answer, Role};
+    use super::super::survey::Role;
     use super::*;
 
     #[test]

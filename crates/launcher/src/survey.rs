@@ -8,7 +8,7 @@ use super::nodes::{Nodes, process_of};
 use super::plan::{Plan, SLOT_COUNT};
 use super::progress::{Interrupt, Progress};
 use super::{Failure, connect, promise, repair};
-use shoal_cli::Durability;
+use shoal_cli::{Durability, NodeFault};
 use shoal_client::{Client, ClientError};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
 
@@ -57,8 +57,11 @@ pub(super) struct Answer {
     pub watched: Option<Watched>,
     /// The report of a server whose level is not `async`.
     pub durability: Option<Durability>,
-    /// The work on the disk that fails.
-    pub disk_fault: Option<&'static str>,
+    pub faults: Vec<NodeFault>,
+    /// The number of slots that the node migrates or imports key by key.
+    pub open_slots: usize,
+    /// The ids of the nodes that this one cannot reach on the bus.
+    pub suspects: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -145,11 +148,29 @@ pub(super) fn ask_node(
 /// Checks the health of the cluster or group. The error is the first problem found.
 pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
     if plan.is_cluster() { cluster_health(reports) } else { group::health(plan, reports) }?;
-    let disk_fault = |report: &NodeReport| {
-        let work = report.answer.as_ref().ok()?.disk_fault?;
-        Some(format!("{} cannot {work}", report.address()))
+    find_fault(reports, |_, fault| matches!(fault, NodeFault::Disk { .. }))?;
+    promise::readiness(reports)
+}
+
+/// Checks the health, and what clients notice beyond it. A start or a change of size does not wait for the latter, because it
+/// can be the remedy.
+pub(super) fn verdict(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
+    health(plan, reports)?;
+    find_fault(reports, |answer, _| !plan.is_cluster() || !answer.slots.is_empty())?;
+    let is_open = |report: &&NodeReport| report.answer.as_ref().is_ok_and(|answer| answer.open_slots > 0);
+    reports.iter().find(is_open).map_or(Ok(()), |report| {
+        let address = report.address();
+        Err(format!("{address} has open slots. If no move is running, `shoal cli --cluster fix` closes them"))
+    })
+}
+
+fn find_fault(reports: &[NodeReport], counts: impl Fn(&Answer, NodeFault) -> bool) -> Result<(), String> {
+    let fault_of = |report: &NodeReport| {
+        let answer = report.answer.as_ref().ok()?;
+        let fault = answer.faults.iter().find(|fault| counts(answer, **fault))?;
+        Some(format!("{} {fault}", report.address()))
     };
-    reports.iter().find_map(disk_fault).map_or_else(|| promise::readiness(reports), Err)
+    reports.iter().find_map(fault_of).map_or(Ok(()), Err)
 }
 
 fn cluster_health(reports: &[NodeReport]) -> Result<(), String> {
@@ -167,6 +188,11 @@ fn cluster_health(reports: &[NodeReport]) -> Result<(), String> {
             covered += answer.slots.iter().map(|range| slots_of(range)).sum::<u32>();
         } else {
             report.check_replica(reports)?;
+        }
+        let is_suspect =
+            |other: &&NodeReport| other.answer.as_ref().is_ok_and(|own| answer.suspects.contains(&own.id));
+        if let Some(other) = reports.iter().find(is_suspect) {
+            return Err(format!("{node} cannot reach {} on the bus", other.address()));
         }
     }
     if covered == SLOT_COUNT { Ok(()) } else { Err(format!("{covered} of {SLOT_COUNT} slots have an owner")) }
@@ -245,6 +271,7 @@ fn read(nodes: &str, cluster: &str, replication: &str) -> Option<Answer> {
     let is_healthy =
         |node: &&Node| !node.flags.iter().any(|flag| flag == "disconnected" || flag.contains("fail"));
     let healthy = nodes.iter().filter(is_healthy);
+    let suspects = nodes.iter().filter(|node| node.has_flag("fail") || node.has_flag("fail?"));
     Some(Answer {
         peers: healthy.map(|node| (node.id.clone(), node.slots.len() as u32)).collect(),
         is_copying: info_field(replication, "master_sync_in_progress") == Some("1"),
@@ -259,7 +286,9 @@ fn read(nodes: &str, cluster: &str, replication: &str) -> Option<Answer> {
         online_replicas: online_replicas(replication),
         watched: None,
         durability: Durability::read(replication),
-        disk_fault: shoal_cli::disk_fault(replication),
+        faults: NodeFault::find_all(replication),
+        open_slots: myself.migrating.len() + myself.importing.len(),
+        suspects: suspects.map(|node| node.id.clone()).collect(),
     })
 }
 
@@ -333,7 +362,11 @@ cc 127.0.0.1:30002@40002 master - 0 1 2 connected 5461-16383 [5461->-aa]
             ..answer(&["3-16382"])
         };
         assert_eq!(cluster_health(&[report(1, Ok(with_added)), well[1].clone()]), Ok(()));
-        let cases: [(Result<Answer, String>, &str); 6] = [
+        let cases: [(Result<Answer, String>, &str); 7] = [
+            (
+                Ok(Answer { suspects: vec![String::new()], ..answer(&["16383"]) }),
+                "127.0.0.1:2 cannot reach 127.0.0.1:1 on the bus",
+            ),
             (Err("not running".into()), "127.0.0.1:2: not running"),
             (Ok(answer(&[])), "16383 of 16384 slots have an owner"),
             (

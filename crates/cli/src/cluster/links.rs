@@ -51,7 +51,7 @@ fn lacks_password(replica: &mut Member) -> bool {
     };
     is_set("masterauth") == Some(false)
         && is_set("requirepass") == Some(true)
-        && is_set("cluster-secret") != Some(true)
+        && super::secret::rule_of(replica).is_none()
 }
 
 /// Waits until these replicas receive data. Prints what is in the way of the others, and returns false.

@@ -9,6 +9,7 @@ mod call;
 pub(crate) mod change;
 mod check;
 mod client;
+mod condition;
 pub(crate) mod control;
 mod costs;
 mod create;
@@ -51,6 +52,7 @@ use crate::exit::{Step, fail};
 use crate::options::{ManagerStyle, Options, insert_standard_input};
 use crate::text::{leading_integer, lossy};
 use client::Cluster;
+use condition::Condition;
 use info::KeyCounts;
 use promise::Promise;
 
@@ -307,13 +309,15 @@ fn run_check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let keys = KeyCounts::collect(&mut cluster)?;
     let multiple_owners = options.cluster.search_multiple_owners;
     let promise = Promise::collect(&mut cluster);
-    let is_refusing = promise.as_ref().is_some_and(Promise::has_error);
+    let condition = Condition::collect(&mut cluster);
+    let is_refusing = condition.has_error() || promise.as_ref().is_some_and(Promise::has_error);
     let findings = if wants_json(options) {
         let findings = check::check_quietly(&mut cluster, multiple_owners)?;
         let mut report = findings.to_json(&cluster.nodes());
         report["keys"] = keys.to_json(&cluster)["keys"].clone();
+        report["ok"] = (findings.is_clean() && !is_refusing).into();
+        report["node_faults"] = condition.to_json();
         if let Some(promise) = &promise {
-            report["ok"] = (findings.is_clean() && !is_refusing).into();
             report["durability"] = promise.to_json();
         }
         out!("{report}\n");
@@ -323,6 +327,7 @@ fn run_check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             keys.print(&cluster);
         }
         let findings = check::check(&mut cluster, multiple_owners)?;
+        condition.print();
         promise.iter().for_each(Promise::print);
         findings
     };

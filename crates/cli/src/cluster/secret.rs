@@ -5,6 +5,7 @@ use super::equipment::pairs;
 use super::joining::meet_words;
 use super::log::log;
 use crate::exit::{Step, fail};
+use crate::modes::statistics::info_field;
 
 const SECRET: &str = "cluster-secret";
 const PREVIOUS: &str = "cluster-secret-previous";
@@ -12,10 +13,10 @@ const REQUIRED: &str = "cluster-secret-required";
 
 /// Gives the secret to a new node that has none. Does nothing if a node refuses CONFIG.
 pub(super) fn give(known: &mut Member, new: &mut Member) -> Step {
-    let Some(rule) = rule_of(known).filter(|rule| rule != b"no") else { return Ok(()) };
+    let Some(rule) = rule_of(known).filter(|rule| rule != "no") else { return Ok(()) };
     let Some(offered) = pairs(new, &["CONFIG", "GET", REQUIRED]) else { return Ok(()) };
     let address = new.node.address();
-    if offered.is_empty() && rule == b"yes" {
+    if offered.is_empty() && rule == "yes" {
         fail!("[ERR] Node {address} cannot use {SECRET}. Set {REQUIRED} no on all other nodes first.");
     }
     if offered.is_empty() || rule_of(new).is_some() {
@@ -34,7 +35,7 @@ pub(super) fn give(known: &mut Member, new: &mut Member) -> Step {
 
 /// Makes a known node call a new one without the secret, because it would refuse the calls of that node.
 pub(super) fn invite(known: &mut Member, new: &mut Member) -> Step {
-    if rule_of(known).is_some_and(|rule| rule == b"auto") && rule_of(new).is_none() {
+    if rule_of(known).is_some_and(|rule| rule == "auto") && rule_of(new).is_none() {
         let address = new.node.address();
         log!(Warning, "[WARNING] Node {address} has no {SECRET}. So the bus accepts any program.\n");
         known.call_or_complain(&meet_words(&new.node)?)?;
@@ -42,8 +43,8 @@ pub(super) fn invite(known: &mut Member, new: &mut Member) -> Step {
     Ok(())
 }
 
-/// The value of `cluster-secret-required`, if the node has a secret.
-fn rule_of(member: &mut Member) -> Option<Vec<u8>> {
-    let mut values = pairs(member, &["CONFIG", "GET", SECRET, REQUIRED])?;
-    values.remove(REQUIRED).filter(|_| values.get(SECRET).is_some_and(|secret| !secret.is_empty()))
+/// The value of `cluster-secret-required`, if the node has a secret. The secret itself does not cross the network for this.
+pub(super) fn rule_of(member: &mut Member) -> Option<String> {
+    let info = member.call(&["INFO", "cluster"]).ok()?;
+    info_field(&info.as_text()?, "cluster_secret_required").map(str::to_owned)
 }

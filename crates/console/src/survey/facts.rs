@@ -2,7 +2,7 @@
 
 use super::topology::Form;
 use crate::text::property;
-use shoal_cli::{Durability, info_field, info_number};
+use shoal_cli::{Durability, NodeFault, counted_memory_bytes, info_field, info_number};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Facts {
@@ -24,6 +24,8 @@ pub(crate) struct Facts {
     /// The number of each database that has keys, and the number of its keys.
     pub databases: Vec<(u64, u64)>,
     pub memory_bytes: u64,
+    /// The part of it that counts for the limit.
+    pub counted_memory_bytes: u64,
     /// 0 means no limit.
     pub memory_max_bytes: u64,
     pub evicts: bool,
@@ -31,8 +33,7 @@ pub(crate) struct Facts {
     pub clients_max: u64,
     pub durability: Option<Durability>,
     pub has_append_only_file: bool,
-    /// The work on the disk that fails, such as "save a snapshot".
-    pub disk_fault: Option<&'static str>,
+    pub faults: Vec<NodeFault>,
     /// Whether the node says `cluster_state:fail`.
     pub is_cluster_down: bool,
     /// The digest of the shared settings, if the node has any.
@@ -99,13 +100,14 @@ impl Facts {
             followers,
             databases: info.lines().filter_map(database).collect(),
             memory_bytes: number("used_memory"),
+            counted_memory_bytes: counted_memory_bytes(info),
             memory_max_bytes: number("maxmemory"),
             evicts: text("maxmemory_policy") != "noeviction",
             clients: number("connected_clients"),
             clients_max: number("maxclients"),
             durability: Durability::read(info),
             has_append_only_file: number("aof_enabled") == 1,
-            disk_fault: shoal_cli::disk_fault(info),
+            faults: NodeFault::find_all(info),
             is_cluster_down: state == Some("fail"),
             settings_digest: info_field(info, "shared_settings_digest").map(str::to_owned),
             id: None,

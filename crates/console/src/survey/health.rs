@@ -4,7 +4,7 @@ use super::facts::Facts;
 use super::picture::{Picture, Row};
 use super::topology::{Form, Role, Standing};
 use serde_json::{Value as Json, json};
-use shoal_cli::Durability;
+use shoal_cli::{Durability, NodeFault};
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// A limit of memory or clients is near when this share of it is used, in percent.
@@ -111,6 +111,11 @@ fn remedy(cause: &str) -> &'static str {
 fn absence(picture: &Picture<'_>, row: &Row<'_>) -> Option<Finding> {
     let (address, role) = (&row.member.address, row.member.role);
     let (text, advice) = match row.problem {
+        // A cluster drops the address of a node when one with another id answers there.
+        _ if address.ends_with(":0") => (
+            format!("The {} {} has lost its address to a new node.", role.name(), row.member.id),
+            "Remove it with `shoal cli --cluster del-node`, and add the new node with `add-node`.",
+        ),
         Some(cause) => (format!("The {} {address} does not answer. {cause}.", role.name()), remedy(cause)),
         None if row.member.standing == Standing::Trusted => return None,
         None => (
@@ -191,18 +196,15 @@ fn resources(address: &str, facts: &Facts) -> Vec<Finding> {
     let percent = |used: u64, limit: u64| {
         used.saturating_mul(100).checked_div(limit).filter(|share| *share >= NEAR_PERCENT)
     };
-    let disk = facts.disk_fault.map(|work| {
-        Finding::new(
-            Level::Critical,
-            format!("{address} cannot {work}."),
-            "Free disk space. Its log names the error.",
-        )
-    });
-    let memory = percent(facts.memory_bytes, facts.memory_max_bytes).filter(|_| !facts.evicts).map(|share| {
+    let of_fault =
+        |fault: &NodeFault| Finding::new(Level::Critical, format!("{address} {fault}."), fault.advice());
+    let can_fill_up = !facts.evicts && !facts.faults.contains(&NodeFault::Full);
+    let memory = percent(facts.counted_memory_bytes, facts.memory_max_bytes).filter(|_| can_fill_up);
+    let memory = memory.map(|share| {
         Finding::new(
             if share >= 100 { Level::Critical } else { Level::Warning },
             format!("{address} uses {share} % of maxmemory, and refuses writes at the limit."),
-            "Increase maxmemory, delete large keys, or choose a maxmemory-policy that evicts.",
+            NodeFault::Full.advice(),
         )
     });
     let clients = percent(facts.clients, facts.clients_max).map(|share| {
@@ -212,7 +214,7 @@ fn resources(address: &str, facts: &Facts) -> Vec<Finding> {
             "Close idle clients, or increase maxclients.",
         )
     });
-    [disk, memory, clients].into_iter().flatten().collect()
+    facts.faults.iter().map(of_fault).chain(memory).chain(clients).collect()
 }
 
 fn cluster(picture: &Picture<'_>) -> Vec<Finding> {

@@ -46,6 +46,17 @@ fn column(survey: &Survey, list: &str, field: &str) -> Vec<String> {
 }
 
 #[test]
+fn a_node_without_an_address_is_named_by_its_id() {
+    let mut survey = cluster();
+    let nodes = NODES.replace("d h:4@14 slave", "d :0@0 slave,fail,noaddr");
+    for (address, info) in [("h:1", ""), ("h:2", ""), ("h:3", REPLICA)] {
+        give(&mut survey, address, Ok(of_cluster(info, WELL, &nodes)), 5);
+    }
+    let texts = column(&survey, "findings", "text");
+    assert!(texts.contains(&"The replica d has lost its address to a new node.".to_owned()), "{texts:?}");
+}
+
+#[test]
 fn a_dead_primary_is_critical_until_it_is_replaced() {
     let mut survey = cluster();
     assert_eq!(survey.overview(0)["state"], "ok");
@@ -136,6 +147,9 @@ fn faults_of_a_server_are_found() {
         (format!("{full}:90"), "warning", "90 % of maxmemory"),
         (format!("{full}:{}", i64::MAX), "critical", "of maxmemory"),
         ("maxmemory:100\nmaxmemory_policy:allkeys-lru\nused_memory:100".into(), "ok", ""),
+        (format!("{full}:120\nmem_not_counted_for_evict:40"), "ok", ""),
+        ("maxmemory_policy:volatile-lru\nwrite_refusals:OOM".into(), "critical", "all of maxmemory"),
+        ("write_refusals:NOREPLICAS".into(), "critical", "min-replicas-to-write"),
         ("maxclients:10\nconnected_clients:9".into(), "warning", "90 % of maxclients"),
         ("rdb_last_bgsave_status:err".into(), "critical", "cannot save a snapshot"),
         ("loading:1".into(), "warning", "is loading"),

@@ -128,6 +128,8 @@ pub(crate) struct Eviction {
     is_running: bool,
     /// The last attempt has waited for memory that is being freed.
     is_postponed: bool,
+    /// The last attempt has found too few keys to delete.
+    has_failed: bool,
     /// The time since which the memory has been over the limit.
     exceeded_since: Option<Monotonic>,
 }
@@ -137,9 +139,15 @@ impl Eviction {
         self.is_running
     }
 
+    /// Whether commands that need memory are refused.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
     /// Starts eviction after a change of the limit, if there is a limit.
     pub fn limit_changed(&mut self, config: &Config) {
         self.is_running = config.maxmemory_bytes > 0;
+        self.has_failed = false;
     }
 
     pub fn tick(&mut self, base: &mut Base) {
@@ -171,6 +179,7 @@ impl Eviction {
         if below.dataset.is_loading() || ignores || housekeeping.is_synchronising || below.pauses.holds_data()
         {
             self.is_running = false;
+            self.has_failed = false;
             return Pressure::Fine;
         }
         if let Some((_, link)) = own.as_ref().filter(|(_, session)| session.kind != ClientKind::Normal) {
@@ -188,6 +197,7 @@ impl Eviction {
             Some(policy) => self.make_room(below, own, &housekeeping, policy, excess_bytes),
         };
         self.is_running = pressure == Pressure::Running;
+        self.has_failed = pressure == Pressure::Failed;
         if pressure != Pressure::Fine {
             self.exceeded_since.get_or_insert(below.now.monotonic);
         } else if let Some(since) = self.exceeded_since.take() {

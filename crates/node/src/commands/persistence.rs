@@ -298,6 +298,7 @@ mod tests {
         assert!(fixture.host.has_logged("Background saving error"));
         fixture.check_start("SET c 1", "-MISCONF Redis is configured to save RDB snapshots");
         fixture.check_start("PING", "-MISCONF");
+        assert!(fixture.text("INFO stats").contains("write_refusals:MISCONF\r"));
         fixture.check("GET a", "\"1\"");
         fixture.advance_ms(4000);
         assert_eq!(fixture.host.snapshots.len(), 1);

@@ -1,5 +1,6 @@
 //! Tests of `shoal up`, `down` and `status`, with Shoal nodes and with an installed `redis-server`.
 
+mod health;
 mod resizing;
 mod services;
 

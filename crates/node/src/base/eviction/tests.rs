@@ -85,7 +85,9 @@ fn writes_are_refused_when_no_key_can_be_evicted() {
         ]);
         fixture.advance_ms(250);
         assert_eq!(info(&mut fixture, "current_eviction_exceeded_time"), 250);
+        assert!(fixture.text("INFO stats").contains("write_refusals:OOM\r"));
         fixture.base_memory_bytes = Some(BASE_BYTES);
+        assert!(fixture.text("INFO stats").contains("write_refusals:none\r"));
         fixture.check("SET k v", "+OK");
         assert_eq!(info(&mut fixture, "current_eviction_exceeded_time"), 0);
         assert_eq!(info(&mut fixture, "total_eviction_exceeded_time"), 250);

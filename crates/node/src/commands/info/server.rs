@@ -79,6 +79,10 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
         "cluster_enabled",
         u8::from(facts.node.base.is_cluster() && !facts.session.identity.is_forwarding),
     );
+    let config = facts.node.config();
+    if !config.cluster_secret.is_empty() {
+        lines.field("cluster_secret_required", config.cluster_secret_required.name());
+    }
     if let Some(forwarding) = &facts.node.cluster.forwarding {
         forwarding.info(&facts.node.base, lines);
     }

@@ -28,6 +28,20 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     }
 }
 
+/// The codes of the errors that the writes of a primary get now, or `none`.
+fn write_refusals(node: &crate::Node) -> String {
+    let config = node.config();
+    let causes = [
+        ("OOM", node.eviction.has_failed()),
+        ("MISCONF", node.persistence.check_disk(config).is_err()),
+        ("NOREPLICAS", node.replication.check_writable(config).is_err()),
+    ];
+    let is_primary = node.replication.upstream().is_none();
+    let codes: Vec<&str> =
+        causes.into_iter().filter(|(_, applies)| *applies && is_primary).map(|(code, _)| code).collect();
+    if codes.is_empty() { "none".to_owned() } else { codes.join(",") }
+}
+
 pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     let exchange_connections = facts.process().exchange_connections;
     let own_keys = facts.node.base.dataset.own_keys().len();
@@ -61,6 +75,7 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("evicted_scripts", node.base.dataset.scripts.evicted);
     lines.field("total_eviction_exceeded_time", exceeded_us / 1000);
     lines.field("current_eviction_exceeded_time", now_exceeded_us / 1000);
+    lines.field("write_refusals", write_refusals(node));
     lines.field("keyspace_hits", stats.keyspace_hits);
     lines.field("keyspace_misses", stats.keyspace_misses);
     lines.field("pubsub_channels", node.base.core.subscribers.name_count(Channel::Plain));

@@ -3,6 +3,7 @@
 use super::forwarding::Nodes;
 use crate::support::certificates::ask;
 use crate::support::cluster::key_of;
+use crate::support::driver::Driver;
 use crate::support::{Certificates, Cluster, Kind, LATER, Server, Setup, wait_for};
 use shoal_protocol::slot::key_slot;
 use std::io::{Read, Write};
@@ -102,6 +103,22 @@ fn the_bus_is_open_only_while_a_known_node_lacks_the_secret() {
         cluster.table(0).iter().any(|line| line.id == id && (line.has("fail?") || line.has("fail")))
     });
     assert!(!answers_plain_ping(first));
+}
+
+#[test]
+fn the_manager_invites_nodes_without_the_secret_and_passes_it_on() {
+    let own = Cluster::setup(Kind::Shoal).conf(&format!("cluster-secret {OLD}"));
+    let plain = Cluster::setup(Kind::Shoal);
+    let cluster = Cluster::start(vec![own.clone(), own, plain.clone(), plain]);
+    let addresses: Vec<String> = cluster.nodes.iter().map(Server::address).collect();
+    let rule = |index: usize| cluster.nodes[index].info("cluster", "cluster_secret_required");
+    let created =
+        Driver::OURS.manage("create", &[&addresses[0], &addresses[1], &addresses[2], "--cluster-yes"]);
+    assert_eq!(created.matches("has no cluster-secret").count(), 1, "{created}");
+    assert_eq!((rule(0).as_deref(), rule(2)), (Some("auto"), None));
+    let added = Driver::OURS.manage("add-node", &[&addresses[3], &addresses[0]]);
+    assert!(added.contains("the cluster-secret of the cluster"), "{added}");
+    assert!(cluster.nodes[3].call(&["CONFIG", "GET", "cluster-secret"]).contains(OLD));
 }
 
 #[test]

@@ -1,0 +1,89 @@
+//! `shoal status` in both forms and `--cluster check` must agree that something is wrong.
+
+use std::fs;
+
+use serde_json::Value;
+
+use super::{Place, succeed, text};
+use crate::support::{LATER, signal, wait_for};
+
+/// This key is in slot 0, which belongs to the first node.
+const WRITE: &str = "set {06S} value";
+
+fn judges(place: &Place) -> [String; 3] {
+    let address = format!("127.0.0.1:{}", place.port);
+    ["status".to_owned(), format!("status {address}"), format!("cli --cluster check {address}")]
+}
+
+fn assert_all_name(place: &Place, wanted: &str) {
+    for judge in judges(place) {
+        let output = place.run(&judge);
+        let printed = text(&output.stdout);
+        assert!(!output.status.success() && printed.contains(wanted), "{judge}: {printed}");
+    }
+}
+
+fn wait_until_well(place: &Place) {
+    wait_for("all is well", LATER, || judges(place).iter().all(|judge| place.run(judge).status.success()));
+}
+
+#[test]
+fn no_tool_says_that_a_refusing_primary_is_well() {
+    let place = Place::new("--nodes 3 --replicas 0 --detach");
+    succeed(&mut place.up(""));
+    for (setting, sound, code, wanted) in [
+        ("maxmemory 1", "maxmemory 0", "OOM", "all of maxmemory"),
+        ("min-replicas-to-write 1", "min-replicas-to-write 0", "NOREPLICAS", "than min-replicas-to-write"),
+    ] {
+        assert_eq!(place.cli(0, &format!("config set {setting}")), "OK");
+        assert!(place.cli(0, WRITE).contains(code));
+        assert_all_name(&place, wanted);
+        assert_eq!(place.cli(0, &format!("config set {sound}")), "OK");
+        wait_until_well(&place);
+    }
+
+    let obstacle = place.directory.path().join(format!("shoal-data/{}/dump.rdb", place.port));
+    fs::create_dir_all(obstacle.join("content")).unwrap();
+    assert_eq!(place.cli(0, "config set appendonly no"), "OK");
+    wait_for("a failed snapshot", LATER, || {
+        place.cli(0, "bgsave");
+        place.cli(0, WRITE).contains("MISCONF")
+    });
+    assert_all_name(&place, "cannot save a snapshot");
+    fs::remove_dir_all(obstacle).unwrap();
+    wait_for("a snapshot", LATER, || place.cli(0, "save") == "OK");
+    wait_until_well(&place);
+
+    let target = place.cli(1, "cluster myid");
+    assert_eq!(place.cli(0, &format!("cluster setslot 0 migrating {target}")), "OK");
+    assert!(place.status()["reason"].as_str().unwrap().contains("has open slots"));
+}
+
+#[test]
+fn a_dead_replica_is_a_warning_of_check() {
+    let place = Place::new("--detach");
+    succeed(&mut place.up(""));
+    signal(place.pid(5), "KILL");
+    let [.., check] = judges(&place);
+    let dead = format!("127.0.0.1:{}", place.port + 5);
+    wait_for("the warning", LATER, || {
+        let output = place.run(&check);
+        output.status.success() && text(&output.stdout).contains(&format!("[WARNING] Node {dead} "))
+    });
+    let printed = place.succeed(&format!("{check} --json"));
+    let report: Value = serde_json::from_str(printed.lines().last().unwrap()).unwrap();
+    assert_eq!(report["node_faults"][0]["node"], dead, "{report}");
+}
+
+#[test]
+fn status_names_the_remedy_for_a_node_that_is_alone() {
+    let place = Place::new("--detach");
+    succeed(&mut place.up(""));
+    assert_eq!(place.cli(5, "cluster reset hard"), "OK");
+    let remedy = "`shoal down` and `shoal up` bring the nodes together";
+    assert!(text(&place.run("status").stdout).contains(remedy));
+    assert!(succeed(&mut place.up("")).contains(remedy));
+    place.succeed("down");
+    succeed(&mut place.up(""));
+    wait_until_well(&place);
+}
