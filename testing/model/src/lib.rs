@@ -276,6 +276,7 @@ impl Node {
                 resigned: None,
                 stream: ReplicationId::NONE,
                 process: 0,
+                confirmed: None,
             })),
             (Role::Candidate(candidate), _) => Notice::Candidate(candidate.wanted()),
             _ => Notice::Replica,

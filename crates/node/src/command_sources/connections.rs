@@ -69,7 +69,7 @@ impl Node {
             ClientKind::Normal => match self.replication.quorum.holding() {
                 None => self.dispatch(now, host, connection(handle, &mut session), request),
                 Some(abdications) => {
-                    self.process_at_leader(now, host, (handle, &mut session), request, abdications)
+                    self.process_at_member(now, host, (handle, &mut session), request, abdications)
                 }
             },
             ClientKind::Import => self.process_import(now, host, handle, &mut session, request),
@@ -84,7 +84,7 @@ impl Node {
     /// Runs the request of a client while replies are held. A reply that shows no data need not wait, so that PING, INFO and
     /// CONFIG work without a majority.
     #[inline(never)]
-    fn process_at_leader(
+    fn process_at_member(
         &mut self,
         now: Now,
         host: &mut dyn Host,

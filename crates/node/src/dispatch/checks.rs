@@ -166,6 +166,13 @@ impl Node {
                 "MASTERDOWN This member has damaged files, and has not caught up yet.",
             ));
         }
+        if self.replication.quorum.is_in_doubt()
+            && (needed_access(session, command, flags).is_some() || inspects_keys(command, &keys.request))
+        {
+            return Err(ErrorReply::new(
+                "MASTERDOWN No majority has confirmed the last writes of this replica.",
+            ));
+        }
         if self.replication.is_stale(config) {
             let queued = session.transaction.as_ref().filter(|_| command.id == CommandId::Exec);
             if !flags.contains(Flags::STALE)

@@ -61,6 +61,7 @@ impl Node {
         let serves = !replication.is_stale(config)
             && !replication.has_replaced_data()
             && !replication.quorum.is_damaged()
+            && !replication.quorum.is_in_doubt()
             && replication.load_kind() == LoadKind::Hidden
             && !is_redirected;
         let is_ordinary =

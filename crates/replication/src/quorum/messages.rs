@@ -36,6 +36,8 @@ pub struct Report {
     pub owed: Option<Position>,
     /// The replica has not been in step since its start.
     pub is_restarted: bool,
+    /// The reads of the replica wait for [`Lead::confirmed`], so it wants each new value at once.
+    pub awaits_confirmations: bool,
 }
 
 /// The state of the server that a replica is told to follow.
@@ -63,6 +65,8 @@ pub struct Lead {
     pub resigned: Option<MemberId>,
     pub stream: ReplicationId,
     pub process: u64,
+    /// A majority has the stream up to this offset. Earlier versions do not say it.
+    pub confirmed: Option<u64>,
 }
 
 /// What a primary knows about the other nodes of its shard.
@@ -128,6 +132,7 @@ impl Report {
             // Earlier versions end here.
             owed: words.value::<Maybe<_>>().and_then(|owed| owed.0),
             is_restarted: words.value().unwrap_or(false),
+            awaits_confirmations: words.value().unwrap_or(false),
         })
     }
 }
@@ -144,7 +149,7 @@ impl fmt::Display for Report {
             members.is_some()
         )?;
         members.iter().try_for_each(|members| write!(formatter, " {members}"))?;
-        write!(formatter, " {} {}", Maybe(self.owed), self.is_restarted)
+        write!(formatter, " {} {} {}", Maybe(self.owed), self.is_restarted, self.awaits_confirmations)
     }
 }
 
@@ -169,6 +174,7 @@ impl Notice {
                 stream: ReplicationId::parse(words.word()?.as_bytes())?,
                 process: words.value()?,
                 members: Members::read(words)?,
+                confirmed: words.value(),
             })),
             _ => return None,
         })
@@ -184,12 +190,13 @@ impl fmt::Display for Notice {
             Self::Candidate(None) => formatter.write_str("waiting"),
             Self::Candidate(Some((shard, epoch))) => write!(formatter, "candidate {shard} {epoch}"),
             Self::Leading(lead) => {
-                let Lead { members, target, beat, resigned, stream, process } = &**lead;
+                let Lead { members, target, beat, resigned, stream, process, confirmed } = &**lead;
                 write!(
                     formatter,
-                    "leading {target} {} {} {stream} {process} {members}",
+                    "leading {target} {} {} {stream} {process} {members} {}",
                     beat.0,
-                    Maybe(*resigned)
+                    Maybe(*resigned),
+                    Maybe(*confirmed)
                 )
             }
         }

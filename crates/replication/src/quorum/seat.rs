@@ -154,12 +154,19 @@ impl Seat {
 
     /// The offset that this node acknowledges to a leader whose stream it receives.
     pub fn acknowledge(&mut self, lead: &Lead, facts: Facts) -> Option<u64> {
-        let own = self.members().filter(|_| self.is_in_epoch(&lead.members))?;
+        if !self.is_in_epoch(&lead.members) {
+            return None;
+        }
         let offset = self.own_ack(facts);
-        if own.is_majority(|id| id == self.saved.id || id == own.epoch.leader) {
+        if self.is_majority_with_leader() {
             self.shared_offset = offset;
         }
         offset
+    }
+
+    /// Whether all that this member acknowledges is thereby confirmed.
+    pub fn is_majority_with_leader(&self) -> bool {
+        self.members().is_some_and(|own| own.is_majority(|id| id == self.saved.id || id == own.epoch.leader))
     }
 
     /// Gives a grant for a heartbeat that has arrived at this time. Returns the value of [`Report::granted`].

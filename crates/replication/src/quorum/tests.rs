@@ -17,6 +17,7 @@ fn lead(members: Members) -> Lead {
         resigned: None,
         stream: ReplicationId::NONE,
         process: 9,
+        confirmed: Some(90),
     }
 }
 

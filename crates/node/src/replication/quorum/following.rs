@@ -1,9 +1,10 @@
 //! A replica as a member: it votes, takes only the stream of an elected leader, and acknowledges it.
 
 use super::peers::{BEAT_MS, announced_name};
+use super::reads::{Reads, Safe};
 use super::uplink::Uplink;
 use super::{Own, facts_of};
-use crate::base::Below;
+use crate::base::{Base, Below};
 use crate::persistence::Aof;
 use crate::replication::replica::{Permit, Upstream};
 use shoal_config::Durability;
@@ -21,6 +22,7 @@ const STALLED_FAR_BEATS: u32 = 100;
 #[derive(Debug)]
 pub(super) struct Following {
     pub link: Uplink,
+    pub reads: Reads,
     /// The last acknowledged offset.
     ack: Option<u64>,
     /// The time since which the server has been a replica.
@@ -32,8 +34,17 @@ pub(super) struct Following {
 }
 
 impl Following {
-    pub fn new() -> Self {
-        Self { link: Uplink::new(), ack: None, replica_since: None, silent_beats: 0, follows_async: false }
+    /// `safe` is what the node knows about its present data.
+    pub fn new(base: &Base, safe: Safe) -> Self {
+        let reads = Reads::new(safe, base.changes.stream.offset());
+        Self {
+            link: Uplink::new(),
+            reads,
+            ack: None,
+            replica_since: None,
+            silent_beats: 0,
+            follows_async: false,
+        }
     }
 
     pub fn notice(&self) -> Option<&Notice> {
@@ -50,6 +61,36 @@ impl Following {
 
     /// Handles the last notice and the progress of the stream. With `hands_over`, the server must become the primary.
     pub fn advance(
+        &mut self,
+        below: &mut Below<'_>,
+        own: &mut Own,
+        upstream: &mut Upstream,
+        aof: &Aof,
+        hands_over: bool,
+    ) {
+        self.report(below, own, upstream, aof, hands_over);
+        let news = self.news_of_safety(below, own, upstream);
+        self.reads.advance(below, news);
+    }
+
+    /// What the primary says about the data. `None` while this replica does not receive its stream.
+    fn news_of_safety(&self, base: &Base, own: &Own, upstream: &Upstream) -> Option<Safe> {
+        if !super::is_on(base) {
+            return Some(Safe::All);
+        }
+        match self.notice().filter(|_| upstream.is_up())? {
+            Notice::Leading(lead) if base.changes.stream.id() == lead.stream => {
+                let has_acknowledged = self.ack == Some(base.changes.stream.offset());
+                let confirms_itself = has_acknowledged && own.seat.is_majority_with_leader();
+                Some(lead.confirmed.filter(|_| !confirms_itself).map_or(Safe::All, Safe::Until))
+            }
+            Notice::Async | Notice::Replica => Some(Safe::All),
+            Notice::Leading(_) | Notice::Candidate(_) | Notice::Twin => None,
+        }
+    }
+
+    /// Votes, and acknowledges the stream.
+    fn report(
         &mut self,
         below: &mut Below<'_>,
         own: &mut Own,
@@ -82,6 +123,7 @@ impl Following {
                 is_leaving,
                 hands_over,
                 is_restarted: own.is_restarted(),
+                awaits_confirmations: self.reads.safe() != Safe::All,
                 ..own.seat.report(facts)
             };
             self.link.send_report(below, &report);

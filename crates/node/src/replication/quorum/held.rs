@@ -6,6 +6,8 @@ use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use std::collections::VecDeque;
 
+/// The bound of the held replies, and of the unconfirmed changes of a leader.
+pub(super) const HELD_MAX_BYTES: u64 = 64 * 1024 * 1024;
 /// An empty list keeps the memory of this many marks.
 const KEPT_MARKS: usize = 1024;
 
@@ -33,13 +35,6 @@ struct Mark {
 pub(super) struct HeldReplies {
     marks: VecDeque<Mark>,
     bytes: usize,
-}
-
-impl super::Quorum {
-    /// The memory of the replies that wait for a majority.
-    pub fn held_bytes(&self) -> usize {
-        self.leading().map_or(0, |leading| leading.held_bytes())
-    }
 }
 
 impl HeldReplies {

@@ -1,6 +1,6 @@
 //! An elected primary. It holds replies until they are confirmed, and stops commands that could not be.
 
-use super::held::{HeldReplies, Need};
+use super::held::{HELD_MAX_BYTES, HeldReplies, Need};
 use super::peers::{BEAT_MS, Peers};
 use super::{Own, PATIENCE_MS};
 use crate::base::{Below, Event, Gate, Hold};
@@ -8,8 +8,6 @@ use shoal_config::Durability;
 use shoal_replication::quorum::{Facts, Lead, Leader, MemberId, Members, Notice, Others, Rule, Wishes};
 use shoal_state_machine::Monotonic;
 
-/// Commands wait while the held replies, or the unconfirmed changes, exceed this size.
-const HELD_MAX_BYTES: u64 = 64 * 1024 * 1024;
 /// Held replies take at most this part of the limit for clients, so that a slow member disconnects no client.
 const HELD_SHARE: u64 = 4;
 /// A longer time between two turns is a slow command or a pause of this process.
@@ -129,8 +127,12 @@ impl Leading {
                 resigned,
                 stream,
                 process,
+                confirmed: Some(self.confirmed().unwrap_or(0)),
             }))
         });
+        if let Some(offset) = self.confirmed().filter(|offset| Some(*offset) != confirmed) {
+            peers.announce_confirmed(below, offset);
+        }
         // The output of a script must not appear behind a closed gate.
         if !below.pauses.is_script_running() {
             let is_in_step = |id| {

@@ -18,6 +18,7 @@ mod info;
 mod leading;
 mod own;
 mod peers;
+mod reads;
 mod uplink;
 
 pub(crate) use own::record_damage;
@@ -32,6 +33,7 @@ use following::Following;
 use leading::Leading;
 use own::Own;
 use peers::Peers;
+use reads::Safe;
 use shoal_config::{Config, Durability};
 use shoal_replication::quorum::{Facts, Leader, Members, Notice, Report, Rule, Seat};
 use shoal_server_core::{Handle, Identity, Session};
@@ -74,7 +76,7 @@ pub(crate) struct Quorum {
     force_at: Option<Monotonic>,
     /// This node was a primary with a promise, before it was told to follow its present one.
     was_replaced: bool,
-    /// The number of times that this node has lost the lead.
+    /// The number of times that the end of a role has dropped the held replies.
     abdications: u64,
     wake_at: Option<Monotonic>,
     /// The time since which this primary has lacked its disk or its members, or this replica its primary.
@@ -113,7 +115,21 @@ impl Quorum {
     /// A number that changes when held replies are dropped. `None` while replies are not held.
     #[inline]
     pub fn holding(&self) -> Option<u64> {
-        matches!(self.role, Role::Leader(_)).then_some(self.abdications)
+        matches!(self.role, Role::Leader(_) | Role::Follower(_)).then_some(self.abdications)
+    }
+
+    /// The memory of the replies that wait for a majority.
+    pub fn held_bytes(&self) -> usize {
+        match &self.role {
+            Role::Leader(leading) => leading.held_bytes(),
+            Role::Follower(following) => following.reads.held_bytes(),
+            _ => 0,
+        }
+    }
+
+    /// Whether this replica has writes that no majority is known to have, and cannot wait for their confirmation.
+    pub fn is_in_doubt(&self) -> bool {
+        matches!(&self.role, Role::Follower(following) if following.reads.is_in_doubt())
     }
 
     pub fn abdications(&self) -> u64 {
@@ -211,7 +227,9 @@ impl Quorum {
         }
         let founding = if own.file.receipt().members > 1 { Founding::Never } else { Founding::IfNew };
         if wiring.upstream.is_some() {
-            self.role = Role::Follower(Box::new(Following::new()));
+            let is_safe = own.seat.members().is_none() || own.seat.is_majority_with_leader();
+            let safe = if is_safe { Safe::All } else { Safe::Until(0) };
+            self.role = Role::Follower(Box::new(Following::new(below, safe)));
             below.set_gate(None);
         } else if is_on(below) {
             self.campaign(below, founding);
@@ -231,7 +249,8 @@ impl Quorum {
             own.leave(below, "it follows another node");
         }
         self.was_replaced = matches!(self.role, Role::Candidate(_) | Role::Leader(_));
-        self.enter(below, Role::Follower(Box::new(Following::new())));
+        let safe = if let Role::Follower(old) = &self.role { old.reads.safe() } else { Safe::All };
+        self.enter(below, Role::Follower(Box::new(Following::new(below, safe))));
         self.force_at = None;
         below.set_gate(None);
         if !is_on(below) {
@@ -432,7 +451,11 @@ impl Quorum {
     /// Ends the present role.
     fn enter(&mut self, below: &mut Below<'_>, role: Role) {
         match std::mem::replace(&mut self.role, role) {
-            Role::Follower(mut following) => following.link.close(below),
+            Role::Follower(mut following) => {
+                following.link.close(below);
+                let news = (!is_on(below)).then_some(Safe::All);
+                self.abdications += u64::from(following.reads.advance(below, news));
+            }
             Role::Leader(leading) if !is_on(below) => leading.release_all(below),
             Role::Leader(leading) => {
                 leading.abdicate(below);
@@ -491,7 +514,7 @@ impl Quorum {
             let file = MembersFile::new(&below.core.config);
             let own = self.own.get_or_insert_with(|| Own::new(below, file, self.process));
             if wiring.upstream.is_some() {
-                return self.enter(below, Role::Follower(Box::new(Following::new())));
+                return self.enter(below, Role::Follower(Box::new(Following::new(below, Safe::All))));
             }
             match own.found(below, &self.peers.own_name(below), wiring.aof, false) {
                 Some(leader) => self.take_lead(below, wiring, Some(leader)),

@@ -1,5 +1,6 @@
 //! The links on which other nodes report to this one.
 
+use super::uplink::CONFIRMED;
 use crate::base::Base;
 use shoal_replication::quorum::{Member, MemberId, Notice, Report};
 use shoal_server_core::{Close, Handle, Session};
@@ -172,6 +173,18 @@ impl Peers {
                 .filter(|session| has_changed || session.output.is_empty())
             {
                 write(session, &notice(*link.target.get_or_insert(offset)));
+                base.core.clients.mark_pending(link.handle);
+            }
+        }
+    }
+
+    /// Tells the replicas whose reads wait for it. A node that does not read gets the offset with a later notice.
+    pub fn announce_confirmed(&self, base: &mut Base, offset: u64) {
+        let waiting = self.links.iter().zip(&self.reports).filter(|(_, report)| report.awaits_confirmations);
+        for (link, _) in waiting {
+            let session = base.core.clients.session_mut(link.handle);
+            if let Some(session) = session.filter(|session| session.output.is_empty()) {
+                session.output.extend(format!("{CONFIRMED}{offset}\r\n").as_bytes());
                 base.core.clients.mark_pending(link.handle);
             }
         }

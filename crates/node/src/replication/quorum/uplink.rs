@@ -7,6 +7,8 @@ use shoal_replication::quorum::{MESSAGE_MAX_BYTES, Notice, Report};
 use shoal_server_core::{ClientKind, Close, Handle, Identity};
 use shoal_state_machine::Monotonic;
 
+/// The beginning of a line that only raises the confirmed offset of the last notice.
+pub(super) const CONFIRMED: &str = "+confirmed ";
 const RETRY_MS: u64 = 100;
 /// A connection without a notice for this time is replaced.
 const SILENT_MS: u64 = 2000;
@@ -138,6 +140,10 @@ impl Uplink {
         if let Some(notice) = line.strip_prefix('+').and_then(Notice::parse) {
             (self.heard, self.is_report_due, self.due_at) =
                 (Some((notice, now)), true, now.plus_ms(SILENT_MS));
+        } else if let Some(offset) = line.strip_prefix(CONFIRMED).and_then(|text| text.parse().ok()) {
+            if let Some((Notice::Leading(lead), _)) = &mut self.heard {
+                lead.confirmed = Some(offset);
+            }
         } else if line.starts_with(NOT_UNDERSTOOD) {
             (self.heard, self.state) = (Some((Notice::Async, now)), State::Idle(handle));
         } else if line != "+OK" {

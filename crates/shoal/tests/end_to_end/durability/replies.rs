@@ -41,6 +41,46 @@ fn replies_and_messages_wait_for_a_majority() {
 }
 
 #[test]
+fn a_replica_of_a_large_shard_shows_only_confirmed_writes() {
+    let servers = group(5, "durability-timeout 60000");
+    let (primary, others, replica) = (&servers[0], &servers[..4], &servers[4]);
+    let mut writer = primary.connect();
+    let mut write_unconfirmed = |key: &str, keys: usize| {
+        pause_replicas(others, &["CLIENT", "PAUSE", "60000", "WRITE"]);
+        writer.send(&["SET", key, "1"]);
+        let arrived = format!("keys={keys},");
+        wait_for("the write arrives", LATER, || replica.call(&["INFO", "keyspace"]).contains(&arrived));
+    };
+    write_unconfirmed("first", 1);
+    let mut reader = replica.connect();
+    reader.send(&["GET", "first"]);
+    reader.reply_timeout(QUIET);
+    assert_eq!(reader.try_read(), None);
+    reader.reply_timeout(LATER);
+    pause_replicas(others, &["CLIENT", "UNPAUSE"]);
+    assert_eq!(reader.read().as_text().as_deref(), Some("1"));
+
+    write_unconfirmed("second", 2);
+    primary.signal("KILL");
+    replica.wait_for_info("replication", "master_link_status", "down");
+    assert!(replica.call(&["GET", "second"]).starts_with("MASTERDOWN"));
+    pause_replicas(others, &["CLIENT", "UNPAUSE"]);
+    assert_eq!(servers[1].call(&["REPLICAOF", "NO", "ONE"]), "OK");
+    servers[2..].iter().for_each(|member| follow(member, &servers[1]));
+    wait_for("the replica serves again", LATER, || replica.call(&["GET", "first"]) == "1");
+}
+
+#[test]
+fn a_replica_of_a_small_shard_serves_without_its_primary() {
+    let servers = group(3, "");
+    assert_eq!(servers[0].call(&["SET", "key", "1"]), "OK");
+    wait_for("the write arrives", LATER, || servers[1].call(&["GET", "key"]) == "1");
+    servers[0].signal("KILL");
+    servers[1].wait_for_info("replication", "master_link_status", "down");
+    assert_eq!(servers[1].call(&["GET", "key"]), "1");
+}
+
+#[test]
 fn an_unknown_outcome_ends_the_connection_and_later_writes_are_refused() {
     let servers = group(3, "durability-timeout 300\nenable-debug-command yes");
     pause_replicas(&servers, &["CLIENT", "PAUSE", "60000", "WRITE"]);
