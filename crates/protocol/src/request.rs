@@ -36,6 +36,8 @@ pub const LARGE_ARGUMENT_BYTES: usize = 32 * 1024;
 const USUAL_WORD_MAX_BYTES: usize = LARGE_ARGUMENT_BYTES - 1;
 /// The space offered for one read.
 pub const READ_CHUNK_BYTES: usize = 16 * 1024;
+/// A larger buffer grows by this size or by an eighth. Its free space counts for the memory limit of clients.
+const DOUBLING_MAX_BYTES: usize = 128 * 1024;
 /// The maximum size by which the block of a large argument grows ahead of the received bytes.
 const LARGE_ARGUMENT_STEP_BYTES: usize = 1024 * 1024;
 /// The first step. A client must send as much as it gets for a longer step.
@@ -301,7 +303,10 @@ impl RequestReader {
             self.start = 0;
         }
         if self.buffer.len() - self.filled < READ_CHUNK_BYTES / 4 {
-            let wanted = (self.filled + READ_CHUNK_BYTES).max(self.buffer.len() * 2);
+            let have = self.buffer.len();
+            let step = have.min(DOUBLING_MAX_BYTES).max(have / 8);
+            let wanted = (self.filled + READ_CHUNK_BYTES).max(have + step);
+            self.buffer.reserve_exact(wanted - have);
             self.buffer.resize(wanted, 0);
         }
         &mut self.buffer[self.filled..]
@@ -700,6 +705,11 @@ impl RequestReader {
         // The words before the argument stay in place. The bytes after it move up.
         self.buffer.copy_within(from + arrived..self.filled, from);
         self.filled -= arrived;
+        // Otherwise the argument would take its memory twice.
+        if arrived > DOUBLING_MAX_BYTES && !self.is_lent {
+            self.buffer.truncate(self.buffer.len() - arrived);
+            self.buffer.shrink_to_fit();
+        }
         self.large = block;
         if arrived == length {
             self.word_bytes += length;

@@ -142,6 +142,31 @@ fn a_large_argument_is_shared_and_not_in_the_buffer() {
 }
 
 #[test]
+fn a_large_request_takes_little_more_memory_than_its_size() {
+    const SIZE_BYTES: usize = 2 * 1024 * 1024;
+    let value = vec![b'v'; SIZE_BYTES];
+    let mut input = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${SIZE_BYTES}\r\n").into_bytes();
+    input.extend_from_slice(&value);
+    input.extend_from_slice(b"\r\n");
+    let check = |reader: &RequestReader| {
+        let counted_bytes = reader.waiting_bytes() + reader.free_bytes();
+        assert!(counted_bytes.max(reader.capacity_bytes()) < SIZE_BYTES * 5 / 4, "{counted_bytes}");
+    };
+    for piece_bytes in [READ_CHUNK_BYTES, SIZE_BYTES / 2, SIZE_BYTES * 3 / 4, SIZE_BYTES, input.len()] {
+        let mut reader = RequestReader::new();
+        let mut is_complete = false;
+        for piece in input.chunks(piece_bytes) {
+            reader.feed(piece);
+            check(&reader);
+            let request = reader.next(&Limits::default()).unwrap();
+            is_complete = request.is_some_and(|request| request.argument(2) == value.as_slice());
+            check(&reader);
+        }
+        assert!(is_complete, "{piece_bytes}");
+    }
+}
+
+#[test]
 fn words_far_after_the_start_are_read_correctly() {
     let wanted: Vec<Vec<u8>> = (0..12u8).map(|number| vec![number; LARGE_ARGUMENT_BYTES - 1]).collect();
     let mut input = format!("*{}\r\n", wanted.len()).into_bytes();
