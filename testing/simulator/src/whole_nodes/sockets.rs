@@ -226,6 +226,8 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             break;
         }
         program.requests_end(S::host_of(self.host));
+        reader.give_back(&mut Vec::new());
+        program.core_mut().input_left(handle, reader.waiting_bytes(), reader.free_bytes());
     }
 
     /// Sends the output of a connection. Returns true if the connection must be closed.

@@ -272,9 +272,7 @@ impl Settings {
         };
         let limit = match self.values {
             Values::NearLimit => {
-                format!(
-                    "maxmemory {LIMIT_BYTES}\nmaxmemory-clients 64mb\nrepl-backlog-size 16kb\nrdbcompression no\n"
-                )
+                format!("maxmemory {LIMIT_BYTES}\nrepl-backlog-size 16kb\nrdbcompression no\n")
             }
             Values::Small | Values::Uneven => String::new(),
         };
