@@ -49,9 +49,12 @@ impl BlockHead {
         }
     }
 
-    /// Whether a line is a head, also a damaged one.
+    /// Whether a line, with or without its end, is a head. It may be damaged. A head with a damaged prefix differs from
+    /// unknown annotations by its own checksum, which fits the right prefix.
     pub fn is_stated_in(line: &[u8]) -> bool {
-        line.starts_with(PREFIX.as_bytes())
+        let Some((prefix, fields)) = line.split_at_checked(PREFIX.len()) else { return false };
+        prefix == PREFIX.as_bytes()
+            || Self::parse(&[PREFIX.as_bytes(), fields.trim_ascii_end()].concat()).is_some()
     }
 
     /// Parses a line without its end. Returns `None` for a damaged head.
@@ -61,7 +64,9 @@ impl BlockHead {
         let mut number = || u64::from_str_radix(words.next()?, 16).ok();
         let head =
             Self { length_bytes: number()?, unsynced_bytes: number()?, zeros: number()?, sum: number()? };
-        (number()? == checksum(&[text.as_bytes()])).then_some(head)
+        // One flipped bit makes a capital letter with the same value.
+        let has_capital = check.bytes().any(|byte| byte.is_ascii_uppercase());
+        (number()? == checksum(&[text.as_bytes()]) && !has_capital).then_some(head)
     }
 
     /// The annotation with its line end.
@@ -125,6 +130,14 @@ mod tests {
         assert!(head.to_line().starts_with(b"#CRC:9:10:0:e3069283:"));
         assert_eq!(BlockHead::parse(head.to_line().trim_ascii_end()), Some(head));
         assert_eq!(head.check(b"123456789", 0), Ok(()));
+    }
+
+    #[test]
+    fn a_head_with_a_damaged_prefix_is_recognised_with_its_line_end() {
+        let mut line = BlockHead::of(&[b"1234"], 0).to_line();
+        line[1..4].copy_from_slice(b"XYZ");
+        assert!(BlockHead::is_stated_in(&line));
+        assert_eq!(BlockHead::parse(line.trim_ascii_end()), None);
     }
 
     #[test]

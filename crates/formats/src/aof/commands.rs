@@ -402,6 +402,34 @@ mod tests {
         }
     }
 
+    #[test]
+    fn each_flipped_bit_of_a_head_is_refused() {
+        let block: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+        for unsynced_bytes in 0..4 {
+            let head = BlockHead::of(&[block], unsynced_bytes).to_line();
+            for bit in 0..8 * head.len() {
+                let mut file = [head.as_slice(), block].concat();
+                file[bit / 8] ^= 1 << (bit % 8);
+                let mut reader = CommandReader::new(0, None);
+                reader.feed(&file);
+                assert!(reader.next().is_err(), "{}", file.escape_ascii());
+            }
+        }
+    }
+
+    #[test]
+    fn unknown_annotations_are_ignored_beside_blocks() {
+        let block: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+        let head = BlockHead::of(&[block], 0).to_line();
+        for line in ["#\r\n", "#TS:1700000000\r\n", "#CRD:note\r\n", "#SUM:e:0:0:01234567:89abcdef\r\n"] {
+            let mut reader = CommandReader::new(0, None);
+            reader.feed(&[line.as_bytes(), head.as_slice(), block, line.as_bytes(), block].concat());
+            assert!(reader.next().unwrap().is_some(), "{line}");
+            assert!(reader.next().unwrap().is_some(), "{line}");
+            assert!(reader.is_at_boundary(), "{line}");
+        }
+    }
+
     proptest! {
         #[test]
         fn anything_is_read_safely(parts in prop::collection::vec(0usize..6, 0..12), piece in 1u8..20) {
