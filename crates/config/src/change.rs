@@ -7,6 +7,7 @@ use crate::directives::{Config, Directive};
 use crate::kind::Flags;
 use crate::reconfigure::Consequence;
 use crate::substitutes::substitute;
+use crate::unsupported::{SECRET_MIN_BYTES, is_short_secret};
 use crate::value::Source;
 
 /// The circumstances of a CONFIG SET.
@@ -175,6 +176,10 @@ impl Config {
             (false, _) => vec![value.to_vec()],
         };
         warnings.extend(substitute(row.name, &mut arguments));
+        // A file with such a secret only causes a warning, so that the server still starts.
+        if is_short_secret(row.name, value) {
+            return Err(format!("argument must be empty or have at least {SECRET_MIN_BYTES} characters"));
+        }
         (row.assign)(self, &row.kind, &arguments, Source::Command)
     }
 }

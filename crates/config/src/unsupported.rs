@@ -68,6 +68,12 @@ impl Config {
     }
 }
 
+/// Whether this value of a directive is a secret of the cluster that is too short for use.
+pub(crate) fn is_short_secret(directive: &str, value: &[u8]) -> bool {
+    matches!(directive, "cluster-secret" | "cluster-secret-previous")
+        && (1..SECRET_MIN_BYTES).contains(&value.len())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -92,6 +98,28 @@ mod tests {
                 (Some(error), Some(start)) => assert!(error.starts_with(start), "{error}"),
                 (error, _) => panic!("{text}: {error:?}"),
             }
+        }
+    }
+
+    #[test]
+    fn a_short_secret_is_refused_by_config_set_but_not_in_a_file() {
+        let context = crate::SetContext { is_loading: false, is_local_client: true };
+        let (short, enough) = ("x".repeat(SECRET_MIN_BYTES - 1), "x".repeat(SECRET_MIN_BYTES));
+        for name in ["cluster-secret", "cluster-secret-previous"] {
+            let mut config = Config::default();
+            let text = format!("{name} {short}");
+            config.load(text.as_bytes(), crate::Mode::Server, &mut crate::testing::NoFiles).unwrap();
+            assert!(config.check_supported().is_ok(), "{name}");
+            assert!(config.warnings(crate::Mode::Server).concat().contains("at least 16"), "{name}");
+            config.set(&["timeout", "1"], context).unwrap();
+
+            config.set(&[name, enough.as_str()], context).unwrap();
+            let before = config.clone();
+            let error = config.set(&["timeout", "5", name, short.as_str()], context).unwrap_err().to_string();
+            let expected = format!("'{name}') - argument must be empty or have at least 16 characters");
+            assert!(error.ends_with(&expected), "{error}");
+            assert_eq!(config, before);
+            config.set(&[name, ""], context).unwrap();
         }
     }
 

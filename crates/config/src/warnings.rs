@@ -1,6 +1,6 @@
 //! The lines of the log about settings that are accepted, but do not act.
 
-use crate::unsupported::SECRET_MIN_BYTES;
+use crate::unsupported::is_short_secret;
 use crate::{AuthClients, Config, Mode, TlsClientUser, without_effect};
 
 /// The beginnings of the directives about data, which a Sentinel does not have.
@@ -71,7 +71,7 @@ impl Config {
                 "With tls-auth-clients no, clients show no certificate."
             }
             "cluster-secret" | "cluster-secret-previous"
-                if (1..SECRET_MIN_BYTES).contains(&self.value_of(name.as_bytes())?.len()) =>
+                if is_short_secret(name, &self.value_of(name.as_bytes())?) =>
             {
                 "It needs at least 16 characters."
             }
