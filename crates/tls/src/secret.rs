@@ -62,12 +62,23 @@ pub enum Demand {
     Always,
 }
 
+impl Demand {
+    /// Whether the secret is required. `is_mixed` says that a node of the cluster may lack it.
+    pub fn applies(self, is_mixed: bool) -> bool {
+        match self {
+            Self::Never => false,
+            Self::UnlessMixed => !is_mixed,
+            Self::Always => true,
+        }
+    }
+}
+
 /// The secrets of a node, the preferred one first.
 #[derive(Debug)]
 pub struct Secrets {
     keys: Vec<Arc<Key>>,
     demand: Demand,
-    is_mixed: bool,
+    is_required: bool,
     since: Instant,
 }
 
@@ -86,14 +97,15 @@ impl Secrets {
         Ok(Self {
             keys: texts.iter().map(key).collect::<Result<_, _>>()?,
             demand,
-            is_mixed: false,
+            is_required: demand.applies(false),
             since: Instant::now(),
         })
     }
 
     /// The same secrets, for a cluster with or without nodes that lack them.
     pub(crate) fn with_mixed(&self, is_mixed: bool) -> Self {
-        Self { keys: self.keys.clone(), demand: self.demand, is_mixed, since: Instant::now() }
+        let is_required = self.demand.applies(is_mixed);
+        Self { keys: self.keys.clone(), demand: self.demand, is_required, since: Instant::now() }
     }
 
     pub fn demand(&self) -> Demand {
@@ -111,7 +123,7 @@ impl Secrets {
 
     /// Whether nodes without a secret are refused.
     pub fn is_required(&self) -> bool {
-        self.demand == Demand::Always || self.demand == Demand::UnlessMixed && !self.is_mixed
+        self.is_required
     }
 
     /// Judges a link that was opened with this secret, or without any.

@@ -11,6 +11,7 @@ pub struct SharedTls(Arc<RwLock<Current>>);
 struct Current {
     tls: Option<Arc<Tls>>,
     secrets: Option<Arc<Secrets>>,
+    /// A known node of the cluster lacks the secret. The bus reports this also before this node has a secret.
     is_mixed: bool,
 }
 
@@ -37,7 +38,10 @@ impl SharedTls {
     /// Records whether a known node of the cluster lacks the secret.
     pub fn set_mixed(&self, is_mixed: bool) {
         let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        current.is_mixed = is_mixed;
+        // New secrets would restart the time after which links without a valid secret end.
+        if std::mem::replace(&mut current.is_mixed, is_mixed) == is_mixed {
+            return;
+        }
         current.secrets = current.secrets.as_ref().map(|secrets| Arc::new(secrets.with_mixed(is_mixed)));
     }
 

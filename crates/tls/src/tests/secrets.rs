@@ -105,3 +105,16 @@ fn the_bus_always_demands_a_certificate() {
         }
     }
 }
+
+#[test]
+fn only_a_change_of_the_mixed_state_renews_the_secrets() {
+    let security = SharedTls::default();
+    security.set_mixed(true);
+    security.replace_secrets(Secrets::new(&[b"right"], crate::Demand::UnlessMixed, None).unwrap());
+    let first = security.secrets().unwrap();
+    assert!(!first.is_required(), "the state is older than the secret");
+    security.set_mixed(true);
+    assert!(std::sync::Arc::ptr_eq(&first, &security.secrets().unwrap()));
+    security.set_mixed(false);
+    assert!(security.secrets().unwrap().is_required());
+}

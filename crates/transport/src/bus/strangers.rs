@@ -34,7 +34,6 @@ pub(super) struct Strangers {
     security: SharedTls,
     log: Arc<dyn Log>,
     peers: HashMap<(Arc<str>, u16), Peer>,
-    is_mixed: bool,
     /// The nodes that have opened a link with the secret since the last review.
     newly_proven: HashSet<NodeId>,
     /// Whether `auto` required the secret at the last review.
@@ -51,7 +50,6 @@ impl Strangers {
             security,
             log,
             peers: HashMap::new(),
-            is_mixed: false,
             newly_proven: HashSet::new(),
             was_closed: None,
             review_at: now,
@@ -76,15 +74,12 @@ impl Strangers {
         }
     }
 
-    /// Whether a call that has failed with this error is repeated without the secret.
+    /// Whether a call that has failed with this error is repeated without the secret. Unlike
+    /// [`SharedTls::may_omit_secret`], the rule concerns one address, because only such a call can make a cluster mixed.
     pub fn may_omit_secret(&self, wanted: &Wanted, error: &io::Error) -> bool {
         let had_secret = self.peers.get(&address_of(wanted)).is_some_and(|peer| peer.has_secret);
         lacks_secret(error)
-            && self.security.secrets().is_none_or(|secrets| match secrets.demand() {
-                Demand::Never => true,
-                Demand::UnlessMixed => !had_secret,
-                Demand::Always => false,
-            })
+            && self.security.secrets().is_none_or(|secrets| !secrets.demand().applies(!had_secret))
     }
 
     /// The tokens of the links that must end now. The cluster state machine opens its own links again.
@@ -136,11 +131,8 @@ impl Strangers {
         }
     }
 
-    fn review_peers(&mut self) {
-        let is_mixed = self.peers.values().any(|peer| !peer.has_secret);
-        if std::mem::replace(&mut self.is_mixed, is_mixed) != is_mixed {
-            self.security.set_mixed(is_mixed);
-        }
+    fn review_peers(&self) {
+        self.security.set_mixed(self.peers.values().any(|peer| !peer.has_secret));
     }
 
     /// Logs whether `auto` refuses other programs, if that has changed.
