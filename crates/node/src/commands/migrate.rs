@@ -157,10 +157,14 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
 
 /// RESTORE-ASKING, which MIGRATE sends. A key that would evict others stays on its source.
 pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    let (housekeeping, own) = (context.node.housekeeping(), (context.handle, &mut *context.session));
-    let is_from_client = own.1.kind == ClientKind::Normal && !own.1.is_internal;
-    let below = &mut context.node.base.below(context.now, context.host);
-    let room_bytes = is_from_client.then(|| housekeeping.room_bytes(below, Some(own))).flatten();
+    let is_from_client = context.session.kind == ClientKind::Normal && !context.session.is_internal;
+    let room_bytes = if is_from_client && context.node.base.core.config.maxmemory_bytes > 0 {
+        let (housekeeping, own) = (context.node.housekeeping(), (context.handle, &mut *context.session));
+        let below = &mut context.node.base.below(context.now, context.host);
+        housekeeping.room_bytes(below, Some(own))
+    } else {
+        None
+    };
     context.with_store(|store| restore_within(store, arguments, room_bytes))
 }
 
