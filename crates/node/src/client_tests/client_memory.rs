@@ -2,7 +2,9 @@
 
 use crate::ClientService as _;
 use crate::testing::Fixture;
+use shoal_protocol::OwnedRequest;
 use shoal_server_core::Handle;
+use std::sync::Arc;
 
 /// Leaves an incomplete request in the input buffer of a client.
 fn fill_input(fixture: &mut Fixture, client: Handle, bytes: usize) {
@@ -38,6 +40,21 @@ fn a_client_whose_command_is_too_large_does_not_run_it() {
     fixture.run_as(other, &format!("SET k {value}"));
     assert!(!fixture.is_connected(other));
     assert!(fixture.is_connected(fixture.first()));
+}
+
+#[test]
+fn a_queued_large_argument_counts_once() {
+    let mut fixture = Fixture::new();
+    fixture.configure(&["maxmemory-clients", "1000000"]);
+    let client = fixture.first();
+    fixture.check("MULTI", "+OK");
+    let value = Arc::new(vec![b'x'; 600_000]);
+    let mut request = OwnedRequest::new(["SET", "k"]);
+    request.push_shared(&value);
+    fill_input(&mut fixture, client, value.len());
+    fixture.send_batch(&[request], true);
+    assert!(fixture.is_connected(client));
+    assert_eq!(fixture.received(client), ["+QUEUED"]);
 }
 
 #[test]
