@@ -81,6 +81,38 @@ fn a_replica_of_a_small_shard_serves_without_its_primary() {
 }
 
 #[test]
+fn commands_wait_while_held_replies_take_a_quarter_of_the_memory_for_clients() {
+    const VALUE_BYTES: usize = 600 * 1024;
+    let servers = group(2, "durability-timeout 60000\nmaxmemory-clients 4mb");
+    let value = "x".repeat(VALUE_BYTES);
+    assert_eq!(servers[0].call(&["SET", "large", &value]), "OK");
+    let [mut writer, mut late] = [(); 2].map(|()| servers[0].connect());
+    let mut readers = [(); 2].map(|()| servers[0].connect());
+    let wait_until_held = |bytes: usize| {
+        wait_for("the held replies", LATER, || {
+            field(&servers[0], "held_bytes").parse::<usize>().is_ok_and(|held| held > bytes)
+        });
+    };
+    pause_replicas(&servers, &["CLIENT", "PAUSE", "60000", "WRITE"]);
+    writer.send(&["INCR", "counter"]);
+    wait_until_held(0);
+    // The first reply stays below 1 MiB, so the second command still runs.
+    for (index, reader) in readers.iter_mut().enumerate() {
+        reader.send(&["GET", "large"]);
+        wait_until_held((index + 1) * VALUE_BYTES);
+    }
+    late.send(&["INCR", "counter"]);
+    servers[0].wait_for_info("clients", "blocked_clients", "1");
+
+    pause_replicas(&servers, &["CLIENT", "UNPAUSE"]);
+    assert_eq!(writer.read().as_integer(), Some(1));
+    for reader in &mut readers {
+        assert_eq!(reader.read().as_bytes().map(<[u8]>::len), Some(VALUE_BYTES));
+    }
+    assert_eq!(late.read().as_integer(), Some(2));
+}
+
+#[test]
 fn an_unknown_outcome_ends_the_connection_and_later_writes_are_refused() {
     let servers = group(3, "durability-timeout 300\nenable-debug-command yes");
     pause_replicas(&servers, &["CLIENT", "PAUSE", "60000", "WRITE"]);
