@@ -363,6 +363,32 @@ impl Stack {
         unsafe { ffi::lua_insert(self.state, index) }
     }
 
+    /// Pushes the metatable of a table, if it has one. Scripts must not get it, because it can belong to the sandbox.
+    pub fn push_metatable(&mut self, table: i32) -> bool {
+        self.assert_table(table);
+        self.use_slot();
+        // SAFETY: `table` is a table, and there is room.
+        let exists = unsafe { ffi::lua_getmetatable(self.state, table) } != 0;
+        self.free += c_int::from(!exists);
+        exists
+    }
+
+    /// Pops a table and makes it the metatable of another table.
+    pub fn set_metatable(&mut self, table: i32) {
+        self.assert_table(table);
+        self.assert_table(-1);
+        // SAFETY: both values are tables.
+        unsafe { ffi::lua_setmetatable(self.state, table) };
+        self.free += 1;
+    }
+
+    /// The length of a table, as the operator `#` gives it.
+    pub fn raw_length(&self, table: i32) -> usize {
+        self.assert_table(table);
+        // SAFETY: this call only reads a table.
+        unsafe { ffi::lua_objlen(self.state, table) }
+    }
+
     /// Replaces the key on the top with its value in a table, without metamethods.
     pub fn raw_get(&mut self, table: i32) {
         self.assert_table(table);

@@ -1,8 +1,8 @@
 //! `cjson.decode`
 
 use super::super::{Breaks, before_zero};
-use super::NULL;
 use super::settings::Setting;
+use super::{ARRAY_MARK, NULL};
 use crate::lua::{Arguments, Fault, Stack};
 use shoal_protocol::number::parse_f64_prefix;
 
@@ -23,6 +23,7 @@ pub(super) fn decode(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usiz
         depth: 0,
         depth_max: Setting::DecodeMaxDepth.value(stack),
         accepts_invalid_numbers: Setting::DecodeInvalidNumbers.value(stack) != 0,
+        marks_arrays: Setting::DecodeMarksArrays.value(stack) != 0,
     };
     let token = reader.next();
     reader.value(stack, token)?;
@@ -81,6 +82,7 @@ struct Reader<'a> {
     depth: i32,
     depth_max: i32,
     accepts_invalid_numbers: bool,
+    marks_arrays: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -128,7 +130,14 @@ impl<'a> Reader<'a> {
     }
 
     fn array(&mut self, stack: &mut Stack) -> Result<(), Fault> {
-        self.enter(stack, 2)?;
+        self.enter(stack, if self.marks_arrays { 4 } else { 2 })?;
+        if self.marks_arrays {
+            // A script can change a metatable, so arrays do not share one.
+            stack.push_table(0, 1);
+            stack.push_boolean(true);
+            stack.raw_set_field(-2, ARRAY_MARK);
+            stack.set_metatable(-2);
+        }
         let mut token = self.next();
         if !matches!(token, Token::ArrayEnd) {
             let mut index = 1i32;

@@ -1,8 +1,8 @@
 //! `cjson.encode`
 
 use super::super::{Breaks, check_length};
-use super::NULL;
 use super::settings::{INVALID_AS_NULL, Setting};
+use super::{ARRAY_MARK, NULL};
 use crate::lua::{Arguments, Fault, Kind, Stack};
 use shoal_protocol::number::{DoubleText, whole};
 
@@ -106,6 +106,10 @@ impl Writer {
         if depth > self.depth_max || stack.reserve(3).is_err() {
             return Err(Fault::message(format!("Cannot serialise, excessive nesting ({depth})")));
         }
+        if is_marked_array(stack) {
+            let length = i32::try_from(stack.raw_length(-1)).unwrap_or(i32::MAX);
+            return self.array(stack, depth, length);
+        }
         match self.array_length(stack)? {
             Some(length) => self.array(stack, depth, length),
             None => self.object(stack, depth),
@@ -174,6 +178,17 @@ impl Writer {
         self.output.push(b'}');
         Ok(())
     }
+}
+
+/// Whether the metatable of the table on the top marks it as an array.
+fn is_marked_array(stack: &mut Stack) -> bool {
+    if !stack.push_metatable(-1) {
+        return false;
+    }
+    stack.raw_get_field(-1, ARRAY_MARK);
+    let is_marked = stack.boolean(-1);
+    stack.pop(2);
+    is_marked
 }
 
 fn refuse(kind: Kind, reason: &str) -> Fault {

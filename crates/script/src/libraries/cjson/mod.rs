@@ -1,7 +1,7 @@
 //! The library `cjson`. It reads and writes JSON in the same way as Lua CJSON 2.1.0. It differs from JSON:
 //!
 //! - `null` is the value `cjson.null`.
-//! - Empty tables are written as objects.
+//! - Empty tables are written as objects, unless their metatable marks them as arrays.
 //! - With some settings, the decoder accepts infinite and hexadecimal numbers, NaN and leading zeros.
 //! - Texts are not checked for UTF-8.
 
@@ -24,6 +24,7 @@ const FUNCTIONS: Functions = &[
     (b"encode_keep_buffer", settings::encode_keep_buffer),
     (b"encode_invalid_numbers", settings::encode_invalid_numbers),
     (b"decode_invalid_numbers", settings::decode_invalid_numbers),
+    (b"decode_array_with_array_mt", settings::decode_array_with_array_mt),
 ];
 
 pub(super) fn register(stack: &mut Stack, globals: i32) {
@@ -53,3 +54,6 @@ fn push_module(stack: &mut Stack) {
 
 /// The token of `cjson.null`. It is a null pointer, as in other Lua libraries.
 const NULL: usize = 0;
+
+/// The field of a metatable that marks its table as an array. Redis 8 uses the same name.
+const ARRAY_MARK: &[u8] = b"__is_cjson_array";

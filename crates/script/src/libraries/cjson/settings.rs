@@ -24,13 +24,15 @@ pub(super) enum Setting {
     DecodeInvalidNumbers,
     /// The maximum nesting depth of arrays and objects for the decoder.
     DecodeMaxDepth,
+    /// 1 marks decoded arrays with a metatable, so that empty ones are written as arrays again.
+    DecodeMarksArrays,
 }
 
 /// The value of [`Setting::EncodeInvalidNumbers`] that writes `null`.
 pub(super) const INVALID_AS_NULL: i32 = 2;
 
 /// The default values in the order of [`Setting`].
-const DEFAULTS: [i32; 9] = [0, 2, 10, 1000, 14, 1, 0, 1, 1000];
+const DEFAULTS: [i32; 10] = [0, 2, 10, 1000, 14, 1, 0, 1, 1000, 0];
 
 const SWITCH: &[&str] = &["off", "on"];
 
@@ -142,6 +144,13 @@ pub(super) fn encode_invalid_numbers(arguments: Arguments<'_>, stack: &mut Stack
 
 pub(super) fn decode_invalid_numbers(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize, Fault> {
     change_choice(arguments, stack, Setting::DecodeInvalidNumbers, SWITCH)
+}
+
+pub(super) fn decode_array_with_array_mt(
+    arguments: Arguments<'_>,
+    stack: &mut Stack,
+) -> Result<usize, Fault> {
+    change_choice(arguments, stack, Setting::DecodeMarksArrays, SWITCH)
 }
 
 fn change_number(

@@ -391,3 +391,18 @@ const SETTINGS: &[(&str, &str)] = &[
 fn settings() {
     check(SETTINGS);
 }
+
+/// These results come from Redis 8.8.
+#[test]
+fn marked_arrays_stay_arrays() {
+    check(&[
+        ("return cjson.encode(cjson.decode('[]'))", r#""{}""#),
+        ("return tostring(cjson.decode_array_with_array_mt(true))", r#""true""#),
+        ("return cjson.encode(cjson.decode('[[],{},[1]]'))", r#""[[],{},[1]]""#),
+        ("local t = cjson.decode('[1]') t.x = 1 return cjson.encode(t)", r#""[1]""#),
+        ("return cjson.encode(setmetatable(cjson.decode('[]'), nil))", r#""{}""#),
+        ("return cjson.encode(setmetatable({a=1}, {__is_cjson_array=true}))", r#""[]""#),
+        ("return cjson.encode(setmetatable({}, {__is_cjson_array=false}))", r#""{}""#),
+        ("return cjson.encode(cjson.new().decode('[]'))", r#""{}""#),
+    ]);
+}
