@@ -70,6 +70,9 @@ fn add_constants(stack: &mut Stack, version: &str) {
     stack.raw_set_field(-2, b"REDIS_VERSION");
     stack.push_number(f64::from(version_number(version)));
     stack.raw_set_field(-2, b"REDIS_VERSION_NUM");
+    // The name equals `server_name` of INFO. Like INFO, the table has no version of Valkey.
+    stack.push_bytes(b"shoal");
+    stack.raw_set_field(-2, b"SERVER_NAME");
 }
 
 /// Returns a version as one number, with a byte for each part. 7.2.4 becomes 0x070204.

@@ -439,6 +439,7 @@ fn other_functions_of_redis() {
         ("return redis.error_reply({})", "-ERR wrong number or type of arguments\r\n"),
         ("return redis.status_reply('abc')", "+abc\r\n"),
         ("return {redis.REDIS_VERSION, redis.REDIS_VERSION_NUM}", "*2\r\n$5\r\n7.2.4\r\n:459268\r\n"),
+        ("return server.SERVER_NAME", "$5\r\nshoal\r\n"),
         ("return redis.acl_check_cmd('echo')", ":1\r\n"),
         ("return redis.replicate_commands()", ":1\r\n"),
         ("return os.clock() > 1", ":1\r\n"),
