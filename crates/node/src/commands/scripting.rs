@@ -74,11 +74,17 @@ pub(super) fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 pub(super) fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    if arguments.take_keyword("no") {
+    let mode = arguments.take()?;
+    if let Some(engine) = arguments.take_optional().filter(|engine| !engine.eq_ignore_ascii_case(b"lua")) {
+        let engine = engine.escape_ascii();
+        return Err(format!("ERR No scripting engine found with name '{engine}' to enable debug").into());
+    }
+    arguments.finish()?;
+    if mode.eq_ignore_ascii_case(b"no") {
         context.reply().ok();
         return Ok(());
     }
-    if arguments.take_keyword("yes") || arguments.take_keyword("sync") {
+    if mode.eq_ignore_ascii_case(b"yes") || mode.eq_ignore_ascii_case(b"sync") {
         return Err(ErrorReply::new(
             "ERR The debugger for scripts is not supported. Run the script without it.",
         ));
@@ -88,7 +94,7 @@ pub(super) fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
 
 pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.reply_help(&[
-        "DEBUG (YES|SYNC|NO)",
+        "DEBUG (YES|SYNC|NO) [LUA]",
         "    Debugging is not supported: only NO is accepted.",
         "EXISTS <sha1> [<sha1> ...]",
         "    Tell which of these scripts are known.",
