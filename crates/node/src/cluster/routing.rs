@@ -186,9 +186,13 @@ impl<'a> RequestKeys<'a> {
     ) {
         if self.command.id == CommandId::Exec {
             for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
-                for_each_key(command, &request.as_request(), &mut visit);
+                if needs_slot(command, session) {
+                    for_each_key(command, &request.as_request(), &mut visit);
+                }
             }
-        } else if with_channels || !self.command.has(Properties::SHARD_CHANNELS) {
+        } else if !self.command.has(Properties::SHARD_CHANNELS)
+            || with_channels && needs_slot(self.command, session)
+        {
             for_each_key(self.command, &self.request, visit);
         }
     }
@@ -375,6 +379,12 @@ pub(crate) fn selected_by(keyspace: &Keyspace, command: &Command, request: &Requ
 
 fn database_named(keyspace: &Keyspace, word: &[u8]) -> Option<usize> {
     usize::try_from(parse_i64(word)?).ok().filter(|&index| index < keyspace.database_count())
+}
+
+/// Whether the keys or channels of a command decide which node runs it. SUNSUBSCRIBE changes only the connection, so each
+/// node runs it, as in Redis 8. The forwarding port keeps the usual rules.
+fn needs_slot(command: &Command, session: &Session) -> bool {
+    command.id != CommandId::Sunsubscribe || session.identity.is_forwarding
 }
 
 /// Visits the keys or the shard channels of a request.

@@ -92,6 +92,26 @@ fn settled_slots() {
 }
 
 #[test]
+fn sunsubscribe_takes_channels_of_any_slot() {
+    let mut fixture = node_with(view());
+    fixture.check_all(&[
+        ("SUNSUBSCRIBE {b}c", "[\"sunsubscribe\", \"{b}c\", :0]"),
+        ("SUNSUBSCRIBE {n}c", "[\"sunsubscribe\", \"{n}c\", :0]"),
+        ("MULTI", "+OK"),
+        ("SUNSUBSCRIBE {b}c", "+QUEUED"),
+        ("GET {a}1", "+QUEUED"),
+        ("EXEC", "[[\"sunsubscribe\", \"{b}c\", :0], nil]"),
+    ]);
+    let client = fixture.connect();
+    fixture.run_as(client, "SSUBSCRIBE {a}c");
+    fixture.send_as(client, &["SUNSUBSCRIBE", "{b}c", "{a}c"]);
+    assert_eq!(
+        fixture.received(client),
+        ["[\"sunsubscribe\", \"{b}c\", :1]", "[\"sunsubscribe\", \"{a}c\", :0]"]
+    );
+}
+
+#[test]
 fn the_keys_of_a_slot_are_deleted() {
     let mut fixture = node_configured(view(), &[("notify-keyspace-events", "Eg")]);
     let listener = fixture.connect();
