@@ -179,9 +179,9 @@ pub(in crate::commands) fn take_cursor(arguments: &mut Arguments<'_>) -> Result<
     parse_cursor(arguments.take()?).ok_or(INVALID_CURSOR)
 }
 
-/// Reads a cursor as `strtoul` does. An empty cursor is zero. A sign is allowed, but spaces are not.
+/// Reads a cursor as `strtoul` does. An empty cursor is zero. A sign and leading spaces are allowed.
 fn parse_cursor(text: &[u8]) -> Option<u64> {
-    if text.is_empty() { Some(0) } else { number::parse_wrapping_u64(text) }
+    if text.is_empty() { Some(0) } else { number::parse_wrapping_u64(text.trim_ascii_start()) }
 }
 
 /// Copies of strings in one buffer.

@@ -214,7 +214,9 @@ fn listing() {
     }
     Fixture::default().check_all(&[
         ("SCAN x", "-ERR invalid cursor"),
-        ("SCAN \" 1\"", "-ERR invalid cursor"),
+        ("SCAN \" 0\"", "[\"0\" []]"),
+        ("SCAN \" \"", "-ERR invalid cursor"),
+        ("SCAN \"0 \"", "-ERR invalid cursor"),
         ("SCAN 18446744073709551616", "-ERR invalid cursor"),
         ("SCAN 18446744073709551615", "[\"0\" []]"),
         ("SCAN 0 COUNT 0", "-ERR syntax error"),
