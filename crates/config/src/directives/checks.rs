@@ -80,13 +80,14 @@ pub(super) fn human_node_name(name: &[u8]) -> Result<(), &'static str> {
     if name.len() >= HOST_NAME_SIZE {
         return Err("Announced human node name must be less than 256 characters");
     }
-    // Log lines and nodes.conf contain the name. So the name must not contain their separators.
-    let is_fine = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+    // Log lines and nodes.conf contain the name. So the name must not contain their separators. Redis also stores the
+    // names of its peers, and does not start with a colon in one.
+    let is_fine = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'/');
     if name.iter().all(is_fine) {
         Ok(())
     } else {
         Err(
-            "Announced human node name contained invalid character (expected: letters, digits, hyphens, dots and underscores)",
+            "Announced human node name contained invalid character (expected: letters, digits, hyphens, dots, slashes and underscores)",
         )
     }
 }

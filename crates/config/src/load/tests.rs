@@ -82,6 +82,7 @@ fn lines_are_read() {
         ("include conf.d/*", "maxmemory", "1048576"),
         ("include nothing/*", "port", "6379"),
         ("sentinel", "port", "6379"),
+        ("cluster-announce-human-nodename zone/a", "cluster-announce-human-nodename", "zone/a"),
         ("unixsocketperm 755", "unixsocketperm", "755"),
         ("shutdown-on-sigint nosave now", "shutdown-on-sigint", "nosave now"),
     ];
