@@ -475,7 +475,7 @@ directives! {
     /// How often per second periodic work runs. The value is limited to 1 to 500.
     hz: u32 = 10, "hz", integer(0, INT), [];
     /// How many threads read and write sockets. The server uses at most as many as it has cores, by affinity and cgroup quota.
-    io_threads: u32 = 1, "io-threads", integer(1, 128), [];
+    io_threads: u32 = 1, "io-threads", integer(1, 256), [];
     /// Whether `io-threads` can exceed the number of cores, for tests.
     io_threads_beyond_cores: bool = false, "io-threads-beyond-cores", Kind::Bool, [IMMUTABLE HIDDEN];
     /// Whether these threads read too.
@@ -596,7 +596,7 @@ directives! {
     /// Milliseconds without an answer after which a node is suspected to have failed.
     cluster_node_timeout_ms: u64 = 15000, "cluster-node-timeout", integer(0, LONG), [];
     /// Milliseconds between pings to a random node.
-    cluster_ping_interval_ms: u32 = 1000, "cluster-ping-interval", integer(0, INT), [HIDDEN];
+    cluster_ping_interval_ms: u64 = 1000, "cluster-ping-interval", integer(0, LONG), [HIDDEN];
     /// The share of the nodes that a message describes, in percent (Valkey 9).
     cluster_message_gossip_perc: u32 = 10, "cluster-message-gossip-perc", integer(1, 100), [HIDDEN];
     /// The bus port. 0 means the client port plus 10000.
@@ -616,7 +616,7 @@ directives! {
     /// Milliseconds for which a slot migration may pause writes. Greater values count as 5000.
     cluster_slot_migration_write_pause_timeout_ms: u64 = 5000, "cluster-slot-migration-write-pause-timeout", integer(0, LONG), [NEWER];
     /// The maximum number of finished slot migrations that CLUSTER GETSLOTMIGRATIONS shows.
-    cluster_slot_migration_log_max_len: u32 = 1000, "cluster-slot-migration-log-max-len", integer(0, INT), [NEWER];
+    cluster_slot_migration_log_max_len: u64 = 1000, "cluster-slot-migration-log-max-len", integer(0, LONG), [NEWER];
     /// The maximum number of bytes per second that a slot migration sends while it copies the keys. 0 means no limit.
     cluster_slot_migration_max_rate_bytes: u64 = 0, "cluster-slot-migration-max-rate", memory(0, UNSIGNED_LONG), [NEWER];
     /// Whether one slot without an owner stops the whole cluster.

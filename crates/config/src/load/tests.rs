@@ -83,6 +83,9 @@ fn lines_are_read() {
         ("include nothing/*", "port", "6379"),
         ("sentinel", "port", "6379"),
         ("cluster-announce-human-nodename zone/a", "cluster-announce-human-nodename", "zone/a"),
+        ("io-threads 256", "io-threads", "256"),
+        ("cluster-ping-interval 4294967296", "cluster-ping-interval", "4294967296"),
+        ("cluster-slot-migration-log-max-len 4294967296", "cluster-slot-migration-log-max-len", "4294967296"),
         ("unixsocketperm 755", "unixsocketperm", "755"),
         ("shutdown-on-sigint nosave now", "shutdown-on-sigint", "nosave now"),
     ];

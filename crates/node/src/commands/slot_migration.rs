@@ -182,7 +182,7 @@ pub(super) fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
 pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.view()?;
 
-    let past_max = context.node.base.core.config.cluster_slot_migration_log_max_len.into();
+    let past_max = context.node.base.core.config.cluster_slot_migration_log_max_len;
     let facts = context.node.cluster.migrations.recent_facts(context.node.base.dataset.keys(), past_max);
     let now = context.now.monotonic;
     let mut reply = context.reply();

@@ -40,7 +40,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         node_timeout_ms: config.cluster_node_timeout_ms,
         manual_failover_timeout_ms: config.cluster_manual_failover_timeout_ms.into(),
         forget_ms: config.cluster_blacklist_ttl_seconds.min(u32::MAX.into()) * 1000,
-        ping_interval_ms: u64::from(config.cluster_ping_interval_ms),
+        ping_interval_ms: config.cluster_ping_interval_ms,
         replica_validity_factor: u64::from(config.cluster_replica_validity_factor),
         replication_ping_period_s: u64::from(config.repl_ping_replica_period_seconds),
         migration_barrier: (config.cluster_migration_barrier as usize).max(if is_durable {

@@ -731,9 +731,8 @@ impl Migrations {
     fn remember(&mut self, base: &Base, facts: &JobFacts) {
         self.past.push_front(facts.clone());
         let config = &base.core.config;
-        let count = config
-            .cluster_slot_migration_max_archived_tasks
-            .max(config.cluster_slot_migration_log_max_len.into());
+        let count =
+            config.cluster_slot_migration_max_archived_tasks.max(config.cluster_slot_migration_log_max_len);
         self.past.truncate(count as usize);
     }
 
