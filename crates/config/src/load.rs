@@ -24,7 +24,7 @@ use crate::{AclPubsubDefault, REDIS_VERSION};
 const INCLUDE_DEPTH_MAX: usize = 32;
 
 /// Outdated directives, which are accepted and ignored. Redis 7.2 ignores the first three. The others are from
-/// configuration files of 2.x to 6.x.
+/// configuration files of 2.x to 6.x, except the last one, which Valkey 9.1 ignores.
 pub(crate) const DROPPED: &[&str] = &[
     "list-max-ziplist-entries",
     "list-max-ziplist-value",
@@ -42,6 +42,7 @@ pub(crate) const DROPPED: &[&str] = &[
     "vm-page-size",
     "vm-pages",
     "vm-swap-file",
+    "events-per-io-thread",
 ];
 
 /// Settings that only configuration files can contain.

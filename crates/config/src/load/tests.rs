@@ -86,6 +86,7 @@ fn lines_are_read() {
         ("io-threads 256", "io-threads", "256"),
         ("cluster-ping-interval 4294967296", "cluster-ping-interval", "4294967296"),
         ("cluster-slot-migration-log-max-len 4294967296", "cluster-slot-migration-log-max-len", "4294967296"),
+        ("events-per-io-thread 2", "port", "6379"),
         ("unixsocketperm 755", "unixsocketperm", "755"),
         ("shutdown-on-sigint nosave now", "shutdown-on-sigint", "nosave now"),
     ];
