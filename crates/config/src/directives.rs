@@ -148,7 +148,7 @@ directives! {
     timeout_seconds: u32 = 0, "timeout", integer(0, INT), [];
     /// The path of the Unix socket, if there is one.
     unixsocket: String = String::new(), "unixsocket", OPTIONAL, [IMMUTABLE];
-    /// The group of the Unix socket (Valkey 9). Only the empty value is accepted.
+    /// The name of the group that owns the Unix socket (Valkey 9).
     unixsocketgroup: String = String::new(), "unixsocketgroup", OPTIONAL, [IMMUTABLE HIDDEN];
     /// The permissions of the Unix socket. 0 means that the umask decides.
     unixsocketperm: u32 = 0, "unixsocketperm", Kind::Octal { lower: 0, upper: 0o777 }, [IMMUTABLE];

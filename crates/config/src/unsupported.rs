@@ -15,11 +15,6 @@ pub(crate) const SECRET_MIN_BYTES: usize = 16;
 
 const UNSUPPORTED: &[Unsupported] = &[
     Unsupported {
-        directive: "unixsocketgroup",
-        is_set: |config| !config.unixsocketgroup.is_empty(),
-        reason: "The server cannot set the group of the Unix socket. Remove the line, and set the group of its directory",
-    },
-    Unsupported {
         directive: "cluster-shared-settings",
         is_set: |config| config.shares_settings() && config.cluster_secret.len() < SECRET_MIN_BYTES,
         reason: "Each program that reaches the bus could add users. Set cluster-secret to the same random text of at least 16 \
@@ -81,7 +76,6 @@ mod tests {
     #[test]
     fn missing_features_are_named() {
         let cases: &[(&str, Option<&str>)] = &[
-            ("unixsocketgroup wheel", Some("unixsocketgroup wheel is refused")),
             (
                 "cluster-enabled yes\ncluster-shared-settings yes\ncluster-secret short",
                 Some("cluster-shared-settings yes is refused"),

@@ -74,19 +74,29 @@ impl Listeners {
     }
 
     /// Listens on a Unix socket. Replaces the socket of a process that has ended. If `permissions` is 0, the umask applies.
+    /// Without a `group`, the system chooses it.
     ///
     /// # Errors
-    /// Another process listens on the path, or there is a file that is not a socket.
-    pub fn bind_unix(&mut self, path: &str, permissions: u32) -> Result<(), ListenError> {
+    /// Another process listens on the path, there is a file that is not a socket, or the group cannot be set.
+    pub fn bind_unix(
+        &mut self,
+        path: &str,
+        permissions: u32,
+        group: Option<&str>,
+    ) -> Result<(), ListenError> {
         let attempt = || -> std::io::Result<UnixListener> {
+            let group = group.map(shoal_system::group_id).transpose()?;
             remove_stale_socket(path)?;
             let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
             socket.set_nonblocking(true)?;
             socket.bind(&SockAddr::unix(path)?)?;
+            if group.is_some() {
+                std::os::unix::fs::lchown(path, None, group)?;
+            }
             if permissions != 0 {
                 std::fs::set_permissions(path, std::fs::Permissions::from_mode(permissions))?;
             }
-            // No client can connect before the socket has its mode. The system limits the backlog.
+            // No client can connect before the socket has its group and mode. The system limits the backlog.
             socket.listen(i32::MAX)?;
             Ok(UnixListener::from_std(std::os::fd::OwnedFd::from(socket).into()))
         };

@@ -72,7 +72,8 @@ pub fn listen(config: &Config, security: SharedTls) -> Result<Listeners, String>
         bind(&mut listeners, addresses, port, backlog).map_err(|error| failed(&error, port, "forwarding"))?;
     }
     if !config.unixsocket.is_empty() {
-        listeners.bind_unix(&config.unixsocket, config.unixsocketperm).map_err(|error| {
+        let group = Some(config.unixsocketgroup.as_str()).filter(|name| !name.is_empty());
+        listeners.bind_unix(&config.unixsocket, config.unixsocketperm, group).map_err(|error| {
             warn(&error, "Unix");
             "Failed opening Unix socket: bind".to_owned()
         })?;

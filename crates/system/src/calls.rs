@@ -2,6 +2,7 @@
 #![allow(unsafe_code, reason = "these system calls have no safe alternative")]
 
 use crate::own;
+use std::ffi::CString;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
@@ -9,6 +10,35 @@ use std::os::fd::{AsRawFd, RawFd};
 /// The present limit of open files.
 pub fn file_limit() -> u64 {
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// Returns the number of the group with this name.
+///
+/// # Errors
+/// The group does not exist, or the system cannot read its groups.
+pub fn group_id(name: &str) -> io::Result<u32> {
+    /// The entry of a group includes the names of all members.
+    const ENTRY_MAX_BYTES: usize = 1 << 20;
+    let text = CString::new(name)?;
+    let mut buffer = vec![0u8; ENTRY_MAX_BYTES];
+    let mut found: *mut libc::group = std::ptr::null_mut();
+    // SAFETY: `group` is plain data for which zero is valid. All pointers are to live locals, and the length is the buffer's.
+    let (code, id) = unsafe {
+        let mut group: libc::group = std::mem::zeroed();
+        let code = libc::getgrnam_r(
+            text.as_ptr(),
+            &raw mut group,
+            buffer.as_mut_ptr().cast(),
+            buffer.len(),
+            &raw mut found,
+        );
+        (code, group.gr_gid)
+    };
+    match code {
+        0 if found.is_null() => Err(io::Error::other(format!("The group {name} does not exist"))),
+        0 => Ok(id),
+        _ => Err(io::Error::from_raw_os_error(code)),
+    }
 }
 
 /// A point in time on the wall clock of this machine.

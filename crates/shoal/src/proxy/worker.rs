@@ -178,7 +178,7 @@ fn listen(pool: &PoolConfig, security: &SharedTls) -> Result<Listeners, String> 
             listeners.bind_tls(std::slice::from_ref(host), *port, pool.backlog)
         }
         Listen::Tcp { host, port } => listeners.bind_tcp(std::slice::from_ref(host), *port, pool.backlog),
-        Listen::Unix { path, mode } => listeners.bind_unix(path, mode.unwrap_or(0)),
+        Listen::Unix { path, mode } => listeners.bind_unix(path, mode.unwrap_or(0), None),
     };
     opened.map_err(|error| {
         format!("Pool {} cannot listen on {}: {}", pool.name, error.address, error_text(&error.reason))

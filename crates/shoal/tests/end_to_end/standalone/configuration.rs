@@ -78,7 +78,6 @@ fn missing_protection_stops_the_start() {
             &["--tls-port", "1", "--tls-cert-file", "none", "--tls-key-file", "none"],
             "Either tls-ca-cert-file or",
         ),
-        (&["--unixsocketgroup", "wheel"], "unixsocketgroup wheel is refused"),
     ] {
         let output = Command::new(SHOAL).arg("server").args(options).stdin(Stdio::null()).output().unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -163,6 +162,33 @@ fn configuration_from_standard_input_and_arguments() {
     }
     connection.try_call(&["SHUTDOWN", "NOSAVE"]);
     assert!(wait_for("the end", SOON, || child.try_wait().unwrap()).success());
+}
+
+#[test]
+fn the_unix_socket_gets_its_group() {
+    let output_of = |command: &mut Command| String::from_utf8(command.output().unwrap().stdout).unwrap();
+    let own_groups = output_of(Command::new("id").arg("-Gn"));
+    // Only root can choose a group of which it is not a member.
+    let is_root = output_of(Command::new("id").arg("-u")).trim() == "0";
+    let group = if is_root { "daemon" } else { own_groups.split_whitespace().next_back().unwrap() };
+    let server = Server::shoal(&format!("unixsocket s\nunixsocketgroup {group}"));
+    let line = output_of(Command::new("ls").arg("-l").arg(server.path("s")));
+    assert_eq!(line.split_whitespace().nth(3), Some(group), "{line}");
+}
+
+#[test]
+fn an_unknown_group_of_the_unix_socket_stops_the_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let output = Command::new(SHOAL)
+        .args(["server", "--port", "0", "--unixsocket", "s", "--unixsocketgroup", "no-such-group"])
+        .current_dir(directory.path())
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{text}");
+    assert!(text.contains("The group no-such-group does not exist"), "{text}");
+    assert!(!directory.path().join("s").exists());
 }
 
 #[test]
