@@ -80,7 +80,7 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
         u8::from(facts.node.base.is_cluster() && !facts.session.identity.is_forwarding),
     );
     let config = facts.node.config();
-    if !config.cluster_secret.is_empty() {
+    if !config.link_secrets().is_empty() {
         lines.field("cluster_secret_required", config.cluster_secret_required.name());
     }
     if let Some(forwarding) = &facts.node.cluster.forwarding {
