@@ -29,7 +29,8 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
 }
 
 /// The codes of the errors that the writes of a primary get now, or `none`.
-fn write_refusals(node: &crate::Node) -> String {
+fn write_refusals(facts: &Facts<'_>) -> String {
+    let node = &facts.node;
     let config = node.config();
     let causes = [
         ("OOM", node.eviction.has_failed()),
@@ -75,7 +76,7 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("evicted_scripts", node.base.dataset.scripts.evicted);
     lines.field("total_eviction_exceeded_time", exceeded_us / 1000);
     lines.field("current_eviction_exceeded_time", now_exceeded_us / 1000);
-    lines.field("write_refusals", write_refusals(node));
+    lines.field("write_refusals", write_refusals(facts));
     lines.field("keyspace_hits", stats.keyspace_hits);
     lines.field("keyspace_misses", stats.keyspace_misses);
     lines.field("pubsub_channels", node.base.core.subscribers.name_count(Channel::Plain));
