@@ -230,6 +230,10 @@ impl Leading {
         } else if self.has_majority && !had_majority {
             below.notice("A majority of the members is in step.");
         }
+        // Without its open slots, this node would answer for keys that have moved.
+        if self.inherited_slots.as_ref().is_some_and(|slots| !slots.is_empty()) {
+            return below.set_gate(Some(Gate::WAIT));
+        }
         let unconfirmed_bytes =
             self.confirmed().map(|confirmed| below.changes.stream.changed_until().saturating_sub(confirmed));
         let held_max_bytes = below.core.client_limit_bytes().unwrap_or(u64::MAX) / HELD_SHARE;
