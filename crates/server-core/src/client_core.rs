@@ -134,6 +134,11 @@ impl ClientCore {
         if session.identity.is_forwarding { "standalone" } else { self.mode }
     }
 
+    /// All present clients have lower ids.
+    pub fn next_client_id(&self) -> u64 {
+        self.next_client_id
+    }
+
     /// A session with the next client id.
     pub fn new_session(&mut self, now: Now, identity: Identity) -> Session {
         let id = self.next_client_id;

@@ -3,6 +3,7 @@
 
 mod claims;
 mod events;
+mod fences;
 mod forwarding;
 mod leftovers;
 mod routing;
@@ -25,6 +26,7 @@ use crate::persistence::Persistence;
 use crate::replication::{Reason, Replication};
 use claims::Claims;
 use events::ClusterEvents;
+use fences::Fences;
 use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
@@ -49,6 +51,7 @@ pub(crate) struct ClusterState {
     /// The slots that are moving from or to this node.
     pub migrations: Migrations,
     pub targets: Targets,
+    pub fences: Fences,
     pub claims: Claims,
     leftovers: Leftovers,
     /// `None` without `cluster-shared-settings`.

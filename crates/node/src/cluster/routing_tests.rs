@@ -92,6 +92,27 @@ fn settled_slots() {
 }
 
 #[test]
+fn late_keys_of_an_abandoned_migrate_replace_nothing() {
+    let mut fixture = node_with(view());
+    let [abandoned, program, repeated] = [(); 3].map(|()| fixture.connect());
+    fixture.check("SET {a}k old", "+OK");
+    fixture.send_as(program, &["DUMP", "{a}k"]);
+    let payload = fixture.values(program)[0].as_bytes().unwrap().to_vec();
+    let restore = [b"RESTORE-ASKING".as_slice(), b"{a}k", b"0", &payload, b"REPLACE"];
+    for source in [abandoned, repeated] {
+        fixture.check_as(source, "CLIENT SETNAME shoal-node", "+OK");
+    }
+    fixture.send_as(repeated, &restore);
+    assert_eq!(fixture.received(repeated), ["+OK"]);
+    fixture.check("SET {a}k new", "+OK");
+    fixture.send_as(abandoned, &restore);
+    fixture.check("GET {a}k", "\"new\"");
+    // Other programs can use several connections.
+    fixture.send_as(program, &restore);
+    fixture.check("GET {a}k", "\"old\"");
+}
+
+#[test]
 fn sunsubscribe_takes_channels_of_any_slot() {
     let mut fixture = node_with(view());
     fixture.check_all(&[

@@ -16,9 +16,10 @@ use crate::host::{Host, RemoteFailure, RemoteReplies, RemoteRequest};
 use shoal_cluster::view::NodeFacts;
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, VERSION_OF_REDIS_7_4};
 use shoal_protocol::number::parse_i64;
+use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::{Value, encode_request};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest, Request, errors};
-use shoal_server_core::{ClientKind, LINK_NAME, Session};
+use shoal_server_core::{ClientKind, Close, LINK_NAME, Session};
 use shoal_store::commands::restore_within;
 use shoal_store::context::{Change, StoreOptions};
 use shoal_store::snapshot::dump;
@@ -31,6 +32,7 @@ const KEY_AND_KEYS: ErrorReply =
     ErrorReply::new("ERR When using MIGRATE KEYS option, the key argument must be set to the empty string");
 /// The reply of a target that does not support the RDB version of a payload.
 const UNREADABLE: &str = "ERR DUMP payload version or checksum are wrong";
+const OVERTAKEN: ErrorReply = ErrorReply::new("ERR A later connection has moved keys of this slot");
 const NOT_CONNECTED: ErrorReply = ErrorReply::new("IOERR error or timeout connecting to the client");
 const NOT_WRITTEN: ErrorReply = ErrorReply::new("IOERR error or timeout writing to target instance");
 const NOT_READ: ErrorReply = ErrorReply::new("IOERR error or timeout reading to target instance");
@@ -158,6 +160,15 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
 /// RESTORE-ASKING, which MIGRATE sends. A key that would evict others stays on its source.
 pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let is_from_client = context.session.kind == ClientKind::Normal && !context.session.is_internal;
+    if let Some(slot) = arguments.peek().filter(|_| is_from_client).map(key_slot) {
+        let (fences, session) = (&mut context.node.cluster.fences, &mut *context.session);
+        if session.name == LINK_NAME.as_bytes() && fences.shuts_out(slot, session.id) {
+            // A source that still waits tries again on a new connection.
+            session.close = Close::Now;
+            return Err(OVERTAKEN);
+        }
+        fences.raise(slot, session.id);
+    }
     let room_bytes = if is_from_client && context.node.base.core.config.maxmemory_bytes > 0 {
         let (housekeeping, own) = (context.node.housekeeping(), (context.handle, &mut *context.session));
         let below = &mut context.node.base.below(context.now, context.host);
@@ -250,8 +261,9 @@ fn attempt(
         Ok(false) => {}
         Err(_) => return Err(final_error(NOT_CONNECTED)),
     }
-    // After a refused SELECT, the keys behind it would land in another database, and could replace keys there.
-    if order.database != 0
+    // After a refused SELECT, the keys behind it would land in another database, and could replace keys there. A node of the
+    // cluster must also accept the connection first, for its fences.
+    if (order.database != 0 || order.is_for_node(context))
         && !keys.is_empty()
         && !context.node.cluster.targets.is_selected(&target, order.database)
     {
