@@ -92,8 +92,7 @@ impl Shutdown {
             && may_hand_over
             && below.is_cluster()
             && cluster.run_command(below, persistence, replication, ClusterCommand::HandOver).is_ok();
-        let is_ready =
-            are_replicas_up_to_date(below, replication) && !awaits_aof(below, persistence, request);
+        let is_ready = are_replicas_up_to_date(below, replication) && !awaits_aof(persistence, request);
         if !is_handing_over && (request.now || timeout_ms == 0 || is_ready) {
             return self.finish(below, persistence, replication, request);
         }
@@ -104,8 +103,7 @@ impl Shutdown {
         let deadline = if is_handing_over {
             below.now.monotonic.plus_ms(timeout_ms.min(HAND_OVER_MS))
         } else {
-            let awaited =
-                if awaits_aof(below, persistence, request) { "the initial AOF" } else { "replicas" };
+            let awaited = if awaits_aof(persistence, request) { "the initial AOF" } else { "replicas" };
             below.notice(&format!("Waiting for {awaited} before shutting down."));
             below.now.monotonic.plus_ms(timeout_ms)
         };
@@ -147,7 +145,7 @@ impl Shutdown {
             below.end_pause(PauseReason::Shutdown);
             return;
         }
-        if below.now.monotonic < pending.aof_deadline && awaits_aof(below, persistence, request) {
+        if below.now.monotonic < pending.aof_deadline && awaits_aof(persistence, request) {
             return;
         }
         let is_up_to_date = !pending.is_handing_over && are_replicas_up_to_date(below, replication);
@@ -248,13 +246,10 @@ impl Shutdown {
     }
 }
 
-/// Whether SIGTERM must wait for the first base of the append-only file, because it would fail otherwise. A cluster node writes
-/// one after each full synchronisation, which can follow its handover.
-fn awaits_aof(base: &Base, persistence: &Persistence, request: ShutdownRequest) -> bool {
-    (request.hand_over || request.failover)
-        && !request.force
-        && base.is_cluster()
-        && persistence.aof.is_writing_first_base()
+/// Whether SIGTERM must wait for the first base of the append-only file, because it would fail otherwise. A replica writes
+/// one after each full synchronisation, which can also follow a handover.
+fn awaits_aof(persistence: &Persistence, request: ShutdownRequest) -> bool {
+    (request.hand_over || request.failover) && !request.force && persistence.aof.is_writing_first_base()
 }
 
 fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {
@@ -279,6 +274,19 @@ mod tests {
             Shutdown::default().start(below, &mut persistence, &mut replication, cluster, request, None);
         assert_eq!((progress, below.dataset.unsaved_changes()), (ShutdownProgress::Stopping, 0));
         assert_eq!(below.take_actions(), [Action::Shutdown(request)]);
+    }
+
+    #[test]
+    fn sigterm_without_a_cluster_waits_for_the_first_append_only_file() {
+        let request = ShutdownRequest { hand_over: true, ..ShutdownRequest::default() };
+        let mut fixture = Fixture::with_configuration(&[("shutdown-timeout", "10")]);
+        fixture.check("CONFIG SET appendonly yes", "+OK");
+        fixture.node.begin_shutdown(request);
+        fixture.advance_ms(100);
+        assert_eq!(fixture.actions, []);
+        fixture.end_snapshot(Ok(SnapshotReport::default()));
+        fixture.advance_ms(100);
+        assert_eq!(fixture.actions, [Action::Shutdown(request)]);
     }
 
     #[test]
