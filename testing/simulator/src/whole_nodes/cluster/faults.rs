@@ -19,12 +19,12 @@ impl Cluster {
     }
 
     /// Handles a node that refuses to start. The operator deletes damaged files, except those of a durable
-    /// member, which must repair itself.
+    /// member, which must repair itself. A node that has lost its disk is no member until it has joined again.
     pub(super) fn handle_refusal(&mut self, node: usize, text: &str) {
         self.record(|| format!("n{node} cannot start: {text}"));
         self.end_process(node, RESTART_US);
         let files = &mut self.members[node].files;
-        if files.is_damaged && self.settings.durability == Durability::Async {
+        if files.is_damaged && (self.settings.durability == Durability::Async || !files.has_membership()) {
             files.lose_keys();
         } else if files.check_space().is_ok() {
             self.fail(node, text);

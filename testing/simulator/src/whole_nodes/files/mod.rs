@@ -6,6 +6,7 @@ use super::heap::outside;
 use shoal_cluster::nodes_conf::NodesConf;
 use shoal_node::SnapshotTarget;
 use shoal_node::testing::TestHost;
+use shoal_replication::quorum::Stored;
 use shoal_sentinel::State;
 use shoal_state_machine::Rng;
 use std::collections::BTreeMap;
@@ -81,6 +82,14 @@ impl Files {
 
     pub fn check_space(&self) -> Result<(), String> {
         if self.fillers == 0 { Ok(()) } else { Err("No space left on device".to_owned()) }
+    }
+
+    /// Whether a file names the members of a durable shard.
+    pub fn has_membership(&self) -> bool {
+        self.host
+            .files
+            .values()
+            .any(|bytes| Stored::parse(bytes).is_ok_and(|stored| stored.saved.members.is_some()))
     }
 
     /// Whether the process has decided to end at once.
