@@ -51,9 +51,18 @@ impl Operator {
     ) -> Result<(), String> {
         let key_move = *self.key_move.insert(KeyMove { slot, from: layout.owners[&slot], to });
         cluster.journal.count("migrations by key", 1);
-        self.insist(cluster, |operator, cluster| match is_partial {
-            true => operator.send_keys(cluster, slot, &key_move.sides(cluster)?, 1),
-            false => operator.finish_key_move(cluster),
+        self.insist(cluster, |operator, cluster| {
+            let result = match is_partial {
+                true => {
+                    key_move.sides(cluster).and_then(|sides| operator.send_keys(cluster, slot, &sides, 1))
+                }
+                false => operator.finish_key_move(cluster),
+            };
+            // A shard that has lost one of two members serves no keys until the operator has forgotten that member.
+            if result.is_err() {
+                operator.change_members(cluster);
+            }
+            result
         })
     }
 
