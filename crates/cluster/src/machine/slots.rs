@@ -49,12 +49,22 @@ pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<
 /// Whether the owner of slots claims to follow its own replica or an unknown node, without a new epoch. It has
 /// started with a nodes.conf from before its promotion. Its messages are ignored, so it fails and a replica
 /// replaces it. Otherwise the shard would have no primary.
+///
+/// A message from before the promotion can also arrive late, on another link. The replaced primary may then still own
+/// slots that it has given to another shard. If the message counted, that primary would find no successor to follow.
 pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
     let Some(primary) = header.primary.filter(|_| header.shoal_version > 0) else { return false };
     let nodes = state.nodes();
     let Some(sender) = nodes.find(&header.sender).filter(|&key| state.votes(key)) else { return false };
-    header.config_epoch <= nodes.config_epoch(sender)
-        && nodes.find(&primary).and_then(|key| nodes.get(key)).is_none_or(|node| node.primary == Some(sender))
+    let Some(owner) = nodes.get(sender) else { return false };
+    let is_being_replaced = |node: &Node| {
+        node.votes()
+            && node.shard_id == owner.shard_id
+            && node.config_epoch.max(header.config_epoch) < owner.config_epoch
+    };
+    let named = nodes.find(&primary).and_then(|key| nodes.get(key));
+    header.config_epoch <= owner.config_epoch
+        && named.is_none_or(|node| node.primary == Some(sender) || is_being_replaced(node))
 }
 
 /// Whether a replica knows a later claim of this node, which has started with a nodes.conf from before it.

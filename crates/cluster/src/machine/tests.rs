@@ -378,6 +378,18 @@ fn a_demoted_primary_informs_its_executor_first() {
 }
 
 #[test]
+fn a_late_message_does_not_hide_the_successor() {
+    let mut bench = Bench::new(0);
+    // Node 3 has replaced this node, after slot 0 had moved to node 1.
+    bench.receive(header(2), Body::Update { node: id(3), config_epoch: 9, slots: without(0, 0).into() });
+    // Node 3 sent this while it was a replica.
+    bench.ping(header(3));
+    assert_eq!(bench.owner(3), Some(3));
+    bench.pong(Header { config_epoch: 8, slots: with(1, 0).into(), ..in_epoch(1, 9) });
+    assert_eq!(bench.me().primary, Some(NodeKey(3)));
+}
+
+#[test]
 fn a_lost_slot_is_dropped_and_old_claims_are_answered() {
     let mut bench = Bench::new(0);
     let outputs = bench.pong(Header { config_epoch: 9, slots: with(1, 0).into(), ..in_epoch(1, 9) });
