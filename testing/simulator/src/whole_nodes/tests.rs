@@ -116,6 +116,8 @@ fn durable_shards_recover_from_rare_orders_of_events() {
     Simulation::WholeNodes.passes(121..122, options);
     // The same, after a slot has moved away and back.
     Simulation::Forwarding.passes(26..27, options);
+    // A read waits for the election of a primary that inherits a migrating slot.
+    Simulation::WholeNodes.passes(1930..1931, options);
 }
 
 #[test]
