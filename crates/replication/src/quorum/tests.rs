@@ -109,14 +109,21 @@ fn texts_are_read_as_they_were_written() {
     for seat in [Seat::new(5), follower(2, &lead)] {
         let report = Report { name: "6379".to_owned(), ack: Some(1), ..seat.report(at(0, 100)) };
         let text = report.to_string();
-        assert_eq!(Report::parse(text.strip_suffix(" - false").unwrap().as_bytes()).as_ref(), Some(&report));
-        let report = Report { owed: report.position, is_restarted: true, ..report };
+        for newer_words in [" false", " - false false"] {
+            let older = text.strip_suffix(newer_words).unwrap();
+            assert_eq!(Report::parse(older.as_bytes()).as_ref(), Some(&report));
+        }
+        let report =
+            Report { owed: report.position, is_restarted: true, awaits_confirmations: true, ..report };
         assert_eq!(Report::parse(report.to_string().as_bytes()), Some(report));
         let stored = Stored { saved: seat.saved().clone(), owner: 8, is_presumed: true };
         let text = stored.to_string();
         assert_eq!(Stored::parse(format!("\u{feff}{}", text.replace('\n', "\r\n")).as_bytes()), Ok(stored));
         assert!((0..text.len() / 2 - 1).all(|end| Stored::parse(&text.as_bytes()[..end]).is_err()));
     }
+    let text = Notice::Leading(Box::new(lead.clone())).to_string();
+    let older = Notice::parse(text.strip_suffix(" 90").unwrap()).unwrap();
+    assert_eq!(older.lead(), Some(&Lead { confirmed: None, ..lead.clone() }));
     let wanted = Some((7, lead.members.epoch));
     for notice in [
         Notice::Async,
