@@ -19,7 +19,7 @@ impl Cluster {
     }
 
     /// Handles a node that refuses to start. The operator deletes damaged files, except those of a durable
-    /// member, which must repair itself. A node that has lost its disk is no member until it has joined again.
+    /// member, which must repair itself. A node that has lost its disk is not a member until it has joined again.
     pub(super) fn handle_refusal(&mut self, node: usize, text: &str) {
         self.record(|| format!("n{node} cannot start: {text}"));
         self.end_process(node, RESTART_US);
