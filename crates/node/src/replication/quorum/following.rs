@@ -68,36 +68,6 @@ impl Following {
         aof: &Aof,
         hands_over: bool,
     ) {
-        self.report(below, own, upstream, aof, hands_over);
-        let news = self.news_of_safety(below, own, upstream);
-        self.reads.advance(below, news);
-    }
-
-    /// What the primary says about the data. `None` while this replica does not receive its stream.
-    fn news_of_safety(&self, base: &Base, own: &Own, upstream: &Upstream) -> Option<Safe> {
-        if !super::is_on(base) {
-            return Some(Safe::All);
-        }
-        match self.notice().filter(|_| upstream.is_up())? {
-            Notice::Leading(lead) if base.changes.stream.id() == lead.stream => {
-                let has_acknowledged = self.ack == Some(base.changes.stream.offset());
-                let confirms_itself = has_acknowledged && own.seat.is_majority_with_leader();
-                Some(lead.confirmed.filter(|_| !confirms_itself).map_or(Safe::All, Safe::Until))
-            }
-            Notice::Async | Notice::Replica => Some(Safe::All),
-            Notice::Leading(_) | Notice::Candidate(_) | Notice::Twin => None,
-        }
-    }
-
-    /// Votes, and acknowledges the stream.
-    fn report(
-        &mut self,
-        below: &mut Below<'_>,
-        own: &mut Own,
-        upstream: &mut Upstream,
-        aof: &Aof,
-        hands_over: bool,
-    ) {
         self.link.keep_open(below, upstream.address());
         let facts = facts_of(below, aof);
         let is_leaving = below.core.config.durability == Durability::Async;
@@ -131,6 +101,28 @@ impl Following {
             self.link.send_ack(below, offset);
         }
         self.ack = ack;
+    }
+
+    /// Holds or releases the replies of this turn. Call it after [`Following::advance`].
+    pub fn sort_output(&mut self, below: &mut Below<'_>, own: &Own, upstream: &Upstream) {
+        let news = self.news_of_safety(below, own, upstream);
+        self.reads.advance(below, news);
+    }
+
+    /// What the primary says about the data. `None` while this replica does not receive its stream.
+    fn news_of_safety(&self, base: &Base, own: &Own, upstream: &Upstream) -> Option<Safe> {
+        if !super::is_on(base) {
+            return Some(Safe::All);
+        }
+        match self.notice().filter(|_| upstream.is_up())? {
+            Notice::Leading(lead) if base.changes.stream.id() == lead.stream => {
+                let has_acknowledged = self.ack == Some(base.changes.stream.offset());
+                let confirms_itself = has_acknowledged && own.seat.is_majority_with_leader();
+                Some(lead.confirmed.filter(|_| !confirms_itself).map_or(Safe::All, Safe::Until))
+            }
+            Notice::Async | Notice::Replica => Some(Safe::All),
+            Notice::Leading(_) | Notice::Candidate(_) | Notice::Twin => None,
+        }
     }
 
     /// Votes, and returns the server whose stream this node may ask for.

@@ -385,6 +385,7 @@ impl Quorum {
             }
             (Role::Follower(following), Some(own), Some(upstream)) => {
                 following.advance(below, own, upstream, wiring.aof, wiring.hands_over);
+                following.sort_output(below, own, upstream);
                 if is_on(below) { Notice::Replica } else { Notice::Async }
             }
             (Role::Candidate(campaign), ..) => Notice::Candidate(campaign.candidate().wanted()),
