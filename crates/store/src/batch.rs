@@ -176,7 +176,7 @@ impl Batch {
                     visit(entry.into());
                     continue;
                 }
-                Garbage::Counted(_) => continue,
+                Garbage::Removed(_) | Garbage::Counted(_) => continue,
             };
             for table in tables {
                 table.scan(from.reverse_bits(), usize::MAX, false, |entry| {

@@ -8,7 +8,7 @@ mod visit;
 mod walk;
 
 pub use found::{Found, HashedKey};
-pub use garbage::Garbage;
+pub use garbage::{Garbage, Removed};
 pub(crate) use sample::{Sample, Sweep};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use tally::assert_tally;

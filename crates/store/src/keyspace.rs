@@ -16,6 +16,9 @@ use std::sync::Arc;
 /// A string of more bytes is freed in the background.
 pub(crate) const LAZY_FREE_BYTES: usize = 64 * 1024;
 
+/// More allocations than this are freed in the background.
+pub(crate) const LAZY_FREE_EFFORT: usize = 64;
+
 /// The measurements of one [`Keyspace::review_accounts`]. They take about a millisecond.
 const MEASUREMENTS_PER_REVIEW: usize = 128;
 
@@ -219,8 +222,6 @@ impl Keyspace {
 
     /// Whether an entry takes long to free.
     fn is_slow_to_free(entry: &Entry) -> bool {
-        /// A collection of more allocations is freed in the background.
-        const LAZY_FREE_EFFORT: usize = 64;
         match entry.text() {
             Some(Text::Shared(bytes)) => bytes.len() > LAZY_FREE_BYTES,
             Some(_) => false,

@@ -31,6 +31,7 @@ pub mod mover;
 pub mod populate;
 pub mod prefetch;
 pub mod sample;
+pub mod sharing;
 pub mod snapshot;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
@@ -39,7 +40,7 @@ pub mod types;
 mod vector;
 
 pub use context::{Access, Block, Change, Effects, EncodingLimits, KeyContext, StoreOptions, TimeoutReply};
-pub use database::{ChangeCost, Database, Found, Garbage, Layout};
+pub use database::{ChangeCost, Database, Found, Garbage, Layout, Removed};
 pub use entry::{Entry, NewValue, Text, Value, ValueMut};
 pub use hasher::Hasher;
 pub use keyspace::{Census, Keyspace};

@@ -4,6 +4,7 @@
 
 #![allow(unsafe_code, reason = "moves the content of a box to a new box")]
 
+use crate::sharing::{Contents, Part};
 use shoal_protocol::SharedBytes;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -124,6 +125,13 @@ impl<'a> Mover<'a> {
             let fresh = Box::new_uninit();
             // SAFETY: the old box is read once and then overwritten. Nothing between the two steps can panic.
             unsafe { std::ptr::write(boxed, Box::write(fresh, *std::ptr::read(boxed))) };
+        }
+    }
+
+    /// Moves a part, unless it is shared. The contents get a clone, so use it for contents without further blocks.
+    pub(crate) fn part<T: Contents>(&mut self, part: &mut Part<T>) {
+        if part.unshared().is_some() && self.wants(&raw const **part, size_of::<T>()) {
+            part.unshare();
         }
     }
 

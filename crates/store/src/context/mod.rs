@@ -10,7 +10,7 @@ pub use effects::{Block, Change, Effects, EventClass, KeyEvent, Propagation, Rec
 pub use options::{EncodingLimits, StoreOptions};
 pub use views::{Edited, Editor, Keys};
 
-use crate::database::{Database, Found};
+use crate::database::{Database, Found, Garbage, Removed};
 use crate::entry::{Entry, INLINE_MAX_BYTES, NewValue};
 use crate::keyspace::{LAZY_FREE_BYTES, StringRef};
 use crate::table::Item;
@@ -648,6 +648,11 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// Frees an entry, in the background if that takes long.
     pub fn discard(&mut self, entry: Entry) {
         self.keyspace.0.discard_entry(entry);
+    }
+
+    /// Frees what a command has removed from a collection, in the background.
+    pub(crate) fn discard_removed(&mut self, removed: Option<Removed>) {
+        removed.into_iter().for_each(|removed| self.keyspace.0.discard(Garbage::Removed(removed)));
     }
 
     /// Deletes at most `limit` keys of a slot, without events. Returns their names.

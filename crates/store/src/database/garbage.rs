@@ -4,6 +4,7 @@ use crate::account::Kept;
 use crate::entry::Entry;
 use crate::field_expiry::FieldExpiry;
 use crate::table::Table;
+use std::fmt::Debug;
 use std::sync::Arc;
 
 const MEASURED_KEYS_PER_STEP: usize = 64;
@@ -14,15 +15,31 @@ pub enum Garbage {
     /// Complete tables, and the lists of their hashes and streams with expiring parts.
     Tables(Vec<Box<Table<Entry>>>, [FieldExpiry; 2]),
     Entry(Entry),
+    Removed(Removed),
     /// One of the others, which counts for an account until it is free.
     Counted(Arc<Kept>),
+}
+
+/// The elements or nodes that a command has removed from a collection.
+#[derive(Debug)]
+pub struct Removed {
+    _parts: Box<dyn Debug + Send>,
+    effort: usize,
+    size_bytes: usize,
+}
+
+impl Removed {
+    /// `effort` is the approximate number of allocations.
+    pub(crate) fn new(parts: impl Debug + Send + 'static, effort: usize, size_bytes: usize) -> Self {
+        Self { _parts: Box::new(parts), effort, size_bytes }
+    }
 }
 
 impl Garbage {
     pub fn objects(&self) -> usize {
         match self {
             Self::Tables(tables, _) => tables.iter().map(|table| table.len()).sum(),
-            Self::Entry(_) => 1,
+            Self::Entry(_) | Self::Removed(_) => 1,
             Self::Counted(kept) => kept.contents().objects(),
         }
     }
@@ -32,6 +49,7 @@ impl Garbage {
         match self {
             Self::Tables(tables, _) => tables.iter().map(|table| table.len()).sum(),
             Self::Entry(entry) => entry.free_effort(),
+            Self::Removed(removed) => removed.effort,
             Self::Counted(kept) => kept.contents().cost(),
         }
     }
@@ -41,6 +59,7 @@ impl Garbage {
         let (tables, lists) = match self {
             Self::Tables(tables, lists) => (tables, lists),
             Self::Entry(entry) => return (entry.size_bytes(0), false),
+            Self::Removed(removed) => return (removed.size_bytes, false),
             Self::Counted(_) => return (0, false),
         };
         let Some(keys) = tables.get(*table) else {
