@@ -77,7 +77,7 @@ impl Service for Node {
 
     fn wake_at(&self) -> Option<Monotonic> {
         let forwarding_at = self.cluster.forwarding.as_ref().and_then(|forwarding| forwarding.wake_at());
-        let others = [self.replication.quorum.wake_at(), self.base.snapshots().wake_at(), forwarding_at];
+        let others = [self.replication.quorum.wake_at(), forwarding_at];
         Some(others.into_iter().flatten().fold(self.timers_at(), Monotonic::min))
     }
 

@@ -29,27 +29,6 @@ impl<'a> From<&'a Entry> for Record<'a> {
     }
 }
 
-/// The size of batches, in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weight {
-    /// All keys that must be written.
-    pub work: u64,
-    /// The old values of changed keys.
-    pub changed: u64,
-}
-
-impl Weight {
-    #[must_use]
-    pub fn plus(self, other: Self) -> Self {
-        Self { work: self.work + other.work, changed: self.changed + other.changed }
-    }
-
-    #[must_use]
-    pub fn minus(self, part: Self) -> Self {
-        Self { work: self.work - part.work, changed: self.changed - part.changed }
-    }
-}
-
 #[derive(Debug)]
 enum SavedValue {
     Integer(i64),
@@ -76,7 +55,7 @@ pub struct Batch {
     saved: Vec<Saved>,
     /// Large values, and the tables of emptied slots with the first hash that the walk has not passed.
     kept: Vec<(Arc<Kept>, u64)>,
-    weight: Weight,
+    weight: u64,
     /// The memory of the copied collections.
     copied_bytes: usize,
     /// This field is dropped last.
@@ -90,7 +69,7 @@ impl Batch {
             bytes: Vec::new(),
             saved: Vec::new(),
             kept: Vec::new(),
-            weight: Weight::default(),
+            weight: 0,
             copied_bytes: 0,
             claim: account.claim(0),
         }
@@ -105,11 +84,12 @@ impl Batch {
         self.database
     }
 
-    pub fn weight(&self) -> Weight {
+    /// The approximate number of bytes that the thread must write.
+    pub fn weight(&self) -> u64 {
         self.weight
     }
 
-    /// Adds a key. With `is_changing`, the batch will have the only copy of its value.
+    /// Adds a key. With `is_changing`, the key is about to get another value.
     #[inline]
     pub(crate) fn push(&mut self, entry: &mut Entry, is_changing: bool) {
         // Samples can miss a large element. A collection that seems small has few, so all are measured.
@@ -124,8 +104,7 @@ impl Batch {
         } else {
             self.kept.push((self.claim.account().borrow(self.database, entry.lend()), 0));
         }
-        let work = (entry.key().len() + size_of::<Saved>() + value_bytes) as u64;
-        self.weight = self.weight.plus(Weight { work, changed: if is_changing { work } else { 0 } });
+        self.weight += (entry.key().len() + size_of::<Saved>() + value_bytes) as u64;
     }
 
     #[inline]
@@ -153,7 +132,7 @@ impl Batch {
     /// Adds the keys of a table from the hash `from` on, except those that are saved already.
     pub(crate) fn push_table(&mut self, table: Box<Table<Entry>>, from: u64) {
         let sizes: Vec<usize> = table.iter().take(SAMPLES).map(|entry| entry.size_bytes(SAMPLES)).collect();
-        self.weight.work += (sizes.iter().sum::<usize>() / sizes.len().max(1) * table.len()) as u64;
+        self.weight += (sizes.iter().sum::<usize>() / sizes.len().max(1) * table.len()) as u64;
         self.kept.push((self.claim.account().keep(Garbage::Tables(vec![table], Default::default())), from));
     }
 

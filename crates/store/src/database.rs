@@ -14,7 +14,7 @@ pub(crate) use sample::{Sample, Sweep};
 pub(crate) use tally::assert_tally;
 pub use tally::{Histogram, Tally};
 
-use crate::batch::{Batch, SAMPLES, Weight};
+use crate::batch::Batch;
 use crate::entry::Entry;
 use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, is_timed_hash, uses_idempotence};
 use crate::hasher::Hasher;
@@ -36,19 +36,6 @@ pub enum Layout {
     /// One table per hash slot. A table is created on first use, so an empty slot costs little memory.
     PerSlot,
 }
-
-/// What a change of a key means for the running snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ChangeCost {
-    Nothing,
-    /// The old value must be kept until it is written.
-    Memory,
-    /// A large collection is being written. A change would copy it, while all clients wait.
-    Delay,
-}
-
-/// The size from which copying a collection counts as a delay.
-const DELAYING_BYTES: usize = 256 * 1024;
 
 /// Bits of a cursor of [`Database::scan`] that name the slot.
 const SLOT_BITS: u32 = 14;
@@ -361,38 +348,23 @@ impl Database {
     #[inline]
     fn save_before_change(&mut self, found: Found) {
         if self.walk.is_some() {
-            self.save(found, true);
+            self.save(found);
         }
     }
 
     #[inline(never)]
-    fn save(&mut self, found: Found, is_changing: bool) {
-        if self.is_unsaved(found)
+    fn save(&mut self, found: Found) {
+        if self.is_ahead(found.place())
+            && !self.entry(found).is_saved()
             && let (Some(walk), Some(table)) = (&mut self.walk, &mut self.tables[usize::from(found.slot())])
         {
-            walk.save(&mut table.item_mut(found.position()), is_changing);
+            walk.save(&mut table.item_mut(found.position()), true);
         }
-    }
-
-    fn is_unsaved(&self, found: Found) -> bool {
-        self.is_ahead(found.place()) && !self.entry(found).is_saved()
     }
 
     #[inline]
     fn is_ahead(&self, place: HashedKey) -> bool {
         self.walk.as_ref().is_some_and(|walk| walk.is_ahead(place))
-    }
-
-    /// Prepares a change of a key. A large collection goes to the snapshot now, so that the caller can wait until it is written.
-    pub fn prepare_change(&mut self, key: &[u8]) -> ChangeCost {
-        let Some(found) = self.find(key) else { return ChangeCost::Nothing };
-        let (is_unsaved, entry) = (self.is_unsaved(found), self.entry(found));
-        let is_needed = is_unsaved || entry.is_lent();
-        if is_needed && entry.text().is_none() && entry.size_bytes(SAMPLES) >= DELAYING_BYTES {
-            self.save(found, false);
-            return ChangeCost::Delay;
-        }
-        if is_unsaved { ChangeCost::Memory } else { ChangeCost::Nothing }
     }
 
     /// Begins a walk over all keys, or over those of some slots. Returns their number.
@@ -421,9 +393,9 @@ impl Database {
         self.walk.iter_mut().for_each(|walk| walk.abandon());
     }
 
-    /// The size of the saved keys that were not handed out yet.
-    pub(crate) fn saved_weight(&self) -> Weight {
-        self.walk.as_ref().map(|walk| walk.weight()).unwrap_or_default()
+    /// The size of the saved keys that were not handed out yet, in bytes.
+    pub(crate) fn saved_weight(&self) -> u64 {
+        self.walk.as_ref().map_or(0, |walk| walk.weight())
     }
 
     /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not save it first.

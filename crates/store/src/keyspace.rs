@@ -1,7 +1,7 @@
 //! All databases of a node.
 
 use crate::account::Account;
-use crate::batch::{Batch, Weight};
+use crate::batch::Batch;
 use crate::database::{Database, Found, Garbage, Layout, slot_bits};
 use crate::entry::{Entry, Text};
 use crate::eviction::Adaptive;
@@ -162,9 +162,9 @@ impl Keyspace {
         self.databases.iter_mut().for_each(Database::abandon_walk);
     }
 
-    /// The size of the saved keys that were not handed out yet.
-    pub fn saved_weight(&self) -> Weight {
-        self.databases().map(Database::saved_weight).fold(Weight::default(), Weight::plus)
+    /// The size of the saved keys that were not handed out yet, in bytes.
+    pub fn saved_weight(&self) -> u64 {
+        self.databases().map(Database::saved_weight).sum()
     }
 
     /// Exchanges the content of two databases.

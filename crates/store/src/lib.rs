@@ -40,7 +40,7 @@ pub mod types;
 mod vector;
 
 pub use context::{Access, Block, Change, Effects, EncodingLimits, KeyContext, StoreOptions, TimeoutReply};
-pub use database::{ChangeCost, Database, Found, Garbage, Layout, Removed};
+pub use database::{Database, Found, Garbage, Layout, Removed};
 pub use entry::{Entry, NewValue, Text, Value, ValueMut};
 pub use hasher::Hasher;
 pub use keyspace::{Census, Keyspace};

@@ -3,7 +3,7 @@
 use mio::Waker;
 use shoal_node::{Backlog, SnapshotProgress};
 use shoal_store::account::Account;
-use shoal_store::batch::{Batch, Weight};
+use shoal_store::batch::Batch;
 use shoal_store::snapshot::Chunk;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -63,7 +63,8 @@ impl Shared {
 /// The batches as the thread receives them. Asking for the next one reports that the last one is written and freed.
 pub struct Batches {
     receiver: Receiver<Batch>,
-    last: Option<Weight>,
+    /// The weight of the batch that is being written.
+    last: Option<u64>,
     shared: Arc<Shared>,
     waker: Arc<Waker>,
 }
@@ -74,7 +75,7 @@ impl Iterator for Batches {
     fn next(&mut self) -> Option<Batch> {
         if let Some(weight) = self.last.take() {
             let backlog = &mut lock(&self.shared.state).backlog;
-            (backlog.weight, backlog.batches) = (backlog.weight.minus(weight), backlog.batches + 1);
+            (backlog.weight, backlog.batches) = (backlog.weight - weight, backlog.batches + 1);
             // Without the signal, the executor continues at its next tick.
             let _ = self.waker.wake();
         }
@@ -82,7 +83,7 @@ impl Iterator for Batches {
     }
 }
 
-/// The executor's side of the thread. The node bounds the queue by its [`Backlog`].
+/// The executor's side of the thread. The node paces the walk by its [`Backlog`].
 #[derive(Debug)]
 pub struct SnapshotThread {
     sender: Option<Sender<Batch>>,
@@ -110,7 +111,7 @@ impl SnapshotThread {
 
     pub fn write(&self, batch: Batch) {
         let backlog = &mut self.state().backlog;
-        backlog.weight = backlog.weight.plus(batch.weight());
+        backlog.weight += batch.weight();
         // A thread that has ended has reported its failure.
         let _ = self.sender.as_ref().map(|sender| sender.send(batch));
     }

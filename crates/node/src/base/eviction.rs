@@ -260,7 +260,6 @@ impl Eviction {
 
 fn evict_key(below: &mut Below<'_>, victim: &Victim, own: Own<'_>) {
     below.stats.evicted_keys += 1;
-    below.snapshots.record_eviction();
     let deletion = Deletion {
         class: EventClass::Evicted,
         event: "evicted",

@@ -27,7 +27,7 @@ use crate::dataset::Dataset;
 use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
 use crate::hot_keys::{HotKeys, Reading};
 use crate::key_observers::{Audience, KeyObservers};
-use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots, Step};
+use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots};
 use pause::Pauses;
 use shoal_cluster::ClusterView;
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
@@ -155,11 +155,6 @@ impl Base {
         &self.snapshots
     }
 
-    /// Whether a command must wait for the snapshot before it changes this key.
-    pub fn must_wait_for_snapshot(&mut self, now: Now, database: usize, key: &[u8]) -> bool {
-        self.snapshots.must_wait(now.monotonic, &mut self.dataset, database, key)
-    }
-
     /// Whether HOTKEYS measures the commands.
     pub fn is_ranking_keys(&self) -> bool {
         self.hot_keys.as_ref().is_some_and(|hot_keys| hot_keys.is_running())
@@ -170,7 +165,6 @@ impl Base {
         self.core.config.maxmemory_bytes > 0
             || self.core.client_memory_is_limited()
             || !self.observers.is_idle()
-            || self.snapshots.is_walking()
     }
 
     /// Whether the data change only through the stream of another node. This includes a primary before its election.
@@ -400,31 +394,20 @@ impl Below<'_> {
     /// Continues a snapshot without fork for a short time.
     #[inline]
     pub fn continue_snapshot(&mut self) {
-        match self.base.snapshots.step(self.now.monotonic, self.host, &mut self.base.dataset) {
-            Step::Nothing => {}
-            Step::Resume => self.resume_deferred(),
-            Step::GiveUp => {
-                self.warn("The disk or the receiver of the snapshot takes no bytes, and too many keys have changed. Ending the snapshot.");
-                self.cancel_snapshot();
-            }
+        self.base.snapshots.step(self.now.monotonic, self.host, &mut self.base.dataset);
+        if self.snapshots.must_give_up() {
+            self.warn("The disk or the receiver of the snapshot takes no bytes, and too many keys have changed. Ending the snapshot.");
+            self.cancel_snapshot();
         }
     }
 
     pub fn cancel_snapshot(&mut self) {
-        self.resume_writers();
         self.base.snapshots.cancel(self.host, &mut self.base.dataset);
     }
 
     /// Records the end of the snapshot, successful or not.
     pub fn end_snapshot(&mut self) -> Option<RunningSnapshot> {
-        self.resume_writers();
         self.base.snapshots.end(self.host, &mut self.base.dataset)
-    }
-
-    fn resume_writers(&mut self) {
-        if self.snapshots.has_waiting() {
-            self.resume_deferred();
-        }
     }
 }
 

@@ -172,27 +172,20 @@ impl<'a> RequestKeys<'a> {
         self.summary.get_or_init(|| {
             let database = base.dataset.keys().database(session.database);
             let (mut summary, mut first) = (Summary::default(), None);
-            self.for_each(session, true, |key| summary.add(&mut first, key, database));
+            self.for_each(session, |key| summary.add(&mut first, key, database));
             summary
         })
     }
 
     /// Visits the keys. For EXEC, these are the keys of all queued commands. Shard channels have slots too.
-    pub fn for_each<'k>(
-        &'k self,
-        session: &'k Session,
-        with_channels: bool,
-        mut visit: impl FnMut(&'k [u8]),
-    ) {
+    fn for_each<'k>(&'k self, session: &'k Session, mut visit: impl FnMut(&'k [u8])) {
         if self.command.id == CommandId::Exec {
             for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
                 if needs_slot(command, session) {
                     for_each_key(command, &request.as_request(), &mut visit);
                 }
             }
-        } else if !self.command.has(Properties::SHARD_CHANNELS)
-            || with_channels && needs_slot(self.command, session)
-        {
+        } else if !self.command.has(Properties::SHARD_CHANNELS) || needs_slot(self.command, session) {
             for_each_key(self.command, &self.request, visit);
         }
     }

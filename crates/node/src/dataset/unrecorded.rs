@@ -12,7 +12,7 @@ use shoal_store::mover::Mover;
 use shoal_store::populate::{Populate, populate};
 use shoal_store::snapshot::{LoadError, Loader};
 use shoal_store::table::Item;
-use shoal_store::{Census, ChangeCost, Garbage, Keyspace, prefetch};
+use shoal_store::{Census, Garbage, Keyspace, prefetch};
 
 /// The keys that one step of a search has found.
 #[derive(Debug, Default)]
@@ -69,10 +69,6 @@ impl Dataset {
         self.keyspace.abandon_walk();
     }
 
-    pub fn prepare_change(&mut self, database: usize, key: &[u8]) -> ChangeCost {
-        self.keyspace.database_mut(database).prepare_change(key)
-    }
-
     /// Records whether a forked process shares the pages. Returns the previous state.
     pub fn freeze_pages(&mut self, is_frozen: bool) -> bool {
         std::mem::replace(&mut self.keyspace.frozen_pages, is_frozen)
@@ -127,11 +123,9 @@ impl Dataset {
         prefetch::prefetch(self.keyspace.database_mut(database), requests)
     }
 
-    /// Hidden keys expire at the owner of their slot. A change would copy a large collection that a snapshot
-    /// needs, so the snapshot writes it next, and a later round does the work.
-    fn can_expire_parts(&mut self, database: usize, key: &[u8]) -> bool {
+    /// Hidden keys expire at the owner of their slot.
+    fn can_expire_parts(&self, database: usize, key: &[u8]) -> bool {
         !self.keyspace.database(database).is_hidden(key_slot(key))
-            && self.prepare_change(database, key) != ChangeCost::Delay
     }
 }
 

@@ -88,11 +88,7 @@ impl Node {
         }) || pauses.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags);
-        let admission = run_or_queue(session, command, flags);
-        let changes_now =
-            matches!(admission, Admission::Run) && is_paused(PauseKind::Writes, session, command, flags);
-        let must_wait = must_wait || changes_now && waits_for_snapshot(&mut self.base, now, session, keys);
-        Ok(if must_wait { Admission::Defer } else { admission })
+        Ok(if must_wait { Admission::Defer } else { run_or_queue(session, command, flags) })
     }
 
     fn check(
@@ -315,24 +311,6 @@ fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags)
         Some(Hold::Writes) => is_paused(PauseKind::Writes, session, command, flags),
         None => false,
     }
-}
-
-/// Whether a command must wait because a running snapshot still needs its keys. A script can change keys that it has not named.
-/// These are copied without waiting. So are the keys that a primary changes, because its stream would pile up unapplied.
-#[inline]
-pub(super) fn waits_for_snapshot(
-    base: &mut Base,
-    now: Now,
-    session: &Session,
-    keys: &RequestKeys<'_>,
-) -> bool {
-    let mut must_wait = false;
-    if base.snapshots().is_walking() && session.kind != ClientKind::Primary {
-        keys.for_each(session, false, |key| {
-            must_wait |= base.must_wait_for_snapshot(now, session.database, key);
-        });
-    }
-    must_wait
 }
 
 /// Whether a command is refused while the memory is full. Queued commands count for the limits of clients.

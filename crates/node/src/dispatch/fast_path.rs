@@ -3,7 +3,7 @@
 //! | path | is used | adds |
 //! |---|---|---|
 //! | fast | if no special state applies | nothing |
-//! | guarded | with a memory limit, limited rights, observers of keys, a snapshot without fork, or on a replica | their own checks |
+//! | guarded | with a memory limit, limited rights, observers of keys, or on a replica | their own checks |
 //! | full | in a transaction, with a pause, MONITOR or HOTKEYS, while data is loaded, and for a client that tracks keys | all checks |
 //!
 //! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
@@ -12,7 +12,7 @@
 //! do not change the conditions.
 
 use super::Refusal;
-use super::checks::{limit_clients, prepare_tracking, waits_for_snapshot};
+use super::checks::{limit_clients, prepare_tracking};
 use crate::base::{Pressure, may_write};
 use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
@@ -106,8 +106,7 @@ impl Node {
             || base.is_cluster()
                 && self.cluster.router.check(base, now, session, &keys, command.flags).is_err()
             || may_write(command, command.flags)
-                && (self.replication.check_writable(&base.core.config).is_err()
-                    || waits_for_snapshot(base, now, session, &keys));
+                && self.replication.check_writable(&base.core.config).is_err();
         if !is_refused {
             self.run_on_fast_path::<true>(now, host, (handle, session), command, request);
         }

@@ -14,7 +14,7 @@ use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
 use shoal_store::Census;
-use shoal_store::batch::{Batch, Weight};
+use shoal_store::batch::Batch;
 use shoal_store::mover::Heap;
 use shoal_store::snapshot::SnapshotOptions;
 use shoal_store::{Garbage, Keyspace};
@@ -104,8 +104,8 @@ impl SnapshotStart {
 /// The state of the thread that writes the batches of a walk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// The batches that are not written yet.
-    pub weight: Weight,
+    /// The size of the batches that are not written yet, in bytes.
+    pub weight: u64,
     /// The numbers of written batches and bytes.
     pub batches: u64,
     pub bytes: u64,

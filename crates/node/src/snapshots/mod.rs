@@ -3,8 +3,6 @@
 
 mod walk;
 
-pub(crate) use walk::Step;
-
 use crate::dataset::Dataset;
 use crate::host::{Host, SLICE_BYTES, SnapshotContext, SnapshotStart, SnapshotTarget};
 use shoal_config::{LogLevel, SnapshotMethod};
@@ -84,27 +82,10 @@ impl Snapshots {
         Ok(start)
     }
 
-    /// Whether commands that change keys must ask [`Snapshots::must_wait`].
+    /// Whether the receiver is stuck, and the memory for old values is used up.
     #[inline]
-    pub fn is_walking(&self) -> bool {
-        self.walk.is_some()
-    }
-
-    /// Whether a command must wait before it changes this key.
-    pub fn must_wait(&mut self, now: Monotonic, dataset: &mut Dataset, database: usize, key: &[u8]) -> bool {
-        self.walk.as_mut().is_some_and(|walk| walk.must_wait(now, dataset, database, key))
-    }
-
-    pub fn record_eviction(&mut self) {
-        self.walk.iter_mut().for_each(Walk::record_eviction);
-    }
-
-    pub fn has_waiting(&self) -> bool {
-        self.walk.as_ref().is_some_and(Walk::has_waiting)
-    }
-
-    pub fn wake_at(&self) -> Option<Monotonic> {
-        self.walk.as_ref()?.wake_at()
+    pub fn must_give_up(&self) -> bool {
+        self.walk.as_ref().is_some_and(Walk::must_give_up)
     }
 
     #[inline]
@@ -114,9 +95,11 @@ impl Snapshots {
 
     /// Continues the walk for a short time.
     #[inline]
-    pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, dataset: &mut Dataset) -> Step {
+    pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, dataset: &mut Dataset) {
         self.has_marks = self.has_marks && !dataset.continue_walk(SLICE_BYTES, &mut drop);
-        self.walk.as_mut().map_or(Step::Nothing, |walk| walk.step(now, host, dataset))
+        if let Some(walk) = &mut self.walk {
+            walk.step(now, host, dataset);
+        }
     }
 
     fn abandon(&mut self, dataset: &mut Dataset) {

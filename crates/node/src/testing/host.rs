@@ -228,7 +228,7 @@ impl Snapshots for TestHost {
 
     fn write(&mut self, batch: Batch) {
         if self.is_disk_slow {
-            self.backlog.weight = self.backlog.weight.plus(batch.weight());
+            self.backlog.weight += batch.weight();
         } else {
             self.backlog.batches += 1;
         }

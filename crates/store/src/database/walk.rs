@@ -11,7 +11,7 @@
 //! must not merge across it.
 
 use super::HashedKey;
-use crate::batch::{Batch, Weight};
+use crate::batch::Batch;
 use crate::entry::Entry;
 use crate::table::Table;
 
@@ -103,9 +103,9 @@ impl Walk {
             if entry.is_saved() {
                 return true;
             }
-            let before = self.batch.weight().work;
+            let before = self.batch.weight();
             self.save(entry, false);
-            *budget_bytes = budget_bytes.saturating_sub(self.batch.weight().work - before);
+            *budget_bytes = budget_bytes.saturating_sub(self.batch.weight() - before);
             *budget_bytes > 0
         })
     }
@@ -116,12 +116,12 @@ impl Walk {
         Some((index * 64) as u16 + self.remaining[index].trailing_zeros() as u16)
     }
 
-    pub fn weight(&self) -> Weight {
+    pub fn weight(&self) -> u64 {
         self.batch.weight()
     }
 
     pub fn take_batch(&mut self) -> Option<Batch> {
-        let empty = (self.weight().work > 0).then(|| self.batch.successor())?;
+        let empty = (self.weight() > 0).then(|| self.batch.successor())?;
         Some(std::mem::replace(&mut self.batch, empty))
     }
 

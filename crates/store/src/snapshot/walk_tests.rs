@@ -2,7 +2,7 @@
 
 use super::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions, Stopped};
 use crate::batch::Batch;
-use crate::database::{ChangeCost, Layout};
+use crate::database::Layout;
 use crate::digest::keyspace_digest;
 use crate::keyspace::{Census, Keyspace};
 use crate::testing::Fixture;
@@ -128,20 +128,14 @@ fn a_file_with_missing_keys_gets_no_end() {
 }
 
 #[test]
-fn a_large_collection_delays_changes_until_it_is_written() {
-    let mut fixture = Fixture::after(&["SET small v", &format!("RPUSH large {}", "v".repeat(300_000))]);
-    fixture.keyspace.begin_walk(None);
-    let costs = |fixture: &mut Fixture| {
-        ["small", "large"].map(|key| fixture.keyspace.database_mut(0).prepare_change(key.as_bytes()))
-    };
-    assert_eq!(costs(&mut fixture), [ChangeCost::Memory, ChangeCost::Delay]);
-    assert_eq!(fixture.keyspace.saved_weight().changed, 0);
+fn a_large_collection_changes_while_a_batch_has_it() {
+    let mut fixture = Fixture::after(&[&format!("RPUSH large {}", "v".repeat(300_000))]);
+    let census = fixture.keyspace.begin_walk(None);
     let mut batches = Vec::new();
     assert!(fixture.keyspace.continue_walk(u64::MAX, &mut |batch| batches.push(batch)));
-    assert_eq!(costs(&mut fixture), [ChangeCost::Nothing, ChangeCost::Delay]);
-    drop(batches);
-    assert_eq!(costs(&mut fixture), [ChangeCost::Nothing; 2]);
     fixture.check("RPUSH large w", ":2");
+    fixture.keyspace = load(&fixture, census, batches).unwrap();
+    fixture.check("LLEN large", ":1");
 }
 
 #[test]

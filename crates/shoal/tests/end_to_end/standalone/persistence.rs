@@ -298,8 +298,8 @@ fn a_snapshot_has_the_data_of_its_first_moment() {
     assert_eq!(server.call(&["BGSAVE"]), "Background saving started");
     let change = "for number = 0, 9999, 7 do redis.call('APPEND', 'key:' .. number, 'x') end";
     server.call(&["EVAL", change, "0"]);
-    assert_eq!(server.info("persistence", "rdb_bgsave_in_progress").as_deref(), Some("1"));
     assert_eq!(server.call(&["ZREM", "large", "1"]), "1");
+    assert_eq!(server.info("persistence", "rdb_bgsave_in_progress").as_deref(), Some("1"));
     for words in [&["RENAME", "key:1", "other"][..], &["SWAPDB", "0", "1"], &["SET", "key:2", "new"]] {
         assert_eq!(server.call(words), "OK");
     }
