@@ -2,6 +2,7 @@
 
 mod found;
 mod garbage;
+mod listing;
 mod sample;
 mod tally;
 mod visit;
@@ -9,6 +10,7 @@ mod walk;
 
 pub use found::{Found, HashedKey};
 pub use garbage::{Garbage, Removed};
+pub use listing::Listing;
 pub(crate) use sample::{Sample, Sweep};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use tally::assert_tally;
@@ -22,6 +24,7 @@ use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
 use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
 use crate::types::Collection;
+use listing::Listings;
 use shoal_formats::rdb::FormatNeed;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use std::sync::Arc;
@@ -66,6 +69,8 @@ pub struct Database {
     known: KnownKeys,
     /// The running snapshot. Each method that changes an entry lets it save the entry first.
     walk: Option<Box<Walk>>,
+    /// The running KEYS commands. Each method that adds or removes a key, or changes its expiry, informs them.
+    listings: Listings,
 }
 
 /// The result of the last look-up. Consecutive commands on one key then need no hash and no search. Every change that may
@@ -95,6 +100,7 @@ impl Database {
             recent: Recent::default(),
             known: KnownKeys::default(),
             walk: None,
+            listings: Listings::default(),
         };
         database.clear();
         database
@@ -438,6 +444,7 @@ impl Database {
             self.make_room_for(SLOT_COUNT.into());
         }
         entry.set_saved(self.is_ahead(place));
+        self.listings.record_insertion(place, &entry);
         let expiry_ms = entry.expiry_ms();
         let hasher = self.hasher;
         self.recent = Recent::default();
@@ -464,6 +471,7 @@ impl Database {
         self.save_before_change(found);
         entry.set_saved(self.is_ahead(found.place()));
         let expiry_ms = entry.expiry_ms();
+        self.record_expiry(found, expiry_ms);
         let first_field_ms = first_field_expiry_ms(&entry);
         if first_field_ms.is_some() || is_timed_hash(&self.entry(found)) {
             self.field_expiry.record(found.slot(), entry.key(), first_field_ms, self.hasher);
@@ -494,6 +502,7 @@ impl Database {
             self.occupied[slot / 64] &= !(1 << (slot % 64));
             self.walk.iter_mut().for_each(|walk| walk.finish_slot(found.slot()));
         }
+        self.listings.record_removal(found.place(), &entry);
         self.length -= 1;
         self.tally.remove(&entry);
         self.expiring -= usize::from(entry.expiry_ms().is_some());
@@ -534,6 +543,7 @@ impl Database {
 
     /// Sets or removes an expiry, in milliseconds since 1970.
     pub fn set_expiry(&mut self, found: Found, expiry_ms: Option<u64>) {
+        self.record_expiry(found, expiry_ms);
         let mut entry = self.entry_mut(found);
         let before = entry.expiry_ms().is_some();
         entry.set_expiry_ms(expiry_ms);
@@ -550,6 +560,7 @@ impl Database {
 
     /// Empties the database. Returns the tables, so that the caller can free them on another thread.
     pub fn clear(&mut self) -> Garbage {
+        self.release_listings();
         self.recent = Recent::default();
         self.length = 0;
         self.expiring = 0;
@@ -573,6 +584,7 @@ impl Database {
             return Garbage::Tables(Vec::new(), Default::default());
         };
         self.recent = Recent::default();
+        self.record_cleared_slot(slot, &table);
         self.length -= table.len();
         self.expiring -= table.marked_len();
         table.for_each(|entry| self.tally.remove(&entry));

@@ -167,6 +167,11 @@ impl Keyspace {
         self.databases().map(Database::saved_weight).sum()
     }
 
+    /// Lets all listings collect their remaining keys at once. Call it when another keyspace replaces this one.
+    pub fn release_listings(&mut self) {
+        self.databases.iter_mut().for_each(Database::release_listings);
+    }
+
     /// Exchanges the content of two databases.
     pub fn swap(&mut self, first: usize, second: usize) {
         self.databases.swap(first, second);

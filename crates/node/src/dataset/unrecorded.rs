@@ -30,6 +30,7 @@ impl Dataset {
 
     /// Replaces all keys. Returns the old ones.
     pub fn replace_keys(&mut self, keyspace: Keyspace) -> Keyspace {
+        self.keyspace.release_listings();
         let old = std::mem::replace(&mut self.keyspace, keyspace);
         self.keyspace.frozen_pages = old.frozen_pages;
         self.keyspace.forbids_shrinking = old.forbids_shrinking;

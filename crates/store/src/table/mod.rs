@@ -33,6 +33,7 @@ mod directory;
 mod sample;
 mod segment;
 mod statistics;
+mod visit;
 
 pub use bucket::{Item, ItemMut, ItemRef};
 pub use sample::{Hand, Spot};
