@@ -1,18 +1,20 @@
-//! Counts the memory that belongs to no key: the old values of a snapshot, and values that wait to be freed.
+//! Counts the memory that belongs to no key: the old values of snapshots and long reads, and values that wait to be freed.
 //!
 //! A [`Claim`] begins before its memory is allocated or taken over, and ends after that memory is free, on
 //! any thread. Large values take long to measure, so an [`Account`] watches them:
 //!
 //! ```text
-//!  lent ── its key changes ──▶ unmeasured ── Account::measure ──▶ measured
-//!  (counts as data)            (claims its smallest size)         (claims its size)
+//!  lent ── its key changes ──▶ partly shared ── its key ends ──▶ unmeasured ── Account::measure ──▶ measured
+//!  (counts as data)            (claims the parts left to it)     (claims its smallest size)         (claims its size)
 //! ```
 
 #![allow(unsafe_code, reason = "two threads read the same entries")]
 
+use crate::batch::SAMPLES;
 use crate::database::Garbage;
 use crate::entry::Entry;
 use crate::keyspace::Keyspace;
+use crate::sharing::Since;
 use crate::table::Item;
 use shoal_protocol::size_class;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -67,16 +69,19 @@ struct Watch {
     least_bytes: usize,
     measured_bytes: usize,
     /// The place at which [`Garbage::measure`] continues.
-    table: usize,
+    part: usize,
     cursor: u64,
 }
 
-/// A value that its key still had at the last review.
+/// A value that its key still had at the last review, at least in parts.
 #[derive(Debug)]
 struct Loan {
     database: usize,
     key: Box<[u8]>,
     identity: Option<usize>,
+    since: Since,
+    /// The estimated size of the parts that the value can share with its changed key.
+    shared_bytes: usize,
     watch: Watch,
 }
 
@@ -98,24 +103,20 @@ impl Account {
         kept
     }
 
-    /// Takes the result of [`Entry::lend`]. Its value counts as soon as the key does not have it any more.
+    /// Takes the result of [`Entry::lend`]. Its value counts as far as the key does not have it any more.
     pub(crate) fn borrow(&self, database: usize, twin: Entry) -> Arc<Kept> {
         let key: Box<[u8]> = twin.key().into();
         let identity = twin.value_identity();
+        let shared_bytes = if twin.text().is_some() { 0 } else { twin.size_bytes(SAMPLES) };
         let (kept, watch) = self.watch(Garbage::Entry(twin), WATCH_BYTES + 2 * size_class(key.len()));
-        self.watched().lent.push(Loan { database, key, identity, watch });
+        self.watched().lent.push(Loan { database, key, identity, since: Since::now(), shared_bytes, watch });
         kept
     }
 
-    /// Finds the lent values that their keys have given up.
+    /// Finds the lent values that their keys have changed or given up.
     pub(crate) fn review_loans(&self, keys: &Keyspace) {
         let watched = &mut *self.watched();
-        let has_ended = |loan: &mut Loan| {
-            let database = keys.database(loan.database);
-            let identity = |found| database.entry(found).value_identity();
-            loan.watch.is_over() || database.find(&loan.key).and_then(identity) != loan.identity
-        };
-        let ended: Vec<Loan> = watched.lent.extract_if(.., has_ended).collect();
+        let ended: Vec<Loan> = watched.lent.extract_if(.., |loan| !loan.review(keys)).collect();
         ended.into_iter().for_each(|loan| watched.adopt(loan.watch));
     }
 
@@ -136,7 +137,7 @@ impl Account {
             watched.vanishing.push(watch.claim);
             return true;
         };
-        let (bytes, has_more) = kept.contents.measure(&mut watch.table, &mut watch.cursor);
+        let (bytes, has_more) = kept.contents.measure(&mut watch.part, &mut watch.cursor);
         watch.measured_bytes += bytes;
         kept.claim.raise_to(watch.measured_bytes);
         watched.unmeasured.extend(has_more.then_some(watch));
@@ -162,7 +163,7 @@ impl Account {
             claim: Arc::downgrade(&kept.claim),
             least_bytes: own_bytes + least_bytes,
             measured_bytes: own_bytes,
-            table: 0,
+            part: 0,
             cursor: 0,
         };
         (kept, watch)
@@ -179,6 +180,25 @@ impl Watched {
             claim.raise_to(watch.least_bytes);
             self.unmeasured.push(watch);
         }
+    }
+}
+
+impl Loan {
+    /// Claims the parts that changes have left to the value. Returns false if the key may have none of its parts.
+    fn review(&self, keys: &Keyspace) -> bool {
+        let database = keys.database(self.database);
+        let (Some(claim), Some(found)) = (self.watch.claim.upgrade(), database.find(&self.key)) else {
+            return false;
+        };
+        if database.entry(found).value_identity() == self.identity {
+            return true;
+        }
+        let left_bytes = self.since.left_bytes();
+        let is_partly_shared = left_bytes < self.shared_bytes;
+        if is_partly_shared {
+            claim.raise_to(self.watch.measured_bytes + left_bytes);
+        }
+        is_partly_shared
     }
 }
 
@@ -211,5 +231,10 @@ impl Drop for Claim {
 impl Kept {
     pub(crate) fn contents(&self) -> &Garbage {
         &self.contents
+    }
+
+    /// The memory that would be free without these entries, as far as it is known.
+    pub(crate) fn claimed_bytes(&self) -> usize {
+        self.claim.bytes.load(Ordering::Relaxed)
     }
 }

@@ -99,7 +99,7 @@ impl Batch {
         });
         if value_bytes < LENT_MIN_BYTES || matches!(entry.text(), Some(Text::Bytes(_))) {
             self.copy(entry, value_bytes);
-        } else if is_changing {
+        } else if is_changing && entry.text().is_some() {
             self.kept.push((self.claim.account().keep(Garbage::Entry(entry.lend())), 0));
         } else {
             self.kept.push((self.claim.account().borrow(self.database, entry.lend()), 0));

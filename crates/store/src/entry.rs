@@ -57,7 +57,7 @@ const KIND_SET: u8 = 5;
 const KIND_HASH: u8 = 6;
 const KIND_SORTED_SET: u8 = 7;
 const KIND_STREAM: u8 = 8;
-/// A collection that a snapshot reads, or has read.
+/// A collection that has a frozen view, or has had one.
 const KIND_LENT: u8 = 9;
 const KIND_ARRAY: u8 = 10;
 
@@ -352,6 +352,15 @@ impl Entry {
         layout_for(self.block_length()).size() + outside
     }
 
+    /// The heap bytes of the next part, and whether more parts follow. `at` begins at 0.
+    pub(crate) fn measure(&self, at: &mut usize) -> (usize, bool) {
+        let own_bytes = if *at == 0 { layout_for(self.block_length()).size() } else { 0 };
+        match self.value().measure(at) {
+            Some((bytes, has_more)) => (own_bytes + bytes, has_more),
+            None => (self.size_bytes(0), false),
+        }
+    }
+
     /// The approximate number of allocations to free.
     pub fn free_effort(&self) -> usize {
         match self.value() {
@@ -417,8 +426,8 @@ impl Entry {
         }
     }
 
-    /// A second entry with the same collection or long string. The next change takes the value back, or
-    /// copies it if it is still shared.
+    /// A frozen view: a second entry with the same collection or long string. The next change takes the value back, or clones it
+    /// if the view still exists.
     pub(crate) fn lend(&mut self) -> Self {
         let mut twin = if self.kind() == Type::String {
             self.copied(self.key())
@@ -448,7 +457,7 @@ impl Entry {
         lent
     }
 
-    /// Whether a change would copy the collection.
+    /// Whether a view has the same collection.
     pub(crate) fn is_lent(&self) -> bool {
         self.lent().is_some_and(|lent| Arc::strong_count(lent) > 1)
     }
@@ -654,7 +663,7 @@ impl Entry {
         }
     }
 
-    /// A copy of the value and expiry with another key. A long string is shared, not copied. The access clock is zero.
+    /// A copy of the value and expiry with another key. A long string and the parts of a collection are shared. The access clock is zero.
     pub fn copied(&self, key: &[u8]) -> Self {
         let value = match self.value() {
             Value::String(Text::Integer(integer)) => NewValue::Integer(integer),

@@ -6,6 +6,7 @@ use crate::database::{Database, Found, Garbage, Layout, slot_bits};
 use crate::entry::{Entry, Text};
 use crate::eviction::Adaptive;
 use crate::hasher::Hasher;
+use crate::sharing::record_left;
 use crate::table::ItemRef;
 use crate::types::Collection;
 use shoal_formats::rdb::FormatNeed;
@@ -45,6 +46,7 @@ pub struct Keyspace {
     garbage: Vec<Garbage>,
     snapshot_memory: Account,
     garbage_memory: Account,
+    view_memory: Account,
     /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during this time.
     pub frozen_pages: bool,
     /// Tables do not shrink. This is for debugging.
@@ -64,6 +66,7 @@ impl Keyspace {
             garbage: Vec::new(),
             snapshot_memory: Account::default(),
             garbage_memory: Account::default(),
+            view_memory: Account::default(),
             frozen_pages: false,
             forbids_shrinking: false,
             adaptive: None,
@@ -77,6 +80,7 @@ impl Keyspace {
             adaptive,
             snapshot_memory: self.snapshot_memory.clone(),
             garbage_memory: self.garbage_memory.clone(),
+            view_memory: self.view_memory.clone(),
             ..Self::new(self.databases.len(), self.layout, self.hasher)
         };
         empty.count_memory(self.counts_memory());
@@ -214,6 +218,7 @@ impl Keyspace {
     /// Keeps discarded memory until the shell frees it.
     pub fn discard(&mut self, garbage: Garbage) {
         if garbage.cost() > 0 {
+            record_left(garbage.shareable_bytes());
             self.garbage.push(garbage);
         }
     }
@@ -230,7 +235,7 @@ impl Keyspace {
         match entry.text() {
             Some(Text::Shared(bytes)) => bytes.len() > LAZY_FREE_BYTES,
             Some(_) => false,
-            None => entry.free_effort() > LAZY_FREE_EFFORT,
+            None => entry.free_effort() > LAZY_FREE_EFFORT || entry.is_lent(),
         }
     }
 
@@ -250,27 +255,36 @@ impl Keyspace {
         &self.garbage_memory
     }
 
-    /// The sum of both accounts. It can be too low until [`Keyspace::measure_accounts`] runs.
+    /// The memory that only long reads need.
+    pub fn view_memory(&self) -> &Account {
+        &self.view_memory
+    }
+
+    /// The sum of all accounts. It can be too low until [`Keyspace::measure_accounts`] runs.
     pub fn accounted_bytes(&self) -> u64 {
-        self.snapshot_memory.bytes() + self.garbage_memory.bytes()
+        self.snapshot_memory.bytes() + self.garbage_memory.bytes() + self.view_memory.bytes()
     }
 
     /// Measures values until the accounts have `wanted_bytes`. Returns whether they are complete. A value that
     /// another thread is freeing cannot be measured.
     pub fn measure_accounts(&mut self, wanted_bytes: u64) -> bool {
         self.snapshot_memory.review_loans(self);
-        for account in [&self.snapshot_memory, &self.garbage_memory] {
+        self.view_memory.review_loans(self);
+        let accounts = [&self.snapshot_memory, &self.view_memory, &self.garbage_memory];
+        for account in accounts {
             while self.accounted_bytes() < wanted_bytes && account.measure(&mut self.garbage) {}
         }
-        self.snapshot_memory.is_complete() && self.garbage_memory.is_complete() && !self.has_garbage()
+        accounts.iter().all(|account| account.is_complete()) && !self.has_garbage()
     }
 
     /// Keeps the accounts up to date. Call it regularly.
     pub fn review_accounts(&mut self) {
-        self.snapshot_memory.review_loans(self);
-        self.snapshot_memory.forget_freed();
         self.garbage_memory.forget_freed();
-        let _ = (0..MEASUREMENTS_PER_REVIEW).all(|_| self.snapshot_memory.measure(&mut self.garbage));
+        for account in [&self.snapshot_memory, &self.view_memory] {
+            account.review_loans(self);
+            account.forget_freed();
+            let _ = (0..MEASUREMENTS_PER_REVIEW).all(|_| account.measure(&mut self.garbage));
+        }
     }
 
     /// Whether discarded memory waits for the shell.

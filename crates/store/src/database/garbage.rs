@@ -1,6 +1,7 @@
 //! The memory that a database has given up.
 
 use crate::account::Kept;
+use crate::batch::SAMPLES;
 use crate::entry::Entry;
 use crate::field_expiry::FieldExpiry;
 use crate::table::Table;
@@ -54,20 +55,32 @@ impl Garbage {
         }
     }
 
-    /// Returns the bytes of the next part, and whether more parts follow. `table` and `cursor` begin at 0.
-    pub(crate) fn measure(&self, table: &mut usize, cursor: &mut u64) -> (usize, bool) {
+    /// A quick estimate of the bytes that views may still need.
+    pub(crate) fn shareable_bytes(&self) -> usize {
+        /// More than any value has. It would take long to look at the keys of tables.
+        const UNKNOWN_BYTES: usize = 1 << 40;
+        match self {
+            Self::Tables(..) => UNKNOWN_BYTES,
+            Self::Entry(entry) => entry.size_bytes(SAMPLES),
+            Self::Removed(removed) => removed.size_bytes,
+            Self::Counted(_) => 0,
+        }
+    }
+
+    /// Returns the bytes of the next part, and whether more parts follow. `part` and `cursor` begin at 0.
+    pub(crate) fn measure(&self, part: &mut usize, cursor: &mut u64) -> (usize, bool) {
         let (tables, lists) = match self {
             Self::Tables(tables, lists) => (tables, lists),
-            Self::Entry(entry) => return (entry.size_bytes(0), false),
+            Self::Entry(entry) => return entry.measure(part),
             Self::Removed(removed) => return (removed.size_bytes, false),
             Self::Counted(_) => return (0, false),
         };
-        let Some(keys) = tables.get(*table) else {
+        let Some(keys) = tables.get(*part) else {
             return (lists.iter().map(FieldExpiry::size_bytes).sum(), false);
         };
         let mut bytes = if *cursor == 0 { size_of::<Table<Entry>>() + keys.size_bytes() } else { 0 };
         *cursor = keys.scan(*cursor, MEASURED_KEYS_PER_STEP, false, |entry| bytes += entry.size_bytes(0));
-        *table += usize::from(*cursor == 0);
+        *part += usize::from(*cursor == 0);
         (bytes, true)
     }
 }

@@ -90,7 +90,20 @@ impl Value<'_> {
         }
     }
 
-    /// A copy of a collection.
+    /// See [`Collection::measure`]. `None` for a string.
+    pub(super) fn measure(self, at: &mut usize) -> Option<(usize, bool)> {
+        Some(match self {
+            Self::String(_) => return None,
+            Self::List(list) => list.measure(at),
+            Self::Set(set) => set.measure(at),
+            Self::Hash(hash) => hash.measure(at),
+            Self::SortedSet(set) => set.measure(at),
+            Self::Array(array) => array.measure(at),
+            Self::Stream(stream) => stream.measure(at),
+        })
+    }
+
+    /// A clone of a collection.
     pub(crate) fn to_object(self) -> Object {
         match self {
             Self::String(_) => unreachable!("callers have looked at the type"),

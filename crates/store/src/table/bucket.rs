@@ -108,7 +108,7 @@ fn untagged(slot: *mut u8) -> Option<NonNull<u8>> {
 
 /// Seven items with their tags and marks. The bucket does not know the type of the items. The segment knows it, and drops
 /// the items.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[repr(C, align(64))]
 pub struct Bucket {
     tags: [u8; SLOTS],

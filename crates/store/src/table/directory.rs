@@ -16,13 +16,13 @@ const AHEAD_STEP: usize = 64;
 const SPARSE_ENTRIES: usize = 4;
 
 /// The upper bits of a hash select the segment.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Directory {
     ranges: Ranges,
 }
 
 /// Most tables have one segment. Its place is in the directory itself, which saves memory and a step in each look-up.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Ranges {
     None,
     One { place: u32, shortcut: Shortcut },
@@ -30,7 +30,7 @@ enum Ranges {
 }
 
 /// The `2^depth` entries of a directory. The depth is at least 1.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Many {
     depth: u32,
     entries: Entries,
@@ -38,7 +38,7 @@ struct Many {
 }
 
 /// The next directory, as far as it is built.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Next {
     /// A directory of twice the size.
     Doubled(Entries),
@@ -46,7 +46,7 @@ enum Next {
     Halved(Entries),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Entries {
     /// The segment that owns each range of hashes.
     places: Vec<u32>,

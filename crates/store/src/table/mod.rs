@@ -21,6 +21,7 @@
 //!   small numbers.
 //! - The mark of an item is a bit for the owner of the table. Databases mark keys that expire. Each segment counts its
 //!   marked items and keeps a lower bound of their deadlines.
+//! - Clones share their segments (`clones`). A change of a shared segment panics.
 //!
 //! The design builds on extendible hashing (Fagin et al., 1979) and linear probing with buckets. The `unsafe` code is in
 //! `bucket` (items behind tagged pointers) and `segment` (which knows their type). This module only calls it.
@@ -28,11 +29,15 @@
 #![allow(unsafe_code, reason = "a hint to the processor to fetch a bucket early")]
 
 mod bucket;
+mod buckets;
 mod chunks;
+mod clones;
 mod directory;
+mod owners;
 mod sample;
 mod segment;
 mod statistics;
+mod steps;
 mod visit;
 
 pub use bucket::{Item, ItemMut, ItemRef};
@@ -485,7 +490,8 @@ impl<T: Item> Table<T> {
         true
     }
 
-    /// Moves the segment that owns `hash`, and passes its items to `visit`. Returns the first hash of the next segment.
+    /// Moves the segment that owns `hash`, and passes its items to `visit`, unless it is shared. Returns the first hash of the next
+    /// segment.
     pub(crate) fn move_segment(
         &mut self,
         hash: u64,
@@ -498,6 +504,9 @@ impl<T: Item> Table<T> {
             self.segments.move_first(mover);
         }
         let place = self.directory.place(hash)?;
+        if !self.segments[place as usize].reclaim() {
+            return self.segment_end(hash);
+        }
         if self.segments[place as usize].move_buckets(mover) {
             self.enter(place);
         }
@@ -543,6 +552,9 @@ impl<T: Item> Table<T> {
         let Some(other) = self.directory.place(other_hash) else { return };
         let (ours, theirs) = (&self.segments[index as usize], &self.segments[other as usize]);
         if theirs.depth() != depth || !ours.should_merge(theirs) {
+            return;
+        }
+        if !self.segments[other as usize].reclaim() {
             return;
         }
         let (mut low, high) = if hash < other_hash { (index, other) } else { (other, index) };

@@ -3,13 +3,15 @@
 #![allow(unsafe_code, reason = "segments own the entries their buckets point to")]
 
 use super::bucket::{Bucket, Item, ItemMut, ItemRef, SLOTS};
+use super::buckets::Buckets;
+use super::owners::Owners;
 use super::{CURSOR_BITS, NO_DEADLINE};
 use crate::hasher::Hasher;
 use crate::mover::Mover;
+use crate::sharing::record_left;
 use shoal_protocol::size_class;
 use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
-use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 
 /// The possible numbers of buckets in a segment. Multiplied by 64 bytes, they are size classes of the allocator.
@@ -27,42 +29,6 @@ const WINDOW_STEP: u32 = 8;
 const VISITED_AHEAD: usize = 16;
 /// Two halves merge when together they fill at most this many slots.
 const MERGE_BELOW: usize = 14 * SLOTS;
-
-/// The buckets of a segment. They are a boxed slice, and shortcuts contain its address.
-#[derive(Debug)]
-struct Buckets(NonNull<[Bucket]>);
-
-impl Buckets {
-    fn new(count: usize) -> Self {
-        let buckets: Box<[Bucket]> = (0..count).map(|_| Bucket::EMPTY).collect();
-        Self(NonNull::from(Box::leak(buckets)))
-    }
-}
-
-impl Deref for Buckets {
-    type Target = [Bucket];
-
-    #[inline]
-    fn deref(&self) -> &[Bucket] {
-        // SAFETY: the slice is owned, and it is borrowed together with its owner.
-        unsafe { self.0.as_ref() }
-    }
-}
-
-impl DerefMut for Buckets {
-    #[inline]
-    fn deref_mut(&mut self) -> &mut [Bucket] {
-        // SAFETY: the slice is owned, and it is borrowed mutably together with its owner.
-        unsafe { self.0.as_mut() }
-    }
-}
-
-impl Drop for Buckets {
-    fn drop(&mut self) {
-        // SAFETY: the slice came from a box, and no reference to it remains. The table does not follow old shortcuts to it.
-        drop(unsafe { Box::from_raw(self.0.as_ptr()) });
-    }
-}
 
 /// One word with all data for a look-up: the address and number of a segment's buckets, and the depth of the segment.
 ///
@@ -195,6 +161,8 @@ const fn home(depth: u32, bucket_count: usize, fingerprint: u32) -> usize {
 #[derive(Debug)]
 pub struct Segment<T: Item> {
     buckets: Buckets,
+    /// The tables that share the buckets. Together they own each item once.
+    owners: Owners,
     /// A lower bound of the deadlines of the marked items.
     earliest: u64,
     count: u16,
@@ -207,7 +175,8 @@ pub struct Segment<T: Item> {
     items: PhantomData<T>,
 }
 
-// SAFETY: the segment owns its items. So it may move to another thread if the items may.
+// SAFETY: the segment owns its items. So it may move to another thread if the items may. Shared items are only read and cloned,
+// which all items that are `Clone` allow on several threads.
 unsafe impl<T: Item + Send> Send for Segment<T> {}
 
 impl<T: Item> Segment<T> {
@@ -225,6 +194,7 @@ impl<T: Item> Segment<T> {
         let buckets = Buckets::new(count);
         Self {
             buckets,
+            owners: Owners::default(),
             earliest: NO_DEADLINE,
             count: 0,
             marked: 0,
@@ -233,6 +203,17 @@ impl<T: Item> Segment<T> {
             start: (start >> 32) as u32,
             items: PhantomData,
         }
+    }
+
+    /// Returns whether no other table shares the buckets. Only then can the segment change.
+    #[inline]
+    pub fn reclaim(&mut self) -> bool {
+        self.owners.reclaim()
+    }
+
+    #[inline]
+    fn assert_unshared(&mut self) {
+        assert!(self.owners.is_sole(), "a shared segment does not change");
     }
 
     pub fn depth(&self) -> u32 {
@@ -254,6 +235,7 @@ impl<T: Item> Segment<T> {
 
     /// Returns true if the buckets have moved. The shortcut is outdated then.
     pub fn move_buckets(&mut self, mover: &mut Mover<'_>) -> bool {
+        self.assert_unshared();
         let is_wanted = mover.wants(self.buckets.as_ptr(), self.size_bytes());
         if is_wanted {
             let mut fresh = Buckets::new(self.buckets.len());
@@ -287,7 +269,7 @@ impl<T: Item> Segment<T> {
     /// The shortcut to this segment. It is valid until the buckets change.
     pub fn shortcut(&self) -> Shortcut {
         let index = SIZES.iter().position(|&size| usize::from(size) == self.buckets.len()).unwrap_or(0);
-        let address = self.buckets.0.as_ptr().cast::<u8>().cast_const();
+        let address = self.buckets.raw().cast::<u8>().cast_const();
         assert!(address.addr() >> DEPTH_SHIFT == 0, "an address beyond 48 bits");
         Shortcut(address.map_addr(|address| address | index | (self.depth() as usize) << DEPTH_SHIFT))
     }
@@ -338,6 +320,7 @@ impl<T: Item> Segment<T> {
     }
 
     pub fn item_mut(&mut self, bucket: u8, slot: u8) -> ItemMut<'_, T> {
+        self.assert_unshared();
         let bucket = &mut self.buckets[usize::from(bucket)];
         assert!(bucket.is_occupied(slot), "a position outlived a change of its table");
         // SAFETY: the slot holds a `T`.
@@ -346,6 +329,7 @@ impl<T: Item> Segment<T> {
 
     /// Inserts an item. The segment must not be full.
     pub fn insert(&mut self, hash: u64, item: T) -> (u8, u8) {
+        self.assert_unshared();
         let fingerprint = self.fingerprint(hash);
         self.count += 1;
         self.place(fingerprint, item.into_pointer(), false)
@@ -365,6 +349,7 @@ impl<T: Item> Segment<T> {
     }
 
     pub fn replace(&mut self, bucket: u8, slot: u8, item: T) -> T {
+        self.assert_unshared();
         let bucket = &mut self.buckets[usize::from(bucket)];
         assert!(bucket.is_occupied(slot), "a position outlived a change of its table");
         let before = bucket.swap(slot, item.into_pointer());
@@ -373,6 +358,7 @@ impl<T: Item> Segment<T> {
     }
 
     pub fn remove(&mut self, bucket: u8, slot: u8) -> T {
+        self.assert_unshared();
         let taken = self.buckets[usize::from(bucket)].take(slot);
         assert!(taken.is_some(), "a position outlived a change of its table");
         self.count -= 1;
@@ -397,6 +383,7 @@ impl<T: Item> Segment<T> {
 
     /// Marks an item or removes its mark. Returns whether it was marked before.
     pub fn set_mark(&mut self, bucket: u8, slot: u8, deadline: Option<u64>) -> bool {
+        self.assert_unshared();
         let place = &mut self.buckets[usize::from(bucket)];
         let was = place.is_marked(slot);
         place.set_mark(slot, deadline.is_some());
@@ -433,6 +420,7 @@ impl<T: Item> Segment<T> {
     }
 
     fn resize(&mut self, size: usize) {
+        self.assert_unshared();
         let mut old = std::mem::replace(&mut self.buckets, Buckets::new(size));
         self.removed = 0;
         take_all(&mut old, |fingerprint, pointer, marked| {
@@ -442,6 +430,7 @@ impl<T: Item> Segment<T> {
 
     /// Moves the upper half of the range into a new segment.
     pub fn split(&mut self, hasher: &Hasher) -> Self {
+        self.assert_unshared();
         let half = 1 << (FINGERPRINT_BITS - 1 - (self.depth() - self.window()));
         let mut parts: [Vec<Kept>; 2] = [Vec::new(), Vec::new()];
         take_all(&mut self.buckets, |fingerprint, pointer, marked| {
@@ -457,6 +446,8 @@ impl<T: Item> Segment<T> {
 
     /// Takes back the items of the upper half.
     pub fn absorb(&mut self, mut upper: Self, hasher: &Hasher) {
+        self.assert_unshared();
+        upper.assert_unshared();
         let mut all = Vec::with_capacity(usize::from(self.count + upper.count));
         for buckets in [&mut self.buckets, &mut upper.buckets] {
             take_all(buckets, |fingerprint, pointer, marked| all.push((fingerprint, pointer, marked)));
@@ -627,8 +618,36 @@ impl<T: Item> Segment<T> {
     }
 }
 
+impl<T: Item + Clone> Segment<T> {
+    /// A segment that shares the buckets.
+    pub fn shared(&self) -> Self {
+        // SAFETY: each change asserts that the segment is the only owner, and only the last owner drops the buckets.
+        Self { buckets: unsafe { self.buckets.alias() }, owners: self.owners.add(), ..*self }
+    }
+
+    /// A segment with its own buckets and clones of the items. `moved` receives the items whose clones have other addresses.
+    pub fn copied(&self, mut moved: impl FnMut(&T, &T)) -> Self {
+        self.each_address(prefetch);
+        let mut buckets = Buckets::of(self.buckets.iter().cloned().collect());
+        self.each_slot(|bucket, slot| {
+            let (item, bucket) = (self.item(bucket, slot), &mut buckets[usize::from(bucket)]);
+            let pointer = T::clone(&item).into_pointer();
+            if bucket.swap(slot, pointer) != Some(pointer) {
+                // SAFETY: the slot holds the clone.
+                moved(&item, unsafe { bucket.item::<T>(slot) }.get());
+            }
+        });
+        Self { buckets, owners: Owners::default(), ..*self }
+    }
+}
+
 impl<T: Item> Drop for Segment<T> {
     fn drop(&mut self) {
+        let size_bytes = self.size_bytes();
+        if !self.owners.leave() {
+            std::mem::forget(std::mem::replace(&mut self.buckets, Buckets::new(0)));
+            return record_left(size_bytes);
+        }
         // Each item reads its size before it is freed.
         self.each_address(prefetch);
         take_all(&mut self.buckets, |_, pointer, _| {

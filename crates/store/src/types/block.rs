@@ -5,13 +5,15 @@
 //! Field:  ┌ length of the field ┬ length of the value ┬ field … ┬ value … ┐
 //! ```
 //!
-//! A length below 255 takes one byte. A longer one takes the byte 255 and eight more bytes. The `unsafe` code relies on
-//! three rules. The layout of a block follows from its lengths. All bytes of a block are initialised. The owner of a block
-//! frees it.
+//! The first length is a [`Lead`]. The length of a value takes one byte if it is below 255, and otherwise the byte 255 and eight
+//! more bytes. The `unsafe` code relies on three rules. The layout of a block follows from its lengths. A shared block does not
+//! change. The last owner of a block frees it.
 
 #![allow(unsafe_code, reason = "members and fields of tables behind one thin pointer")]
 
+use super::lead::{Lead, Prefix};
 use crate::mover::Mover;
+use crate::sharing::record_left;
 use crate::table::{Item, ItemRef};
 use shoal_protocol::size_class;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
@@ -38,14 +40,24 @@ fn allocate(length: usize) -> NonNull<u8> {
     NonNull::new(unsafe { alloc(layout) }).unwrap_or_else(|| handle_alloc_error(layout))
 }
 
-/// The length before a string.
-#[derive(Clone, Copy)]
-struct Prefix {
-    length: usize,
-    /// Bytes that the prefix itself takes.
-    own: usize,
+/// Ends one ownership of a block.
+///
+/// # Safety
+/// The caller owns the block, which has this length, and does not use it again.
+#[inline]
+unsafe fn release(block: NonNull<u8>, length: usize) {
+    let layout = layout_for(length);
+    // SAFETY: every block begins with its lead, and was allocated with this layout.
+    unsafe {
+        if Lead::at(block).remove_owner() {
+            dealloc(block.as_ptr(), layout);
+        } else {
+            record_left(layout.size());
+        }
+    }
 }
 
+/// The length of a value.
 impl Prefix {
     fn of(length: usize) -> Self {
         Self { length, own: prefix_bytes(length) }
@@ -92,11 +104,11 @@ unsafe impl Send for Member {}
 impl Member {
     /// A copy of these bytes.
     pub fn new(bytes: &[u8]) -> Self {
-        let prefix = Prefix::of(bytes.len());
+        let prefix = Lead::prefix_for(bytes.len());
         let block = allocate(prefix.own + bytes.len());
         // SAFETY: the new block has space for the prefix and the bytes.
         unsafe {
-            prefix.write(block);
+            Lead::write(block, prefix);
             let to = block.as_ptr().add(prefix.own);
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), to, bytes.len());
         }
@@ -104,9 +116,14 @@ impl Member {
     }
 
     #[inline]
+    fn lead(&self) -> Lead {
+        // SAFETY: every block begins with its lead.
+        unsafe { Lead::at(self.block) }
+    }
+
+    #[inline]
     fn prefix(&self) -> Prefix {
-        // SAFETY: every block begins with a prefix.
-        unsafe { Prefix::read(self.block) }
+        self.lead().prefix()
     }
 
     /// Bytes taken from the allocator.
@@ -125,9 +142,20 @@ impl Member {
     }
 
     pub fn move_block(&mut self, mover: &mut Mover<'_>) {
-        if mover.wants(self.block.as_ptr(), self.size_bytes()) {
+        if !self.lead().is_shared() && mover.wants(self.block.as_ptr(), self.size_bytes()) {
             *self = Self::new(self.key());
         }
+    }
+}
+
+impl Clone for Member {
+    #[inline]
+    fn clone(&self) -> Self {
+        if self.lead().add_owner() {
+            return Self { block: self.block };
+        }
+        record_left(self.size_bytes());
+        Self::new(self.key())
     }
 }
 
@@ -154,8 +182,8 @@ unsafe impl Item for Member {
 impl Drop for Member {
     fn drop(&mut self) {
         let prefix = self.prefix();
-        // SAFETY: the member owns its block, which was allocated with this layout.
-        unsafe { dealloc(self.block.as_ptr(), layout_for(prefix.own + prefix.length)) };
+        // SAFETY: the member owns its block.
+        unsafe { release(self.block, prefix.own + prefix.length) };
     }
 }
 
@@ -197,11 +225,11 @@ impl Parts {
 impl Field {
     /// A copy of a field's name and its value.
     pub fn new(name: &[u8], value: &[u8]) -> Self {
-        let parts = Parts { name: Prefix::of(name.len()), value: Prefix::of(value.len()) };
+        let parts = Parts { name: Lead::prefix_for(name.len()), value: Prefix::of(value.len()) };
         let block = allocate(parts.length());
         // SAFETY: the new block has space for the prefixes, the name and the value.
         unsafe {
-            parts.name.write(block);
+            Lead::write(block, parts.name);
             parts.value.write(block.add(parts.name.own));
             let to = block.as_ptr();
             std::ptr::copy_nonoverlapping(name.as_ptr(), to.add(parts.name_at()), name.len());
@@ -211,12 +239,16 @@ impl Field {
     }
 
     #[inline]
+    fn lead(&self) -> Lead {
+        // SAFETY: every block begins with its lead.
+        unsafe { Lead::at(self.block) }
+    }
+
+    #[inline]
     fn parts(&self) -> Parts {
-        // SAFETY: every block begins with two prefixes.
-        unsafe {
-            let name = Prefix::read(self.block);
-            Parts { name, value: Prefix::read(self.block.add(name.own)) }
-        }
+        let name = self.lead().prefix();
+        // SAFETY: the length of the value follows the lead.
+        Parts { name, value: unsafe { Prefix::read(self.block.add(name.own)) } }
     }
 
     #[inline]
@@ -241,11 +273,11 @@ impl Field {
         }
     }
 
-    /// Replaces the value. Keeps the block if the allocator uses the same size for the new value.
+    /// Replaces the value. Keeps a block that is not shared, if the allocator uses the same size for the new value.
     pub fn set_value(&mut self, value: &[u8]) {
         let before = self.parts();
         let after = Parts { name: before.name, value: Prefix::of(value.len()) };
-        if before.value.own != after.value.own {
+        if before.value.own != after.value.own || self.lead().is_shared() {
             *self = Self::new(self.key(), value);
             return;
         }
@@ -269,9 +301,20 @@ impl Field {
     }
 
     pub fn move_block(&mut self, mover: &mut Mover<'_>) {
-        if mover.wants(self.block.as_ptr(), self.size_bytes()) {
+        if !self.lead().is_shared() && mover.wants(self.block.as_ptr(), self.size_bytes()) {
             *self = Self::new(self.key(), self.value());
         }
+    }
+}
+
+impl Clone for Field {
+    #[inline]
+    fn clone(&self) -> Self {
+        if self.lead().add_owner() {
+            return Self { block: self.block };
+        }
+        record_left(self.size_bytes());
+        Self::new(self.key(), self.value())
     }
 }
 
@@ -297,8 +340,8 @@ unsafe impl Item for Field {
 
 impl Drop for Field {
     fn drop(&mut self) {
-        // SAFETY: the field owns its block, which was allocated with this layout.
-        unsafe { dealloc(self.block.as_ptr(), layout_for(self.parts().length())) };
+        // SAFETY: the field owns its block.
+        unsafe { release(self.block, self.parts().length()) };
     }
 }
 
@@ -313,7 +356,7 @@ impl fmt::Debug for Field {
 mod tests {
     use super::*;
 
-    const LENGTHS: [usize; 12] = [0, 1, 6, 7, 8, 64, 253, 254, 255, 256, 1000, 100_000];
+    const LENGTHS: [usize; 15] = [0, 1, 6, 7, 8, 61, 62, 63, 64, 253, 254, 255, 256, 1000, 100_000];
 
     #[test]
     fn members_keep_their_bytes() {
@@ -340,6 +383,19 @@ mod tests {
             }
         }
         assert_eq!(Field::new(&[b'f'; 15], &[b'v'; 12]).size_bytes(), 32);
+    }
+
+    #[test]
+    fn clones_share_a_block_until_it_changes_or_has_four_owners() {
+        for length in LENGTHS {
+            let name = vec![b'n'; length];
+            let mut fields = vec![Field::new(&name, b"old"); 6];
+            let original = fields[5].block;
+            assert_eq!(fields.iter().filter(|field| field.block == original).count(), 4);
+            fields[0].set_value(b"new");
+            assert_eq!((fields[0].key(), fields[0].value()), (&name[..], &b"new"[..]));
+            assert!(fields[1..].iter().all(|field| (field.key(), field.value()) == (&name, b"old")));
+        }
     }
 
     #[test]

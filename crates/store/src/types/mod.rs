@@ -7,6 +7,7 @@ pub mod array;
 mod block;
 pub mod draft;
 pub mod hash;
+mod lead;
 pub mod list;
 pub mod set;
 pub mod sorted_set;
@@ -56,7 +57,7 @@ impl Type {
     }
 }
 
-/// A value with many elements.
+/// A value with many elements. The clones of a large one share their parts (see [`crate::sharing`]).
 pub trait Collection: Default + Clone + fmt::Debug + Into<Object> {
     const TYPE: Type;
 
@@ -85,6 +86,11 @@ pub trait Collection: Default + Clone + fmt::Debug + Into<Object> {
     /// The number of heap bytes, estimated from `samples` elements. 0 measures all.
     fn size_bytes(&self, samples: usize) -> usize;
 
+    /// The heap bytes of the next part, and whether more parts follow. `at` begins at 0.
+    fn measure(&self, _at: &mut usize) -> (usize, bool) {
+        (self.size_bytes(0), false)
+    }
+
     /// Adds the elements to a digest. Equal collections have equal digests in this server and in Redis. Their encodings do not
     /// matter.
     fn mix_into(&self, digest: &mut Digest);
@@ -109,6 +115,19 @@ pub struct Settings<'a> {
 /// The estimated size of `length` elements, if `count` of them take `bytes` bytes.
 fn scaled(bytes: usize, count: usize, length: usize) -> usize {
     if count == 0 { 0 } else { (bytes as u128 * length as u128 / count as u128) as usize }
+}
+
+/// Visits the elements from the index `at` on, until `visit` returns false. `at` moves behind each. Returns true at the end.
+#[inline]
+fn visit_from<E>(
+    elements: impl Iterator<Item = E>,
+    at: &mut usize,
+    mut visit: impl FnMut(E) -> bool,
+) -> bool {
+    elements.skip(*at).all(|element| {
+        *at += 1;
+        visit(element)
+    })
 }
 
 fn are_distinct<'e>(mut elements: impl Iterator<Item = Element<'e>>, hasher: Hasher) -> bool {

@@ -76,10 +76,13 @@ fn remove_indexes(
         context.remove(found, key, Change::DELETION.times(count));
         return Ok(());
     }
+    let mut removed = None;
     context.edit(found, key, |set: &mut SortedSet, Editor { settings, .. }| {
-        set.remove_range(range, settings);
+        removed = set.remove_range(range, settings);
         Ok(Change::new(EventClass::SortedSet, event).times(count))
-    })
+    })?;
+    context.discard_removed(removed);
+    Ok(())
 }
 
 /// Stores a sorted set under a key, replacing any value, and replies with its length. An empty set deletes the key.

@@ -9,7 +9,7 @@ mod timed;
 
 pub use timed::{EXPIRY_MAX_MS, Live};
 
-use super::{Collection, Settings, are_distinct, collection_of};
+use super::{Collection, Settings, are_distinct, collection_of, visit_from};
 use crate::digest::Digest;
 use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
@@ -239,6 +239,22 @@ impl Hash {
         }
     }
 
+    /// Visits the fields in the order of [`Hash::iter`], until `visit` returns false. `at` begins at 0, and moves behind each
+    /// field. Returns true at the end. The hash must not change between the calls.
+    #[inline]
+    pub fn visit_from(
+        &self,
+        at: &mut usize,
+        mut visit: impl FnMut(Element<'_>, Element<'_>) -> bool,
+    ) -> bool {
+        match self.fields() {
+            Self::Table(fields) => {
+                fields.visit_from(at, |name, value| visit(Element::Bytes(name), Element::Bytes(value)))
+            }
+            small => visit_from(small.iter(), at, |(name, value)| visit(name, value)),
+        }
+    }
+
     /// Visits about `count` fields from `cursor` on. A listpack is visited completely in one call. Returns the cursor for the
     /// next call, or 0 at the end. A complete scan visits every field that exists during the whole scan.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
@@ -337,6 +353,14 @@ impl Collection for Hash {
             Self::Packed(listpack) => listpack.size_bytes(),
             Self::Table(fields) => fields.size_bytes(samples),
             Self::Timed(timed) => timed.size_bytes(samples),
+        }
+    }
+
+    fn measure(&self, at: &mut usize) -> (usize, bool) {
+        match self {
+            Self::Packed(listpack) => (listpack.size_bytes(), false),
+            Self::Table(fields) => fields.measure(at),
+            Self::Timed(timed) => timed.measure(at),
         }
     }
 

@@ -9,7 +9,7 @@ use crate::types::scaled;
 use shoal_state_machine::Rng;
 
 /// A table of fields. Each field has its own block, which includes the value.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Fields {
     table: Table<Field>,
     hasher: Hasher,
@@ -36,6 +36,7 @@ impl Fields {
 
     pub(super) fn set(&mut self, name: &[u8], value: &[u8]) -> bool {
         let hash = self.hasher.hash(name);
+        self.table.unshare(hash, |_, _| ());
         match self.table.find(hash, name) {
             Some(position) => {
                 self.table.item_mut(position).set_value(value);
@@ -51,12 +52,21 @@ impl Fields {
     pub(super) fn remove(&mut self, name: &[u8], keep_size: bool) -> bool {
         let hash = self.hasher.hash(name);
         let Some(position) = self.table.find(hash, name) else { return false };
+        self.table.unshare(hash, |_, _| ());
         drop(self.table.remove(&self.hasher, position, hash, keep_size));
         true
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.table.iter().map(|item| Field::pair_in(&item))
+    }
+
+    #[inline]
+    pub(super) fn visit_from(&self, at: &mut usize, mut visit: impl FnMut(&[u8], &[u8]) -> bool) -> bool {
+        self.table.visit_from(at, |item| {
+            let (name, value) = Field::pair_in(&item);
+            visit(name, value)
+        })
     }
 
     pub(super) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], &[u8])) -> u64 {
@@ -88,17 +98,13 @@ impl Fields {
         size_of::<Self>() + self.table.size_bytes() + scaled(bytes, count, self.len())
     }
 
+    pub(super) fn measure(&self, at: &mut usize) -> (usize, bool) {
+        let own_bytes = if *at == 0 { size_of::<Self>() } else { 0 };
+        let (bytes, has_more) = self.table.measure(at, Field::size_bytes);
+        (own_bytes + bytes, has_more)
+    }
+
     pub(super) fn move_blocks(&mut self, hash: u64, mover: &mut Mover<'_>) -> Option<u64> {
         self.table.move_segment(hash, mover, Field::move_block)
-    }
-}
-
-impl Clone for Fields {
-    fn clone(&self) -> Self {
-        let mut copy = Self::with_capacity(self.len(), self.hasher);
-        for (name, value) in self.iter() {
-            copy.table.insert(&self.hasher, self.hasher.hash(name), Field::new(name, value));
-        }
-        copy
     }
 }

@@ -92,11 +92,20 @@ impl Timed {
                 visit(name);
             });
         });
-        self.deadlines.remove_range(range, settings)
+        drop(self.deadlines.remove_range(range.clone(), settings));
+        range.len()
     }
 
     pub(super) fn size_bytes(&self, samples: usize) -> usize {
         size_of::<Self>() + self.fields.size_bytes(samples) + self.deadlines.size_bytes(samples)
+    }
+
+    pub(super) fn measure(&self, at: &mut usize) -> (usize, bool) {
+        /// The deadlines have no values, so an estimate is close.
+        const SAMPLES: usize = 256;
+        let own_bytes = if *at == 0 { size_of::<Self>() + self.deadlines.size_bytes(SAMPLES) } else { 0 };
+        let (bytes, has_more) = self.fields.measure(at);
+        (own_bytes + bytes, has_more)
     }
 
     pub(super) fn free_effort(&self) -> usize {
@@ -150,7 +159,7 @@ impl<'a> Live<'a> {
         self.expired.is_none_or(|(timed, now_ms)| timed.expiry_ms(name).is_none_or(|at| at > now_ms))
     }
 
-    fn shows_element(&self, name: Element<'_>) -> bool {
+    pub(crate) fn shows_element(&self, name: Element<'_>) -> bool {
         self.expired.is_none() || name.with_text(|name| self.shows(name))
     }
 

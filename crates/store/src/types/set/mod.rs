@@ -6,7 +6,7 @@
 mod table;
 
 use super::draft::Drafted;
-use super::{Collection, Settings, are_distinct, collection_of};
+use super::{Collection, Settings, are_distinct, collection_of, visit_from};
 use crate::digest::Digest;
 use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
@@ -205,6 +205,16 @@ impl Set {
         }
     }
 
+    /// Visits the members in the order of [`Set::iter`], until `visit` returns false. `at` begins at 0, and moves behind each
+    /// member. Returns true at the end. The set must not change between the calls.
+    #[inline]
+    pub fn visit_from(&self, at: &mut usize, mut visit: impl FnMut(Element<'_>) -> bool) -> bool {
+        match self {
+            Self::Table(members) => members.visit_from(at, |member| visit(Element::Bytes(member))),
+            small => visit_from(small.iter(), at, visit),
+        }
+    }
+
     /// Visits about `count` members from `cursor` on. A set without a table is visited completely in one call. Returns the
     /// cursor for the next call, or 0 at the end. A complete scan visits every member that exists during the whole scan.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Element<'_>)) -> u64 {
@@ -340,6 +350,10 @@ impl Collection for Set {
             Self::Packed(listpack) => listpack.size_bytes(),
             Self::Table(members) => members.size_bytes(samples),
         }
+    }
+
+    fn measure(&self, at: &mut usize) -> (usize, bool) {
+        self.table().map_or_else(|| (self.size_bytes(0), false), |members| members.measure(at))
     }
 
     fn mix_into(&self, digest: &mut Digest) {

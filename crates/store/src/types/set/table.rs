@@ -10,7 +10,7 @@ use crate::types::scaled;
 use shoal_state_machine::Rng;
 
 /// A table of members. Each member has its own block.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Members {
     table: Table<Member>,
     hasher: Hasher,
@@ -46,6 +46,7 @@ impl Members {
         if self.table.find(hash, member).is_some() {
             return false;
         }
+        self.table.unshare(hash, |_, _| ());
         self.table.insert(&self.hasher, hash, Member::new(member));
         true
     }
@@ -53,12 +54,18 @@ impl Members {
     pub(super) fn remove(&mut self, member: &[u8], keep_size: bool) -> bool {
         let hash = self.hasher.hash(member);
         let Some(position) = self.table.find(hash, member) else { return false };
+        self.table.unshare(hash, |_, _| ());
         drop(self.table.remove(&self.hasher, position, hash, keep_size));
         true
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
         self.table.iter().map(|item| Member::bytes_in(&item))
+    }
+
+    #[inline]
+    pub(super) fn visit_from(&self, at: &mut usize, mut visit: impl FnMut(&[u8]) -> bool) -> bool {
+        self.table.visit_from(at, |item| visit(Member::bytes_in(&item)))
     }
 
     pub(super) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
@@ -84,17 +91,13 @@ impl Members {
         size_of::<Self>() + self.table.size_bytes() + scaled(bytes, count, self.len())
     }
 
+    pub(super) fn measure(&self, at: &mut usize) -> (usize, bool) {
+        let own_bytes = if *at == 0 { size_of::<Self>() } else { 0 };
+        let (bytes, has_more) = self.table.measure(at, Member::size_bytes);
+        (own_bytes + bytes, has_more)
+    }
+
     pub(super) fn move_blocks(&mut self, hash: u64, mover: &mut Mover<'_>) -> Option<u64> {
         self.table.move_segment(hash, mover, Member::move_block)
-    }
-}
-
-impl Clone for Members {
-    fn clone(&self) -> Self {
-        let mut copy = Self::with_capacity(self.len(), self.hasher);
-        for member in self.iter() {
-            copy.table.insert(&self.hasher, self.hasher.hash(member), Member::new(member));
-        }
-        copy
     }
 }

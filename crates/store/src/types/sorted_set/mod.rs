@@ -17,6 +17,7 @@ pub use tree::Unsorted;
 
 use super::draft::{self, Drafted};
 use super::{Collection, Settings, are_distinct, collection_of};
+use crate::database::Removed;
 use crate::digest::Digest;
 use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
@@ -197,20 +198,17 @@ impl SortedSet {
         }
     }
 
-    /// Removes the members with these indexes. Returns the number of removed members.
-    pub fn remove_range(&mut self, range: Range<usize>, settings: Settings<'_>) -> usize {
-        let before = self.len();
-        let range = range.start..range.end.min(before);
+    /// Removes the members with these indexes. Returns them if they are too many to be freed at once.
+    pub fn remove_range(&mut self, range: Range<usize>, settings: Settings<'_>) -> Option<Removed> {
+        let range = range.start..range.end.min(self.len());
         match self {
-            _ if range.is_empty() => {}
+            _ if range.is_empty() => None,
             Self::Packed(listpack) => {
-                if let Some(at) = listpack.seek(range.start as i64 * 2) {
-                    listpack.remove(at, range.len() * 2);
-                }
+                listpack.remove(listpack.seek(range.start as i64 * 2)?, range.len() * 2);
+                None
             }
             Self::Tree(tree) => tree.remove_range(range, settings.keep_size),
         }
-        before - self.len()
     }
 
     /// The index and score of a member.
@@ -382,6 +380,13 @@ impl Collection for SortedSet {
         match self {
             Self::Packed(listpack) => listpack.size_bytes(),
             Self::Tree(tree) => tree.size_bytes(samples),
+        }
+    }
+
+    fn measure(&self, at: &mut usize) -> (usize, bool) {
+        match self {
+            Self::Packed(listpack) => (listpack.size_bytes(), false),
+            Self::Tree(tree) => tree.measure(at),
         }
     }
 

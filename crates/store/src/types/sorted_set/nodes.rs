@@ -13,17 +13,20 @@
 //!   every order of insertion.
 //! - An insertion splits full nodes on its way down. So a split further down always finds space in the parent.
 //!
-//! Elements are [`Link`]s. Nodes own only other nodes and no elements. This module has no `unsafe` code.
+//! Elements are [`Link`]s. Nodes own only other nodes and no elements. Clones of a tree share their nodes. This module has no `unsafe` code.
 
 use super::scored::Link;
 use crate::mover::Mover;
+use crate::sharing::{Contents, Part};
 use arrayvec::ArrayVec;
 use shoal_protocol::size_class;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-/// The maximum number of elements in a leaf. With their counts they fill 768 bytes, which is a size class of the allocator.
-pub const LEAF_MAX: usize = 63;
+/// The maximum number of elements in a leaf. With its counts it fills [`LEAF_BYTES`].
+pub const LEAF_MAX: usize = 62;
+/// A size class of the allocator.
+pub const LEAF_BYTES: usize = 768;
 /// The maximum number of children of an inner node.
 const INNER_MAX: usize = 40;
 /// The minimum free space for moving elements between neighbours. With less space, this is not worth the cost.
@@ -81,15 +84,15 @@ fn prefix_of(score: f64) -> u32 {
 }
 
 /// A node of either kind.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Node {
-    Leaf(Box<Leaf>),
-    Inner(Box<Inner>),
+    Leaf(Part<Leaf>),
+    Inner(Part<Inner>),
 }
 
 impl Default for Node {
     fn default() -> Self {
-        Self::Leaf(Box::default())
+        Self::Leaf(Part::default())
     }
 }
 
@@ -104,22 +107,22 @@ impl Node {
         };
         assert!(links.is_sorted_by(ascend), "the elements of a sorted set are out of order");
         let leaf = |links: &[Link]| {
-            let mut leaf = Box::<Leaf>::default();
+            let mut leaf = Leaf::default();
             leaf.prefixes.extend(links.iter().map(|link| prefix_of(link.score())));
             leaf.links.extend(links.iter().copied());
-            Self::Leaf(leaf)
+            Self::Leaf(Part::new(leaf))
         };
         let mut level: Vec<Self> = links.chunks(LEAF_MAX).map(leaf).collect();
         while level.len() > 1 {
             let mut children = std::mem::take(&mut level).into_iter();
             while children.len() > 0 {
-                let mut inner = Box::<Inner>::default();
+                let mut inner = Inner::default();
                 children
                     .by_ref()
                     .take(INNER_MAX)
                     .enumerate()
                     .for_each(|(index, child)| inner.put(index, child));
-                level.push(Self::Inner(inner));
+                level.push(Self::Inner(Part::new(inner)));
             }
         }
         level.pop().unwrap_or_default()
@@ -165,9 +168,9 @@ impl Node {
     /// Inserts a new element into the tree. This node is the root.
     pub fn insert_at_root(&mut self, target: &ElementTarget<'_>, link: Link) {
         if self.is_full() {
-            let mut root = Box::<Inner>::default();
+            let mut root = Inner::default();
             root.put(0, std::mem::take(self));
-            *self = Self::Inner(root);
+            *self = Self::Inner(Part::new(root));
         }
         self.insert(target, link);
     }
@@ -175,8 +178,11 @@ impl Node {
     /// Inserts an element into a node that is not full. Returns true if the element is now the first.
     fn insert(&mut self, target: &ElementTarget<'_>, link: Link) -> bool {
         match self {
-            Self::Leaf(leaf) => leaf.insert(leaf.position(target), target.score, link),
-            Self::Inner(inner) => inner.insert(target, link),
+            Self::Leaf(leaf) => {
+                let leaf = leaf.edit();
+                leaf.insert(leaf.position(target), target.score, link)
+            }
+            Self::Inner(inner) => inner.edit().insert(target, link),
         }
     }
 
@@ -197,11 +203,13 @@ impl Node {
     fn remove_leading(&mut self, range: Range<usize>, removed: &mut ArrayVec<Link, LEAF_MAX>) {
         match self {
             Self::Leaf(leaf) => {
+                let leaf = leaf.edit();
                 let range = range.start.min(leaf.links.len())..range.end.min(leaf.links.len());
                 leaf.prefixes.drain(range.clone());
                 removed.extend(leaf.links.drain(range));
             }
             Self::Inner(inner) => {
+                let inner = inner.edit();
                 let (child, start) = inner.child_at(range.start);
                 inner.children[child].remove_leading(start..start + range.len(), removed);
                 inner.repair(child, removed.len(), start == 0);
@@ -215,7 +223,7 @@ impl Node {
             match inner.children.len() {
                 0 => *self = Self::default(),
                 1 => {
-                    let Some(child) = inner.children.pop() else { break };
+                    let Some(child) = inner.edit().children.pop() else { break };
                     *self = child;
                 }
                 _ => break,
@@ -230,12 +238,13 @@ impl Node {
                 let index = leaf.position(target).checked_sub(1)?;
                 let found = leaf.links[index];
                 (found.score() == target.score && found.member() == target.member).then(|| {
+                    let leaf = leaf.edit();
                     leaf.prefixes.remove(index);
                     leaf.links.remove(index);
                     (found, index == 0)
                 })
             }
-            Self::Inner(inner) => inner.remove(target),
+            Self::Inner(inner) => inner.edit().remove(target),
         }
     }
 
@@ -244,10 +253,11 @@ impl Node {
         match self {
             Self::Leaf(leaf) => {
                 let index = leaf.position(target).checked_sub(1)?;
-                let found = &mut leaf.links[index];
+                let found = &mut leaf.edit().links[index];
                 (found.member() == target.member).then(|| std::mem::replace(found, link))
             }
             Self::Inner(inner) => {
+                let inner = inner.edit();
                 let index = inner.child_for(target);
                 let old = inner.children[index].relink(target, link)?;
                 if inner.firsts[index] == old {
@@ -262,15 +272,18 @@ impl Node {
     pub fn move_nodes(&mut self, index: usize, mover: &mut Mover<'_>) -> usize {
         match self {
             Self::Leaf(leaf) => {
-                mover.boxed(leaf);
+                mover.part(leaf);
                 leaf.links.len().saturating_sub(index).max(1)
             }
             Self::Inner(inner) => {
                 if index == 0 {
-                    mover.boxed(inner);
+                    mover.part(inner);
                 }
-                let (child, index) = inner.child_at(index);
-                inner.children[child].move_nodes(index, mover)
+                let (child, start) = inner.child_at(index);
+                match inner.unshared() {
+                    Some(inner) => inner.children[child].move_nodes(start, mover),
+                    None => inner.counts[child].saturating_sub(start).max(1),
+                }
             }
         }
     }
@@ -311,10 +324,8 @@ impl Node {
     /// The size of this node and all nodes below, in bytes.
     pub fn size_bytes(&self) -> usize {
         match self {
-            Self::Leaf(_) => size_of::<Leaf>(),
-            Self::Inner(inner) => {
-                size_class(size_of::<Inner>()) + inner.children.iter().map(Self::size_bytes).sum::<usize>()
-            }
+            Self::Leaf(_) => LEAF_BYTES,
+            Self::Inner(inner) => INNER_BYTES + inner.children.iter().map(Self::size_bytes).sum::<usize>(),
         }
     }
 
@@ -354,13 +365,19 @@ impl Node {
 }
 
 /// Elements in order.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Leaf {
     prefixes: ArrayVec<u32, LEAF_MAX>,
     links: ArrayVec<Link, LEAF_MAX>,
 }
 
-const _: () = assert!(size_of::<Leaf>() == 768);
+const _: () = assert!(size_of::<Leaf>() + size_of::<usize>() == LEAF_BYTES);
+
+impl Contents for Leaf {
+    fn clone_bytes(&self) -> usize {
+        LEAF_BYTES
+    }
+}
 
 impl Leaf {
     pub fn links(&self) -> &[Link] {
@@ -418,12 +435,20 @@ impl Leaf {
 }
 
 /// Nodes in order.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Inner {
     scores: ArrayVec<f64, INNER_MAX>,
     firsts: ArrayVec<Link, INNER_MAX>,
     counts: ArrayVec<usize, INNER_MAX>,
     children: ArrayVec<Node, INNER_MAX>,
+}
+
+const INNER_BYTES: usize = size_class(size_of::<Inner>() + size_of::<usize>());
+
+impl Contents for Inner {
+    fn clone_bytes(&self) -> usize {
+        INNER_BYTES
+    }
 }
 
 impl Inner {
@@ -475,7 +500,7 @@ impl Inner {
     }
 
     /// A child and the one after it, if both are leaves.
-    fn leaves(&mut self, index: usize) -> Option<(&mut Leaf, &mut Leaf)> {
+    fn leaves(&mut self, index: usize) -> Option<(&mut Part<Leaf>, &mut Part<Leaf>)> {
         match self.children.get_mut(index..index + 2)? {
             [Node::Leaf(left), Node::Leaf(right)] => Some((left, right)),
             _ => None,
@@ -508,13 +533,13 @@ impl Inner {
     fn insert_behind(&mut self, index: usize, target: &ElementTarget<'_>, link: Link) {
         match self.children.get_mut(index + 1) {
             Some(Node::Leaf(next)) if !next.links.is_full() => {
-                next.insert(0, target.score, link);
+                next.edit().insert(0, target.score, link);
                 self.refresh(index + 1);
             }
             _ => {
-                let mut leaf = Box::<Leaf>::default();
+                let mut leaf = Leaf::default();
                 leaf.insert(0, target.score, link);
-                self.put(index + 1, Node::Leaf(leaf));
+                self.put(index + 1, Node::Leaf(Part::new(leaf)));
             }
         }
     }
@@ -525,7 +550,7 @@ impl Inner {
             if let Some((first, second)) = self.leaves(left)
                 && first.links.len() + second.links.len() + WORTHWHILE_ROOM <= 2 * LEAF_MAX
             {
-                first.balance(second);
+                first.edit().balance(second.edit());
                 self.refresh(left);
                 self.refresh(left + 1);
                 return;
@@ -533,14 +558,14 @@ impl Inner {
         }
         let upper = match &mut self.children[index] {
             Node::Leaf(leaf) => {
-                let mut upper = Box::<Leaf>::default();
-                leaf.give_last(&mut upper, LEAF_MAX / 2);
-                Node::Leaf(upper)
+                let mut upper = Leaf::default();
+                leaf.edit().give_last(&mut upper, LEAF_MAX / 2);
+                Node::Leaf(Part::new(upper))
             }
             Node::Inner(inner) => {
-                let mut upper = Box::<Inner>::default();
-                inner.move_last(&mut upper, INNER_MAX / 2);
-                Node::Inner(upper)
+                let mut upper = Inner::default();
+                inner.edit().move_last(&mut upper, INNER_MAX / 2);
+                Node::Inner(Part::new(upper))
             }
         };
         self.counts[index] -= upper.count();
@@ -584,6 +609,7 @@ impl Inner {
         let left = if index + 1 < self.children.len() { index } else { index.saturating_sub(1) };
         let joined = match self.children.get_mut(left..left + 2) {
             Some([Node::Leaf(first), Node::Leaf(second)]) => {
+                let (first, second) = (first.edit(), second.edit());
                 let together = first.links.len() + second.links.len();
                 if together + WORTHWHILE_ROOM <= LEAF_MAX {
                     second.give_first(first, second.links.len());
@@ -596,7 +622,7 @@ impl Inner {
             Some([Node::Inner(first), Node::Inner(second)])
                 if first.children.len() + second.children.len() + INNER_MIN <= INNER_MAX =>
             {
-                second.move_last(first, 0);
+                second.edit().move_last(first.edit(), 0);
                 true
             }
             _ => return,

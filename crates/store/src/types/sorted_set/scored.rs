@@ -1,29 +1,27 @@
 //! The heap block for a member and its score, and the pointers from the tree to this block.
 //!
 //! ```text
-//! ┌ score 64 ┬ length 8, or FF and length 32 ┬ member … ┐
+//! ┌ score 64 ┬ lead ┬ member … ┐
 //! ```
 //!
-//! The `unsafe` code of sorted sets relies on three rules. A [`Scored`] owns its block. The table of a [`super::tree::Tree`]
-//! owns its `Scored`s. A [`Link`] is only followed while its table holds the block.
+//! The `unsafe` code of sorted sets relies on three rules. A [`Scored`] is one owner of its block, and a shared block does not
+//! change. The table of a [`super::tree::Tree`] owns its `Scored`s. A [`Link`] is only followed while its table holds the block.
 
 #![allow(unsafe_code, reason = "one heap block per member, and pointers to it")]
 
+use crate::sharing::record_left;
 use crate::table::{Item, prefetch};
+use crate::types::lead::Lead;
 use shoal_protocol::size_class;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
 use std::ptr::NonNull;
 
 const SCORE_BYTES: usize = 8;
-/// The first byte of a length that needs four more bytes.
-const LONG: u8 = u8::MAX;
-const LONG_LENGTH_BYTES: usize = 4;
 pub const MEMBER_MAX_BYTES: usize = 1 << 31;
 
 const fn layout_for(member_bytes: usize) -> Layout {
-    let length_bytes = if member_bytes < LONG as usize { 1 } else { 1 + LONG_LENGTH_BYTES };
-    let size = size_class(SCORE_BYTES + length_bytes + member_bytes);
+    let size = size_class(SCORE_BYTES + Lead::prefix_for(member_bytes).own + member_bytes);
     // SAFETY: the alignment is a power of two, and members are far smaller than `isize::MAX`.
     unsafe { Layout::from_size_align_unchecked(size, SCORE_BYTES) }
 }
@@ -45,18 +43,16 @@ impl Scored {
         let layout = layout_for(member.len());
         // SAFETY: the layout is not empty, because it includes the score.
         let Some(block) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
+        let prefix = Lead::prefix_for(member.len());
         // SAFETY: the block has space for the score, the encoded length and the member.
         unsafe {
             block.cast::<f64>().write(score);
-            let mut at = block.add(SCORE_BYTES);
-            if member.len() < usize::from(LONG) {
-                at.write(member.len() as u8);
-            } else {
-                at.write(LONG);
-                at.add(1).cast::<u32>().write_unaligned(member.len() as u32);
-                at = at.add(LONG_LENGTH_BYTES);
-            }
-            std::ptr::copy_nonoverlapping(member.as_ptr(), at.add(1).as_ptr(), member.len());
+            Lead::write(block.add(SCORE_BYTES), prefix);
+            std::ptr::copy_nonoverlapping(
+                member.as_ptr(),
+                block.add(SCORE_BYTES + prefix.own).as_ptr(),
+                member.len(),
+            );
         }
         Self { block }
     }
@@ -67,23 +63,32 @@ impl Scored {
         unsafe { self.block.cast::<f64>().read() }
     }
 
+    /// Changes the score. A shared block is replaced, so that its links become invalid.
     pub fn set_score(&mut self, score: f64) {
-        // SAFETY: every block begins with its score, and no other code writes to it at this time.
-        unsafe { self.block.cast::<f64>().write(score) };
+        if self.is_shared() {
+            *self = Self::new(score, self.member());
+        } else {
+            // SAFETY: every block begins with its score, and this is the only owner.
+            unsafe { self.block.cast::<f64>().write(score) };
+        }
+    }
+
+    #[inline]
+    fn lead(&self) -> Lead {
+        // SAFETY: the lead follows the score.
+        unsafe { Lead::at(self.block.add(SCORE_BYTES)) }
+    }
+
+    pub fn is_shared(&self) -> bool {
+        self.lead().is_shared()
     }
 
     #[inline]
     pub fn member(&self) -> &[u8] {
+        let prefix = self.lead().prefix();
         // SAFETY: the bytes of the member follow the encoded length. They live as long as the borrow.
         unsafe {
-            let at = self.block.add(SCORE_BYTES);
-            match at.read() {
-                LONG => {
-                    let length = at.add(1).cast::<u32>().read_unaligned();
-                    std::slice::from_raw_parts(at.add(1 + LONG_LENGTH_BYTES).as_ptr(), length as usize)
-                }
-                length => std::slice::from_raw_parts(at.add(1).as_ptr(), usize::from(length)),
-            }
+            std::slice::from_raw_parts(self.block.add(SCORE_BYTES + prefix.own).as_ptr(), prefix.length)
         }
     }
 
@@ -127,8 +132,23 @@ unsafe impl Item for Scored {
 impl Drop for Scored {
     fn drop(&mut self) {
         let layout = layout_for(self.member().len());
-        // SAFETY: the block was allocated with this layout and is not used again.
-        unsafe { dealloc(self.block.as_ptr(), layout) };
+        if self.lead().remove_owner() {
+            // SAFETY: the block was allocated with this layout and is not used again.
+            unsafe { dealloc(self.block.as_ptr(), layout) };
+        } else {
+            record_left(layout.size());
+        }
+    }
+}
+
+impl Clone for Scored {
+    #[inline]
+    fn clone(&self) -> Self {
+        if self.lead().add_owner() {
+            return Self { block: self.block };
+        }
+        record_left(self.size_bytes());
+        Self::new(self.score(), self.member())
     }
 }
 
@@ -145,6 +165,9 @@ pub struct Link(NonNull<u8>);
 
 // SAFETY: the block is not bound to a thread. A link moves together with the owner of the block.
 unsafe impl Send for Link {}
+
+// SAFETY: a link only reads, and each tree that shares its node is an owner of the block.
+unsafe impl Sync for Link {}
 
 impl Link {
     #[inline]

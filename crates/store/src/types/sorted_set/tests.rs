@@ -134,7 +134,9 @@ fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &St
         Step::Remove(number) => assert_eq!(set.remove(&name(number), settings), model.remove(&name(number))),
         Step::RemoveRange(start, length) => {
             let gone: Vec<_> = model.members().into_iter().skip(start).take(length).collect();
-            assert_eq!(set.remove_range(start..start + length, settings), gone.len());
+            let before = set.len();
+            set.remove_range(start..start + length, settings);
+            assert_eq!(before - set.len(), gone.len());
             gone.iter().for_each(|(member, _)| assert!(model.remove(member).is_some()));
         }
         Step::Range(start, length) => {
@@ -281,7 +283,8 @@ fn removed_members_free_their_memory() {
     tree.check();
     let left = set.size_bytes(0);
     assert!(cfg!(miri) || left * 6 < full, "{left} of {full} bytes are left with a tenth of the members");
-    assert_eq!(set.remove_range(0..usize::MAX, settings), MANY / 10);
+    assert_eq!(set.len(), MANY / 10);
+    set.remove_range(0..usize::MAX, settings);
     assert!(set.is_empty());
 }
 

@@ -2,20 +2,25 @@
 
 #![allow(unsafe_code, reason = "links an element of its table into its nodes")]
 
-use super::nodes::{ElementTarget, Leaf, Node, Target};
+use super::nodes::{ElementTarget, LEAF_BYTES, LEAF_MAX, Leaf, Node, Target};
 use super::scored::{Link, Scored};
+use crate::database::Removed;
 use crate::hasher::Hasher;
 use crate::mover::Mover;
 use crate::table::{Position, Statistics, Table};
 use crate::types::draft::{self, Drafted};
+use arrayvec::ArrayVec;
 use shoal_formats::listpack::Element;
 use std::cmp::Ordering;
 use std::ops::Range;
 
+/// From this number on, removed elements are freed in the background.
+const MANY_REMOVED: usize = 1024;
+
 /// Elements by score and by member.
 ///
 /// The table owns the elements, and the nodes link to them. An element has a link exactly as long as it is in the table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Tree {
     hasher: Hasher,
     table: Table<Scored>,
@@ -74,16 +79,16 @@ impl Tree {
         match self.table.find(hash, member) {
             Some(position) => {
                 let before = self.table.item(position).score();
-                match decide(Some(before)) {
-                    Some(score) if score != before => self.change(position, member, before, score),
-                    // Positive and negative zero have the same place.
-                    Some(score) => self.table.item_mut(position).set_score(score),
-                    None => {}
+                if let Some(score) = decide(Some(before)).filter(|score| score.to_bits() != before.to_bits())
+                {
+                    self.unshare(hash, &mut []);
+                    self.change(position, member, before, score);
                 }
                 Some(before)
             }
             None => {
                 if let Some(score) = decide(None) {
+                    self.unshare(hash, &mut []);
                     let scored = Scored::new(score, member);
                     // SAFETY: the element goes into the table. Its link is removed before the element leaves the table.
                     let link = unsafe { scored.link() };
@@ -111,24 +116,64 @@ impl Tree {
         let hash = self.hasher.hash(member);
         let position = self.table.find(hash, member)?;
         let score = self.table.item(position).score();
+        self.unshare(hash, &mut []);
         self.root.remove_at_root(&ElementTarget { score, member, behind: true })?;
         drop(self.table.remove(&self.hasher, position, hash, keep_size));
         Some(score)
     }
 
-    /// Removes the elements with these indexes. With `keep_size`, the table does not shrink.
-    pub fn remove_range(&mut self, range: Range<usize>, keep_size: bool) {
+    /// Removes the elements with these indexes. With `keep_size`, the table does not shrink. Many elements are not freed but
+    /// returned.
+    pub fn remove_range(&mut self, range: Range<usize>, keep_size: bool) -> Option<Removed> {
         let mut range = range.start..range.end.min(self.len());
+        let is_many = range.len() >= MANY_REMOVED;
+        if is_many && range.len() >= self.len() / 2 {
+            return Some(self.keep_others(range));
+        }
+        let (mut removed, mut removed_bytes) = (Vec::with_capacity(if is_many { range.len() } else { 0 }), 0);
         while !range.is_empty() {
-            let links = self.root.remove_leading_at_root(range.clone());
+            let mut links = self.root.remove_leading_at_root(range.clone());
             range.end -= links.len().max(1);
             links.iter().for_each(|link| link.prefetch());
-            for link in links {
-                let hash = self.hasher.hash(link.member());
-                let Some(position) = self.table.find(hash, link.member()) else { continue };
-                drop(self.table.remove(&self.hasher, position, hash, keep_size));
+            let hashes: ArrayVec<u64, LEAF_MAX> =
+                links.iter().map(|link| self.hasher.hash(link.member())).collect();
+            hashes.iter().for_each(|&hash| self.table.prefetch_bucket(hash));
+            for (index, hash) in hashes.into_iter().enumerate() {
+                let Some(position) = self.table.find(hash, links[index].member()) else { continue };
+                self.unshare(hash, &mut links[index + 1..]);
+                let scored = self.table.remove(&self.hasher, position, hash, keep_size);
+                if is_many {
+                    removed_bytes += scored.size_bytes() + size_of::<Scored>();
+                    removed.push(scored);
+                }
             }
         }
+        let count = removed.len();
+        is_many.then(|| Removed::new(removed, count, removed_bytes))
+    }
+
+    /// Builds a new tree of the elements outside the range, and returns the old one.
+    fn keep_others(&mut self, range: Range<usize>) -> Removed {
+        /// The number of elements from which the size of the old tree is estimated.
+        const SAMPLES: usize = 64;
+        let others = self.range(0..range.start).chain(self.range(range.end..usize::MAX));
+        let members: Vec<_> =
+            others.map(|(member, score)| Drafted::new(Element::Bytes(member), score)).collect();
+        let rest = Self::from_sorted(members.into_iter(), self.hasher);
+        let (count, size_bytes) = (self.len(), self.size_bytes(SAMPLES));
+        Removed::new(std::mem::replace(self, rest), count, size_bytes)
+    }
+
+    /// Gives the table its own segment for a hash. If that copies an element, its link changes in the nodes and in `unlinked`.
+    #[inline]
+    fn unshare(&mut self, hash: u64, unlinked: &mut [Link]) {
+        self.table.unshare(hash, |old, copy| {
+            // SAFETY: the copy replaces the old element in the table, and its link replaces the old link.
+            let (before, after) = unsafe { (old.link(), copy.link()) };
+            self.root
+                .relink(&ElementTarget { score: old.score(), member: old.member(), behind: true }, after);
+            unlinked.iter_mut().filter(|link| **link == before).for_each(|link| *link = after);
+        });
     }
 
     /// The index and score of a member.
@@ -181,6 +226,12 @@ impl Tree {
         size_of::<Self>() + self.table.size_bytes() + nodes + elements as usize
     }
 
+    pub(super) fn measure(&self, at: &mut usize) -> (usize, bool) {
+        let own_bytes = if *at == 0 { size_of::<Self>() + self.estimated_node_bytes() } else { 0 };
+        let (bytes, has_more) = self.table.measure(at, Scored::size_bytes);
+        (own_bytes + bytes, has_more)
+    }
+
     /// The approximate size of all nodes in bytes, estimated from the fill level of some leaves.
     fn estimated_node_bytes(&self) -> usize {
         const LEAVES: usize = 16;
@@ -189,7 +240,7 @@ impl Tree {
         let filled = |sample: usize| self.root.leaf_at(self.len() / LEAVES * sample).0.links().len();
         let together: usize = (0..LEAVES).map(filled).sum();
         let leaves = (self.len() * LEAVES).checked_div(together).unwrap_or(0).max(1);
-        let leaf_bytes = leaves * size_of::<Leaf>();
+        let leaf_bytes = leaves * LEAF_BYTES;
         leaf_bytes + leaf_bytes / INNER_SHARE
     }
 
@@ -204,7 +255,7 @@ impl Tree {
     pub(super) fn move_elements(&mut self, hash: u64, mover: &mut Mover<'_>) -> Option<u64> {
         self.table.move_segment(hash, mover, |scored, mover| {
             let (score, member) = (scored.score(), scored.member());
-            if mover.wants(scored.address(), scored.size_bytes()) {
+            if !scored.is_shared() && mover.wants(scored.address(), scored.size_bytes()) {
                 let copy = Scored::new(score, member);
                 // SAFETY: the link stays in the nodes only if the copy goes into the table. The old link leaves them then.
                 let link = unsafe { copy.link() };
@@ -219,14 +270,6 @@ impl Tree {
     pub(super) fn move_nodes(&mut self, index: u64, mover: &mut Mover<'_>) -> Option<u64> {
         let next = index + self.root.move_nodes(index as usize, mover) as u64;
         (next < self.len() as u64).then_some(next)
-    }
-}
-
-impl Clone for Tree {
-    fn clone(&self) -> Self {
-        let members =
-            self.range(0..self.len()).map(|(member, score)| Drafted::new(Element::Bytes(member), score));
-        Self::from_sorted(members, self.hasher)
     }
 }
 
