@@ -287,6 +287,9 @@ directives! {
     rdb_key_save_delay_us: i32 = 0, "rdb-key-save-delay", integer(-INT - 1, INT), [HIDDEN];
     /// Whether a growing snapshot is flushed to disk in steps.
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Kind::Bool, [];
+    /// A longer reply is written in slices of this size, between the commands of other clients. 0 writes each reply at once. Only
+    /// Shoal has this directive.
+    reply_slice_size_bytes: u64 = 131072, "reply-slice-size", memory(0, 1 << 30), [NEWER];
     /// How background snapshots are made. `fork` can need twice the memory.
     snapshot_method: SnapshotMethod = SnapshotMethod::Walk, "snapshot-method", Kind::Choice(SnapshotMethod::WORDS), [NEWER];
     /// Whether snapshots of later versions are loaded if possible (Valkey 8).

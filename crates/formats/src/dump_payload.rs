@@ -1,7 +1,7 @@
 //! The payload of DUMP, RESTORE and MIGRATE. It holds a value in the RDB format, a version of two bytes, and a CRC-64
 //! checksum of eight bytes. The checksum covers value and version. Both numbers are little endian.
 
-use crate::crc64::crc64;
+use crate::crc64::{Crc64, crc64};
 use crate::lzf::Compressor;
 use crate::rdb::length::write_length;
 use crate::rdb::string::{RdbString, write_string};
@@ -38,6 +38,9 @@ pub struct PayloadWriter {
     layout: ValueLayout,
     /// The time to which the expiries of hash fields are relative.
     base_ms: u64,
+    /// The checksum of the bytes that were taken out before the end.
+    taken: Option<Box<Crc64>>,
+    has_ended: bool,
 }
 
 impl PayloadWriter {
@@ -46,7 +49,16 @@ impl PayloadWriter {
         let compressor = compress.then(Compressor::new);
         let version = version_to_write(newest, FormatNeed::Nothing);
         let payload = Vec::with_capacity(FIRST_BYTES);
-        Self { payload, compressor, newest, version, layout: ValueLayout::String, base_ms: 0 }
+        Self {
+            payload,
+            compressor,
+            newest,
+            version,
+            layout: ValueLayout::String,
+            base_ms: 0,
+            taken: None,
+            has_ended: false,
+        }
     }
 
     /// Writes a whole value.
@@ -83,8 +95,34 @@ impl PayloadWriter {
     }
 
     /// Appends version and checksum and returns the payload.
-    pub fn finish(self) -> Vec<u8> {
-        seal(self.payload, self.version)
+    pub fn finish(mut self) -> Vec<u8> {
+        self.end();
+        self.payload
+    }
+
+    /// Appends version and checksum.
+    pub fn end(&mut self) {
+        self.has_ended = true;
+        let Some(taken) = &mut self.taken else {
+            self.payload = seal(std::mem::take(&mut self.payload), self.version);
+            return;
+        };
+        self.payload.extend_from_slice(&self.version.to_le_bytes());
+        taken.update(&self.payload);
+        self.payload.extend_from_slice(&taken.value().to_le_bytes());
+    }
+
+    /// The number of bytes that [`PayloadWriter::take`] would return.
+    pub fn pending_bytes(&self) -> usize {
+        self.payload.len()
+    }
+
+    /// Takes out the next piece of the payload.
+    pub fn take(&mut self) -> Vec<u8> {
+        if !self.has_ended {
+            self.taken.get_or_insert_default().update(&self.payload);
+        }
+        std::mem::take(&mut self.payload)
     }
 }
 

@@ -23,6 +23,7 @@ mod dispatch;
 mod host;
 mod hot_keys;
 mod key_observers;
+mod long_reads;
 mod node;
 mod persistence;
 mod prefetch;

@@ -5,6 +5,7 @@ use crate::clients::Own;
 use crate::cluster::ClusterState;
 use crate::cron::Cron;
 use crate::host::Host;
+use crate::long_reads::LongReads;
 use crate::persistence::Persistence;
 use crate::replication::{Replication, Upstream};
 use crate::requests::Requests;
@@ -38,6 +39,7 @@ pub struct Node {
     pub(crate) shutdown: Shutdown,
     pub(crate) cron: Cron,
     pub(crate) requests: Requests,
+    pub(crate) long_reads: LongReads,
     pub(crate) scripts: Scripts,
 }
 
@@ -93,6 +95,7 @@ impl Node {
                 + migrations.export_bytes(&self.base)
                 + migrations.import_bytes(&self.base),
             held_reply_bytes: self.replication.quorum.held_bytes() as u64,
+            view_bytes: self.long_reads.view_bytes(),
             is_synchronising: self.replication.upstream().is_some_and(Upstream::is_synchronising),
             has_imported_keys: migrations.has_imported_keys(self.base.dataset.keys()),
             is_dropping_keys: migrations.has_keys_to_drop(),

@@ -6,6 +6,7 @@ use crate::commands::info;
 use crate::commands::is_implemented;
 use crate::cron::Cron;
 use crate::host::{Action, Host, NodeLink, SnapshotReport, SnapshotTarget};
+use crate::long_reads::LongReads;
 use crate::node::{Node, NodeSettings, Parts};
 use crate::persistence::Persistence;
 use crate::prefetch::{prefetch_first_keys, prefetch_next_keys};
@@ -47,6 +48,7 @@ impl Service for Node {
         }
         self.cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.work(below));
         self.cluster.migrations.drop_keys(below);
+        self.long_reads.work(below);
         below.continue_snapshot();
         self.defragmentation.watch_writers(below);
         if self.defragmentation.has_work() {
@@ -86,6 +88,7 @@ impl Service for Node {
             || self.eviction.has_work()
             || self.defragmentation.has_work()
             || self.base.snapshots().has_work()
+            || self.long_reads.has_work(&self.base)
             || self.cluster.migrations.has_keys_to_drop()
             || self.has_piece_to_load()
             || !self.base.changes.aof.is_empty()
@@ -207,6 +210,7 @@ impl ClientService for Node {
 
     fn disconnected(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
         let Some(mut session) = self.base.core.clients.remove(handle) else { return };
+        self.long_reads.forget(&mut self.base.below(now, host), handle, &mut session);
         self.base.core.forget(handle, &mut session);
         self.base.observers.forget(&mut self.base.dataset, handle, &mut session);
         self.base.pauses.forget(handle);
@@ -227,18 +231,18 @@ impl ClientService for Node {
         });
     }
 
-    /// The client still gets the replies that wait for another node or for a majority.
+    /// The client still gets the replies that wait for another node or for a majority, and those that are not complete.
     fn input_ended(&mut self, handle: Handle) -> bool {
         if self.cluster.forwarding.as_mut().is_some_and(|forwarding| forwarding.input_ended(handle)) {
             return true;
         }
         let session = self.base.core.clients.session(handle);
-        let must_wait = self.replication.quorum.holding().is_some()
-            && session.is_some_and(|session| {
-                session.kind == ClientKind::Normal
-                    && session.close != Close::Now
-                    && !session.output.is_approved()
-            });
+        let is_holding = self.replication.quorum.holding().is_some();
+        let must_wait = session.is_some_and(|session| {
+            session.kind == ClientKind::Normal
+                && session.close != Close::Now
+                && (is_holding && !session.output.is_approved() || session.output.has_gap())
+        });
         if must_wait {
             self.base.core.close(handle, Close::AfterReply);
         }
@@ -371,6 +375,7 @@ impl Node {
             shutdown: Shutdown::default(),
             cron: Cron::default(),
             requests: Requests::default(),
+            long_reads: LongReads::default(),
             scripts: Scripts::default(),
             base,
         })

@@ -191,6 +191,16 @@ impl<'a> Reply<'a> {
         self.output.extend(b"\r\n");
     }
 
+    /// Writes a bulk string. A large one is not copied.
+    pub fn bulk_owned(&mut self, bytes: Vec<u8>) {
+        if bytes.len() < SHARE_FROM_BYTES { self.bulk(&bytes) } else { self.bulk_shared(&bytes.into()) }
+    }
+
+    /// Begins a bulk string. Its bytes and a line end must follow.
+    pub fn begin_bulk(&mut self, length: usize) {
+        self.header(b'$', length as i64);
+    }
+
     /// Writes an integer as a bulk string.
     pub fn bulk_integer(&mut self, value: i64) {
         let mut buffer = itoa::Buffer::new();

@@ -79,6 +79,7 @@ fn other_bytes(session: &Session) -> usize {
         + session.subscriptions.size_bytes()
         + session.watches.size_bytes
         + session.memory.tracked_prefix_bytes
+        + session.memory.long_read_bytes
         + queued
 }
 

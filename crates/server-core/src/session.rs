@@ -207,6 +207,9 @@ pub struct MemoryRecord {
     pub(crate) over_soft_limit_since: Option<Monotonic>,
     /// The memory of the client's prefixes for client-side caching, in bytes.
     pub tracked_prefix_bytes: usize,
+    /// The memory for replies that are not written yet, and the part of it that is old values.
+    pub long_read_bytes: usize,
+    pub view_bytes: usize,
 }
 
 /// The state of one connection.
@@ -332,6 +335,7 @@ impl Session {
             && self.subscriptions.is_empty()
             && self.tracking == TrackingSummary::OFF
             && !self.is_monitor
+            && !self.output.has_gap()
     }
 
     /// Whether a command of this client needs no step beyond those of a node's fast path. A new field needs a decision here.

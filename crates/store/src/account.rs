@@ -233,6 +233,12 @@ impl Kept {
         &self.contents
     }
 
+    /// Ends the use of a view. Returns it as garbage if it may be the last owner of its value.
+    pub(crate) fn release(kept: Arc<Self>) -> Option<Garbage> {
+        let has_other_owner = matches!(&kept.contents, Garbage::Entry(entry) if entry.is_lent());
+        (!has_other_owner).then_some(Garbage::Counted(kept))
+    }
+
     /// The memory that would be free without these entries, as far as it is known.
     pub(crate) fn claimed_bytes(&self) -> usize {
         self.claim.bytes.load(Ordering::Relaxed)

@@ -345,6 +345,11 @@ impl Database {
         result
     }
 
+    /// See [`Entry::lend`]. The value stays the same, so a running snapshot need not save it first.
+    pub(crate) fn lend(&mut self, found: Found) -> Entry {
+        self.table_mut(found.slot()).item_mut(found.position()).lend()
+    }
+
     /// Sets the access clock. A running snapshot may get the new one.
     #[inline]
     pub fn set_access(&mut self, found: Found, clock: u32) {

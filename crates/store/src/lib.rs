@@ -27,6 +27,7 @@ pub mod hasher;
 pub mod keyspace;
 mod known_keys;
 mod long_double;
+pub mod long_read;
 pub mod mover;
 pub mod populate;
 pub mod prefetch;

@@ -6,6 +6,7 @@ use crate::bus::BusHandle;
 use crate::disk::{self, SharedDisk};
 use crate::exchange::Exchanges;
 use crate::process_stats;
+use crate::reading_thread::ReadingThread;
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::SnapshotWriter;
 use crate::snapshot_thread::SnapshotThread;
@@ -21,6 +22,7 @@ use shoal_node::{
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::Census;
 use shoal_store::batch::Batch;
+use shoal_store::long_read::Job;
 use shoal_store::mover::Heap;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
@@ -43,6 +45,7 @@ pub struct ShellHost {
     pub heap: Option<&'static dyn Heap>,
     pub recent_stats: process_stats::RecentStats,
     pub freeing: BackgroundFree,
+    pub reading: ReadingThread,
     pub snapshots: SnapshotWriter,
     pub received_snapshot: ReceivedSnapshot,
     pub aof: AofFiles,
@@ -404,6 +407,10 @@ impl Process for ShellHost {
     fn purge_memory(&mut self) {
         process_stats::purge();
         self.recent_stats.forget();
+    }
+
+    fn run_aside(&mut self, job: Job) {
+        self.reading.run(job);
     }
 
     fn free(&mut self, garbage: Vec<Garbage>) {

@@ -22,6 +22,7 @@ mod host;
 pub mod nodes_file;
 mod nodes_file_writer;
 mod process_stats;
+mod reading_thread;
 mod received_snapshot;
 mod server;
 mod snapshot;

@@ -10,6 +10,7 @@ use crate::background_free::BackgroundFree;
 use crate::bus::BusHandle;
 use crate::disk::SharedDisk;
 use crate::host::{ShellHost, Tick};
+use crate::reading_thread::ReadingThread;
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::{Progress, SnapshotWriter};
 use mio::Token;
@@ -113,6 +114,7 @@ impl Server {
             heap: settings.heap,
             recent_stats: Default::default(),
             freeing: BackgroundFree::start(),
+            reading: ReadingThread::new(Arc::clone(&waker)),
             received_snapshot: ReceivedSnapshot::new(Arc::clone(&disk), file_name.clone()),
             snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone(), waker),
             aof: AofFiles::new(disk, aof_directory, file_name),

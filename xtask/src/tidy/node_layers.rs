@@ -5,7 +5,7 @@ use super::{File, Finding};
 const SOURCES: &str = "crates/node/src/";
 
 /// The layers, from the lowest to the highest. ARCHITECTURE.md shows them.
-const LAYERS: [&str; 22] = [
+const LAYERS: [&str; 23] = [
     "host",
     "clients",
     "dataset",
@@ -20,6 +20,7 @@ const LAYERS: [&str; 22] = [
     "shutdown",
     "cron",
     "requests",
+    "long_reads",
     "prefetch",
     "scripts",
     "node",

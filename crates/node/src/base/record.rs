@@ -5,7 +5,7 @@ use crate::clients::{Own, reborrow};
 use crate::key_observers::{Audience, KeyObservers, publish_events};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, OutputBuffer, Reply, Request};
-use shoal_server_core::{ClientKind, Session, TrackingSummary};
+use shoal_server_core::{ClientKind, ReplyMode, Session, TrackingSummary};
 use shoal_state_machine::Now;
 use shoal_store::context::Effects;
 use shoal_store::{Access, KeyContext};
@@ -141,7 +141,22 @@ impl Base {
             } else {
                 self.core.output_limit(session).hard_bytes as usize
             },
+            slice_bytes: if self.can_wait_for_slices(session) {
+                self.core.config.reply_slice_size_bytes as usize
+            } else {
+                0
+            },
         }
+    }
+
+    /// Whether the reply of a client goes to its connection, and not to a script or a transaction.
+    fn can_wait_for_slices(&self, session: &Session) -> bool {
+        session.kind == ClientKind::Normal
+            && session.reply_mode == ReplyMode::On
+            && !(session.is_script
+                || session.is_internal
+                || session.is_in_exec
+                || self.changes.is_collecting())
     }
 
     /// Tells waiting and tracking clients that all keys may have changed.

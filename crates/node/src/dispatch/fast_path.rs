@@ -53,6 +53,7 @@ impl Node {
             shutdown: _,
             cron: _,
             requests: _,
+            long_reads: _,
             scripts: _,
         } = self;
         let config = &base.core.config;
@@ -180,7 +181,16 @@ impl Node {
         let duration_us = self.requests.end_command(host, began_us);
         self.base.core.account(command, duration_us);
         let reply_bytes = session.output.len().wrapping_sub(waiting_bytes);
-        if self.requests.is_remarkable(duration_us, request.received_bytes().wrapping_add(reply_bytes)) {
+        if self.base.effects.long_read.is_some() {
+            self.begin_long_read(
+                now,
+                host,
+                (handle, session),
+                (command, &request),
+                (duration_us, reply_bytes),
+            );
+        } else if self.requests.is_remarkable(duration_us, request.received_bytes().wrapping_add(reply_bytes))
+        {
             self.base.core.record_duration(now, session, command, &request, duration_us);
             self.base.core.record_sizes(now, session, (command, &request), reply_bytes);
         }

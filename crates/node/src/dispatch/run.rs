@@ -8,6 +8,7 @@ use crate::context::{Caller, NodeContext, Source};
 use crate::host::Host;
 use crate::hot_keys::Cost;
 use crate::key_observers::{Watchers, databases_to_be_emptied};
+use crate::long_reads::Running;
 use crate::node::{Node, Parts};
 use shoal_config::LogLevel;
 use shoal_protocol::command::Flags;
@@ -64,11 +65,23 @@ impl Node {
         if let (Some(slot), Some(stats)) = (slot, self.cluster.slot_stats_mut()) {
             stats.count(slot, SlotCost::of(&request, reply_bytes, duration_us));
         }
+        let is_complete = self.base.effects.long_read.is_none();
         if !session.is_internal && !session.is_script && self.base.effects.block.is_none() {
-            self.base.core.record_sizes(now, session, (command, &request), reply_bytes);
+            if is_complete {
+                self.base.core.record_sizes(now, session, (command, &request), reply_bytes);
+            }
             rank_keys(&mut self.base, session, keys, duration_us, reply_bytes);
         }
         self.account_or_wait(now, (handle, session), keys, duration_us, earlier_us.is_some());
+        if !is_complete {
+            self.begin_long_read(
+                now,
+                host,
+                (handle, session),
+                (command, &request),
+                (duration_us, reply_bytes),
+            );
+        }
         if is_outermost && command.id != CommandId::Asking && !session.is_blocked {
             end_asking(session);
         }
@@ -107,6 +120,26 @@ impl Node {
         code.into_iter().for_each(|code| self.base.core.stats.count_error(code));
         self.record_failure(host, session, command, &request, outcome);
         false
+    }
+
+    /// Takes the rest of a reply from the effects. It reaches the logs at its end. `first` has its microseconds and bytes so far.
+    #[cold]
+    pub(super) fn begin_long_read(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        (handle, session): (Handle, &mut Session),
+        call: (&'static Command, &Request<'_>),
+        first: (u64, usize),
+    ) {
+        let Some(read) = self.base.effects.long_read.take() else { return };
+        let running = Running::new(*read, session, call, first);
+        // A reply behind forwarded requests waits in their queue, which has no gaps.
+        if self.cluster.forwarding.as_ref().is_some_and(|forwarding| forwarding.owes_replies(handle)) {
+            running.finish_at_once(&mut self.base.below(now, host), session);
+        } else {
+            self.long_reads.begin((handle, session), running);
+        }
     }
 
     /// Records the effects of a command. `before` has the positions of the change log before it, unless it is nested.
@@ -199,7 +232,7 @@ impl Node {
         if is_shown && !has_waited && !dataset.is_loading() {
             core.show_to_monitors(now, handle, session, command, request);
         }
-        if !session.is_blocked {
+        if !session.is_blocked && effects.long_read.is_none() {
             core.record_duration(now, session, command, request, duration_us);
         }
     }

@@ -15,6 +15,7 @@ use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
 use shoal_store::Census;
 use shoal_store::batch::Batch;
+use shoal_store::long_read::Job;
 use shoal_store::mover::Heap;
 use shoal_store::snapshot::SnapshotOptions;
 use shoal_store::{Garbage, Keyspace};
@@ -632,6 +633,11 @@ pub trait Process {
     /// The allocator, before blocks are moved. The pages that become empty return to the system later. `None` if the allocator
     /// cannot tell which blocks should move.
     fn heap(&mut self) -> Option<&'static dyn Heap>;
+
+    /// Runs a long read on another thread, and begins a turn afterwards.
+    fn run_aside(&mut self, job: Job) {
+        job.run(|| 0);
+    }
 
     /// Frees memory on another thread.
     fn free(&mut self, garbage: Vec<Garbage>);

@@ -6,6 +6,9 @@
 //! ```
 //!
 //! Short replies are written into the tail. Large values are not copied. The buffer keeps a reference to them.
+//!
+//! A gap keeps the place for the rest of a long reply. Nothing behind it is sent until it is filled. It counts as one pending
+//! byte, so it is held and approved like the bytes around it.
 
 use crate::block_bytes;
 use crate::request::SharedBytes;
@@ -24,6 +27,7 @@ pub const KEPT_BYTES: usize = 4 * 1024;
 enum Block {
     Owned(Vec<u8>),
     Shared(SharedBytes),
+    Gap,
 }
 
 impl Block {
@@ -31,6 +35,7 @@ impl Block {
         match self {
             Self::Owned(bytes) => bytes,
             Self::Shared(bytes) => bytes,
+            Self::Gap => &[0],
         }
     }
 }
@@ -51,6 +56,7 @@ pub struct OutputBuffer {
     approved: usize,
     /// The number of bytes behind these that must wait. While there are any, only approved bytes can be sent.
     held: usize,
+    gaps: usize,
 }
 
 /// A position in an [`OutputBuffer`]. Callers can remove the bytes after it, or insert a length there later.
@@ -120,6 +126,7 @@ impl OutputBuffer {
         let own_part = |block: &Block| match block {
             Block::Owned(bytes) => block_bytes(bytes.capacity()),
             Block::Shared(bytes) => block_bytes(bytes.capacity()) / Arc::strong_count(bytes),
+            Block::Gap => 0,
         };
         block_bytes(self.tail.capacity()) + self.sealed.iter().map(own_part).sum::<usize>()
     }
@@ -130,6 +137,7 @@ impl OutputBuffer {
         let capacity = |block: &Block| match block {
             Block::Owned(bytes) => bytes.capacity(),
             Block::Shared(bytes) => bytes.capacity(),
+            Block::Gap => 0,
         };
         self.tail.capacity() + self.sealed.iter().map(capacity).sum::<usize>()
     }
@@ -164,8 +172,64 @@ impl OutputBuffer {
         self.sealed.push_back(Block::Shared(bytes.clone()));
     }
 
-    /// Moves all bytes of `other` to the end of this buffer.
+    /// Keeps the place for bytes that [`OutputBuffer::fill_gap`] brings later.
+    pub fn leave_gap(&mut self) {
+        self.seal();
+        self.sealed.push_back(Block::Gap);
+        self.sealed_bytes += 1;
+        self.gaps += 1;
+    }
+
+    #[inline]
+    pub fn has_gap(&self) -> bool {
+        self.gaps > 0
+    }
+
+    /// The index of the first gap and the number of pending bytes before it, if that number is below `bytes`.
+    fn first_gap(&self, bytes: usize) -> Option<(usize, usize)> {
+        let mut before = 0;
+        for (index, block) in self.sealed.iter().enumerate() {
+            match block {
+                _ if before >= bytes.saturating_add(self.sent) => break,
+                Block::Gap => return Some((index, before - self.sent)),
+                block => before += block.bytes().len(),
+            }
+        }
+        None
+    }
+
+    /// Whether fewer than `bytes` are pending before the first gap, and it is not held.
+    pub fn is_gap_within(&self, bytes: usize) -> bool {
+        self.first_gap(bytes).is_some_and(|(_, before)| self.held == 0 || before < self.approved)
+    }
+
+    /// Moves all bytes of `slice` to the place before the first gap, which is not held. With `is_last`, the gap ends.
+    pub fn fill_gap(&mut self, slice: &mut OutputBuffer, is_last: bool) {
+        let Some((index, before)) = self.first_gap(usize::MAX) else { return };
+        slice.seal();
+        let ended = usize::from(is_last);
+        if before < self.approved {
+            self.approved = self.approved + slice.len() - ended;
+        }
+        self.sealed_bytes = self.sealed_bytes + slice.len() - ended;
+        self.gaps -= ended;
+        self.sealed.drain(index..index + ended);
+        for (offset, block) in std::mem::take(slice).sealed.into_iter().enumerate() {
+            self.sealed.insert(index + offset, block);
+        }
+    }
+
+    /// Like [`OutputBuffer::append`], without a copy. Nothing of `other` was sent.
+    pub fn take_blocks(&mut self, other: &mut OutputBuffer) {
+        self.seal();
+        other.seal();
+        self.sealed_bytes += other.len();
+        self.sealed.append(&mut std::mem::take(other).sealed);
+    }
+
+    /// Moves all bytes of `other`, which has no gap, to the end of this buffer.
     pub fn append(&mut self, other: &mut OutputBuffer) {
+        debug_assert!(!other.has_gap());
         if other.sealed.is_empty() {
             // The fast path for short replies. Both buffers keep their memory.
             self.extend(&other.tail[other.sent..]);
@@ -295,9 +359,10 @@ impl OutputBuffer {
         self.sealed.is_empty()
     }
 
-    /// The pending bytes that are not held, as at most `limit` slices for one vectored write.
+    /// The pending bytes that are not held or behind a gap, as at most `limit` slices for one vectored write.
     pub fn slices(&self, limit: usize) -> Vec<IoSlice<'_>> {
-        let blocks = self.sealed.iter().map(Block::bytes).chain(std::iter::once(self.tail.as_slice()));
+        let sealed = self.sealed.iter().take_while(|block| !matches!(block, Block::Gap));
+        let blocks = sealed.map(Block::bytes).chain((!self.has_gap()).then_some(self.tail.as_slice()));
         let (mut skip, mut left) = (self.sent, if self.held > 0 { self.approved } else { usize::MAX });
         let mut slices = Vec::new();
         for block in blocks.take(limit) {

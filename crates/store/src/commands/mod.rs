@@ -20,7 +20,7 @@ mod string;
 pub mod timeout;
 
 pub use generic::cluster_scan::cluster_scan;
-pub use generic::dump::restore_within;
+pub use generic::restore::restore_within;
 pub use stream::idempotence::expire_records;
 
 use crate::context::{Change, Edited, Editor, KeyContext};

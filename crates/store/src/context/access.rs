@@ -24,6 +24,8 @@ pub struct Access {
     /// The limit for pending reply bytes, or 0 for no limit. The server disconnects a client above the limit, so commands with
     /// huge replies can stop early.
     pub reply_max_bytes: usize,
+    /// A longer reply becomes a [`crate::long_read::LongRead`]. With 0, the command writes its whole reply.
+    pub slice_bytes: usize,
 }
 
 impl Access {

@@ -1,6 +1,7 @@
 //! What a command has done, for the node: changes, events, and the form for replicas.
 
 use super::StoreOptions;
+use crate::long_read::LongRead;
 use crate::snapshot::BadValue;
 use crate::types::Type;
 use shoal_protocol::OwnedRequest;
@@ -116,6 +117,8 @@ pub struct Effects {
     pub expired_fields: u64,
     /// The command found no data and must block. It has written no reply.
     pub block: Option<Block>,
+    /// The rest of the reply. The caller takes it after each command.
+    pub long_read: Option<Box<LongRead>>,
     /// The reason why a payload was refused, for the log. The client receives a shorter message.
     pub refusal: Option<BadValue>,
     /// The memory of an earlier changed key, for the next one.
@@ -223,6 +226,10 @@ impl Recorded<'_> {
         if old != new {
             self.0.add_event(database, EventClass::TypeChanged, "type_changed", key);
         }
+    }
+
+    pub(crate) fn leave(&mut self, rest: LongRead) {
+        self.0.long_read = Some(Box::new(rest));
     }
 
     pub(crate) fn refuse_payload(&mut self, problem: BadValue) {

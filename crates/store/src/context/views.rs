@@ -1,10 +1,14 @@
 //! The parts of the store that a handler can use directly.
 
 use super::Change;
+use crate::account::Kept;
+use crate::database::{Found, Listing};
+use crate::entry::Entry;
 use crate::keyspace::Keyspace;
 use crate::types::Settings;
 use shoal_protocol::{ErrorReply, Reply};
 use shoal_state_machine::Rng;
+use std::sync::Arc;
 
 /// The result of a function that edits a value. With an error, the value must be unchanged.
 pub type Edited = Result<Change, ErrorReply>;
@@ -16,6 +20,29 @@ pub struct Keys<'a>(pub(super) &'a mut Keyspace);
 impl<'a> From<&'a mut Keyspace> for Keys<'a> {
     fn from(keyspace: &'a mut Keyspace) -> Self {
         Self(keyspace)
+    }
+}
+
+impl Keys<'_> {
+    /// See [`Entry::lend`]. The value stays the same.
+    pub(crate) fn lend(&mut self, database: usize, found: Found) -> Entry {
+        self.0.database_mut(database).lend(found)
+    }
+
+    /// A frozen view of a key, which counts for [`Keyspace::view_memory`].
+    pub(crate) fn freeze(&mut self, database: usize, found: Found) -> Arc<Kept> {
+        let twin = self.lend(database, found);
+        self.view_memory().borrow(database, twin)
+    }
+
+    /// See [`crate::Database::begin_listing`].
+    pub(crate) fn begin_listing(
+        &mut self,
+        database: usize,
+        (pattern, only_slot): (&[u8], Option<u16>),
+        expired_at_ms: Option<u64>,
+    ) -> Listing {
+        self.0.database_mut(database).begin_listing(pattern, only_slot, expired_at_ms)
     }
 }
 

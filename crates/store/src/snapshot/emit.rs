@@ -19,44 +19,74 @@ pub trait ValueSink {
 
     /// Writes a part of the value.
     fn element(&mut self, element: &RdbElement<'_>);
+
+    /// Whether more parts may follow now.
+    fn has_room(&self) -> bool;
 }
 
-impl ValueSink for PayloadWriter {
+/// A payload that takes parts until it has this size.
+struct Payload<'a>(&'a mut PayloadWriter, usize);
+
+impl ValueSink for Payload<'_> {
     fn value(&mut self, value: RdbValue<'_>) {
-        self.value(value);
+        self.0.value(value);
     }
 
     fn open(&mut self, layout: ValueLayout, count: u64) {
-        self.open(layout, count);
+        self.0.open(layout, count);
     }
 
     fn open_timed_hash(&mut self, base_ms: u64, count: u64) {
-        self.open_timed_hash(base_ms, count);
+        self.0.open_timed_hash(base_ms, count);
     }
 
     fn element(&mut self, element: &RdbElement<'_>) {
-        self.element(element);
+        self.0.element(element);
+    }
+
+    fn has_room(&self) -> bool {
+        self.0.pending_bytes() < self.1
     }
 }
 
-/// Writes a value in the layouts of this RDB version.
-pub fn emit(value: Value<'_>, rdb_version: u16, options: &StoreOptions, sink: &mut impl ValueSink) {
+/// Writes a value in the layouts of this RDB version, until the sink has no room. `at` begins at 0, and is the place for the
+/// next call. Returns true at the end. Arrays and streams are written in one call.
+pub(super) fn emit(
+    value: Value<'_>,
+    rdb_version: u16,
+    options: &StoreOptions,
+    at: &mut usize,
+    sink: &mut impl ValueSink,
+) -> bool {
     match value {
         Value::String(Text::Integer(integer)) => sink.value(RdbValue::String(RdbString::Integer(integer))),
         Value::String(Text::Bytes(bytes)) => sink.value(RdbValue::String(RdbString::Bytes(bytes))),
         Value::String(Text::Shared(bytes)) => sink.value(RdbValue::String(RdbString::Bytes(bytes))),
-        Value::List(list) => list::emit(list, sink),
-        Value::Set(set) => set::emit(set, rdb_version, sink),
-        Value::Hash(hash) => hash::emit(hash, rdb_version, sink),
-        Value::SortedSet(set) => sorted_set::emit(set, sink),
+        Value::List(list) => return list::emit(list, at, sink),
+        Value::Set(set) => return set::emit(set, rdb_version, at, sink),
+        Value::Hash(hash) => return hash::emit(hash, rdb_version, at, sink),
+        Value::SortedSet(set) => return sorted_set::emit(set, at, sink),
         Value::Array(array) => array::emit(array, sink),
         Value::Stream(stream) => stream::emit(stream, rdb_version, options.limits.stream_idmp, sink),
     }
+    true
 }
 
 pub fn dump(value: Value<'_>, options: &StoreOptions) -> Vec<u8> {
     let mut writer = PayloadWriter::new(options.rdb_version, options.compress);
-    let version = if value.needs_redis_8_8() { VERSION_OF_REDIS_8_8 } else { options.rdb_version };
-    emit(value, version, options, &mut writer);
+    dump_from(value, options, &mut 0, &mut writer, usize::MAX);
     writer.finish()
+}
+
+/// Adds about `room_bytes` of a value to a payload. See [`emit`].
+pub(crate) fn dump_from(
+    value: Value<'_>,
+    options: &StoreOptions,
+    at: &mut usize,
+    writer: &mut PayloadWriter,
+    room_bytes: usize,
+) -> bool {
+    let version = if value.needs_redis_8_8() { VERSION_OF_REDIS_8_8 } else { options.rdb_version };
+    let until_bytes = writer.pending_bytes().saturating_add(room_bytes);
+    emit(value, version, options, at, &mut Payload(writer, until_bytes))
 }

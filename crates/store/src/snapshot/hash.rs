@@ -17,32 +17,28 @@ const MALFORMED_TIMED: BadValue = BadValue::Malformed("Hash listpackex integrity
 const BAD_EXPIRY: BadValue = BadValue::Malformed("invalid expireAt time of a hash field");
 const TWICE: BadValue = BadValue::Malformed("Hash integrity check failed: a field is there twice");
 
-pub(super) fn emit(value: &Hash, rdb_version: u16, sink: &mut impl ValueSink) {
-    if let Some(first_ms) = value.first_expiry_ms().filter(|_| keeps_expiries(rdb_version)) {
-        sink.open_timed_hash(first_ms, value.len() as u64);
-        for (name, value_of_name) in value.iter() {
-            name.with_text(|name| {
-                let expiry_ms = value.expiry_ms(name);
-                value_of_name.with_text(|value| {
-                    sink.element(&Element::TimedField { name, value, expiry_ms });
-                });
+pub(super) fn emit(hash: &Hash, rdb_version: u16, at: &mut usize, sink: &mut impl ValueSink) -> bool {
+    if let Hash::Packed(listpack) = hash {
+        sink.value(RdbValue::Packed { layout: ValueLayout::HashListpack, bytes: listpack.as_bytes() });
+        return true;
+    }
+    let first_ms = hash.first_expiry_ms().filter(|_| keeps_expiries(rdb_version));
+    match first_ms {
+        _ if *at > 0 => {}
+        Some(first_ms) => sink.open_timed_hash(first_ms, hash.len() as u64),
+        None => sink.open(ValueLayout::Hash, hash.len() as u64),
+    }
+    hash.visit_from(at, |name, value| {
+        name.with_text(|name| {
+            value.with_text(|value| match first_ms {
+                Some(_) => {
+                    sink.element(&Element::TimedField { name, value, expiry_ms: hash.expiry_ms(name) })
+                }
+                None => sink.element(&Element::Field { name, value }),
             });
-        }
-        return;
-    }
-    match value {
-        Hash::Packed(listpack) => {
-            sink.value(RdbValue::Packed { layout: ValueLayout::HashListpack, bytes: listpack.as_bytes() });
-        }
-        Hash::Table(_) | Hash::Timed(_) => {
-            sink.open(ValueLayout::Hash, value.len() as u64);
-            for (name, value) in value.iter() {
-                name.with_text(|name| {
-                    value.with_text(|value| sink.element(&Element::Field { name, value }));
-                });
-            }
-        }
-    }
+        });
+        sink.has_room()
+    })
 }
 
 /// Whether files of this version can store the expiries of fields. Files for Redis 7.0 cannot.

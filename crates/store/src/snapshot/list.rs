@@ -14,16 +14,20 @@ const MALFORMED: BadValue = BadValue::Malformed("Quicklist listpack integrity ch
 const MALFORMED_ZIPLIST: BadValue = BadValue::Malformed("Ziplist integrity check failed");
 const EMPTY_NODE: BadValue = BadValue::Malformed("Quicklist node without anything");
 
-pub(super) fn emit(list: &List, sink: &mut impl ValueSink) {
-    sink.open(ValueLayout::Quicklist2, list.part_count() as u64);
-    for part in list.parts() {
+pub(super) fn emit(list: &List, at: &mut usize, sink: &mut impl ValueSink) -> bool {
+    if *at == 0 {
+        sink.open(ValueLayout::Quicklist2, list.part_count() as u64);
+    }
+    list.parts_from(*at).all(|part| {
         match part {
             Part::Packed(listpack) => {
                 sink.element(&Element::Node { plain: false, bytes: listpack.as_bytes() });
             }
             Part::Plain(bytes) => sink.element(&Element::Node { plain: true, bytes: &bytes }),
         }
-    }
+        *at += 1;
+        sink.has_room()
+    })
 }
 
 /// Builds a list from single parts.

@@ -15,7 +15,9 @@ mod sorted_set;
 mod stream;
 
 pub use build::{BadValue, BuildOptions, Builder, check_whole, read_value};
-pub use emit::{ValueSink, dump, emit};
+pub(crate) use emit::dump_from;
+use emit::emit;
+pub use emit::{ValueSink, dump};
 pub use load::{LoadError, LoadOptions, Loaded, Loader};
 
 use crate::access;
@@ -349,7 +351,7 @@ impl Encoder for EntrySink<'_> {
             frequency: (options.access == AccessNotes::Frequency).then(frequency),
         };
         self.keys += 1;
-        emit(value, self.version, &options.store, &mut OneEntry { out: self, key, notes });
+        emit(value, self.version, &options.store, &mut 0, &mut OneEntry { out: self, key, notes });
         self.drain_if_full();
     }
 
@@ -403,6 +405,10 @@ impl ValueSink for OneEntry<'_, '_> {
             self.out.with_sink(|writer, sink| writer.element_to(element, sink));
             self.out.drain_if_full();
         }
+    }
+
+    fn has_room(&self) -> bool {
+        !self.out.stopped
     }
 }
 

@@ -12,7 +12,7 @@ const TWICE: BadValue = BadValue::Malformed("Set integrity check failed: a membe
 /// The first RDB version that can store sets as listpacks.
 const LISTPACKS_FROM: u16 = 11;
 
-pub(super) fn emit(value: &Set, rdb_version: u16, sink: &mut impl ValueSink) {
+pub(super) fn emit(value: &Set, rdb_version: u16, at: &mut usize, sink: &mut impl ValueSink) -> bool {
     match value {
         Set::Integers(intset) => {
             sink.value(RdbValue::Packed { layout: ValueLayout::SetIntset, bytes: intset.as_bytes() });
@@ -21,10 +21,16 @@ pub(super) fn emit(value: &Set, rdb_version: u16, sink: &mut impl ValueSink) {
             sink.value(RdbValue::Packed { layout: ValueLayout::SetListpack, bytes: listpack.as_bytes() });
         }
         Set::Packed(_) | Set::Table(_) => {
-            sink.open(ValueLayout::Set, value.len() as u64);
-            value.iter().for_each(|member| member.with_text(|text| sink.element(&Element::Member(text))));
+            if *at == 0 {
+                sink.open(ValueLayout::Set, value.len() as u64);
+            }
+            return value.visit_from(at, |member| {
+                member.with_text(|text| sink.element(&Element::Member(text)));
+                sink.has_room()
+            });
         }
     }
+    true
 }
 
 /// Builds a set from single members.

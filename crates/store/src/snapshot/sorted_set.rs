@@ -13,16 +13,20 @@ const MALFORMED_ZIPLIST: BadValue = BadValue::Malformed("Zset ziplist integrity 
 const NOT_A_NUMBER: BadValue = BadValue::Malformed("Zset with a score that is not a number");
 const TWICE: BadValue = BadValue::Malformed("Zset integrity check failed: a member is there twice");
 
-pub(super) fn emit(value: &SortedSet, sink: &mut impl ValueSink) {
+pub(super) fn emit(value: &SortedSet, at: &mut usize, sink: &mut impl ValueSink) -> bool {
     if let Some(listpack) = value.as_listpack() {
         sink.value(RdbValue::Packed { layout: ValueLayout::SortedSetListpack, bytes: listpack.as_bytes() });
-        return;
+        return true;
     }
-    sink.open(ValueLayout::SortedSet, value.len() as u64);
+    if *at == 0 {
+        sink.open(ValueLayout::SortedSet, value.len() as u64);
+    }
     // Redis writes the last member first, because its reader is fastest in this order.
-    for (member, score) in value.iter().rev() {
+    value.range(0..value.len() - *at).rev().all(|(member, score)| {
         member.with_text(|member| sink.element(&RdbElement::Scored { member, score }));
-    }
+        *at += 1;
+        sink.has_room()
+    })
 }
 
 /// The members of a larger set are sorted one by one, so that its end takes no longer than another part.

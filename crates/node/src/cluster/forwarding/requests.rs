@@ -107,6 +107,11 @@ impl Forwarding {
         Some(std::mem::replace(output, std::mem::take(&mut self.spare_output)))
     }
 
+    /// Whether a client waits for the replies of other nodes.
+    pub fn owes_replies(&self, client: Handle) -> bool {
+        self.upstream.owes_replies(client)
+    }
+
     /// Puts the reply of a request into the queue, if [`Forwarding::begin_here`] has returned the earlier output.
     pub fn end_here(
         &mut self,

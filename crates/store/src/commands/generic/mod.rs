@@ -6,6 +6,7 @@ pub(super) mod expire;
 pub(super) mod keys;
 pub(super) mod object;
 pub(super) mod relocate;
+pub(super) mod restore;
 pub(super) mod scan;
 pub(super) mod sort;
 

@@ -4,6 +4,7 @@ use crate::commands::reply_null;
 use crate::context::KeyContext;
 use crate::database::Database;
 use crate::entry::Entry;
+use crate::long_read::{list_in_steps, many_elements};
 use crate::table::Item;
 use shoal_formats::listpack::Element;
 use shoal_protocol::glob::{Case, matches};
@@ -20,9 +21,15 @@ const RANDOM_TRIES: usize = 100;
 
 pub(crate) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let pattern = Pattern(arguments.take()?);
+    let database = context.keyspace.database(context.database_index);
+    let only_slot =
+        pattern.literal_hash_tag().filter(|_| database.layout() == crate::Layout::PerSlot).map(key_slot);
+    if only_slot.map_or(database.len(), |slot| database.slot_len(slot)) >= many_elements(context) {
+        list_in_steps(context, pattern.0, only_slot);
+        return Ok(());
+    }
     let length = context.reply.deferred();
     let mut count = 0;
-    let database = context.keyspace.database(context.database_index);
     let (reply, now_ms, access) = (&mut *context.reply, context.now.unix_ms(), context.access);
     let visit = |entry: &Entry| {
         let expired = !access.sees_expired() && entry.expiry_ms().is_some_and(|at| at <= now_ms);
@@ -31,8 +38,8 @@ pub(crate) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
             count += 1;
         }
     };
-    match pattern.literal_hash_tag().filter(|_| database.layout() == crate::Layout::PerSlot) {
-        Some(tag) => database.slot_entries(key_slot(tag), usize::MAX, visit),
+    match only_slot {
+        Some(slot) => database.slot_entries(slot, usize::MAX, visit),
         None => database.for_each_visible(visit),
     }
     context.reply.finish_array(length, count);

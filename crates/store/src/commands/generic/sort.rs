@@ -8,6 +8,7 @@ use crate::commands::store_result;
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::entry::{Text, Value};
+use crate::long_read::sets_aside;
 use crate::types::list::{End, NewElement, Quicklist};
 use crate::types::{Collection, Hash, List, Type};
 use shoal_formats::listpack::Element;
@@ -39,6 +40,22 @@ struct Request<'q> {
 }
 
 impl<'q> Request<'q> {
+    fn only_reads_its_key(&self) -> bool {
+        self.store.is_none()
+            && !self.by.iter().chain(&self.gets).any(|pattern| matches!(pattern, Pattern::Key { .. }))
+    }
+
+    /// The number of elements that the command must read.
+    fn loaded_len(&self, context: &KeyContext<'_, '_>, found: Found) -> usize {
+        let length = match context.database().entry(found).value() {
+            Value::List(list) => list.len(),
+            Value::SortedSet(set) => set.len(),
+            Value::Set(set) => return set.len(),
+            _ => 0,
+        };
+        if self.keep_order { self.range(length).len() } else { length }
+    }
+
     fn take(
         context: &KeyContext<'_, '_>,
         key: &[u8],
@@ -352,6 +369,9 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, read_only
             request.keep_order = false;
             request.alphabetic = true;
             request.by = None;
+        }
+        if request.only_reads_its_key() && sets_aside(context, request.loaded_len(context, found), [key]) {
+            return Ok(());
         }
         range = elements.load(context, found, &request);
     }

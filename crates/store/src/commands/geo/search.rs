@@ -5,11 +5,13 @@ use crate::commands::{reply_with_element, sorted_set};
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::geohash::{Area, Point, Shape, cells_to_search};
+use crate::long_read::{many_elements, sets_aside};
 use crate::types::SortedSet;
 use crate::types::draft::Draft;
 use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
 use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors, number};
+use std::ops::Range;
 
 const UNKNOWN_MEMBER: ErrorReply = ErrorReply::new("ERR could not decode requested zset member");
 const RADIUS_NOT_A_NUMBER: ErrorReply = ErrorReply::new("ERR need numeric radius");
@@ -110,7 +112,14 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, form: For
             sorted_set::store(context, destination, set, change);
         }
         None => match found {
-            Some(found) => reply_with_places(context, found, &query),
+            Some(found) => {
+                let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
+                let is_large = crate::types::Collection::len(&*set) >= many_elements(context);
+                let candidates = if is_large { query.candidates(&set) } else { 0 };
+                if !sets_aside(context, candidates, [source]) {
+                    reply_with_places(context, found, &query);
+                }
+            }
             None => context.reply.array(0),
         },
     }
@@ -291,19 +300,12 @@ impl<'q> Query<'q> {
             }
             before = Some(cell);
             let (first, end) = cell.scores();
-            let bound = |score: u64, exclusive| ScoreBound { score: score as f64, exclusive };
-            let range = ScoreRange { min: bound(first, false), max: bound(end, true) };
             if let Some(all) = &decoded {
                 let [start, end] =
                     [first, end].map(|edge| all.partition_point(|(_, score)| *score < edge as f64));
                 find_among(all[start..end.max(start)].iter().copied(), &area, enough, &mut places);
             } else {
-                find_among(
-                    set.range(set.interval(&Interval::Score(range), false, 0)),
-                    &area,
-                    enough,
-                    &mut places,
-                );
+                find_among(set.range(indexes_between(set, (first, end))), &area, enough, &mut places);
             }
             if places.len() >= enough {
                 break;
@@ -319,6 +321,21 @@ impl<'q> Query<'q> {
         places.truncate(self.count.unwrap_or(usize::MAX));
         places
     }
+
+    /// The approximate number of members that the search must visit.
+    fn candidates(&self, set: &SortedSet) -> usize {
+        let (Some(Some(center)), Some(shape)) = (self.center, self.shape.clone()) else { return 0 };
+        let area = Area { center, shape };
+        let in_cells: usize =
+            cells_to_search(&area).map(|cell| indexes_between(set, cell.scores()).len()).sum();
+        in_cells.min(self.count.filter(|_| self.any).unwrap_or(usize::MAX))
+    }
+}
+
+/// The indexes of the members of a cell.
+fn indexes_between(set: &SortedSet, (first, end): (u64, u64)) -> Range<usize> {
+    let bound = |score: u64, exclusive| ScoreBound { score: score as f64, exclusive };
+    set.interval(&Interval::Score(ScoreRange { min: bound(first, false), max: bound(end, true) }), false, 0)
 }
 
 /// A member in the area.

@@ -3,7 +3,8 @@
 use crate::commands::random::RandomCount;
 use crate::commands::{begin_members, reply_empty, reply_null, reply_with_element};
 use crate::context::KeyContext;
-use crate::types::Hash;
+use crate::long_read::sets_aside;
+use crate::types::{Collection, Hash};
 use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, Outcome, Reply};
 
@@ -14,6 +15,10 @@ pub(crate) fn hrandfield(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     }
     let (count, with_values) = RandomCount::take_with(arguments, "WITHVALUES")?;
     let Some(found) = context.find_hash(key)? else { return reply_empty(context) };
+    let available = context.keyspace.collection::<Hash>(context.database_index, found).len();
+    if sets_aside(context, count.length(available), [key]) {
+        return Ok(());
+    }
     let now_ms = context.fields_now_ms();
     let hash = context.keyspace.collection::<Hash>(context.database_index, found);
     let hash = hash.live(now_ms);

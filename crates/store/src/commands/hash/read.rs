@@ -3,9 +3,10 @@
 use crate::commands::generic::scan::{ScanOptions, Scanned, Texts, reply_with_page, take_cursor};
 use crate::commands::reply_with_element;
 use crate::context::KeyContext;
-use crate::types::Hash;
+use crate::long_read::{read_in_steps, sets_aside};
+use crate::types::{Collection, Hash};
 use shoal_formats::listpack::Element;
-use shoal_protocol::{Arguments, Outcome};
+use shoal_protocol::{Arguments, Outcome, Reply};
 
 pub(crate) fn hget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, field) = (arguments.take()?, arguments.take()?);
@@ -40,45 +41,59 @@ pub(crate) fn hstrlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     })
 }
 
-pub(crate) fn hgetall(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let access = context.access;
-    context.read_hash(arguments.take()?, |hash, reply| {
-        let Some(hash) = hash else { return reply.map(0) };
-        reply.map(hash.len());
-        for (field, value) in hash.iter() {
-            if access.gives_up(reply) {
-                break;
-            }
+pub(crate) fn hgetall(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    reply_with_each(
+        context,
+        arguments,
+        |reply, length| reply.map(length),
+        |reply, field, value| {
             reply_with_element(reply, field);
             reply_with_element(reply, value);
-        }
-    })
+        },
+    )
 }
 
 pub(crate) fn hkeys(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    reply_with_each(context, arguments, |(field, _)| field)
+    reply_with_each(context, arguments, begin_array, |reply, field, _| reply_with_element(reply, field))
 }
 
 pub(crate) fn hvals(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    reply_with_each(context, arguments, |(_, value)| value)
+    reply_with_each(context, arguments, begin_array, |reply, _, value| reply_with_element(reply, value))
+}
+
+fn begin_array(reply: &mut Reply<'_>, length: usize) {
+    reply.array(length);
 }
 
 fn reply_with_each(
     context: &mut KeyContext<'_, '_>,
     mut arguments: Arguments<'_>,
-    part: for<'e> fn((Element<'e>, Element<'e>)) -> Element<'e>,
+    begin: fn(&mut Reply<'_>, usize),
+    write: impl Fn(&mut Reply<'_>, Element<'_>, Element<'_>) + Send + 'static,
 ) -> Outcome {
-    let access = context.access;
-    context.read_hash(arguments.take()?, |hash, reply| {
-        let Some(hash) = hash else { return reply.array(0) };
-        reply.array(hash.len());
-        for pair in hash.iter() {
-            if access.gives_up(reply) {
-                break;
+    /// The work of skipping an expired field, as a number of written bytes.
+    const SKIPPED_BYTES: usize = 64;
+    let Some(found) = context.find_hash(arguments.take()?)? else {
+        begin(context.reply, 0);
+        return Ok(());
+    };
+    let (now_ms, mut at) = (context.fields_now_ms(), 0);
+    begin(
+        context.reply,
+        context.keyspace.collection::<Hash>(context.database_index, found).live(now_ms).len(),
+    );
+    read_in_steps(context, found, move |hash: &Hash, slice| {
+        let live = hash.live(now_ms);
+        hash.visit_from(&mut at, |field, value| {
+            if live.shows_element(field) {
+                write(slice.reply, field, value);
+            } else {
+                slice.spend(SKIPPED_BYTES);
             }
-            reply_with_element(reply, part(pair));
-        }
-    })
+            slice.has_room()
+        })
+    });
+    Ok(())
 }
 
 pub(crate) fn hscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -89,6 +104,10 @@ pub(crate) fn hscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let mut next = 0;
     if let Some(found) = context.find_hash(key)? {
         let options = ScanOptions::parse(&mut arguments, Scanned::Fields)?;
+        let length = context.keyspace.collection::<Hash>(context.database_index, found).len();
+        if sets_aside(context, options.count.min(length), [key]) {
+            return Ok(());
+        }
         let hash = context.keyspace.collection::<Hash>(context.database_index, found);
         let hash = hash.live(now_ms);
         next = hash.scan(cursor, options.count, |field, value| {

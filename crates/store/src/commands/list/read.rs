@@ -2,8 +2,9 @@
 
 use super::index_of;
 use crate::commands::random::OUT_OF_RANGE;
-use crate::commands::{index_range, reply_null};
+use crate::commands::{index_range, reply_empty, reply_null};
 use crate::context::KeyContext;
+use crate::long_read::{many_elements, read_in_steps, sets_aside};
 use crate::types::list::{End, Needle};
 use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
@@ -28,13 +29,29 @@ pub(crate) fn lindex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 pub(crate) fn lrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let (start, stop) = (arguments.take_i64()?, arguments.take_i64()?);
-    context.read(key, |list: Option<&List>, reply| {
-        let Some(list) = list else { return reply.array(0) };
-        let range = index_range(start, stop, list.len());
-        reply.array(range.len());
-        list.visit_range(range.start, range.len(), End::Tail, |text| text.write_to(reply));
-    })
+    let Some(found) = context.find_collection::<List>(key)? else { return reply_empty(context) };
+    let length = context.keyspace.collection::<List>(context.database_index, found).len();
+    let mut range = index_range(start, stop, length);
+    context.reply.array(range.len());
+    if !range.is_empty() {
+        read_in_steps(context, found, move |list: &List, slice| {
+            let _ = list.walk(range.start, End::Tail, |text| {
+                text.write_to(slice.reply);
+                range.start += 1;
+                if !range.is_empty() && slice.has_room() {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            });
+            range.is_empty()
+        });
+    }
+    Ok(())
 }
+
+/// This many comparisons take as long as the computation with one element.
+const COMPARISONS_PER_ELEMENT: usize = 8;
 
 /// The options of LPOS.
 struct Search {
@@ -75,8 +92,14 @@ impl Search {
         Ok(search)
     }
 
-    /// Calls `use_index` with the index of each requested match.
-    fn run(&self, list: &List, needle: Needle<'_>, mut use_index: impl FnMut(i64)) {
+    /// Calls `use_index` with the index of each requested match. Returns false if that needs more than `compared_max` comparisons.
+    fn run(
+        &self,
+        list: &List,
+        needle: Needle<'_>,
+        compared_max: usize,
+        mut use_index: impl FnMut(i64),
+    ) -> bool {
         let length = list.len();
         let first = if self.from == End::Head { 0 } else { length.saturating_sub(1) };
         let wanted = match self.count {
@@ -85,7 +108,12 @@ impl Search {
             Some(count) => count,
         };
         let (mut compared, mut matches, mut used) = (0, 0, 0);
+        let mut is_complete = true;
         let _ = list.walk(first, self.from.other(), |text| {
+            if compared == compared_max {
+                is_complete = false;
+                return ControlFlow::Break(());
+            }
             if needle.is(text) {
                 matches += 1;
                 if matches >= self.rank {
@@ -98,21 +126,28 @@ impl Search {
             let is_done = used == wanted || compared == self.max_length;
             if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
+        is_complete
     }
 }
 
 pub(crate) fn lpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, element) = (arguments.take()?, arguments.take()?);
     let search = Search::take(&mut arguments)?;
-    context.read(key, |list: Option<&List>, reply| {
-        let mut indexes = Vec::new();
-        if let Some(list) = list {
-            search.run(list, Needle::new(element), |index| indexes.push(index));
+    let mut indexes = Vec::new();
+    if let Some(found) = context.find_collection::<List>(key)? {
+        // Most searches end early, and need no other thread.
+        let near = many_elements(context).saturating_mul(COMPARISONS_PER_ELEMENT);
+        let list = context.keyspace.collection::<List>(context.database_index, found);
+        let is_complete = search.run(&list, Needle::new(element), near, |index| indexes.push(index));
+        if !is_complete && sets_aside(context, near, [key]) {
+            return Ok(());
         }
-        if search.count.is_none() {
-            return reply.or_null(indexes.pop(), Reply::integer);
-        }
-        reply.array(indexes.len());
-        indexes.into_iter().for_each(|index| reply.integer(index));
-    })
+    }
+    if search.count.is_none() {
+        context.reply.or_null(indexes.pop(), Reply::integer);
+    } else {
+        context.reply.array(indexes.len());
+        indexes.into_iter().for_each(|index| context.reply.integer(index));
+    }
+    Ok(())
 }

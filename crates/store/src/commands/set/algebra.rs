@@ -1,10 +1,13 @@
 //! Intersections, unions and differences of several sets.
 
+use super::read::smembers;
 use crate::commands::operand::{self, Finder, Operand, SET_SCORE};
 use crate::commands::pop::NO_KEYS;
 use crate::commands::{find_all, reply_with_element, store_result};
 use crate::context::{Change, EventClass, KeyContext};
+use crate::database::Found;
 use crate::hasher::Hasher;
+use crate::long_read::sets_aside;
 use crate::types::draft::Drafted;
 use crate::types::{Collection, Set, Settings, Type};
 use shoal_formats::intset::Intset;
@@ -15,8 +18,11 @@ const TOO_MANY_KEYS: ErrorReply = ErrorReply::new("ERR Number of keys can't be g
 const NEGATIVE_LIMIT: ErrorReply = ErrorReply::new("ERR LIMIT can't be negative");
 
 pub(crate) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    if arguments.remaining() == 1 {
+        return smembers(context, arguments);
+    }
     let hasher = context.settings().hasher;
-    with_sets(context, arguments.rest(), |sets, reply| {
+    read_sets(context, arguments.rest(), usize::min, |sets, reply| {
         let (length, mut count) = (reply.deferred(), 0);
         intersect(&ascending(sets), hasher, |member| {
             reply_with_element(reply, member);
@@ -36,7 +42,7 @@ pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     }
     arguments.finish()?;
     let hasher = context.settings().hasher;
-    with_sets(context, keys.into_iter(), |sets, reply| {
+    read_sets(context, keys.into_iter(), usize::min, |sets, reply| {
         let mut count = 0;
         intersect(&ascending(sets), hasher, |_| {
             count += 1;
@@ -49,6 +55,12 @@ pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Argume
 pub(crate) fn sinterstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     store(context, arguments, "sinterstore", |sets, settings| {
         let sets = ascending(sets);
+        if let [only] = sets[..]
+            && only.table().is_some()
+            && stays_table(only.len(), settings)
+        {
+            return only.clone();
+        }
         if let [Set::Integers(first), Set::Integers(second)] = sets[..]
             && first.len() <= settings.limits.set_max_intset_entries
         {
@@ -64,14 +76,16 @@ pub(crate) fn sinterstore(context: &mut KeyContext<'_, '_>, arguments: Arguments
 }
 
 pub(crate) fn sunion(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    if arguments.remaining() == 1 {
+        return smembers(context, arguments);
+    }
     let settings = context.settings();
-    with_sets(context, arguments.rest(), |sets, reply| {
+    read_sets(context, arguments.rest(), usize::saturating_add, |sets, reply| {
         let sets: Vec<_> = sets.into_iter().flatten().collect();
-        let total: usize = sets.iter().map(|set| set.len()).sum();
         match sets[..] {
             [only] => reply_with_set(reply, only),
             // A small result has the order of its encoding, as in Redis.
-            _ if total <= settings.limits.set_max_listpack_entries => {
+            _ if total_len(&sets) <= settings.limits.set_max_listpack_entries => {
                 reply_with_set(reply, &united_set(&sets, settings));
             }
             _ => reply_with_members(reply, &unite(&sets, settings.hasher)),
@@ -87,12 +101,17 @@ pub(crate) fn sunionstore(context: &mut KeyContext<'_, '_>, arguments: Arguments
 
 pub(crate) fn sdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let settings = context.settings();
-    with_sets(context, arguments.rest(), |sets, reply| match Subtraction::of(arguments.rest(), sets) {
-        Subtraction::Empty => reply.set(0),
-        Subtraction::Each(first, others) => {
-            reply_with_members(reply, &subtract_each(first, &others, settings));
+    let of_first = |first, _| first;
+    read_sets(context, arguments.rest(), of_first, |sets, reply| {
+        match Subtraction::of(arguments.rest(), sets) {
+            Subtraction::Empty => reply.set(0),
+            Subtraction::Each(first, others) => {
+                reply_with_members(reply, &subtract_each(first, &others, settings));
+            }
+            Subtraction::Whole(first, others) => {
+                reply_with_set(reply, &subtract_whole(first, &others, settings))
+            }
         }
-        Subtraction::Whole(first, others) => reply_with_set(reply, &subtract_whole(first, &others, settings)),
     })
 }
 
@@ -100,6 +119,12 @@ pub(crate) fn sdiffstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     store(context, arguments, "sdiffstore", |sets, settings| {
         match Subtraction::of(arguments.rest().skip(1), sets) {
             Subtraction::Empty => Set::default(),
+            Subtraction::Each(first, others) | Subtraction::Whole(first, others)
+                if first.table().is_some()
+                    && stays_table(first.len().saturating_sub(2 * total_len(&others)), settings) =>
+            {
+                without(first.clone(), &others, settings)
+            }
             Subtraction::Each(first, others) => {
                 Set::from_distinct(&subtract_each(first, &others, settings), false, settings)
             }
@@ -125,9 +150,42 @@ fn with_sets<'q, R>(
     use_sets: impl FnOnce(Vec<Option<&Set>>, &mut Reply<'_>) -> R,
 ) -> Result<R, ErrorReply> {
     let found = find_all(context, keys, Type::Set)?;
+    Ok(with_found(context, found, use_sets))
+}
+
+/// Like [`with_sets`], but many members are read on another thread. `work` joins the lengths to the number of visited members.
+fn read_sets<'q>(
+    context: &mut KeyContext<'_, '_>,
+    keys: impl Iterator<Item = &'q [u8]> + Clone,
+    work: impl Fn(usize, usize) -> usize,
+    use_sets: impl FnOnce(Vec<Option<&Set>>, &mut Reply<'_>),
+) -> Outcome {
+    let found = find_all(context, keys.clone(), Type::Set)?;
+    let length = |found| context.keyspace.collection::<Set>(context.database_index, found).len();
+    let members = found.iter().map(|found| found.map_or(0, length)).reduce(work).unwrap_or(0);
+    if !sets_aside(context, members, keys) {
+        with_found(context, found, use_sets);
+    }
+    Ok(())
+}
+
+fn with_found<R>(
+    context: &mut KeyContext<'_, '_>,
+    found: Vec<Option<Found>>,
+    use_sets: impl FnOnce(Vec<Option<&Set>>, &mut Reply<'_>) -> R,
+) -> R {
     let set = |found| context.keyspace.collection::<Set>(context.database_index, found);
     let sets: Vec<_> = found.into_iter().map(|found| found.map(set)).collect();
-    Ok(use_sets(sets.iter().map(Option::as_deref).collect(), context.reply))
+    use_sets(sets.iter().map(Option::as_deref).collect(), context.reply)
+}
+
+fn total_len(sets: &[&Set]) -> usize {
+    sets.iter().map(|set| set.len()).sum()
+}
+
+/// Whether a result of this length must be a table. A large operand can then share its parts with it.
+fn stays_table(length: usize, settings: Settings<'_>) -> bool {
+    length > settings.limits.set_max_intset_entries.max(settings.limits.set_max_listpack_entries)
 }
 
 /// The sets in ascending order of size. The result is empty if one of the sets is empty.
@@ -160,6 +218,19 @@ fn unite<'a>(sets: &[&'a Set], hasher: Hasher) -> Vec<Drafted<'a>> {
 fn united_set(sets: &[&Set], settings: Settings<'_>) -> Set {
     /// Intsets with up to this many integers in total are united by sorting, which needs no hashes.
     const SORTED_MAX: usize = 4096;
+    if let Some(largest) = sets.iter().max_by_key(|set| set.len())
+        && largest.table().is_some()
+        && stays_table(largest.len(), settings)
+    {
+        let mut result = Set::clone(largest);
+        for set in sets.iter().filter(|set| !std::ptr::eq(**set, *largest)) {
+            set.visit_from(&mut 0, |member| {
+                result.insert_element(member, settings);
+                true
+            });
+        }
+        return result;
+    }
     let mut integers = Vec::new();
     for set in sets {
         match set {
@@ -190,7 +261,7 @@ impl<'k> Subtraction<'k> {
         }
         let others: Vec<_> = sets.flatten().collect();
         let each = first.len() * (others.len() + 1);
-        let whole = first.len() + others.iter().map(|set| set.len()).sum::<usize>();
+        let whole = first.len() + total_len(&others);
         // A search ends early if one of the first sets has the member. So its estimated cost is halved.
         if each / 2 <= whole { Self::Each(first, others) } else { Self::Whole(first, others) }
     }
@@ -201,7 +272,10 @@ fn subtract_each<'a>(first: &'a Set, others: &[&'a Set], settings: Settings<'_>)
 }
 
 fn subtract_whole(first: &Set, others: &[&Set], settings: Settings<'_>) -> Set {
-    let mut result = Set::from_distinct(&subtract_each(first, &[], settings), false, settings);
+    without(Set::from_distinct(&subtract_each(first, &[], settings), false, settings), others, settings)
+}
+
+fn without(mut result: Set, others: &[&Set], settings: Settings<'_>) -> Set {
     for set in others {
         if result.is_empty() {
             break;

@@ -4,6 +4,7 @@ use crate::commands::generic::scan::{ScanOptions, Scanned, Texts, reply_with_pag
 use crate::commands::random::RandomCount;
 use crate::commands::{reply_empty, reply_null, reply_with_element};
 use crate::context::KeyContext;
+use crate::long_read::{read_in_steps, sets_aside};
 use crate::types::{Collection, Set};
 use shoal_protocol::{Arguments, Outcome, errors};
 
@@ -28,17 +29,19 @@ pub(crate) fn smismember(context: &mut KeyContext<'_, '_>, mut arguments: Argume
 }
 
 pub(crate) fn smembers(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let access = context.access;
-    context.read(arguments.take()?, |set: Option<&Set>, reply| {
-        let Some(set) = set else { return reply.set(0) };
-        reply.set(set.len());
-        for member in set.iter() {
-            if access.gives_up(reply) {
-                break;
-            }
-            reply_with_element(reply, member);
-        }
-    })
+    let Some(found) = context.find_collection::<Set>(arguments.take()?)? else {
+        context.reply.set(0);
+        return Ok(());
+    };
+    context.reply.set(context.keyspace.collection::<Set>(context.database_index, found).len());
+    let mut at = 0;
+    read_in_steps(context, found, move |set: &Set, slice| {
+        set.visit_from(&mut at, |member| {
+            reply_with_element(slice.reply, member);
+            slice.has_room()
+        })
+    });
+    Ok(())
 }
 
 pub(crate) fn srandmember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -51,6 +54,12 @@ pub(crate) fn srandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     let Some(found) = context.find_collection::<Set>(key)? else {
         return if count.is_some() { reply_empty(context) } else { reply_null(context) };
     };
+    if let Some(count) = count
+        && let available = context.keyspace.collection::<Set>(context.database_index, found).len()
+        && sets_aside(context, count.length(available), [key])
+    {
+        return Ok(());
+    }
     let set = context.keyspace.collection::<Set>(context.database_index, found);
     let reply = &mut *context.reply;
     let Some(count) = count else {
@@ -78,6 +87,10 @@ pub(crate) fn sscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let mut next = 0;
     if let Some(found) = context.find_collection::<Set>(key)? {
         let options = ScanOptions::parse(&mut arguments, Scanned::Members)?;
+        let length = context.keyspace.collection::<Set>(context.database_index, found).len();
+        if sets_aside(context, options.count.min(length), [key]) {
+            return Ok(());
+        }
         let set = context.keyspace.collection::<Set>(context.database_index, found);
         next = set.scan(cursor, options.count, |member| page.push_match(&options, member, |_| ()));
     }

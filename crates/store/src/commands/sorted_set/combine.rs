@@ -5,10 +5,12 @@ use crate::commands::begin_members;
 use crate::commands::operand::{self, Finder, Operand};
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
+use crate::entry::Value;
 use crate::hasher::Hasher;
 use crate::keyspace::CollectionRef;
+use crate::long_read::sets_aside;
 use crate::types::draft::{self, Drafted};
-use crate::types::{Set, SortedSet, Type};
+use crate::types::{Collection, Set, SortedSet, Type};
 use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Reply, errors, number};
 
@@ -64,6 +66,8 @@ struct Query<'q> {
     with_scores: bool,
     /// The maximum number of members to count, or 0 for all.
     limit: usize,
+    /// The number of members that the operation visits.
+    visited: usize,
 }
 
 /// The result of a command.
@@ -88,15 +92,25 @@ impl<'q> Query<'q> {
             return Err(ErrorReply::from(format!("ERR at least 1 input key is needed for '{name}' command")));
         };
         let keys = arguments.take_many(count)?;
+        let mut visited = None;
         for key in &keys {
-            if let Some(found) = context.find_for_read(key)
-                && !matches!(context.database().entry(found).kind(), Type::SortedSet | Type::Set)
-            {
-                return Err(errors::WRONG_TYPE);
-            }
+            let entry = context.find_for_read(key).map(|found| context.database().entry(found));
+            let length = match entry.as_ref().map(|entry| entry.value()) {
+                None => 0,
+                Some(Value::SortedSet(set)) => set.len(),
+                Some(Value::Set(set)) => set.len(),
+                Some(_) => return Err(errors::WRONG_TYPE),
+            };
+            visited = Some(visited.map_or(length, |before: usize| match operation {
+                Operation::Union => before + length,
+                Operation::Intersection => before.min(length),
+                Operation::Difference => before,
+            }));
         }
+        let visited = visited.unwrap_or(0);
         let weights = vec![1.0; count];
-        let mut query = Self { keys, weights, aggregate: Aggregate::Sum, with_scores: false, limit: 0 };
+        let mut query =
+            Self { keys, weights, aggregate: Aggregate::Sum, with_scores: false, limit: 0, visited };
         let weighs = operation != Operation::Difference && outlet != Outlet::Count;
         while !arguments.is_empty() {
             if weighs && arguments.remaining() > count && arguments.take_keyword("WEIGHTS") {
@@ -175,6 +189,9 @@ fn reply_with_members(
     name: &str,
 ) -> Outcome {
     let query = Query::take(context, &mut arguments, operation, Outlet::Members, name)?;
+    if sets_aside(context, query.visited, query.keys.iter().copied()) {
+        return Ok(());
+    }
     let hasher = context.settings().hasher;
     query.with_inputs(context, |inputs, reply| {
         let mut members = combine(inputs, operation, query.aggregate, hasher);
@@ -208,10 +225,16 @@ fn store_members(
     let destination = arguments.take()?;
     let query = Query::take(context, &mut arguments, operation, Outlet::Store, name)?;
     let settings = context.settings();
-    let result = query.with_inputs(context, |inputs, _| {
-        SortedSet::from_distinct(combine(inputs, operation, query.aggregate, settings.hasher), settings)
+    let keeps_scores = !matches!(query.aggregate, Aggregate::Count);
+    let result = query.with_inputs(context, |inputs, _| match inputs[..] {
+        [Input { operand: Operand::SortedSet(only), weight: 1.0 }]
+            if keeps_scores && only.must_be_tree(settings) =>
+        {
+            only.clone()
+        }
+        _ => SortedSet::from_distinct(combine(inputs, operation, query.aggregate, settings.hasher), settings),
     });
-    if matches!(query.aggregate, Aggregate::Count) && !context.effects.skip_propagation {
+    if !keeps_scores && !context.effects.skip_propagation {
         propagate_members(context, destination, &result);
     }
     store(context, destination, result, Change::new(EventClass::SortedSet, name));
@@ -235,6 +258,9 @@ fn propagate_members(context: &mut KeyContext<'_, '_>, key: &[u8], result: &Sort
 
 pub(crate) fn zintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let query = Query::take(context, &mut arguments, Operation::Intersection, Outlet::Count, "zintercard")?;
+    if sets_aside(context, query.visited, query.keys.iter().copied()) {
+        return Ok(());
+    }
     let hasher = context.settings().hasher;
     query.with_inputs(context, |inputs, reply| {
         let mut count = 0;

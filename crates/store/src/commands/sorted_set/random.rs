@@ -4,6 +4,7 @@ use super::write_scored;
 use crate::commands::random::RandomCount;
 use crate::commands::{begin_members, reply_empty, reply_with_element};
 use crate::context::KeyContext;
+use crate::long_read::sets_aside;
 use crate::types::{Collection, SortedSet};
 use shoal_protocol::{Arguments, Outcome};
 use shoal_state_machine::Rng;
@@ -16,6 +17,10 @@ pub(crate) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     }
     let (count, with_scores) = RandomCount::take_with(arguments, "WITHSCORES")?;
     let Some(found) = context.find_collection::<SortedSet>(key)? else { return reply_empty(context) };
+    let available = context.keyspace.collection::<SortedSet>(context.database_index, found).len();
+    if sets_aside(context, count.length(available), [key]) {
+        return Ok(());
+    }
     let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
     let (reply, rng) = (&mut *context.reply, &mut *context.rng);
     let length = count.length(set.len());

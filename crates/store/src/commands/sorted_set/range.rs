@@ -1,8 +1,9 @@
 //! ZRANGE, the commands it replaces, and ZRANGESTORE.
 
 use super::{lex_interval, score_interval, store, write_scored};
-use crate::commands::{begin_members, index_range, reply_with_element};
+use crate::commands::{begin_members, index_range, reply_empty, reply_with_element};
 use crate::context::{Change, EventClass, KeyContext};
+use crate::long_read::read_in_steps;
 use crate::types::draft::Drafted;
 use crate::types::sorted_set::Interval;
 use crate::types::{Collection, SortedSet};
@@ -139,21 +140,32 @@ fn reply_with_range(
 ) -> Outcome {
     let key = arguments.take()?;
     let query = Query::take(&mut arguments, preset)?;
-    context.read(key, |set: Option<&SortedSet>, reply| {
-        let Some(set) = set else { return reply.array(0) };
-        let range = query.indexes(set);
-        begin_members(reply, range.len(), query.with_scores);
-        let mut members = set.range(range);
-        if !query.with_scores {
-            while let Some(member) = members.next_member(query.backwards) {
-                reply_with_element(reply, member);
+    let Some(found) = context.find_collection::<SortedSet>(key)? else { return reply_empty(context) };
+    let mut range = query.indexes(&context.keyspace.collection::<SortedSet>(context.database_index, found));
+    let Query { backwards, with_scores, .. } = query;
+    begin_members(context.reply, range.len(), with_scores);
+    read_in_steps(context, found, move |set: &SortedSet, slice| {
+        let mut members = set.range(range.clone());
+        if with_scores {
+            while let Some((member, score)) = if backwards { members.next_back() } else { members.next() } {
+                write_scored(slice.reply, member, score, true);
+                if !slice.has_room() {
+                    break;
+                }
             }
-        } else if query.backwards {
-            members.rev().for_each(|(member, score)| write_scored(reply, member, score, true));
         } else {
-            members.for_each(|(member, score)| write_scored(reply, member, score, true));
+            while let Some(member) = members.next_member(backwards) {
+                reply_with_element(slice.reply, member);
+                if !slice.has_room() {
+                    break;
+                }
+            }
         }
-    })
+        let left = members.len();
+        range = if backwards { range.start..range.start + left } else { range.end - left..range.end };
+        left == 0
+    });
+    Ok(())
 }
 
 pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -163,8 +175,13 @@ pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     let mut result = SortedSet::default();
     if let Some(found) = context.find_collection::<SortedSet>(source)? {
         let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-        let members = set.range(query.indexes(&set)).map(|(member, score)| Drafted::new(member, score));
-        result = SortedSet::from_distinct(members.collect(), settings);
+        let range = query.indexes(&set);
+        result = if range.len() == set.len() && set.must_be_tree(settings) {
+            SortedSet::clone(&set)
+        } else {
+            let members = set.range(range).map(|(member, score)| Drafted::new(member, score));
+            SortedSet::from_distinct(members.collect(), settings)
+        };
     }
     store(context, destination, result, Change::new(EventClass::SortedSet, "zrangestore"));
     Ok(())

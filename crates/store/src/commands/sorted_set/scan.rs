@@ -2,7 +2,8 @@
 
 use crate::commands::generic::scan::{ScanOptions, Scanned, Texts, reply_with_page, take_cursor};
 use crate::context::KeyContext;
-use crate::types::SortedSet;
+use crate::long_read::sets_aside;
+use crate::types::{Collection, SortedSet};
 use shoal_protocol::number::DoubleText;
 use shoal_protocol::{Arguments, Outcome};
 
@@ -13,6 +14,10 @@ pub(crate) fn zscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let mut next = 0;
     if let Some(found) = context.find_collection::<SortedSet>(key)? {
         let options = ScanOptions::parse(&mut arguments, Scanned::ScoredMembers)?;
+        let length = context.keyspace.collection::<SortedSet>(context.database_index, found).len();
+        if sets_aside(context, options.count.min(length), [key]) {
+            return Ok(());
+        }
         let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
         // Unlike all other replies, ZSCAN of large sets has scores with 17 digits, as in Redis.
         let text =

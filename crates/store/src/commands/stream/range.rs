@@ -1,8 +1,10 @@
 //! Commands for the entries of a stream: XRANGE, XREVRANGE, XLEN and XSETID.
 
-use super::{ids, reply_entries};
+use super::{at_most, ids, reply_entry};
+use crate::commands::reply_empty;
 use crate::context::{Change, Editor, EventClass, KeyContext};
-use crate::types::stream::{Stream, StreamId};
+use crate::long_read::{Slice, read_in_steps};
+use crate::types::stream::{Stream, StreamEntry, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
 const NEGATIVE_ENTRIES_ADDED: ErrorReply = ErrorReply::new("ERR entries_added must be positive");
@@ -33,15 +35,84 @@ fn range(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, backwar
         count = Some(arguments.take_i64()?.max(0) as u64);
     }
     arguments.finish()?;
-    context.read(key, |stream: Option<&Stream>, reply| {
-        let Some(stream) = stream else { return reply.array(0) };
-        let entries = stream.log().entries(start, end);
-        match count {
-            Some(0) => reply.null_array(),
-            _ if backwards => reply_entries(reply, entries.backwards(), count.unwrap_or(0)),
-            _ => reply_entries(reply, entries, count.unwrap_or(0)),
+    let Some(found) = context.find_collection::<Stream>(key)? else { return reply_empty(context) };
+    if count == Some(0) {
+        context.reply.null_array();
+        return Ok(());
+    }
+    let whole = Cursor { start, end, left: at_most(count.unwrap_or(0)), backwards };
+    let mut phase = Phase::Trying;
+    read_in_steps(context, found, move |stream: &Stream, slice| phase.step(whole, stream, slice));
+    Ok(())
+}
+
+/// The entries that are left of a range.
+#[derive(Clone, Copy)]
+struct Cursor {
+    start: StreamId,
+    end: StreamId,
+    left: usize,
+    backwards: bool,
+}
+
+impl Cursor {
+    /// Visits entries until `visit` returns false. Returns true at the end.
+    #[inline]
+    fn visit(&mut self, stream: &Stream, mut visit: impl FnMut(&StreamEntry<'_>) -> bool) -> bool {
+        let (entries, backwards) = (stream.log().entries(self.start, self.end), self.backwards);
+        let stops = |entry: StreamEntry<'_>| {
+            self.left -= 1;
+            (!visit(&entry) || self.left == 0).then_some(entry.id)
+        };
+        let last = if backwards { entries.backwards().find_map(stops) } else { { entries }.find_map(stops) };
+        let Some(next) = last.and_then(if backwards { StreamId::previous } else { StreamId::next }) else {
+            return true;
+        };
+        *(if backwards { &mut self.end } else { &mut self.start }) = next;
+        self.left == 0 || self.start > self.end
+    }
+}
+
+/// A reply begins with its number of entries. So a range that does not fit into the first slice is counted first.
+enum Phase {
+    Trying,
+    Counting(Cursor),
+    Writing(Cursor),
+}
+
+impl Phase {
+    #[inline]
+    fn step(&mut self, whole: Cursor, stream: &Stream, slice: &mut Slice<'_, '_>) -> bool {
+        /// The work of counting an entry, as a number of written bytes.
+        const COUNTED_BYTES: usize = 16;
+        let write = |slice: &mut Slice<'_, '_>, entry: &StreamEntry<'_>| {
+            reply_entry(slice.reply, entry);
+            slice.has_room()
+        };
+        match self {
+            Self::Trying => {
+                let (mark, length, mut cursor) = (slice.reply.output().mark(), slice.reply.deferred(), whole);
+                if cursor.visit(stream, |entry| write(slice, entry)) {
+                    slice.reply.finish_array(length, whole.left - cursor.left);
+                    return true;
+                }
+                slice.reply.output().truncate(mark);
+                *self = Self::Counting(cursor);
+            }
+            Self::Counting(cursor) => {
+                let has_ended = cursor.visit(stream, |_| {
+                    slice.spend(COUNTED_BYTES);
+                    slice.has_room()
+                });
+                if has_ended {
+                    slice.reply.array(whole.left - cursor.left);
+                    *self = Self::Writing(whole);
+                }
+            }
+            Self::Writing(cursor) => return cursor.visit(stream, |entry| write(slice, entry)),
         }
-    })
+        false
+    }
 }
 
 pub(crate) fn xlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

@@ -2,8 +2,11 @@
 //! cell (Crochemore et al., "A fast and practical bit-vector algorithm for the longest common subsequence problem", 2001).
 
 use crate::context::KeyContext;
+use crate::long_read::sets_aside;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 
+/// Filling this many cells of the table takes as long as the computation with one element.
+const CELLS_PER_ELEMENT: usize = 2048;
 /// The error for a key of another type. LCS has a different text from other commands.
 const NOT_STRINGS: ErrorReply = ErrorReply::new("ERR The specified keys must contain string values");
 const LENGTH_OR_INDEX: ErrorReply =
@@ -42,9 +45,13 @@ impl Options {
 
 pub(crate) fn lcs(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     // Both keys are looked up, and their misses counted, before the types are checked.
-    let (first, second) = (string_of(context, arguments.take()?), string_of(context, arguments.take()?));
+    let keys = [arguments.take()?, arguments.take()?];
+    let [first, second] = keys.map(|key| string_of(context, key));
     let (Some(first), Some(second)) = (first, second) else { return Err(NOT_STRINGS) };
     let options = Options::parse(&mut arguments)?;
+    if sets_aside(context, first.len().saturating_mul(second.len()) / CELLS_PER_ELEMENT, keys) {
+        return Ok(());
+    }
     let table = Table::fill(&first, &second, context.options.max_string_bytes)?;
     let length = table.length();
     if options.length_only {

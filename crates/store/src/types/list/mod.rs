@@ -214,13 +214,14 @@ impl List {
         }
     }
 
-    /// The parts in order, as files keep them.
-    pub fn parts(&self) -> impl Iterator<Item = Part<'_>> {
+    /// The parts from an index on, as files keep them.
+    pub fn parts_from(&self, index: usize) -> impl Iterator<Item = Part<'_>> {
         let (listpack, quicklist) = match self {
-            Self::Packed(listpack) => (Some(listpack), None),
+            Self::Packed(listpack) => ((index == 0).then_some(listpack), None),
             Self::Quick(quicklist) => (None, Some(quicklist)),
         };
-        let nodes = quicklist.into_iter().flat_map(|quicklist| quicklist.nodes()).map(Node::part);
+        let nodes =
+            quicklist.into_iter().flat_map(move |quicklist| quicklist.nodes().skip(index)).map(Node::part);
         listpack.map(|listpack| Part::Packed(Cow::Borrowed(listpack))).into_iter().chain(nodes)
     }
 }

@@ -147,7 +147,7 @@ proptest! {
             check(&list, &model, &limits);
         }
         let mut copy = Quicklist::new(&limits);
-        for part in list.parts() {
+        for part in list.parts_from(0) {
             match part {
                 Part::Packed(listpack) => copy.push_packed(listpack.into_owned()),
                 Part::Plain(bytes) => copy.push_plain(Arc::new(bytes.into_owned())),

@@ -94,6 +94,11 @@ impl SortedSet {
         Some(set)
     }
 
+    /// Whether a new set with the same members would be a tree, like this one.
+    pub fn must_be_tree(&self, settings: Settings<'_>) -> bool {
+        matches!(self, Self::Tree(tree) if !allows_packed(settings, tree.len(), 0))
+    }
+
     /// The listpack of a small set, as files keep it.
     pub fn as_listpack(&self) -> Option<&Listpack> {
         match self {

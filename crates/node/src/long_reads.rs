@@ -1,0 +1,213 @@
+//! The replies that are still being written (`shoal_store::long_read`). Each fills a gap in the output of its client.
+//!
+//! ```text
+//!  output:  [ earlier replies │ first slices │ gap │ later replies and messages │ gap │ … ]
+//!                                               ▲ the next slice, when little is left before it
+//! ```
+//!
+//! So a reply keeps its place, later commands of the client run at once, and a client that does not read gets no further slices.
+
+use crate::base::{Base, Below};
+use shoal_protocol::{Command, OutputBuffer, OwnedRequest, Reply, Request};
+use shoal_server_core::{Close, Handle, Session};
+use shoal_state_machine::Monotonic;
+use shoal_store::long_read::{LongRead, Progress};
+use std::collections::{BTreeMap, VecDeque};
+
+/// After this time in one turn, the other clients get their slices in the next turn.
+const TURN_US: u64 = 250;
+/// The time between two measurements of the memory that reads hold.
+const REVIEW_MS: u64 = 10;
+
+#[derive(Debug)]
+pub(crate) struct Running {
+    read: LongRead,
+    command: &'static Command,
+    request: OwnedRequest,
+    is_resp3: bool,
+    first_us: u64,
+    /// The time of the steps after the command itself.
+    later_us: u64,
+    reply_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct LongReads {
+    /// The reads of each client, in the order of its gaps. No list is empty. Each read has cost a first slice or a request, so
+    /// the limits of clients bound the lists.
+    readers: BTreeMap<Handle, VecDeque<Running>>,
+    /// The client that comes first in the next turn.
+    next: u32,
+    reviewed_at: Monotonic,
+    view_bytes: u64,
+}
+
+impl Running {
+    /// `first` has the microseconds and the bytes that the command has used so far.
+    pub fn new(
+        read: LongRead,
+        session: &Session,
+        (command, request): (&'static Command, &Request<'_>),
+        (first_us, reply_bytes): (u64, usize),
+    ) -> Self {
+        let request = OwnedRequest::copy(request);
+        Self { read, command, request, is_resp3: session.is_resp3, first_us, later_us: 0, reply_bytes }
+    }
+
+    /// Writes the whole rest now, for a client whose output cannot have a gap.
+    pub fn finish_at_once(mut self, below: &mut Below<'_>, session: &mut Session) {
+        loop {
+            match self.step(below, &mut session.output) {
+                Progress::Continues => {}
+                Progress::Needs(job) => job.run(|| below.host.stopwatch_us()),
+                Progress::Ended { .. } => return self.end(below, session),
+            }
+        }
+    }
+
+    fn step(&mut self, below: &mut Below<'_>, output: &mut OutputBuffer) -> Progress {
+        let handler = shoal_store::commands::handler(self.command.id).expect("only data commands read long");
+        let (began_us, before_bytes) = (below.host.stopwatch_us(), output.len());
+        let (mut reply, slice_bytes) = (Reply::new(output, self.is_resp3), slice_bytes(below));
+        let progress =
+            self.read.step(below.dataset.keys(), (handler, &self.request), &mut reply, slice_bytes);
+        if let (_, Some(code)) = reply.errors() {
+            below.core.stats.count_error(code);
+            below.core.stats.command(self.command.id).failed_calls += 1;
+        }
+        self.reply_bytes += output.len() - before_bytes;
+        self.later_us += below.host.stopwatch_us().saturating_sub(began_us);
+        if let Progress::Ended { elsewhere_us } = progress {
+            self.later_us += elsewhere_us;
+        }
+        progress
+    }
+
+    /// Records the command with its whole cost, and frees its views.
+    fn end(self, below: &mut Below<'_>, session: &Session) {
+        let (core, request) = (&mut below.base.core, self.request.as_request());
+        core.stats.command(self.command.id).duration_us += self.later_us;
+        core.stats.command_us += self.later_us;
+        core.record_if_slow(below.now, session, (self.command, &request), self.first_us + self.later_us);
+        core.record_sizes(below.now, session, (self.command, &request), self.reply_bytes);
+        let garbage = self.read.end();
+        if !garbage.is_empty() {
+            below.host.process().free(garbage);
+        }
+    }
+}
+
+impl LongReads {
+    /// Leaves a gap for the rest of a reply.
+    pub fn begin(&mut self, (handle, session): (Handle, &mut Session), running: Running) {
+        session.output.leave_gap();
+        self.readers.entry(handle).or_default().push_back(running);
+    }
+
+    /// The old values that count as the memory of clients, and in the accounts of the keyspace too.
+    pub fn view_bytes(&self) -> u64 {
+        self.view_bytes
+    }
+
+    #[inline]
+    pub fn has_work(&self, base: &Base) -> bool {
+        !self.readers.is_empty() && self.next_ready(base, 0).is_some()
+    }
+
+    /// Writes a slice for the clients that can take one, for a short time.
+    #[inline]
+    pub fn work(&mut self, below: &mut Below<'_>) {
+        if !self.readers.is_empty() {
+            self.write_slices(below);
+        }
+    }
+
+    fn write_slices(&mut self, below: &mut Below<'_>) {
+        /// The bound of a turn whose clock stands still.
+        const STEPS_MAX: usize = 256;
+        let until_us = below.host.stopwatch_us() + TURN_US;
+        for _ in 0..STEPS_MAX {
+            let next = self.next_ready(below, self.next).or_else(|| self.next_ready(below, 0));
+            let Some(handle) = next else { break };
+            self.next = handle.0 + 1;
+            self.write_slice(below, handle);
+            if below.host.stopwatch_us() >= until_us {
+                break;
+            }
+        }
+        if below.now.monotonic.ms_since(self.reviewed_at) >= REVIEW_MS {
+            self.review(below);
+        }
+    }
+
+    fn next_ready(&self, base: &Base, from: u32) -> Option<Handle> {
+        let slice_bytes = slice_bytes(base);
+        let takes_slice =
+            |session: &Session| session.close != Close::Now && session.output.is_gap_within(slice_bytes);
+        let (handle, _) = self.readers.range(Handle(from)..).find(|(handle, reads)| {
+            base.core.clients.session(**handle).is_some_and(takes_slice)
+                && reads.front().is_some_and(|running| running.read.is_ready())
+        })?;
+        Some(*handle)
+    }
+
+    fn write_slice(&mut self, below: &mut Below<'_>, handle: Handle) {
+        let Some(reads) = self.readers.get_mut(&handle) else { return };
+        let (Some(running), Some(mut session)) = (reads.front_mut(), below.core.clients.take(handle)) else {
+            return;
+        };
+        let mut slice = OutputBuffer::new();
+        let progress = running.step(below, &mut slice);
+        let has_ended = matches!(progress, Progress::Ended { .. });
+        session.output.fill_gap(&mut slice, has_ended);
+        if let Progress::Needs(job) = progress {
+            below.host.process().run_aside(job);
+        }
+        if let Some(running) = reads.pop_front_if(|_| has_ended) {
+            running.end(below, &session);
+        }
+        if reads.is_empty() {
+            self.forget(below, handle, &mut session);
+        }
+        below.base.core.end_request(below.now, below.host, handle, session, true);
+        // A connection may have waited for the end of an empty rest.
+        below.core.clients.mark_pending(handle);
+    }
+
+    /// Counts the memory of the reads for their clients, and applies the limits.
+    fn review(&mut self, below: &mut Below<'_>) {
+        (self.reviewed_at, self.view_bytes) = (below.now.monotonic, 0);
+        for (&handle, reads) in &self.readers {
+            let Some(session) = below.core.clients.session_mut(handle) else { continue };
+            let view_bytes: usize = reads.iter().map(|running| running.read.view_bytes()).sum();
+            let own_bytes = |running: &Running| running.read.own_bytes() + running.request.size_bytes();
+            session.memory.view_bytes = view_bytes;
+            session.memory.long_read_bytes = view_bytes + reads.iter().map(own_bytes).sum::<usize>();
+            self.view_bytes += view_bytes as u64;
+            let waiting_bytes = session.output.len() + session.memory.long_read_bytes;
+            below.core.record_output(handle, waiting_bytes);
+        }
+        below.base.core.check_output_limits(below.now, below.host);
+    }
+
+    /// Ends the reads of a client.
+    pub fn forget(&mut self, below: &mut Below<'_>, handle: Handle, session: &mut Session) {
+        self.view_bytes =
+            self.view_bytes.saturating_sub(std::mem::take(&mut session.memory.view_bytes) as u64);
+        session.memory.long_read_bytes = 0;
+        self.readers.remove(&handle).into_iter().flatten().for_each(|running| running.end(below, session));
+    }
+}
+
+/// Reads that have begun continue in slices, even after the directive has turned them off.
+fn slice_bytes(base: &Base) -> usize {
+    /// The default of `reply-slice-size`.
+    const USUAL_BYTES: usize = 128 * 1024;
+    match base.core.config.reply_slice_size_bytes {
+        0 => USUAL_BYTES,
+        bytes => bytes as usize,
+    }
+}
+
+#[cfg(test)]
+mod tests;

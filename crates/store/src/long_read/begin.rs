@@ -1,0 +1,118 @@
+//! The functions with which handlers begin long reads.
+
+use super::aside::{Aside, Moment};
+use super::{LongRead, Slice, Work};
+use crate::batch::SAMPLES;
+use crate::context::KeyContext;
+use crate::database::Found;
+use crate::entry::Value;
+use crate::types::Collection;
+
+/// The work of computing with one element or listing one key, as a number of written bytes.
+const ELEMENT_BYTES: usize = 16;
+/// A command that is computed on another thread needs at most this memory for an element, besides its text.
+const COMPUTED_ELEMENT_BYTES: usize = 128;
+/// Behind an unfinished reply, the first slice is only this fraction (1/32). So a client that does not read holds little.
+const BEHIND_SHARE: usize = 32;
+/// The first change behind a view clones the list of parts. A first slice of this many allocations per byte takes longer, so
+/// reads of a small share of a huge value cost no such clone.
+const ALLOCATIONS_PER_BYTE: usize = 16;
+
+/// Writes the rest of a reply in slices. `step` writes at least one element, and returns true at the end.
+#[inline]
+pub(crate) fn read_value_in_steps(
+    context: &mut KeyContext<'_, '_>,
+    found: Found,
+    mut step: impl FnMut(Value<'_>, &mut Slice<'_, '_>) -> bool + Send + 'static,
+) {
+    let entry = context.keyspace.database(context.database_index).entry(found);
+    let (access, reply) = (context.access, &mut *context.reply);
+    let first_bytes = match (access.slice_bytes, access.reply_max_bytes) {
+        (0, 0) => usize::MAX,
+        (0, max_bytes) => max_bytes,
+        (slice_bytes, _) if reply.output().has_gap() => slice_bytes.div_ceil(BEHIND_SHARE),
+        (slice_bytes, _) => slice_bytes,
+    };
+    let mut steps_left = None;
+    while !step(entry.value(), &mut Slice::new(reply, first_bytes)) && !access.gives_up(reply) {
+        let further_steps = || entry.free_effort() / ALLOCATIONS_PER_BYTE / access.slice_bytes;
+        if access.slice_bytes > 0 {
+            steps_left = steps_left.unwrap_or_else(further_steps).checked_sub(1);
+            if steps_left.is_none() {
+                let view = context.keyspace.freeze(context.database_index, found);
+                return context
+                    .effects
+                    .leave(LongRead { views: vec![view], work: Work::Steps(Box::new(step)) });
+            }
+        }
+    }
+}
+
+/// Like [`read_value_in_steps`], for a collection. The caller has checked the type.
+#[inline]
+pub(crate) fn read_in_steps<T: Collection>(
+    context: &mut KeyContext<'_, '_>,
+    found: Found,
+    mut step: impl FnMut(&T, &mut Slice<'_, '_>) -> bool + Send + 'static,
+) {
+    read_value_in_steps(context, found, move |value, slice| {
+        step(T::of(value).expect("callers have looked at the type"), slice)
+    });
+}
+
+/// The number of elements from which a command takes longer than a slice.
+#[inline]
+pub(crate) fn many_elements(context: &KeyContext<'_, '_>) -> usize {
+    match context.access.slice_bytes {
+        0 => usize::MAX,
+        slice_bytes => slice_bytes.div_ceil(ELEMENT_BYTES),
+    }
+}
+
+/// Leaves the reply of KEYS to a listing.
+pub(crate) fn list_in_steps(context: &mut KeyContext<'_, '_>, pattern: &[u8], only_slot: Option<u16>) {
+    let expired_at_ms = (!context.access.sees_expired()).then(|| context.now.unix_ms());
+    let listing = context.keyspace.begin_listing(context.database_index, (pattern, only_slot), expired_at_ms);
+    context.effects.leave(LongRead { views: Vec::new(), work: Work::Listing(listing) });
+}
+
+/// Leaves the whole command to another thread, if it must visit many elements. Returns whether it does. The command has looked up
+/// all its `keys`, has written no reply, and will change nothing.
+#[inline]
+pub(crate) fn sets_aside<'q>(
+    context: &mut KeyContext<'_, '_>,
+    elements: usize,
+    keys: impl IntoIterator<Item = &'q [u8]>,
+) -> bool {
+    let is_long = context.access.slice_bytes > 0 && elements >= many_elements(context);
+    if is_long {
+        set_aside(context, elements, &mut keys.into_iter());
+    }
+    is_long
+}
+
+#[inline(never)]
+fn set_aside(context: &mut KeyContext<'_, '_>, elements: usize, keys: &mut dyn Iterator<Item = &[u8]>) {
+    /// The estimate stays below this size, so that a wrong count cannot turn off `maxmemory`.
+    const COUNTED_ELEMENTS_MAX: usize = 1 << 26;
+    let mut needed_bytes = elements.min(COUNTED_ELEMENTS_MAX) * COMPUTED_ELEMENT_BYTES;
+    let (mut views, mut entries) = (Vec::new(), Vec::new());
+    for key in keys {
+        let is_live = |found: &Found| !context.is_expired(context.database().entry(*found).expiry_ms());
+        let Some(found) = context.database().find(key).filter(is_live) else { continue };
+        views.push(context.keyspace.freeze(context.database_index, found));
+        let entry = context.keyspace.lend(context.database_index, found);
+        needed_bytes += 2 * entry.size_bytes(SAMPLES);
+        entries.push(entry);
+    }
+    let moment = Moment {
+        entries,
+        now: context.now,
+        hasher: context.keyspace.hasher(),
+        access: context.access,
+        options: *context.options,
+        seed: context.rng.next_u64(),
+        needed_bytes,
+    };
+    context.effects.leave(LongRead { views, work: Work::Aside(Box::new(Aside::new(moment))) });
+}

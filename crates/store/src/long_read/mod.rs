@@ -1,0 +1,129 @@
+//! Replies that take long to write. They show one moment, but other commands run meanwhile.
+//!
+//! | kind | for | memory |
+//! |---|---|---|
+//! | steps on a frozen view | replies that list elements, and DUMP | one slice |
+//! | a [`Listing`] | KEYS | some slices, and the names of changed keys |
+//! | another thread, on frozen views (`aside`) | replies that must be computed first, such as SINTER and SORT | the whole reply |
+//!
+//! A handler writes the first slice itself, so most commands end without a view. Otherwise it leaves a [`LongRead`] in its effects.
+
+mod aside;
+mod begin;
+
+pub use aside::Job;
+pub(crate) use begin::{list_in_steps, many_elements, read_in_steps, read_value_in_steps, sets_aside};
+
+use crate::account::Kept;
+use crate::commands::Handler;
+use crate::database::{Garbage, Listing};
+use crate::entry::Value;
+use crate::keyspace::Keyspace;
+use aside::Aside;
+use shoal_protocol::{OwnedRequest, Reply};
+use std::fmt;
+use std::sync::Arc;
+
+/// The reply, for one step of limited work.
+#[derive(Debug)]
+pub(crate) struct Slice<'a, 'r> {
+    pub reply: &'a mut Reply<'r>,
+    /// The step ends when this much output is pending.
+    until_bytes: usize,
+}
+
+impl<'a, 'r> Slice<'a, 'r> {
+    #[inline]
+    fn new(reply: &'a mut Reply<'r>, bytes: usize) -> Self {
+        Self { until_bytes: reply.waiting_bytes().saturating_add(bytes), reply }
+    }
+
+    #[inline]
+    pub fn has_room(&self) -> bool {
+        self.reply.waiting_bytes() < self.until_bytes
+    }
+
+    pub fn room_bytes(&self) -> usize {
+        self.until_bytes.saturating_sub(self.reply.waiting_bytes())
+    }
+
+    /// Counts work that writes nothing, as a number of written bytes.
+    #[inline]
+    pub fn spend(&mut self, bytes: usize) {
+        self.until_bytes = self.until_bytes.saturating_sub(bytes);
+    }
+}
+
+/// Writes the next slice, with at least one element. Returns true at the end.
+type Step = Box<dyn FnMut(Value<'_>, &mut Slice<'_, '_>) -> bool + Send>;
+
+enum Work {
+    Steps(Step),
+    Listing(Listing),
+    Aside(Box<Aside>),
+}
+
+/// What a step of a [`LongRead`] has achieved.
+#[derive(Debug)]
+pub enum Progress {
+    /// More steps must follow.
+    Continues,
+    /// The next step can follow after this job has run.
+    Needs(Job),
+    /// The reply is complete. Another thread has worked on it for this time.
+    Ended { elsewhere_us: u64 },
+}
+
+/// The rest of a reply.
+pub struct LongRead {
+    views: Vec<Arc<Kept>>,
+    work: Work,
+}
+
+impl LongRead {
+    /// Whether a step can do anything now.
+    pub fn is_ready(&self) -> bool {
+        !matches!(&self.work, Work::Aside(aside) if aside.is_running())
+    }
+
+    /// Writes about `slice_bytes` of the reply. `call` is the command that has begun the read.
+    pub fn step(
+        &mut self,
+        keys: &Keyspace,
+        call: (Handler, &OwnedRequest),
+        reply: &mut Reply<'_>,
+        slice_bytes: usize,
+    ) -> Progress {
+        let has_ended = match &mut self.work {
+            Work::Steps(step) => match self.views.first().map(|view| view.contents()) {
+                Some(Garbage::Entry(entry)) => step(entry.value(), &mut Slice::new(reply, slice_bytes)),
+                _ => unreachable!("steps have the view of one key"),
+            },
+            Work::Listing(listing) => listing.step(keys, reply, slice_bytes),
+            Work::Aside(aside) => return aside.step(keys, call, reply),
+        };
+        if has_ended { Progress::Ended { elsewhere_us: 0 } } else { Progress::Continues }
+    }
+
+    /// The old values that only this read needs. They are a part of [`Keyspace::view_memory`].
+    pub fn view_bytes(&self) -> usize {
+        self.views.iter().map(|view| view.claimed_bytes()).sum()
+    }
+
+    /// The other memory of the read.
+    pub fn own_bytes(&self) -> usize {
+        if let Work::Listing(listing) = &self.work { listing.held_bytes() } else { 0 }
+    }
+
+    /// Ends the read, complete or not. Returns the old values that nothing needs any more.
+    pub fn end(self) -> Vec<Garbage> {
+        drop(self.work);
+        self.views.into_iter().filter_map(Kept::release).collect()
+    }
+}
+
+impl fmt::Debug for LongRead {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("LongRead").field("views", &self.views.len()).finish_non_exhaustive()
+    }
+}
