@@ -31,6 +31,7 @@ pub mod long_read;
 pub mod mover;
 pub mod populate;
 pub mod prefetch;
+pub mod removal;
 pub mod sample;
 pub mod sharing;
 pub mod snapshot;

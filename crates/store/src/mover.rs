@@ -135,6 +135,15 @@ impl<'a> Mover<'a> {
         }
     }
 
+    /// Moves a part without the blocks of its contents, and returns the contents. Does nothing if the part is shared.
+    pub(crate) fn enter<'p, T: Contents + Default>(&mut self, part: &'p mut Part<T>) -> Option<&'p mut T> {
+        let contents = part.unshared()?;
+        if self.wants(&raw const *contents, size_of::<T>()) {
+            *part = Part::new(std::mem::take(contents));
+        }
+        part.unshared()
+    }
+
     pub(crate) fn vector<T>(&mut self, vector: &mut Vec<T>) {
         if self.wants(vector.as_ptr(), vector.capacity() * size_of::<T>()) {
             let mut fresh = Vec::with_capacity(vector.capacity());
