@@ -36,15 +36,17 @@ pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         context.reply.ok();
         return Ok(());
     };
+    let mut removed = [None, None];
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
         let length = list.len();
         let kept = index_range(start, stop, length);
-        list.remove_range(kept.end, length);
-        list.remove_range(0, kept.start);
+        removed = [list.remove_range(kept.end, length), list.remove_range(0, kept.start)];
         shrink(list, settings.limits);
         reply.ok();
         Ok(Change::new(EventClass::List, "ltrim").counted_as(length - kept.len()))
-    })
+    })?;
+    removed.into_iter().for_each(|removed| context.discard_removed(removed));
+    Ok(())
 }
 
 pub(crate) fn lrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

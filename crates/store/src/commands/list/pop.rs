@@ -53,15 +53,16 @@ pub(super) fn pop_array(
     count: usize,
 ) -> Result<usize, ErrorReply> {
     let length = context.keyspace.collection::<List>(context.database_index, found).len();
-    let count = count.min(length);
+    let (count, mut removed) = (count.min(length), None);
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
         reply.array(count);
         let outermost = if end == End::Head { 0 } else { length.saturating_sub(1) };
         list.visit_range(outermost, count, end.other(), |text| text.write_to(reply));
-        list.remove_range(if end == End::Head { 0 } else { length - count }, count);
+        removed = list.remove_range(if end == End::Head { 0 } else { length - count }, count);
         shrink(list, settings.limits);
         Ok(Change::new(EventClass::List, end.pop_event()).times(count))
     })?;
+    context.discard_removed(removed);
     Ok(count)
 }
 

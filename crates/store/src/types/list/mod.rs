@@ -14,6 +14,7 @@ pub use quicklist::{Quicklist, Statistics};
 
 use super::{Collection, collection_of};
 use crate::context::EncodingLimits;
+use crate::database::Removed;
 use crate::digest::Digest;
 use crate::entry::Text;
 use crate::mover::{Mover, Next};
@@ -184,12 +185,13 @@ impl List {
         true
     }
 
-    /// Removes `count` elements from `index` on, or fewer if the list ends before.
-    pub fn remove_range(&mut self, index: usize, count: usize) {
+    /// Removes `count` elements from `index` on, or fewer if the list ends before. Returns the nodes that take long to free.
+    pub fn remove_range(&mut self, index: usize, count: usize) -> Option<Removed> {
         match self {
             Self::Packed(listpack) => packed::remove_range(listpack, index, count),
-            Self::Quick(quicklist) => quicklist.remove_range(index, count),
+            Self::Quick(quicklist) => return quicklist.remove_range(index, count),
         }
+        None
     }
 
     /// Removes the first `limit` elements that equal `text`, starting from an end. Returns the number of removed elements.

@@ -2,6 +2,8 @@
 
 use super::{NewElement, Part};
 use crate::context::EncodingLimits;
+use crate::mover::Mover;
+use crate::sharing::{self, Contents};
 use shoal_formats::listpack::{HEADER_BYTES, Listpack};
 use shoal_formats::lzf;
 use shoal_formats::thin_bytes::ThinBytes;
@@ -90,24 +92,24 @@ impl Shape {
     }
 }
 
-/// A part of a quicklist.
+/// A part of a quicklist. Its clones share the bytes.
 #[derive(Clone, Debug)]
 pub enum Node {
     /// Elements in a listpack, and their number.
     Packed {
         /// The number of elements. The listpack itself may need to count them.
         count: u32,
-        listpack: Listpack,
+        listpack: sharing::Part<Listpack>,
     },
     Compressed {
         count: u32,
         /// The node is one long element, not a listpack.
         is_plain: bool,
         /// The number of bytes before compression (little endian), followed by the compressed bytes.
-        bytes: ThinBytes,
+        bytes: sharing::Part<ThinBytes>,
     },
     /// One long element.
-    Plain(SharedBytes),
+    Plain(sharing::Part<SharedBytes>),
 }
 
 const _: () = assert!(size_of::<Node>() == 16);
@@ -115,18 +117,43 @@ const _: () = assert!(size_of::<Node>() == 16);
 /// The size of the length before the compressed bytes.
 const LENGTH_BYTES: usize = size_of::<u32>();
 
+/// The block of a part with one pointer and its number of owners.
+const PART_BYTES: usize = 2 * size_of::<usize>();
+
+impl Contents for Listpack {
+    fn clone_bytes(&self) -> usize {
+        PART_BYTES + self.size_bytes()
+    }
+}
+
+impl Contents for ThinBytes {
+    fn clone_bytes(&self) -> usize {
+        PART_BYTES + self.size_bytes()
+    }
+}
+
+impl Contents for SharedBytes {
+    fn clone_bytes(&self) -> usize {
+        PART_BYTES + size_class(self.capacity()) + size_of::<Vec<u8>>() + 2 * size_of::<usize>()
+    }
+}
+
 impl Node {
+    pub(super) fn plain(bytes: SharedBytes) -> Self {
+        Self::Plain(sharing::Part::new(bytes))
+    }
+
     pub(super) fn packed(listpack: Listpack) -> Self {
-        Self::Packed { count: listpack.len() as u32, listpack }
+        Self::Packed { count: listpack.len() as u32, listpack: sharing::Part::new(listpack) }
     }
 
     pub(super) fn single(element: NewElement<'_>, is_large: bool) -> Self {
         if is_large {
-            return Self::Plain(element.to_shared());
+            return Self::plain(element.to_shared());
         }
         let mut listpack = Listpack::new();
         listpack.push(element.bytes);
-        Self::Packed { count: 1, listpack }
+        Self::packed(listpack)
     }
 
     #[inline]
@@ -153,10 +180,26 @@ impl Node {
 
     pub fn size_bytes(&self) -> usize {
         match self {
-            Self::Packed { listpack, .. } => listpack.size_bytes(),
-            Self::Compressed { bytes, .. } => bytes.size_bytes(),
+            Self::Packed { listpack, .. } => listpack.clone_bytes(),
+            Self::Compressed { bytes, .. } => bytes.clone_bytes(),
+            Self::Plain(bytes) => bytes.clone_bytes(),
+        }
+    }
+
+    /// Moves the blocks of the node, unless they are shared.
+    pub(super) fn move_blocks(&mut self, mover: &mut Mover<'_>) {
+        match self {
+            Self::Packed { listpack, .. } => {
+                mover.part(listpack);
+                listpack.unshared().into_iter().for_each(|own| mover.flat(own, Listpack::as_bytes));
+            }
+            Self::Compressed { bytes, .. } => {
+                mover.part(bytes);
+                bytes.unshared().into_iter().for_each(|own| mover.flat(own, |own| own));
+            }
             Self::Plain(bytes) => {
-                size_class(bytes.capacity()) + size_of::<Vec<u8>>() + 2 * size_of::<usize>()
+                mover.part(bytes);
+                bytes.unshared().into_iter().for_each(|own| mover.shared(own));
             }
         }
     }
@@ -189,7 +232,7 @@ impl Node {
         if let (Self::Packed { count, listpack }, Self::Packed { count: more, listpack: other }) =
             (self, next)
         {
-            listpack.append(&other);
+            listpack.edit().append(&other);
             *count += more;
         }
     }
@@ -216,9 +259,9 @@ impl Node {
             let mut content = decompressed(bytes);
             *self = if *is_plain {
                 content.shrink_to_fit();
-                Self::Plain(Arc::new(content))
+                Self::plain(Arc::new(content))
             } else {
-                Self::Packed { count: *count, listpack: listpack_of(&content) }
+                Self::Packed { count: *count, listpack: sharing::Part::new(listpack_of(&content)) }
             };
         }
     }
@@ -242,7 +285,7 @@ impl Node {
         let mut output = Vec::with_capacity(content.len());
         output.extend_from_slice(&(content.len() as u32).to_le_bytes());
         if compressor.compress(content, content.len() - SAVED_MIN_BYTES - 1, &mut output) {
-            *self = Self::Compressed { count, is_plain, bytes: ThinBytes::new(&output) };
+            *self = Self::Compressed { count, is_plain, bytes: sharing::Part::new(ThinBytes::new(&output)) };
         }
     }
 }

@@ -11,13 +11,17 @@
 //! A ring buffer holds the nodes, with 16 bytes for each. So pushes and pops at both ends are cheap, and a search for an
 //! index reads several nodes per cache line. No node is empty. With a compress depth, that number of nodes at each end is
 //! never compressed. [`Quicklist::settle`] ensures this after every change of the nodes.
+//!
+//! A clone has its own ring and shares the bytes of the nodes. A change copies only the nodes that it touches.
 
 use super::node::{Node, Shape};
 use super::packed::{self, Needle};
 use super::{End, Fill, NewElement, Part};
 use crate::context::EncodingLimits;
+use crate::database::Removed;
 use crate::entry::Text;
 use crate::mover::Mover;
+use crate::removal::Removal;
 use shoal_formats::listpack::Listpack;
 use shoal_formats::lzf;
 use shoal_protocol::SharedBytes;
@@ -75,11 +79,7 @@ impl Quicklist {
         if index == 0 {
             mover.ring(&mut self.nodes);
         }
-        match self.nodes.get_mut(index as usize)? {
-            Node::Packed { listpack, .. } => mover.flat(listpack, Listpack::as_bytes),
-            Node::Compressed { bytes, .. } => mover.flat(bytes, |bytes| bytes),
-            Node::Plain(bytes) => mover.shared(bytes),
-        }
+        self.nodes.get_mut(index as usize)?.move_blocks(mover);
         Some(index + 1)
     }
 
@@ -117,7 +117,7 @@ impl Quicklist {
 
     /// Appends an element that has its own node in a file.
     pub fn push_plain(&mut self, bytes: SharedBytes) {
-        self.push_node(End::Tail, Node::Plain(bytes));
+        self.push_node(End::Tail, Node::plain(bytes));
     }
 
     /// Removes and returns the listpack, if it is the only node and within the limit.
@@ -127,8 +127,8 @@ impl Quicklist {
             Some(Node::Packed { count, listpack })
                 if is_only && !fill.is_exceeded(listpack.byte_len(), *count as usize) =>
             {
-                listpack.compact();
-                Some(std::mem::take(listpack))
+                listpack.edit().compact();
+                Some(std::mem::take(listpack.edit()))
             }
             _ => None,
         }
@@ -144,7 +144,7 @@ impl Quicklist {
     fn push_node(&mut self, end: End, node: Node) {
         self.count += node.len();
         if let Some(Node::Packed { listpack, .. }) = self.end_node_mut(end) {
-            listpack.compact();
+            listpack.edit().compact();
         }
         match end {
             End::Head => self.nodes.push_front(node),
@@ -159,6 +159,7 @@ impl Quicklist {
         match self.end_node_mut(end) {
             Some(node) if !is_large && node.takes(&shape, element.bytes.len()) => {
                 let Node::Packed { count, listpack } = node else { return };
+                let listpack = listpack.edit();
                 listpack.make_roomy();
                 match end {
                     End::Head => listpack.push_front(element.bytes),
@@ -177,19 +178,20 @@ impl Quicklist {
             && *count > 1
         {
             *count -= 1;
+            let listpack = listpack.edit();
             listpack.make_roomy();
             let result = packed::pop(listpack, end, use_text);
             self.count -= 1;
             return result;
         }
-        let mut node = match end {
+        let node = match end {
             End::Head => self.nodes.pop_front(),
             End::Tail => self.nodes.pop_back(),
         }?;
         self.count -= 1;
         self.settle(0);
-        match &mut node {
-            Node::Packed { listpack, .. } => packed::pop(listpack, end, use_text),
+        match &node {
+            Node::Packed { listpack, .. } => listpack.iter().next().map(|element| use_text(element.into())),
             Node::Plain(bytes) => Some(use_text(Text::Shared(bytes))),
             Node::Compressed { .. } => unreachable!("the first and the last node are not compressed"),
         }
@@ -283,7 +285,7 @@ impl Quicklist {
     /// Inserts a string into a listpack, before the element at `offset` or at the end.
     fn insert_into(&mut self, position: usize, offset: usize, text: &[u8]) {
         if let Some(Node::Packed { count, listpack }) = self.nodes.get_mut(position) {
-            packed::insert(listpack, offset, text);
+            packed::insert(listpack.edit(), offset, text);
             *count += 1;
         }
     }
@@ -293,11 +295,10 @@ impl Quicklist {
         if let Some(Node::Packed { count, listpack }) = self.nodes.get_mut(position)
             && let Some(at) = listpack.seek(offset as i64)
         {
-            let second = listpack.split_off(at);
-            listpack.compact();
-            let moved = *count - offset as u32;
+            let second = Node::packed(listpack.edit().split_off(at));
+            listpack.edit().compact();
             *count = offset as u32;
-            self.nodes.insert(position + 1, Node::Packed { count: moved, listpack: second });
+            self.nodes.insert(position + 1, second);
         }
     }
 
@@ -332,12 +333,12 @@ impl Quicklist {
                 let grows_to = (listpack.byte_len() + element.bytes.len()).saturating_sub(before);
                 let grows = element.bytes.len() > before;
                 if *count == 1 || !grows || !shape.fill.is_exceeded(grows_to, *count as usize) {
-                    packed::replace(listpack, offset, element.bytes);
+                    packed::replace(listpack.edit(), offset, element.bytes);
                     return self.settle(position);
                 }
             }
-            Node::Plain(bytes) if is_large => {
-                *bytes = element.to_shared();
+            Node::Plain(_) if is_large => {
+                *node = Node::plain(element.to_shared());
                 return self.settle(position);
             }
             _ => {}
@@ -346,10 +347,10 @@ impl Quicklist {
         self.insert(index, element, limits);
     }
 
-    /// Removes `count` elements from `index` on, or fewer if the list ends before.
-    pub fn remove_range(&mut self, index: usize, count: usize) {
+    /// Removes `count` elements from `index` on, or fewer if the list ends before. Returns the nodes that take long to free.
+    pub fn remove_range(&mut self, index: usize, count: usize) -> Option<Removed> {
         if index >= self.count || count == 0 {
-            return;
+            return None;
         }
         let count = count.min(self.count - index);
         let (mut first, offset) = self.locate(index);
@@ -366,19 +367,21 @@ impl Quicklist {
             left -= self.nodes[end].len();
             end += 1;
         }
-        self.nodes.drain(first..end);
+        let mut removal = Removal::default();
+        self.nodes.drain(first..end).for_each(|node| removal.add(node, |node| (1, node.size_bytes())));
         if left > 0 {
             self.remove_within(first, 0, left);
         }
         self.count -= count;
         self.settle(first);
+        removal.finish()
     }
 
     /// Removes some of the elements of a node. At least one element remains.
     fn remove_within(&mut self, position: usize, offset: usize, removed: usize) {
         self.nodes[position].decompress();
         if let Some(Node::Packed { count, listpack }) = self.nodes.get_mut(position) {
-            packed::remove_range(listpack, offset, removed);
+            packed::remove_range(listpack.edit(), offset, removed);
             *count -= removed as u32;
         }
     }
@@ -484,19 +487,21 @@ fn remove_equal_in_node(
     compressor: &mut lzf::Compressor,
 ) -> usize {
     let was_compressed = node.is_compressed();
-    if was_compressed && count_equal_in_node(node, needle) == 0 {
+    let is_shared =
+        if let Node::Packed { listpack, .. } = node { listpack.unshared().is_none() } else { false };
+    if (was_compressed || is_shared) && count_equal_in_node(node, needle) == 0 {
         return 0;
     }
     node.decompress();
     let skipped = std::mem::take(skip);
     let removed = match node {
         Node::Packed { count, listpack } => {
-            let removed = packed::remove_equal(listpack, needle, skipped, limit);
+            let removed = packed::remove_equal(listpack.edit(), needle, skipped, limit);
             *count -= removed as u32;
             removed
         }
         Node::Plain(bytes) if skipped == 0 && needle.is(Text::Shared(bytes)) => {
-            *node = Node::Packed { count: 0, listpack: Listpack::new() };
+            *node = Node::packed(Listpack::new());
             1
         }
         _ => 0,
