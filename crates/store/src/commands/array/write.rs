@@ -3,8 +3,9 @@
 use super::{between, parse_cursor, parse_index, parse_indexes, reply_index};
 use crate::commands::edit_existing;
 use crate::context::{Change, Editor, EventClass, KeyContext};
-use crate::types::Array;
+use crate::removal::Removal;
 use crate::types::array::Cell;
+use crate::types::{Array, Collection};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use std::ops::Range;
 
@@ -61,11 +62,14 @@ fn remove(
     ranges: impl Iterator<Item = Range<u64>>,
     event: &'static str,
 ) -> Outcome {
+    let mut removal = Removal::default();
     edit_existing(context, key, |array: &mut Array, Editor { reply, .. }| {
-        let removed = ranges.map(|range| array.remove(range)).sum();
+        let removed = ranges.map(|range| array.remove(range, &mut removal)).sum();
         reply.integer(removed as i64);
         Ok(change(event, removed))
-    })
+    })?;
+    context.discard_removed(removal.finish());
+    Ok(())
 }
 
 pub(crate) fn arseek(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -96,11 +100,14 @@ pub(crate) fn arring(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let (key, size) = (arguments.take()?, arguments.take_i64().map_err(|_| "ERR invalid size")?);
     let size = u64::try_from(size).ok().filter(|size| *size > 0).ok_or("ERR size must be positive")?;
     let found = context.find_or_insert::<Array>(key)?;
+    let mut removal = Removal::default();
     context.edit(found, key, |array: &mut Array, Editor { reply, .. }| {
         // An array does not store the size of its ring. Its end and its cursor show that the size has changed.
         let end = array.end();
         if size < end || size > end && (1..end).contains(&array.cursor()) {
-            *array = unwound(array, size);
+            const SAMPLES: usize = 8;
+            let old = std::mem::replace(array, unwound(array, size));
+            removal.add(old, |old| (old.free_effort(), old.size_bytes(SAMPLES)));
         }
         for text in arguments.rest() {
             let index = array.cursor() % size;
@@ -109,7 +116,9 @@ pub(crate) fn arring(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         }
         reply_index(reply, array.cursor() - 1);
         Ok(change("arring", arguments.remaining()))
-    })
+    })?;
+    context.discard_removed(removal.finish());
+    Ok(())
 }
 
 /// The newest elements of a ring, from index 0 on. They are at most `size`, and they end at the first gap.

@@ -10,6 +10,8 @@
 
 use super::cell::Cell;
 use crate::mover::Mover;
+use crate::sharing::Contents;
+use crate::types::scaled;
 use shoal_protocol::size_class;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -32,6 +34,15 @@ pub struct Chunk {
     count: u32,
     /// The number of slices that have elements.
     slices: u32,
+}
+
+impl Contents for Chunk {
+    /// Estimates the blocks of long elements from the first elements, because each release of a shared chunk calls this.
+    fn clone_bytes(&self) -> usize {
+        const SAMPLES: usize = 8;
+        let blocks = self.cells.iter().filter(|cell| !cell.is_gap()).take(SAMPLES).map(Cell::block_bytes);
+        size_of::<Self>() + self.size_bytes() + scaled(blocks.sum(), self.count().min(SAMPLES), self.count())
+    }
 }
 
 /// The first index of the slice of `index`.
@@ -71,6 +82,11 @@ impl Chunk {
     /// The highest index. The chunk is not empty.
     pub fn last_index(&self) -> u64 {
         self.index_at(self.cells.len() - 1)
+    }
+
+    /// Whether all elements have one of these indexes. The chunk is not empty.
+    pub fn is_within(&self, indexes: &Range<u64>) -> bool {
+        indexes.start <= self.index_at(0) && self.last_index() < indexes.end
     }
 
     /// The number of cells before `index`.

@@ -5,7 +5,7 @@
 //!       └▶ tree ─▶ chunk, chunk    each for the indexes from its key up to the next key; see `chunk`
 //! ```
 //!
-//! No chunk is empty, unless the array is. A small array has only the head.
+//! No chunk is empty, unless the array is. A small array has only the head. The clones of an array share its chunks.
 
 mod cell;
 mod chunk;
@@ -16,6 +16,8 @@ pub use chunk::SLICE_LEN;
 use super::{Collection, collection_of, scaled};
 use crate::digest::Digest;
 use crate::mover::{Mover, Next};
+use crate::removal::Removal;
+use crate::sharing::{Contents, Part};
 use chunk::Chunk;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow, Range};
@@ -24,14 +26,21 @@ use std::ops::{Bound, ControlFlow, Range};
 pub const INDEX_END: u64 = u64::MAX;
 /// A digest of Redis takes a step for each gap. Arrays with more gaps get another digest, which needs no such steps.
 const DIGEST_GAPS_MAX: u64 = 1 << 20;
+/// The block of a chunk, with its number of owners.
+const CHUNK_BYTES: usize = size_of::<Chunk>() + size_of::<usize>();
+/// Freeing looks at each cell. This many take as long as one allocation.
+const CELLS_PER_ALLOCATION: usize = 64;
+
+type Tree = BTreeMap<u64, Part<Chunk>>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Array(Box<Parts>);
 
 #[derive(Clone, Debug, Default)]
 struct Parts {
-    head: Chunk,
-    tree: BTreeMap<u64, Box<Chunk>>,
+    head: Part<Chunk>,
+    /// A box keeps small arrays small.
+    tree: Option<Box<Tree>>,
     count: usize,
     /// The number of slices that have elements.
     slices: usize,
@@ -60,25 +69,32 @@ impl Array {
 
     /// The number after the highest index that has an element, or 0.
     pub fn end(&self) -> u64 {
-        let last = self.0.tree.last_key_value().map_or(&self.0.head, |(_, chunk)| chunk);
+        let last = self.tree().last_key_value().map_or(&self.0.head, |(_, chunk)| chunk);
         if self.is_empty() { 0 } else { last.last_index() + 1 }
+    }
+
+    #[inline]
+    fn tree(&self) -> &Tree {
+        static EMPTY: Tree = Tree::new();
+        self.0.tree.as_deref().unwrap_or(&EMPTY)
     }
 
     /// The chunk for an index, and its key. The head has the key 0.
     #[inline]
     fn owner(&self, index: u64) -> (u64, &Chunk) {
-        let found = self.0.tree.range(..=index).next_back();
+        let found = self.tree().range(..=index).next_back();
         found.map_or((0, &self.0.head), |(key, chunk)| (*key, chunk))
     }
 
     #[inline]
-    fn owner_mut(&mut self, index: u64) -> (u64, &mut Chunk) {
+    fn owner_mut(&mut self, index: u64) -> (u64, &mut Part<Chunk>) {
         let Parts { head, tree, .. } = &mut *self.0;
-        tree.range_mut(..=index).next_back().map_or((0, head), |(key, chunk)| (*key, chunk))
+        let found = tree.as_mut().and_then(|tree| tree.range_mut(..=index).next_back());
+        found.map_or((0, head), |(key, chunk)| (*key, chunk))
     }
 
     fn chunks(&self) -> impl Iterator<Item = &Chunk> {
-        std::iter::once(&self.0.head).chain(self.0.tree.values().map(AsRef::as_ref))
+        std::iter::once(&self.0.head).chain(self.tree().values()).map(|chunk| &**chunk)
     }
 
     #[inline]
@@ -91,7 +107,7 @@ impl Array {
         debug_assert!(index < INDEX_END && !cell.is_gap());
         self.0.blocks_max += usize::from(cell.has_block());
         loop {
-            let (_, chunk) = self.owner_mut(index);
+            let chunk = self.owner_mut(index).1.edit();
             let slices = chunk.slice_count();
             match chunk.set(index, cell) {
                 Ok(is_new) => {
@@ -101,31 +117,42 @@ impl Array {
                 }
                 // If a part is empty, the index belongs to that part.
                 Err((refused, boundary)) => {
-                    let upper = Box::new(chunk.split_off(boundary));
-                    self.0.tree.insert(boundary, upper);
+                    let upper = Part::new(chunk.split_off(boundary));
+                    self.0.tree.get_or_insert_default().insert(boundary, upper);
                     cell = refused;
                 }
             }
         }
     }
 
-    /// Removes the elements with these indexes. Returns their number.
-    pub fn remove(&mut self, mut indexes: Range<u64>) -> usize {
-        let before = self.0.count;
-        while !indexes.is_empty() {
+    /// Removes the elements with these indexes. Returns their number. `removal` gets the chunks that lose all elements.
+    pub fn remove(&mut self, mut indexes: Range<u64>, removal: &mut Removal<Part<Chunk>>) -> usize {
+        let (before, blocks_max) = (self.0.count, self.0.blocks_max);
+        while !indexes.is_empty() && !self.is_empty() {
             let (key, chunk) = self.owner_mut(indexes.end - 1);
-            let (slices, removed, is_empty) =
-                (chunk.slice_count(), chunk.remove(&indexes), chunk.count() == 0);
-            self.0.slices -= slices - chunk.slice_count();
-            self.0.count -= removed;
-            if is_empty && key > 0 {
-                self.0.tree.remove(&key);
-            } else if is_empty && let Some((_, next)) = self.0.tree.pop_first() {
-                self.0.head = *next;
+            let (count, slices) = (chunk.count(), chunk.slice_count());
+            if chunk.is_within(&indexes) {
+                let effort = 2 + count / CELLS_PER_ALLOCATION + blocks_max.min(count);
+                removal.add(self.take_chunk(key), |chunk| (effort, chunk.clone_bytes()));
+                self.0.slices -= slices;
+                self.0.count -= count;
+            } else if chunk.range(&indexes).next().is_some() {
+                let removed = chunk.edit().remove(&indexes);
+                self.0.slices -= slices - chunk.slice_count();
+                self.0.count -= removed;
             }
             indexes.end = key;
         }
         before - self.0.count
+    }
+
+    /// Removes the chunk with this key. The next chunk replaces a removed head.
+    fn take_chunk(&mut self, key: u64) -> Part<Chunk> {
+        let Parts { head, tree, .. } = &mut *self.0;
+        tree.as_mut().and_then(|tree| tree.remove(&key)).unwrap_or_else(|| {
+            let next = tree.as_mut().and_then(|tree| tree.pop_first());
+            std::mem::replace(head, next.map(|(_, next)| next).unwrap_or_default())
+        })
     }
 
     /// Visits the elements with these indexes, in ascending order unless `is_reversed`.
@@ -139,7 +166,7 @@ impl Array {
         if indexes.is_empty() {
             return;
         }
-        let later = self.0.tree.range((Bound::Excluded(indexes.start), Bound::Excluded(indexes.end)));
+        let later = self.tree().range((Bound::Excluded(indexes.start), Bound::Excluded(indexes.end)));
         let mut chunks = std::iter::once(self.owner(indexes.start).1).chain(later.map(|(_, chunk)| &**chunk));
         let mut visit = |(index, cell)| visit(index, cell);
         let _ = if is_reversed {
@@ -160,7 +187,7 @@ impl Array {
 
     /// The number of chunks in the tree.
     pub fn tree_len(&self) -> usize {
-        self.0.tree.len()
+        self.tree().len()
     }
 
     pub fn shape(&self) -> Shape {
@@ -191,14 +218,14 @@ impl Collection for Array {
 
     fn size_bytes(&self, samples: usize) -> usize {
         /// A chunk in the tree, with its key and pointer in a node that is half full.
-        const BRANCH_BYTES: usize = size_of::<Chunk>() + 4 * size_of::<u64>();
+        const BRANCH_BYTES: usize = CHUNK_BYTES + 3 * size_of::<u64>();
         let limit = if samples == 0 { usize::MAX } else { samples };
         let add = |sum: (usize, usize), (bytes, count)| (sum.0 + bytes, sum.1 + count);
         let cells =
             self.chunks().take(limit).map(|chunk| (chunk.size_bytes(), chunk.count())).fold((0, 0), add);
         let blocks = self.iter().take(limit).map(|(_, cell)| (cell.block_bytes(), 1)).fold((0, 0), add);
         let estimate = |(bytes, count)| scaled(bytes, count, self.len());
-        size_of::<Parts>() + self.tree_len() * BRANCH_BYTES + estimate(cells) + estimate(blocks)
+        size_of::<Parts>() + CHUNK_BYTES + self.tree_len() * BRANCH_BYTES + estimate(cells) + estimate(blocks)
     }
 
     fn mix_into(&self, digest: &mut Digest) {
@@ -215,20 +242,24 @@ impl Collection for Array {
     }
 
     fn free_effort(&self) -> usize {
-        // Freeing also looks at each cell. This many take as long as one allocation.
-        const CELLS_PER_ALLOCATION: usize = 64;
         1 + 2 * self.tree_len() + self.len() / CELLS_PER_ALLOCATION + self.0.blocks_max.min(self.len())
     }
 
     fn move_blocks(&mut self, _part: usize, at: u64, mover: &mut Mover<'_>) -> Next {
         if at == 0 {
             mover.boxed(&mut self.0);
-            self.0.head.move_blocks(mover);
-            return Next::At(1);
+            self.0.tree.iter_mut().for_each(|tree| mover.boxed(tree));
         }
-        let Some((key, chunk)) = self.0.tree.range_mut(at..).next() else { return Next::End };
-        mover.boxed(chunk);
-        chunk.move_blocks(mover);
+        let Parts { head, tree, .. } = &mut *self.0;
+        let next = if at == 0 {
+            Some((&0, head))
+        } else {
+            tree.as_mut().and_then(|tree| tree.range_mut(at..).next())
+        };
+        let Some((key, chunk)) = next else { return Next::End };
+        if let Some(chunk) = mover.enter(chunk) {
+            chunk.move_blocks(mover);
+        }
         Next::At(key + 1)
     }
 }

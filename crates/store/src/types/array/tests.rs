@@ -50,10 +50,10 @@ proptest! {
                     prop_assert_eq!(array.set(index, Cell::new(text.as_bytes())), model.insert(index, text).is_none());
                 },
                 Step::Remove { first, stride, count } => for index in indexes(first, stride, count) {
-                    prop_assert_eq!(array.remove(index..index + 1), usize::from(model.remove(&index).is_some()));
+                    prop_assert_eq!(array.remove(index..index + 1, &mut Removal::default()), usize::from(model.remove(&index).is_some()));
                 },
                 Step::RemoveRange(start, end) => {
-                    prop_assert_eq!(array.remove(start..end), model.extract_if(start..end, |_, _| true).count());
+                    prop_assert_eq!(array.remove(start..end, &mut Removal::default()), model.extract_if(start..end, |_, _| true).count());
                 }
             }
             prop_assert_eq!(array.len(), model.len());
