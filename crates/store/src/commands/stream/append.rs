@@ -245,12 +245,15 @@ fn add(
     context.reply.bulk(&id_text);
     let mut kept = None;
     if let Some(option) = trim {
+        let mut removed = None;
         context.edit(found, key, |stream: &mut Stream, _| {
-            let trimmed = stream.trim(option.trim, option.references);
+            let trimmed;
+            (trimmed, removed) = stream.trim(option.trim, option.references);
             kept = what_is_kept(stream, option, request);
             // The addition has already counted, and has informed the observers.
             Ok(Change::new(EventClass::Stream, "xtrim").times(trimmed as usize).counted_as(0).unobserved())
         })?;
+        context.discard_removed(removed);
     }
     let is_made = !matches!(wanted, WantedId::Exactly(_));
     if !context.effects.skip_propagation && (is_made || kept.is_some() || record.is_some()) {
@@ -293,13 +296,15 @@ pub(crate) fn xtrim(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
     let key = request.argument(1);
     let found = context.find_collection_for_write::<Stream>(key)?;
     let (Some(found), Some(option)) = (found, options.trim) else { return reply_zero(context) };
-    let mut kept = None;
+    let (mut kept, mut removed) = (None, None);
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
-        let trimmed = stream.trim(option.trim, option.references);
+        let trimmed;
+        (trimmed, removed) = stream.trim(option.trim, option.references);
         kept = what_is_kept(stream, option, request).filter(|_| trimmed > 0);
         reply.integer(trimmed as i64);
         Ok(Change::new(EventClass::Stream, "xtrim").times(trimmed as usize))
     })?;
+    context.discard_removed(removed);
     if kept.is_some() && !context.effects.skip_propagation {
         propagate_rewritten(context, request, kept.as_ref(), None);
     }

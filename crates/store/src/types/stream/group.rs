@@ -5,10 +5,12 @@
 
 use super::id_map::IdMap;
 use super::log::Log;
+use super::name_map::NameMap;
 use crate::mover::Mover;
+use crate::sharing::{Contents, Part};
 use shoal_formats::stream_id::StreamId;
 use shoal_protocol::size_class;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// A group of consumers that share a stream's entries.
 #[derive(Clone, Debug, Default)]
@@ -20,13 +22,12 @@ pub struct Group {
     pending: IdMap<Stored>,
     /// The number of pending entries without a consumer.
     unowned: usize,
-    /// The pending entries by age. The index exists only after the first use, because most groups never need it.
-    by_age: Option<BTreeSet<Age>>,
+    by_age: AgeIndex,
     /// The value of `Stored::turn` for the next change.
     next_turn: u32,
-    names: BTreeMap<Box<[u8]>, ConsumerId>,
+    names: NameMap<ConsumerId>,
     /// The consumers by id. A removed consumer leaves a gap, which the next new consumer fills.
-    consumers: Vec<Option<Consumer>>,
+    consumers: Vec<Option<Part<Consumer>>>,
     gaps: Vec<ConsumerId>,
 }
 
@@ -71,6 +72,17 @@ struct Stored {
 /// A time, a turn and an id. Entries without a consumer come first.
 type Age = (i64, u32, StreamId);
 
+/// The pending entries by age. The index exists only after the first use, because most groups never need it. A clone starts
+/// without it.
+#[derive(Debug, Default)]
+struct AgeIndex(Option<BTreeSet<Age>>);
+
+impl Clone for AgeIndex {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
 impl Stored {
     const NO_CONSUMER: u32 = u32::MAX;
 
@@ -84,7 +96,7 @@ impl Stored {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Consumer {
     name: Box<[u8]>,
     /// The time when the consumer last asked for entries, in milliseconds since 1970.
@@ -92,6 +104,12 @@ pub struct Consumer {
     /// The time when the consumer last received entries, if ever.
     pub active_ms: Option<i64>,
     pending: IdMap<()>,
+}
+
+impl Contents for Consumer {
+    fn clone_bytes(&self) -> usize {
+        size_of::<Self>() + size_class(self.name.len()) + self.pending.clone_bytes()
+    }
 }
 
 impl Consumer {
@@ -138,7 +156,7 @@ impl Group {
 
     /// The consumers in the order of their names.
     pub fn consumers(&self) -> impl Iterator<Item = &Consumer> {
-        self.names.values().filter_map(|id| self.consumers[id.0 as usize].as_ref())
+        self.names.iter().map(|(_, id)| self.consumer(*id))
     }
 
     pub fn find_consumer(&self, name: &[u8]) -> Option<ConsumerId> {
@@ -158,12 +176,12 @@ impl Group {
     /// # Panics
     /// The consumer was removed.
     pub fn consumer_mut(&mut self, id: ConsumerId) -> &mut Consumer {
-        self.consumers[id.0 as usize].as_mut().expect("a consumer that is there")
+        self.consumers[id.0 as usize].as_mut().expect("a consumer that is there").edit()
     }
 
     /// Adds a consumer. Returns `None` if the name exists already.
     pub fn add_consumer(&mut self, name: &[u8], seen_ms: i64) -> Option<ConsumerId> {
-        if self.names.contains_key(name) {
+        if self.names.get(name).is_some() {
             return None;
         }
         let consumer = Consumer { name: name.into(), seen_ms, active_ms: None, pending: IdMap::default() };
@@ -174,8 +192,8 @@ impl Group {
                 ConsumerId(self.consumers.len() as u32 - 1)
             }
         };
-        self.consumers[id.0 as usize] = Some(consumer);
-        self.names.insert(name.into(), id);
+        self.consumers[id.0 as usize] = Some(Part::new(consumer));
+        self.names.get_or_insert_with(name, || id);
         Some(id)
     }
 
@@ -228,6 +246,7 @@ impl Group {
         let pending = &self.pending;
         let by_age = self
             .by_age
+            .0
             .get_or_insert_with(|| pending.from(StreamId::MIN).map(|(id, stored)| stored.age(id)).collect());
         by_age.iter().filter_map(|&(_, _, id)| Some((id, pending.get(id)?.pending())))
     }
@@ -244,7 +263,7 @@ impl Group {
         let stored = Stored { consumer: owner, turn: self.next_turn, delivered_ms, deliveries };
         self.next_turn = self.next_turn.wrapping_add(1);
         let before = self.pending.insert(id, stored);
-        if let Some(by_age) = &mut self.by_age {
+        if let Some(by_age) = &mut self.by_age.0 {
             before.inspect(|before| _ = by_age.remove(&before.age(id)));
             by_age.insert(stored.age(id));
         }
@@ -267,7 +286,7 @@ impl Group {
     /// Removes an entry from the lists of the group.
     fn remove_pending(&mut self, id: StreamId) -> Option<Stored> {
         let stored = self.pending.remove(id)?;
-        if let Some(by_age) = &mut self.by_age {
+        if let Some(by_age) = &mut self.by_age.0 {
             by_age.remove(&stored.age(id));
         }
         Some(stored)
@@ -283,7 +302,7 @@ impl Group {
 
     /// The number of heap bytes, estimated from `samples` consumers. 0 measures all.
     pub(super) fn size_bytes(&self, samples: usize) -> usize {
-        /// The memory of a B-tree relative to its items. The nodes are a little more than half full.
+        /// The memory of a map relative to its items. Its blocks are a little more than half full.
         const SHARE: usize = 2;
         let count = self.consumer_count().min(if samples == 0 { usize::MAX } else { samples });
         let consumers = self
@@ -291,10 +310,11 @@ impl Group {
             .take(count)
             .map(|consumer| 2 * size_class(consumer.name.len()) + consumer.pending.size_bytes());
         crate::types::scaled(consumers.sum(), count, self.consumer_count())
-            + size_class(self.consumers.capacity() * size_of::<Option<Consumer>>())
+            + size_class(self.consumers.capacity() * size_of::<Option<Part<Consumer>>>())
+            + self.consumer_count() * size_class(size_of::<usize>() + size_of::<Consumer>())
             + self.names.len() * size_of::<(Box<[u8]>, ConsumerId)>() * SHARE
             + self.pending.size_bytes()
-            + self.by_age.as_ref().map_or(0, BTreeSet::len) * size_of::<Age>() * SHARE
+            + self.by_age.0.as_ref().map_or(0, BTreeSet::len) * size_of::<Age>() * SHARE
     }
 
     /// Moves one run of pending entries. The upper half of a position is 0 for the group's list, or else 1 more than the id of a
@@ -307,6 +327,7 @@ impl Group {
                 .consumers
                 .get_mut(id)?
                 .as_mut()
+                .and_then(|consumer| mover.enter(consumer))
                 .and_then(|consumer| consumer.pending.move_run(run, mover, |(), _| ())),
         };
         Some(next.map_or((list + 1) << u32::BITS, |run| list << u32::BITS | run))
@@ -317,6 +338,7 @@ impl Group {
 mod tests {
     use super::*;
     use shoal_state_machine::Rng;
+    use std::collections::BTreeMap;
 
     /// All lists stay consistent after any sequence of changes.
     #[test]

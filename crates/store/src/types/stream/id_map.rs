@@ -1,9 +1,10 @@
 //! Maps by id, for keys that mostly arrive in order. Streams use them for nodes and for lists of pending entries.
 //!
 //! With ascending keys, a B-tree leaves its nodes half empty. This map stores its items in sorted runs, and finds a run by a
-//! lower bound of its ids. If the next id comes after a full run, the run stays full.
+//! lower bound of its ids. If the next id comes after a full run, the run stays full. The clones of a map share its runs.
 
 use crate::mover::Mover;
+use crate::sharing::{Contents, Part};
 use shoal_formats::stream_id::StreamId;
 use shoal_protocol::size_class;
 use std::collections::{VecDeque, vec_deque};
@@ -13,26 +14,38 @@ const RUN_MAX: usize = 128;
 
 /// Items in order. A run is never empty.
 #[derive(Clone, Debug)]
-struct Run<V> {
+struct Run<V: Clone> {
     /// A lower bound of the ids in the run. It is greater than all ids in earlier runs.
     bound: StreamId,
-    items: Vec<(StreamId, V)>,
+    items: Part<Vec<(StreamId, V)>>,
+}
+
+impl<V: Clone> Run<V> {
+    fn new(items: Vec<(StreamId, V)>) -> Self {
+        Self { bound: items[0].0, items: Part::new(items) }
+    }
+}
+
+impl<V: Clone> Contents for Vec<(StreamId, V)> {
+    fn clone_bytes(&self) -> usize {
+        size_of::<usize>() + size_of::<Self>() + size_class(self.capacity() * size_of::<(StreamId, V)>())
+    }
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct IdMap<V> {
+pub(super) struct IdMap<V: Clone> {
     /// The runs in order. Ids are mostly added at the end and removed at the front, so a new run moves few others.
     runs: VecDeque<Run<V>>,
     length: usize,
 }
 
-impl<V> Default for IdMap<V> {
+impl<V: Clone> Default for IdMap<V> {
     fn default() -> Self {
         Self { runs: VecDeque::new(), length: 0 }
     }
 }
 
-impl<V> IdMap<V> {
+impl<V: Clone> IdMap<V> {
     pub(super) fn len(&self) -> usize {
         self.length
     }
@@ -49,7 +62,11 @@ impl<V> IdMap<V> {
     }
 
     pub(super) fn first(&self) -> Option<StreamId> {
-        self.runs.front().and_then(|run| run.items.first()).map(|item| item.0)
+        self.first_item().map(|(id, _)| id)
+    }
+
+    pub(super) fn first_item(&self) -> Option<(StreamId, &V)> {
+        self.runs.front()?.items.first().map(|item| (item.0, &item.1))
     }
 
     pub(super) fn last(&self) -> Option<StreamId> {
@@ -77,18 +94,18 @@ impl<V> IdMap<V> {
     pub(super) fn at_or_before_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut V)> {
         let (found, _) = self.at_or_before(id)?;
         let index = self.run_of(found)?;
-        let items = &mut self.runs.get_mut(index)?.items;
+        let items = self.runs.get_mut(index)?.items.edit();
         let index = items.partition_point(|item| item.0 <= id).checked_sub(1)?;
         items.get_mut(index).map(|item| (item.0, &mut item.1))
     }
 
     pub(super) fn first_mut(&mut self) -> Option<(StreamId, &mut V)> {
-        let item = self.runs.front_mut()?.items.first_mut()?;
+        let item = self.runs.front_mut()?.items.edit().first_mut()?;
         Some((item.0, &mut item.1))
     }
 
     pub(super) fn last_mut(&mut self) -> Option<(StreamId, &mut V)> {
-        let item = self.runs.back_mut()?.items.last_mut()?;
+        let item = self.runs.back_mut()?.items.edit().last_mut()?;
         Some((item.0, &mut item.1))
     }
 
@@ -98,23 +115,24 @@ impl<V> IdMap<V> {
             self.insert_first(id, value);
             return None;
         };
-        let items = &mut self.runs[place].items;
+        let items = self.runs[place].items.edit();
         let index = match items.binary_search_by_key(&id, |item| item.0) {
             Ok(index) => return Some(std::mem::replace(&mut items[index].1, value)),
             Err(index) => index,
         };
         self.length += 1;
         if items.len() < RUN_MAX {
+            reserve_one(items);
             items.insert(index, (id, value));
         } else if index == items.len() {
-            self.runs.insert(place + 1, Run { bound: id, items: vec![(id, value)] });
+            self.runs.insert(place + 1, Run::new(vec![(id, value)]));
         } else {
             let mut upper = items.split_off(RUN_MAX / 2);
             match index.checked_sub(items.len()) {
                 Some(index) => upper.insert(index, (id, value)),
                 None => items.insert(index, (id, value)),
             }
-            self.runs.insert(place + 1, Run { bound: upper[0].0, items: upper });
+            self.runs.insert(place + 1, Run::new(upper));
         }
         None
     }
@@ -125,9 +143,10 @@ impl<V> IdMap<V> {
         match self.runs.front_mut().filter(|run| run.items.len() < RUN_MAX) {
             Some(run) => {
                 run.bound = id;
-                run.items.insert(0, (id, value));
+                reserve_one(run.items.edit());
+                run.items.edit().insert(0, (id, value));
             }
-            None => self.runs.push_front(Run { bound: id, items: vec![(id, value)] }),
+            None => self.runs.push_front(Run::new(vec![(id, value)])),
         }
     }
 
@@ -135,6 +154,7 @@ impl<V> IdMap<V> {
         let place = self.run_of(id)?;
         let items = &mut self.runs.get_mut(place)?.items;
         let index = items.binary_search_by_key(&id, |item| item.0).ok()?;
+        let items = items.edit();
         let (_, value) = items.remove(index);
         self.length -= 1;
         if items.is_empty() {
@@ -145,14 +165,33 @@ impl<V> IdMap<V> {
         Some(value)
     }
 
+    /// Removes the first `count` items and returns them. Whole runs move without a copy.
+    pub(super) fn take_first(&mut self, count: usize) -> Self {
+        let (mut runs, mut left) = (VecDeque::new(), count);
+        while let Some(run) = self.runs.pop_front_if(|run| run.items.len() <= left) {
+            left -= run.items.len();
+            runs.push_back(run);
+        }
+        if left > 0 {
+            runs.push_back(Run::new(self.runs[0].items.edit().drain(..left).collect()));
+        }
+        self.runs.shrink_to(2 * self.runs.len());
+        self.length -= count;
+        Self { runs, length: count }
+    }
+
+    /// The heap bytes of a clone, which shares the runs.
+    pub(super) fn clone_bytes(&self) -> usize {
+        self.runs.len() * size_of::<Run<V>>()
+    }
+
     /// The approximate number of heap bytes.
     pub(super) fn size_bytes(&self) -> usize {
-        let items: usize =
-            self.runs.iter().map(|run| size_class(run.items.capacity() * size_of::<(StreamId, V)>())).sum();
+        let items: usize = self.runs.iter().map(|run| run.items.clone_bytes()).sum();
         items + size_class(self.runs.capacity() * size_of::<Run<V>>())
     }
 
-    /// Moves the run with an index, and passes its values to `visit`. Returns the next index.
+    /// Moves the run with an index, and passes its values to `visit`. Skips a shared run. Returns the next index.
     pub(super) fn move_run(
         &mut self,
         index: u64,
@@ -162,16 +201,24 @@ impl<V> IdMap<V> {
         if index == 0 {
             mover.ring(&mut self.runs);
         }
-        let items = &mut self.runs.get_mut(index as usize)?.items;
-        mover.vector(items);
-        items.iter_mut().for_each(|(_, value)| visit(value, mover));
+        if let Some(items) = mover.enter(&mut self.runs.get_mut(index as usize)?.items) {
+            mover.vector(items);
+            items.iter_mut().for_each(|(_, value)| visit(value, mover));
+        }
         Some(index + 1)
+    }
+}
+
+/// Makes room for one more item. The copy of a shared run can have any capacity, and doubling that could pass [`RUN_MAX`].
+fn reserve_one<T>(items: &mut Vec<T>) {
+    if items.len() == items.capacity() {
+        items.reserve_exact((items.len() + 1).next_power_of_two().max(4) - items.len());
     }
 }
 
 /// A part of a map, in order from both ends.
 #[derive(Clone, Debug)]
-pub(super) struct Range<'a, V> {
+pub(super) struct Range<'a, V: Clone> {
     /// The runs that neither end has reached.
     runs: vec_deque::Iter<'a, Run<V>>,
     front: slice::Iter<'a, (StreamId, V)>,
@@ -180,7 +227,7 @@ pub(super) struct Range<'a, V> {
     end: StreamId,
 }
 
-impl<'a, V> Range<'a, V> {
+impl<'a, V: Clone> Range<'a, V> {
     fn part(&self, run: &'a Run<V>) -> slice::Iter<'a, (StreamId, V)> {
         let first = run.items.partition_point(|item| item.0 < self.start);
         let end = run.items.partition_point(|item| item.0 <= self.end);
@@ -188,7 +235,7 @@ impl<'a, V> Range<'a, V> {
     }
 }
 
-impl<'a, V> Iterator for Range<'a, V> {
+impl<'a, V: Clone> Iterator for Range<'a, V> {
     type Item = (StreamId, &'a V);
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -204,7 +251,7 @@ impl<'a, V> Iterator for Range<'a, V> {
     }
 }
 
-impl<V> DoubleEndedIterator for Range<'_, V> {
+impl<V: Clone> DoubleEndedIterator for Range<'_, V> {
     fn next_back(&mut self) -> Option<Self::Item> {
         loop {
             if let Some(item) = self.back.next_back() {
@@ -292,6 +339,6 @@ mod tests {
             map.remove(StreamId::new(ms, 0));
         }
         assert_eq!((map.len(), map.runs.len()), (2000, 1000));
-        assert!(map.size_bytes() < 2000 * 128);
+        assert!(map.size_bytes() < 2000 * 144);
     }
 }

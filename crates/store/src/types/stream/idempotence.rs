@@ -3,13 +3,15 @@
 //! A record maps the name of a message to the id of its entry. Each producer has a queue of records, with the oldest first. A
 //! record ends when the queue is full, or when the time of its id is older than the duration.
 
+use super::name_map::NameMap;
 use crate::hasher::Hasher;
+use crate::sharing::{Contents, Part};
 use hashbrown::HashTable;
 use shoal_formats::stream_id::StreamId;
 use shoal_protocol::size_class;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::num::NonZeroU64;
-use std::ops::{Bound, RangeInclusive};
+use std::ops::RangeInclusive;
 
 /// The work of one call of [`Idempotence::expire`], in visited producers and removed records.
 const STEP_MAX: usize = 1024;
@@ -39,7 +41,7 @@ pub struct Idempotence {
     pub added: u64,
     /// The number of messages that were recognised.
     pub duplicates: u64,
-    producers: BTreeMap<Box<[u8]>, Box<Producer>>,
+    producers: NameMap<Part<Producer>>,
     record_count: usize,
     hasher: Hasher,
     /// The producer at which the running round of [`Idempotence::expire`] continues, and the earliest expiry in that round.
@@ -53,7 +55,7 @@ impl Idempotence {
             window,
             added: 0,
             duplicates: 0,
-            producers: BTreeMap::new(),
+            producers: NameMap::default(),
             record_count: 0,
             hasher,
             round: None,
@@ -78,7 +80,7 @@ impl Idempotence {
         &self,
     ) -> impl ExactSizeIterator<Item = (&[u8], impl ExactSizeIterator<Item = (&[u8], StreamId)>)> {
         self.producers.iter().map(|(name, producer)| {
-            (&**name, producer.records.iter().map(|record| (&*record.message, record.id)))
+            (name, producer.records.iter().map(|record| (&*record.message, record.id)))
         })
     }
 
@@ -90,10 +92,7 @@ impl Idempotence {
 
     /// Adds a record. A replica can still have one for this message. The primary has then removed it and all older ones.
     pub fn add(&mut self, producer: &[u8], message: &[u8], id: StreamId) {
-        let producer = match self.producers.get_mut(producer) {
-            Some(known) => known,
-            None => self.producers.entry(producer.into()).or_default(),
-        };
+        let producer = self.producers.get_or_insert_with(producer, Part::default).edit();
         let (hash, records_max) = (self.hasher.hash(message), self.window.records_max as usize);
         let surplus = usize::from(producer.records.len() >= records_max);
         let removed = producer.position(hash, message).map_or(surplus, |position| position + 1);
@@ -108,23 +107,33 @@ impl Idempotence {
     pub fn expire(&mut self, now_ms: u64, grace_ms: u64) -> Option<u64> {
         let life_ms = self.window.duration_s * 1000 + grace_ms;
         let (start, mut next_ms) = self.round.take().unwrap_or((Box::default(), now_ms + life_ms));
-        let (mut work, mut emptied) = (0, Vec::new());
-        for (name, producer) in
-            self.producers.range_mut::<[u8], _>((Bound::Included(&*start), Bound::Unbounded))
-        {
+        let (mut work, mut due) = (0, Vec::new());
+        for (name, producer) in self.producers.from(&start) {
             if work >= STEP_MAX {
-                self.round = Some((name.clone(), next_ms));
+                self.round = Some((name.into(), next_ms));
                 break;
             }
-            let before = producer.records.len();
-            match producer.expire(now_ms, life_ms, self.hasher) {
-                Some(at_ms) => next_ms = next_ms.min(at_ms),
-                None => emptied.push(name.clone()),
+            let seen_ms =
+                producer.seen_ms.unwrap_or(NonZeroU64::MIN.saturating_add(now_ms.saturating_sub(1)));
+            let ends_ms = producer.records.iter().map(|record| record.id.ms.min(seen_ms.get()) + life_ms);
+            let remaining = ends_ms.enumerate().find(|(_, at_ms)| *at_ms > now_ms);
+            let expired = remaining.map_or(producer.records.len(), |(position, _)| position);
+            next_ms = remaining.map_or(next_ms, |(_, at_ms)| next_ms.min(at_ms));
+            if expired > 0 || producer.seen_ms.is_none() {
+                due.push((name.to_vec(), remaining.map(|_| (expired, seen_ms))));
             }
-            self.record_count -= before - producer.records.len();
-            work += 1 + before - producer.records.len();
+            self.record_count -= expired;
+            work += 1 + expired;
         }
-        emptied.iter().for_each(|name| _ = self.producers.remove(name));
+        for (name, change) in due {
+            let Some((expired, seen_ms)) = change else {
+                self.producers.remove(&name);
+                continue;
+            };
+            let producer = self.producers.get_or_insert_with(&name, Part::default).edit();
+            producer.seen_ms = Some(seen_ms);
+            (0..expired).for_each(|_| producer.pop(self.hasher));
+        }
         let next_ms = if self.round.is_some() { now_ms } else { next_ms.max(now_ms + ROUND_INTERVAL_MS) };
         (self.record_count > 0).then_some(next_ms)
     }
@@ -133,7 +142,7 @@ impl Idempotence {
     pub(super) fn size_bytes(&self, samples: usize) -> usize {
         let count = if samples == 0 { self.producers.len() } else { samples.min(self.producers.len()) };
         let sizes =
-            self.producers.iter().take(count).map(|(name, producer)| name.len() + producer.size_bytes());
+            self.producers.iter().take(count).map(|(name, producer)| name.len() + producer.clone_bytes());
         size_of::<Self>() + sizes.sum::<usize>() / count.max(1) * self.producers.len()
     }
 }
@@ -191,23 +200,12 @@ impl Producer {
         }
         self.first_number = self.first_number.wrapping_add(1);
     }
+}
 
-    /// Removes the expired records. Returns the expiry of the first remaining one.
-    fn expire(&mut self, now_ms: u64, life_ms: u64, hasher: Hasher) -> Option<u64> {
-        let seen_ms =
-            self.seen_ms.get_or_insert(NonZeroU64::MIN.saturating_add(now_ms.saturating_sub(1))).get();
-        loop {
-            let at_ms = self.records.front()?.id.ms.min(seen_ms) + life_ms;
-            if at_ms > now_ms {
-                return Some(at_ms);
-            }
-            self.pop(hasher);
-        }
-    }
-
-    /// The number of heap bytes, estimated from the newest record.
-    fn size_bytes(&self) -> usize {
-        size_of::<(Box<[u8]>, Self)>()
+impl Contents for Producer {
+    /// Estimates the messages from the newest record.
+    fn clone_bytes(&self) -> usize {
+        size_of::<(Box<[u8]>, usize, Self)>()
             + size_class(self.records.capacity() * size_of::<Record>())
             + self.records.len() * self.records.back().map_or(0, |record| size_class(record.message.len()))
             + size_class(self.numbers.allocation_size())

@@ -1,11 +1,14 @@
 //! The entries of a stream.
 
 use super::id_map::Range;
-use super::node::{Choice, Node, StreamEntry, Walk};
+use super::node::{Choice, Node, Place, StreamEntry, Walk};
 use super::packing::Packing;
 use super::tree::Tree;
 use crate::context::EncodingLimits;
+use crate::database::Removed;
 use crate::mover::Mover;
+use crate::removal::Removal;
+use crate::sharing::{Contents, Part};
 use shoal_formats::listpack::{Listpack, MAX_BYTES, Malformed};
 use shoal_formats::rdb::StreamHistory;
 use shoal_formats::stream_id::StreamId;
@@ -18,6 +21,8 @@ pub struct Log {
     length: u64,
     last_id: StreamId,
     history: StreamHistory,
+    /// A node may have a deleted entry whose id is not below the base of the next node. Only XSETID can cause this.
+    has_overlap: bool,
 }
 
 /// The reason why an entry was not added.
@@ -45,11 +50,29 @@ impl TrimTo {
         }
     }
 
+    /// The entries to delete from a node of a log of this length.
+    fn choose(
+        self,
+        base: StreamId,
+        node: &Node,
+        mut length: u64,
+        mut may_delete: impl FnMut(StreamId) -> bool,
+    ) -> Vec<Place> {
+        node.choose(base, |id| match self.wants(id, length) {
+            false => Choice::Stop,
+            true if may_delete(id) => {
+                length -= 1;
+                Choice::Delete
+            }
+            true => Choice::Keep,
+        })
+    }
+
     /// Whether all entries of the first node must be deleted from a log of this length.
     fn includes(self, base: StreamId, node: &Node, length: u64) -> bool {
         match self {
             Self::Length(wanted) => length - node.counts().0 >= wanted,
-            Self::Id(first) => Walk::backward(node, base).previous_entry().is_none_or(|last| last.id < first),
+            Self::Id(first) => node.last_id(base).is_none_or(|last| last < first),
         }
     }
 }
@@ -62,6 +85,14 @@ pub struct Trim {
     pub by_node: bool,
     /// The maximum number of entries to remove, or 0 for no limit.
     pub limit: u64,
+}
+
+impl Trim {
+    /// Whether the trim continues with the first node, after it has shortened the log from `before` to `length`.
+    fn reaches(self, node: &Node, before: u64, length: u64) -> bool {
+        let is_done = matches!(self.to, TrimTo::Length(wanted) if length <= wanted);
+        !is_done && (self.limit == 0 || before - length + node.counts().0 <= self.limit)
+    }
 }
 
 impl Log {
@@ -168,6 +199,8 @@ impl Log {
 
     /// Adds a node. No more entries will follow in the last one.
     fn add_node(&mut self, base: StreamId, node: Node) {
+        self.has_overlap |=
+            self.tree.last().is_some_and(|(last, node)| base <= last || Some(base) <= node.last_id(last));
         self.tree.insert(base, node);
         self.packing.node_is_full(&mut self.tree);
     }
@@ -199,7 +232,7 @@ impl Log {
 
     /// Deletes an entry without an update of the history. Returns false if the entry does not exist.
     fn delete_one(&mut self, id: StreamId) -> bool {
-        let Some((base, node)) = self.tree.around_mut(id) else { return false };
+        let Some((base, node)) = self.tree.around(id) else { return false };
         let mut walk = Walk::forward(node, base);
         let entry = loop {
             match walk.next_entry() {
@@ -209,8 +242,10 @@ impl Log {
             }
         };
         let place = entry.place();
-        if node.delete(place) == 0 {
-            self.tree.remove(base);
+        if node.counts().0 == 1 {
+            self.tree.remove(base, &mut Removal::default());
+        } else if let Some((_, node)) = self.tree.around_mut(base) {
+            node.delete_all(&[place]);
         }
         self.length -= 1;
         true
@@ -232,63 +267,90 @@ impl Log {
         before - self.length
     }
 
-    /// Deletes entries from the start of the log. Returns the number of deleted entries.
-    pub fn trim(&mut self, trim: Trim) -> u64 {
-        let before = self.length;
-        while let Some((base, node)) = self.tree.first_mut() {
-            let (live, _) = node.counts();
-            let length = self.length;
-            let is_done = matches!(trim.to, TrimTo::Length(wanted) if length <= wanted);
-            if is_done || (trim.limit > 0 && before - length + live > trim.limit) {
-                break;
-            }
-            if trim.to.includes(base, node, length) {
-                self.tree.remove(base);
-                self.length -= live;
+    /// Deletes entries from the start of the log. Returns their number, and the nodes that take long to free.
+    pub fn trim(&mut self, trim: Trim) -> (u64, Option<Removed>) {
+        let (before, mut removed) = (self.length, None);
+        while let Some((base, node)) = self.tree.first()
+            && trim.reaches(node, before, self.length)
+        {
+            if trim.to.includes(base, node, self.length) {
+                // This happens at most once, because it removes all nodes that the trim includes.
+                let (count, length) = self.included_nodes(trim);
+                (removed, self.length) = (self.tree.remove_first(count), length);
                 continue;
             }
             if !trim.by_node {
-                let mut left = length;
-                self.length -= node.delete_chosen(base, |id| {
-                    if !trim.to.wants(id, left) {
-                        return Choice::Stop;
-                    }
-                    left -= 1;
-                    Choice::Delete
-                });
+                let places = trim.to.choose(base, node, self.length, |_| true);
+                if !places.is_empty()
+                    && let Some((_, node)) = self.tree.first_mut()
+                {
+                    node.delete_all(&places);
+                    self.length -= places.len() as u64;
+                }
             }
             break;
         }
-        self.trimmed(before)
+        (self.trimmed(before), removed)
+    }
+
+    /// The number of nodes that a trim removes as a whole, and the length of the log without them.
+    fn included_nodes(&self, trim: Trim) -> (usize, u64) {
+        /// After this part of the nodes, the search continues from the end of the log.
+        const FORWARD_PART: usize = 32;
+        let (mut nodes, mut count, mut length) = (self.tree.iter(), 0, self.length);
+        while let Some((base, node)) = nodes.next()
+            && trim.reaches(node, self.length, length)
+            && trim.to.includes(base, node, length)
+        {
+            (count, length) = (count + 1, length - node.counts().0);
+            if count == 2 + self.tree.len() / FORWARD_PART
+                && trim.limit == 0
+                && let Some((start, skipped, kept)) = self.search_from_end(trim.to)
+                && skipped > count
+            {
+                (nodes, count, length) = (self.tree.from(start), skipped, kept);
+            }
+        }
+        (count, length)
+    }
+
+    /// Finds a late node before which a trim includes all nodes. Returns its base, the number of nodes before it, and the number
+    /// of entries from it on.
+    fn search_from_end(&self, to: TrimTo) -> Option<(StreamId, usize, u64)> {
+        let mut kept = 0;
+        self.tree.iter().rev().zip((0..self.tree.len()).rev()).find_map(|((base, node), index)| {
+            kept += node.counts().0;
+            let is_found = match to {
+                TrimTo::Length(wanted) => kept > wanted,
+                TrimTo::Id(first) => base <= first && !self.has_overlap,
+            };
+            is_found.then_some((base, index, kept))
+        })
     }
 
     /// Same as [`Log::trim`], but keeps the entries for which `may_delete` returns false. Like Redis 8.2, this function ends
     /// after the first node that a trim would not remove as a whole. So fewer entries than possible may be deleted.
-    pub fn trim_chosen(&mut self, to: TrimTo, mut may_delete: impl FnMut(StreamId) -> bool) -> u64 {
-        let before = self.length;
+    pub fn trim_chosen(
+        &mut self,
+        to: TrimTo,
+        mut may_delete: impl FnMut(StreamId) -> bool,
+    ) -> (u64, Option<Removed>) {
+        let (before, mut removal) = (self.length, Removal::default());
         let mut next = Some(StreamId::MIN);
-        while let Some((base, node)) = next.and_then(|start| self.tree.first_from_mut(start)) {
-            let (live, _) = node.counts();
+        while let Some((base, node)) = next.and_then(|start| self.tree.from(start).next()) {
             let is_whole = to.includes(base, node, self.length);
-            let mut left = self.length;
-            let deleted = node.delete_chosen(base, |id| match to.wants(id, left) {
-                false => Choice::Stop,
-                true if may_delete(id) => {
-                    left -= 1;
-                    Choice::Delete
-                }
-                true => Choice::Keep,
-            });
-            self.length -= deleted;
-            if !is_whole {
-                break;
+            let places = to.choose(base, node, self.length, &mut may_delete);
+            self.length -= places.len() as u64;
+            if is_whole && places.len() as u64 == node.counts().0 {
+                self.tree.remove(base, &mut removal);
+            } else if !places.is_empty()
+                && let Some((_, node)) = self.tree.around_mut(base)
+            {
+                node.delete_all(&places);
             }
-            if deleted == live {
-                self.tree.remove(base);
-            }
-            next = base.next();
+            next = base.next().filter(|_| is_whole);
         }
-        self.trimmed(before)
+        (self.trimmed(before), removal.finish())
     }
 
     /// Updates the history after a trim. Returns the number of deleted entries.
@@ -341,8 +403,8 @@ impl Log {
     pub(super) fn size_bytes(&self, samples: usize) -> usize {
         let count = self.tree.len();
         let looked_at = if samples == 0 { count } else { samples.min(count) };
-        let sample: usize = self.nodes().take(looked_at).map(|(_, listpack)| listpack.size_bytes()).sum();
-        let last = self.tree.last().map_or(0, |(_, node)| node.listpack().size_bytes());
+        let sample: usize = self.tree.iter().take(looked_at).map(|(_, node)| node.clone_bytes()).sum();
+        let last = self.tree.last().map_or(0, |(_, node)| node.clone_bytes());
         let listpacks = if looked_at < count {
             // The last node is not full yet, so the estimate for the other nodes excludes it.
             (sample as f64 / looked_at as f64 * (count - 1) as f64) as usize + last
@@ -371,7 +433,7 @@ fn has_room(node: &Node, words: usize, bytes: usize, limits: &EncodingLimits) ->
 /// The entries of a part of a log, in order.
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
-    nodes: Range<'a, Node>,
+    nodes: Range<'a, Part<Node>>,
     walk: Option<Walk<'a>>,
     start: StreamId,
     end: StreamId,

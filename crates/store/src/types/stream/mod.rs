@@ -5,11 +5,14 @@
 //!        ├▶ records of idempotent XADD, by producer
 //!        └▶ groups by name ─▶ pending entries, consumers ─▶ their pending entries
 //! ```
+//!
+//! The clones of a stream share nodes, producers, consumers and runs of pending entries.
 
 mod group;
 mod id_map;
 mod idempotence;
 mod log;
+mod name_map;
 mod node;
 mod packing;
 mod references;

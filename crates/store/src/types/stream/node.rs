@@ -12,6 +12,7 @@
 //! and in files.
 
 use crate::mover::Mover;
+use crate::sharing::{Contents, Part};
 use shoal_formats::listpack::{At, ELEMENT_OVERHEAD_MAX_BYTES, Element, Listpack, MAX_BYTES, Malformed};
 use shoal_formats::stream_id::StreamId;
 use shoal_formats::thin_bytes::Pack;
@@ -27,7 +28,13 @@ const EXTRA_ELEMENTS_MAX: usize = 5;
 #[derive(Clone, Debug)]
 pub(super) struct Node(Listpack);
 
-/// A decision of [`Node::delete_chosen`] about an entry.
+impl Contents for Node {
+    fn clone_bytes(&self) -> usize {
+        self.0.clone_bytes()
+    }
+}
+
+/// A decision of [`Node::choose`] about an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     Delete,
@@ -125,26 +132,13 @@ impl Node {
         (self.integer(first) as u64, self.integer(second) as u64)
     }
 
-    /// Marks an entry as deleted. It must not be deleted yet. Returns the number of remaining entries.
-    pub(super) fn delete(&mut self, place: Place) -> u64 {
-        let flags = self.integer(Some(place.0));
-        self.set_integer(Some(place.0), flags | DELETED);
-        let (live, deleted) = self.counts();
-        let live = live.saturating_sub(1);
-        // Set the second count first, because the first one may change its length.
-        self.set_integer(self.0.first().and_then(|at| self.0.next(at)), deleted as i64 + 1);
-        self.set_integer(self.0.first(), live as i64);
-        live
+    /// The id of the last entry, which may be deleted.
+    pub(super) fn last_id(&self, base: StreamId) -> Option<StreamId> {
+        Walk::backward(self, base).previous_entry().map(|entry| entry.id)
     }
 
-    /// Marks entries as deleted as `choose` decides, from the first one on. Skips entries that are already deleted. Returns the
-    /// number of newly marked entries.
-    pub(super) fn delete_chosen(
-        &mut self,
-        base: StreamId,
-        mut choose: impl FnMut(StreamId) -> Choice,
-    ) -> u64 {
-        let mut marked = 0;
+    /// The entries that `choose` wants to delete, from the first one on. Skips entries that are already deleted.
+    pub(super) fn choose(&self, base: StreamId, mut choose: impl FnMut(StreamId) -> Choice) -> Vec<Place> {
         let mut walk = Walk::forward(self, base);
         let mut places = Vec::new();
         while let Some(entry) = walk.next_entry() {
@@ -157,16 +151,21 @@ impl Node {
                 Choice::Stop => break,
             }
         }
+        places
+    }
+
+    /// Marks entries as deleted. They must not be deleted yet.
+    pub(super) fn delete_all(&mut self, places: &[Place]) {
+        let marked = places.len() as u64;
         for place in places {
             // The additional bit does not change the length of the element.
             let flags = self.integer(Some(place.0));
             self.set_integer(Some(place.0), flags | DELETED);
-            marked += 1;
         }
         let (live, deleted) = self.counts();
+        // Set the second count first, because the first one may change its length.
         self.set_integer(self.0.first().and_then(|at| self.0.next(at)), (deleted + marked) as i64);
         self.set_integer(self.0.first(), live.saturating_sub(marked) as i64);
-        marked
     }
 
     fn integer(&self, at: Option<At>) -> i64 {
@@ -244,10 +243,11 @@ impl Node {
         is_whole.then_some(last.unwrap_or(base))
     }
 
-    /// Moves a node that has a block of its own.
-    pub(super) fn move_block(&mut self, mover: &mut Mover<'_>) {
-        if !self.0.is_packed() {
-            mover.flat(&mut self.0, Listpack::as_bytes);
+    /// Moves a node that has a block of its own and is not shared.
+    pub(super) fn move_block(node: &mut Part<Self>, mover: &mut Mover<'_>) {
+        if !node.0.is_packed() {
+            mover.part(node);
+            node.unshared().into_iter().for_each(|node| mover.flat(&mut node.0, Listpack::as_bytes));
         }
     }
 }

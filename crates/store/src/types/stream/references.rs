@@ -4,6 +4,7 @@
 use super::group::Group;
 use super::log::Trim;
 use super::{Parts, Stream};
+use crate::database::Removed;
 use shoal_formats::stream_id::StreamId;
 
 /// The treatment of the references to entries that a command deletes.
@@ -40,9 +41,9 @@ impl Stream {
         if log.delete(&[id]) > 0 { Deletion::Deleted } else { Deletion::Missing { was_pending } }
     }
 
-    /// Deletes entries from the start of the log. Returns the number of deleted entries. Unless references are kept, every entry
-    /// is checked, and the limits of `trim` do not apply.
-    pub fn trim(&mut self, trim: Trim, references: References) -> u64 {
+    /// Deletes entries from the start of the log. Returns their number, and the nodes that take long to free. Unless references
+    /// are kept, every entry is checked, and the limits of `trim` do not apply.
+    pub fn trim(&mut self, trim: Trim, references: References) -> (u64, Option<Removed>) {
         let Parts { log, groups, .. } = &mut *self.0;
         match references {
             References::Keep => log.trim(trim),

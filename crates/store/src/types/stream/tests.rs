@@ -66,14 +66,14 @@ fn a_log_behaves_like_a_list() {
             match rng.below(30) {
                 0 => {
                     let to = TrimTo::Length(rng.below(length as u64 + 3));
-                    let trimmed = log.trim(Trim { to, by_node: false, limit: 0 });
+                    let trimmed = log.trim(Trim { to, by_node: false, limit: 0 }).0;
                     let TrimTo::Length(wanted) = to else { unreachable!() };
                     model.drain(..length.saturating_sub(wanted as usize));
                     assert_eq!(trimmed as usize, length - model.len());
                 }
                 1 => {
                     let first = StreamId::new(rng.below(log.last_id().ms + 2), 1);
-                    let trimmed = log.trim(Trim { to: TrimTo::Id(first), by_node: false, limit: 0 });
+                    let trimmed = log.trim(Trim { to: TrimTo::Id(first), by_node: false, limit: 0 }).0;
                     model.retain(|(id, _)| *id >= first);
                     assert_eq!(trimmed as usize, length - model.len());
                 }
@@ -82,7 +82,7 @@ fn a_log_behaves_like_a_list() {
                     // limit.
                     let (wanted, limit) = (rng.below(length as u64 + 3), rng.below(40));
                     let trim = Trim { to: TrimTo::Length(wanted), by_node: true, limit };
-                    let trimmed = log.trim(trim) as usize;
+                    let trimmed = log.trim(trim).0 as usize;
                     assert!(trimmed <= length.saturating_sub(wanted as usize));
                     assert!(limit == 0 || trimmed <= limit as usize);
                     model.drain(..trimmed);
@@ -129,11 +129,11 @@ fn nodes_respect_the_configured_limits() {
     log.append(StreamId::new(30, 0), &[b"f", &[b'v'; 190]], &limits).unwrap();
     assert_eq!(log.node_count(), 4, "the bytes to be added count");
     let trim = Trim { to: TrimTo::Length(17), by_node: true, limit: 0 };
-    assert_eq!(log.trim(trim), 0, "the first node is needed for 17");
-    assert_eq!(log.trim(Trim { to: TrimTo::Length(16), ..trim }), 10);
-    assert_eq!(log.trim(Trim { to: TrimTo::Id(StreamId::new(20, 0)), ..trim }), 0);
-    assert_eq!(log.trim(Trim { to: TrimTo::Id(StreamId::new(21, 0)), limit: 9, ..trim }), 0);
-    assert_eq!(log.trim(Trim { to: TrimTo::Id(StreamId::new(21, 0)), limit: 10, ..trim }), 10);
+    assert_eq!(log.trim(trim).0, 0, "the first node is needed for 17");
+    assert_eq!(log.trim(Trim { to: TrimTo::Length(16), ..trim }).0, 10);
+    assert_eq!(log.trim(Trim { to: TrimTo::Id(StreamId::new(20, 0)), ..trim }).0, 0);
+    assert_eq!(log.trim(Trim { to: TrimTo::Id(StreamId::new(21, 0)), limit: 9, ..trim }).0, 0);
+    assert_eq!(log.trim(Trim { to: TrimTo::Id(StreamId::new(21, 0)), limit: 10, ..trim }).0, 10);
 }
 
 /// The elements of a valid node. It has two fields and four entries, one of them deleted.
@@ -251,4 +251,25 @@ fn groups_without_unowned_entries_leave_their_list() {
         assert!(stream.log_and_group_to_give_back(name.as_bytes()).is_some());
     }
     assert_eq!(stream.0.giving_back.len(), 1);
+}
+
+#[test]
+fn a_large_trim_equals_many_small_ones() {
+    let limits = EncodingLimits { stream_node_max_entries: 3, ..EncodingLimits::default() };
+    let (mut rng, mut log) = (Rng::new(6), Log::default());
+    for ms in 1..=3000 {
+        log.append(StreamId::new(ms, 0), &[b"f", b"v"], &limits).unwrap();
+        log.delete(&[StreamId::new(rng.below(3000), 0)]);
+    }
+    let state = |log: &Log| (log.len(), log.node_count(), log.radix_node_count(), log.history().first_id);
+    for round in 0..60 {
+        let to =
+            [TrimTo::Length(rng.below(log.len())), TrimTo::Id(StreamId::new(rng.below(3100), 0))][round % 2];
+        let trim = Trim { to, by_node: rng.chance(1, 2), limit: 0 };
+        let (mut at_once, mut in_steps) = (log.clone(), log.clone());
+        at_once.trim(trim);
+        while in_steps.trim(Trim { limit: 30, ..trim }).0 > 0 {}
+        assert_eq!(state(&at_once), state(&in_steps), "{trim:?}");
+        assert_eq!(at_once.entries(StreamId::MIN, StreamId::MAX).count() as u64, at_once.len());
+    }
 }

@@ -6,15 +6,20 @@
 
 use super::id_map::{IdMap, Range};
 use super::node::Node;
+use crate::database::Removed;
+use crate::keyspace::LAZY_FREE_EFFORT;
 use crate::mover::Mover;
+use crate::removal::Removal;
+use crate::sharing::{Contents, Part};
+use crate::types::scaled;
 use shoal_formats::stream_id::StreamId;
 
 const KEY_BYTES: u32 = 16;
 
-/// Nodes in the order of their bases.
+/// Nodes in the order of their bases. Clones share them, and the functions that return `&mut Node` copy a shared node.
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
-    nodes: IdMap<Node>,
+    nodes: IdMap<Part<Node>>,
     radix_nodes: u64,
 }
 
@@ -39,52 +44,95 @@ impl Tree {
         self.nodes.size_bytes()
     }
 
-    pub(super) fn iter(&self) -> Range<'_, Node> {
+    pub(super) fn iter(&self) -> Range<'_, Part<Node>> {
         self.nodes.from(StreamId::MIN)
     }
 
-    pub(super) fn first(&self) -> Option<(StreamId, &Node)> {
-        self.iter().next()
+    pub(super) fn first(&self) -> Option<(StreamId, &Part<Node>)> {
+        self.nodes.first_item()
     }
 
     pub(super) fn first_mut(&mut self) -> Option<(StreamId, &mut Node)> {
-        self.nodes.first_mut()
+        self.nodes.first_mut().map(|(base, node)| (base, node.edit()))
     }
 
-    pub(super) fn last(&self) -> Option<(StreamId, &Node)> {
+    pub(super) fn last(&self) -> Option<(StreamId, &Part<Node>)> {
         self.iter().next_back()
     }
 
     pub(super) fn last_mut(&mut self) -> Option<(StreamId, &mut Node)> {
-        self.nodes.last_mut()
+        self.nodes.last_mut().map(|(base, node)| (base, node.edit()))
     }
 
     /// The nodes in which ids from `start` to `end` may be.
-    pub(super) fn range(&self, start: StreamId, end: StreamId) -> Range<'_, Node> {
+    pub(super) fn range(&self, start: StreamId, end: StreamId) -> Range<'_, Part<Node>> {
         let base = self.nodes.at_or_before(start).map_or(start, |(base, _)| base);
         self.nodes.range(base, end.max(base))
     }
 
-    pub(super) fn around_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut Node)> {
-        self.nodes.at_or_before_mut(id)
+    pub(super) fn around(&self, id: StreamId) -> Option<(StreamId, &Part<Node>)> {
+        self.nodes.at_or_before(id)
     }
 
-    /// The first node whose base is not below `start`.
-    pub(super) fn first_from_mut(&mut self, start: StreamId) -> Option<(StreamId, &mut Node)> {
-        let (base, _) = self.nodes.from(start).next()?;
-        self.nodes.at_or_before_mut(base)
+    pub(super) fn around_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut Node)> {
+        self.nodes.at_or_before_mut(id).map(|(base, node)| (base, node.edit()))
+    }
+
+    /// The nodes whose bases are not below `start`.
+    pub(super) fn from(&self, start: StreamId) -> Range<'_, Part<Node>> {
+        self.nodes.from(start)
     }
 
     /// Inserts a node. Its base must be new.
     pub(super) fn insert(&mut self, base: StreamId, node: Node) {
         self.radix_nodes += self.radix_growth(base);
-        self.nodes.insert(base, node);
+        self.nodes.insert(base, Part::new(node));
     }
 
-    pub(super) fn remove(&mut self, base: StreamId) {
-        if self.nodes.remove(base).is_some() {
+    pub(super) fn remove(&mut self, base: StreamId, removal: &mut Removal<Part<Node>>) {
+        if let Some(node) = self.nodes.remove(base) {
             self.radix_nodes -= self.radix_growth(base);
+            removal.add(node, |node| (1, node.clone_bytes()));
         }
+    }
+
+    /// Removes the first `count` nodes. Returns those that take long to free.
+    pub(super) fn remove_first(&mut self, count: usize) -> Option<Removed> {
+        /// A single removal takes about as long as a new count of the radix nodes takes for this many keys.
+        const KEYS_PER_REMOVAL: usize = 64;
+        if count <= LAZY_FREE_EFFORT.max(self.len() / KEYS_PER_REMOVAL) {
+            let mut removal = Removal::default();
+            for _ in 0..count {
+                self.remove(self.nodes.first()?, &mut removal);
+            }
+            return removal.finish();
+        }
+        let sample = self.iter().take(LAZY_FREE_EFFORT).map(|(_, node)| node.clone_bytes()).sum();
+        let removed = self.nodes.take_first(count);
+        self.radix_nodes = self.count_radix_nodes();
+        let size_bytes = scaled(sample, LAZY_FREE_EFFORT, count) + removed.size_bytes();
+        Some(Removed::new(removed, count, size_bytes))
+    }
+
+    /// Counts the nodes of the radix tree in one pass over the keys.
+    fn count_radix_nodes(&self) -> u64 {
+        // The depths at which paths begin, behind the root and behind each branch above the current key.
+        let (mut starts, mut count) = (vec![0], 0);
+        let mut keys = self.iter().map(|(base, _)| base).peekable();
+        while let Some(key) = keys.next() {
+            let next_start = keys.peek().map_or(0, |next| common_bytes(key, *next) + 1);
+            // Count the key and the branches that it completes. A run of bytes may lead to each.
+            let mut depth = KEY_BYTES;
+            while let Some(start) = starts.pop_if(|start| *start > next_start) {
+                count += 1 + u64::from(depth > start);
+                depth = start - 1;
+            }
+            count += 1 + u64::from(depth > next_start);
+            if starts.last() != Some(&next_start) {
+                starts.push(next_start);
+            }
+        }
+        count.max(1)
     }
 
     /// The number of nodes that a new key adds to the radix tree.
@@ -175,13 +223,13 @@ mod tests {
                 if tree.len() > 0 && (step % 3 == 2 || tree.nodes.get(id).is_some()) {
                     let index = rng.index(tree.len());
                     let base = tree.iter().nth(index).unwrap().0;
-                    tree.remove(base);
+                    tree.remove(base, &mut Removal::default());
                 } else {
                     tree.insert(id, Node::new(&[b"f", b"v"]));
                 }
                 let keys: Vec<_> = tree.iter().map(|(id, _)| id.as_number().to_be_bytes()).collect();
                 let expected = if keys.is_empty() { 1 } else { model(&keys, 0) };
-                assert_eq!(tree.radix_nodes(), expected, "{keys:?}");
+                assert_eq!((tree.radix_nodes(), tree.count_radix_nodes()), (expected, expected), "{keys:?}");
             }
         }
     }
