@@ -3,6 +3,8 @@
 mod array;
 mod bitmap;
 #[cfg(test)]
+mod clone_tests;
+#[cfg(test)]
 mod cursor_tests;
 mod expiry;
 mod generic;
