@@ -370,6 +370,31 @@ mod tests {
     }
 
     #[test]
+    fn a_gap_keeps_its_place_and_is_held_like_its_neighbours() {
+        let fill = |output: &mut OutputBuffer, bytes: &[u8], is_last| {
+            let mut slice = OutputBuffer::new();
+            slice.extend(bytes);
+            output.fill_gap(&mut slice, is_last);
+        };
+        let mut output = OutputBuffer::new();
+        output.extend(b"a");
+        output.leave_gap();
+        let first = output.hold_new();
+        output.extend(b"z");
+        let second = output.hold_new();
+        assert!(!output.is_gap_within(100));
+        output.release(first);
+        assert!(output.is_gap_within(2) && !output.is_gap_within(1));
+        fill(&mut output, b"bc", false);
+        assert_eq!(output.to_vec(), b"abc");
+        output.consume(2);
+        fill(&mut output, b"d", true);
+        assert_eq!((output.to_vec(), output.has_gap()), (b"cd".to_vec(), false));
+        output.release(second);
+        assert_eq!((output.to_vec(), output.len(), output.is_approved()), (b"cdz".to_vec(), 3, true));
+    }
+
+    #[test]
     fn short_replies_between_shared_ones_keep_no_spare_room() {
         let mut output = OutputBuffer::new();
         output.expected = BLOCK_BYTES;

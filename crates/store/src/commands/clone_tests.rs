@@ -1,4 +1,4 @@
-//! Tests for the clones of lists, streams and arrays, and for the removal of their ranges. COPY makes the clones.
+//! Tests for the clones of collections, and for the removal of their ranges. COPY makes the clones.
 
 use crate::database::{Garbage, Layout};
 use crate::sharing::Since;
@@ -26,6 +26,8 @@ fn check_random_clones(first: Templates<'_>, templates: Templates<'_>) {
             (limits.list_max_listpack_size, limits.list_compress_depth) = (4, seed % 2);
             (limits.quicklist_packed_threshold_bytes, limits.stream_node_max_entries) =
                 (60, 1 + seed as usize);
+            (limits.hash_max_listpack_entries, limits.zset_max_listpack_entries) = (2, 2);
+            (limits.set_max_intset_entries, limits.set_max_listpack_entries) = (2, 2);
             fixture
         };
         let (mut rng, mut fixture) = (Rng::new(seed.into()), new_fixture());
@@ -53,6 +55,27 @@ fn clones_of_a_list_are_independent() {
     let additions = ["LPUSH K V # V", "RPUSH K # V #", "LINSERT K BEFORE ? V", "LSET K ? V"];
     let removals = ["LPOP K 2", "RPOP K 1", "LREM K -2 V", "LREM K 0 ?", "LTRIM K 1 -2"];
     check_random_clones(&[], &[&additions[..], &additions, &removals].concat());
+}
+
+#[test]
+fn clones_of_a_hash_are_independent() {
+    let addition = "HSET K a# V b# V c# # d? V e? #";
+    check_random_clones(
+        &[],
+        &[addition, addition, "HDEL K a? b? c? d?", "HINCRBY K c? 1", "HEXPIRE K ?000 FIELDS 1 a?"],
+    );
+}
+
+#[test]
+fn clones_of_a_set_are_independent() {
+    check_random_clones(&[], &["SADD K a# b# c# d? e?", "SADD K f# g# h#", "SREM K a? b? c? d? e?"]);
+}
+
+#[test]
+fn clones_of_a_sorted_set_are_independent() {
+    let addition = "ZADD K ? a# ? b# # c# ? d? 0 e? -0 f?";
+    let others = ["ZREM K a? b? c?", "ZINCRBY K 1 c?", "ZPOPMIN K 3", "ZREMRANGEBYSCORE K ? ?", "ZRANK K b?"];
+    check_random_clones(&[], &[&[addition; 8][..], &others].concat());
 }
 
 #[test]
@@ -102,7 +125,9 @@ fn large(templates: Templates<'_>, count: usize) -> Fixture {
 
 fn check_left_bytes(fixture: &mut Fixture, lines: Templates<'_>, max_bytes: usize) {
     for line in lines {
-        fixture.check("COPY K view REPLACE", ":1");
+        fixture.run("DEL view");
+        fixture.keyspace.take_garbage();
+        fixture.check("COPY K view", ":1");
         let since = Since::now();
         assert!(!fixture.run(line).starts_with('-'), "{line}");
         assert!((1..max_bytes).contains(&since.left_bytes()), "{line}: {}", since.left_bytes());
@@ -113,6 +138,13 @@ fn check_left_bytes(fixture: &mut Fixture, lines: Templates<'_>, max_bytes: usiz
 fn a_change_copies_only_the_parts_that_it_touches() {
     let lines = ["LPUSH K a", "RPOP K", "LSET K 999 a", "LREM K 0 2500", "LINSERT K AFTER 1500 a"];
     check_left_bytes(&mut large(&["RPUSH K # V"], 5000), &lines, 2000);
+    check_left_bytes(&mut large(&["HSET K # V"], 20_000), &["HSET K 7 a", "HSET K new a", "HDEL K 9"], 2500);
+    check_left_bytes(&mut large(&["SADD K m#"], 20_000), &["SADD K new", "SREM K m9"], 2500);
+    check_left_bytes(
+        &mut large(&["ZADD K # #"], 20_000),
+        &["ZADD K 0 9999", "ZREM K 9", "ZPOPMAX K"],
+        12_000,
+    );
     let lines = ["ARSET K 5000 a", "ARDEL K 900000", "ARDELRANGE K 1 1000 2001 2999"];
     check_left_bytes(&mut large(&["ARSET K #000 #"], 5000), &lines, 5000);
     let round = ["XADD K #-0 f V", "XGROUP CREATE K g 0", "XREADGROUP GROUP g c STREAMS K >"];
@@ -125,6 +157,11 @@ fn a_change_copies_only_the_parts_that_it_touches() {
 fn only_large_removals_leave_garbage() {
     for (addition, small, large_removals) in [
         ("RPUSH K #", "LTRIM K 50 -1", &["LTRIM K 1000 -1000", "LPOP K 2000"][..]),
+        (
+            "ZADD K # #",
+            "ZREMRANGEBYRANK K 0 99",
+            &["ZREMRANGEBYRANK K 10 2000", "ZREMRANGEBYSCORE K 150 9990"],
+        ),
         ("ARSET K #000 #", "ARDELRANGE K 0 500000", &["ARDELRANGE K 0 8000000"]),
         (
             "XADD K #-0 f v",

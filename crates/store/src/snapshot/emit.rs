@@ -25,7 +25,7 @@ pub trait ValueSink {
 }
 
 /// A payload that takes parts until it has this size.
-struct Payload<'a>(&'a mut PayloadWriter, usize);
+pub(super) struct Payload<'a>(pub &'a mut PayloadWriter, pub usize);
 
 impl ValueSink for Payload<'_> {
     fn value(&mut self, value: RdbValue<'_>) {

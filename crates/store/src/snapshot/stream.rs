@@ -2,7 +2,7 @@
 //! idempotent XADD.
 
 use super::build::{BadValue, BuildOptions, WRONG_PART};
-use super::emit::ValueSink;
+use super::emit::{Payload, ValueSink};
 use crate::hasher::Hasher;
 use crate::types::stream::{Consumer, ConsumerId, Group, Idempotence, Log, Pending, StreamId, Window};
 use crate::types::{Collection, Stream};
@@ -41,7 +41,14 @@ pub(super) fn dump_frame(
     has_pending: &dyn Fn(StreamId) -> bool,
 ) -> Vec<u8> {
     let mut writer = PayloadWriter::new(rdb_version, false);
-    emit_with(stream, &Log::default(), rdb_version, default_window, has_pending, &mut writer);
+    emit_with(
+        stream,
+        &Log::default(),
+        rdb_version,
+        default_window,
+        has_pending,
+        &mut Payload(&mut writer, usize::MAX),
+    );
     writer.finish()
 }
 

@@ -1,6 +1,6 @@
 //! AROP, which reduces a range to one number. Elements that are not numbers are skipped.
 
-use super::take_range;
+use super::{read_range, take_range};
 use crate::context::KeyContext;
 use crate::long_double::general::{self, POWERS_OF_TEN};
 use crate::long_double::{LongDouble, grisu};
@@ -57,22 +57,34 @@ pub(crate) fn arop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         (_, 0) => Cell::default(),
         _ => return Err(errors::wrong_arity("arop")),
     };
-    context.read(key, |array: Option<&Array>, reply| {
-        let cells = Cells { array, range };
-        let add = |count: &mut i64, one| *count += one;
-        match operation {
-            Operation::Sum => reply.or_null(cells.sum(), Number::write),
-            Operation::Min => reply.or_null(cells.extreme(-1.0, Number::min), Number::write),
-            Operation::Max => reply.or_null(cells.extreme(1.0, Number::max), Number::write),
-            Operation::And => reply.or_null(cells.reduce(integer_of, |all, one| *all &= one), Reply::integer),
-            Operation::Or => reply.or_null(cells.reduce(integer_of, |all, one| *all |= one), Reply::integer),
-            Operation::Xor => reply.or_null(cells.reduce(integer_of, |all, one| *all ^= one), Reply::integer),
-            Operation::Match => {
-                reply.integer(cells.reduce(|cell| Some(i64::from(*cell == wanted)), add).unwrap_or(0));
+    let indexes = range.end - range.start;
+    read_range(
+        context,
+        key,
+        |_| indexes,
+        |array, reply| {
+            let cells = Cells { array, range };
+            let add = |count: &mut i64, one| *count += one;
+            match operation {
+                Operation::Sum => reply.or_null(cells.sum(), Number::write),
+                Operation::Min => reply.or_null(cells.extreme(-1.0, Number::min), Number::write),
+                Operation::Max => reply.or_null(cells.extreme(1.0, Number::max), Number::write),
+                Operation::And => {
+                    reply.or_null(cells.reduce(integer_of, |all, one| *all &= one), Reply::integer)
+                }
+                Operation::Or => {
+                    reply.or_null(cells.reduce(integer_of, |all, one| *all |= one), Reply::integer)
+                }
+                Operation::Xor => {
+                    reply.or_null(cells.reduce(integer_of, |all, one| *all ^= one), Reply::integer)
+                }
+                Operation::Match => {
+                    reply.integer(cells.reduce(|cell| Some(i64::from(*cell == wanted)), add).unwrap_or(0));
+                }
+                Operation::Used => reply.integer(cells.reduce(|_| Some(1), add).unwrap_or(0)),
             }
-            Operation::Used => reply.integer(cells.reduce(|_| Some(1), add).unwrap_or(0)),
-        }
-    })
+        },
+    )
 }
 
 struct Cells<'a> {

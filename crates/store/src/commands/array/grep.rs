@@ -1,6 +1,6 @@
 //! ARGREP, which searches the elements of a range.
 
-use super::{between, parse_index, regex, reply_index, reply_pair, take_limit};
+use super::{between, parse_index, read_range, regex, reply_index, reply_pair, take_limit};
 use crate::context::KeyContext;
 use crate::types::Array;
 use memchr::memmem::Finder;
@@ -112,9 +112,11 @@ pub(crate) fn argrep(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let Search { predicates, needs_all, ignores_case, with_values, limit } = Search::take(&mut arguments)?;
     let predicates = predicates.into_iter().map(|(kind, text)| Predicate::new(kind, text, ignores_case));
     let mut predicates: Vec<Predicate<'_>> = predicates.collect::<Result<_, _>>()?;
-    let outcome = context.read(key, |array: Option<&Array>, reply| {
+    let range_of = |array: &Array| between(first.unwrap_or(array.end() - 1), last.unwrap_or(array.end() - 1));
+    let indexes = |array: &Array| range_of(array).0.end - range_of(array).0.start;
+    let outcome = read_range(context, key, indexes, |array, reply| {
         let Some(array) = array else { return reply.array(0) };
-        let (range, is_reversed) = between(first.unwrap_or(array.end() - 1), last.unwrap_or(array.end() - 1));
+        let (range, is_reversed) = range_of(array);
         let (length, mut count, mut scratch) = (reply.deferred(), 0, Vec::new());
         array.walk(range, is_reversed, |index, cell| {
             let is_found = cell.with_bytes(|text| {

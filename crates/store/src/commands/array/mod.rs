@@ -6,7 +6,11 @@ pub(super) mod read;
 mod regex;
 pub(super) mod write;
 
+use crate::context::KeyContext;
+use crate::long_read::sets_aside;
 use crate::types::array::{Cell, Content, INDEX_END};
+use crate::types::{Array, Collection};
+use shoal_protocol::Outcome;
 use shoal_protocol::number::{parse_i64, parse_wrapping_u64};
 use shoal_protocol::{Arguments, ErrorReply, Reply};
 use std::ops::Range;
@@ -39,6 +43,25 @@ fn parse_indexes<'q>(
 /// The indexes between two inclusive ends, and whether the first end is the higher one.
 fn between(first: u64, last: u64) -> (Range<u64>, bool) {
     (first.min(last)..first.max(last) + 1, first > last)
+}
+
+/// Like [`KeyContext::read`], but on another thread if the array has many elements and the command visits many `indexes`.
+fn read_range(
+    context: &mut KeyContext<'_, '_>,
+    key: &[u8],
+    indexes: impl FnOnce(&Array) -> u64,
+    read: impl FnOnce(Option<&Array>, &mut Reply<'_>),
+) -> Outcome {
+    let found = context.find_collection::<Array>(key)?;
+    let array = found.map(|found| context.keyspace.collection::<Array>(context.database_index, found));
+    let elements = array.map_or(0, |array| indexes(&array).min(array.len() as u64));
+    if !sets_aside(context, elements as usize, [key]) {
+        read(
+            found.map(|found| context.keyspace.collection::<Array>(context.database_index, found)).as_deref(),
+            context.reply,
+        );
+    }
+    Ok(())
 }
 
 fn take_range(arguments: &mut Arguments<'_>) -> Result<(Range<u64>, bool), ErrorReply> {

@@ -1,6 +1,8 @@
 //! Commands that return elements, or facts about an array.
 
-use super::{parse_index, parse_indexes, reply_cell, reply_index, reply_pair, take_limit, take_range};
+use super::{
+    parse_index, parse_indexes, read_range, reply_cell, reply_index, reply_pair, take_limit, take_range,
+};
 use crate::commands::reply_empty;
 use crate::context::KeyContext;
 use crate::types::array::{INDEX_END, SLICE_LEN};
@@ -48,14 +50,20 @@ pub(crate) fn armget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 
 pub(crate) fn argetrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let (key, (range, is_reversed)) = (arguments.take()?, take_range(&mut arguments)?);
-    try_read(context, key, |array, reply| {
-        if range.end - range.start > RANGE_MAX {
-            return Err(format!("ERR range exceeds maximum of {RANGE_MAX} items").into());
-        }
-        reply.array((range.end - range.start) as usize);
-        reply_with_gaps(reply, array, range, is_reversed);
-        Ok(())
-    })
+    let count = range.end - range.start;
+    if count > RANGE_MAX {
+        context.find_collection::<Array>(key)?;
+        return Err(format!("ERR range exceeds maximum of {RANGE_MAX} items").into());
+    }
+    read_range(
+        context,
+        key,
+        |_| count,
+        |array, reply| {
+            reply.array(count as usize);
+            reply_with_gaps(reply, array, range, is_reversed);
+        },
+    )
 }
 
 /// Writes an element or a null for each index.
@@ -83,18 +91,23 @@ pub(crate) fn arlastitems(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     }
     let is_reversed = arguments.take_keyword("REV");
     arguments.finish()?;
-    context.read(key, |array: Option<&Array>, reply| {
-        let Some(array) = array else { return reply.array(0) };
-        // The items end at the cursor. Those that do not fit before it are the last ones of the array, as in a ring.
-        let (count, cursor, end) =
-            (count.unsigned_abs().min(array.len() as u64), array.cursor(), array.end());
-        let newer = cursor.saturating_sub(count)..cursor;
-        let older = end - count.saturating_sub(cursor)..end;
-        reply.array(count as usize);
-        for range in if is_reversed { [newer, older] } else { [older, newer] } {
-            reply_with_gaps(reply, Some(array), range, is_reversed);
-        }
-    })
+    read_range(
+        context,
+        key,
+        |_| count.unsigned_abs(),
+        |array, reply| {
+            let Some(array) = array else { return reply.array(0) };
+            // The items end at the cursor. Those that do not fit before it are the last ones of the array, as in a ring.
+            let (count, cursor, end) =
+                (count.unsigned_abs().min(array.len() as u64), array.cursor(), array.end());
+            let newer = cursor.saturating_sub(count)..cursor;
+            let older = end - count.saturating_sub(cursor)..end;
+            reply.array(count as usize);
+            for range in if is_reversed { [newer, older] } else { [older, newer] } {
+                reply_with_gaps(reply, Some(array), range, is_reversed);
+            }
+        },
+    )
 }
 
 pub(crate) fn arscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -105,16 +118,22 @@ pub(crate) fn arscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         2 => return Err(errors::SYNTAX),
         _ => return Err(errors::wrong_arity("arscan")),
     };
-    context.read(key, |array: Option<&Array>, reply| {
-        let Some(array) = array else { return reply.array(0) };
-        let (length, mut count) = (reply.deferred(), 0);
-        array.walk(range, is_reversed, |index, cell| {
-            reply_pair(reply, index, cell);
-            count += 1;
-            if count < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
-        reply.finish_array(length, count);
-    })
+    let indexes = (range.end - range.start).min(limit as u64);
+    read_range(
+        context,
+        key,
+        |_| indexes,
+        |array, reply| {
+            let Some(array) = array else { return reply.array(0) };
+            let (length, mut count) = (reply.deferred(), 0);
+            array.walk(range, is_reversed, |index, cell| {
+                reply_pair(reply, index, cell);
+                count += 1;
+                if count < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
+            reply.finish_array(length, count);
+        },
+    )
 }
 
 pub(crate) fn arlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

@@ -4,6 +4,7 @@ use super::{GroupTarget, Parts, at_most, ids, now_ms, reply_entries, reply_entry
 use crate::Found;
 use crate::commands::timeout::timeout_given_in_ms;
 use crate::context::{Block, KeyContext, TimeoutReply};
+use crate::long_read::{many_elements, sets_aside};
 use crate::types::Type;
 use crate::types::stream::{ConsumerId, Pending, Stream, StreamEntry, StreamId};
 use shoal_protocol::reply::Deferred;
@@ -131,10 +132,10 @@ enum After {
 pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let request = arguments.request();
     let options = Options::parse(context, request, false)?;
-    let mut after = Vec::new();
+    let (mut after, mut entries) = (Vec::new(), 0);
     for index in 0..options.stream_count {
         let found = context.find_collection::<Stream>(options.key(request, index))?;
-        after.push(match request.argument(options.id_position(index)) {
+        let id = match request.argument(options.id_position(index)) {
             b"$" => found.map_or(StreamId::MIN, |found| {
                 context.keyspace.collection::<Stream>(context.database_index, found).log().last_id()
             }),
@@ -144,7 +145,12 @@ pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
             }),
             b">" => return Err(NEW_ID_OF_XREAD),
             word => ids::strict(word)?,
-        });
+        };
+        entries = entries.max(found.map_or(0, |found| count_if_many(context, found, id, options.count)));
+        after.push(id);
+    }
+    if sets_aside(context, entries, (0..options.stream_count).map(|index| options.key(request, index))) {
+        return Ok(());
     }
     let mut replies = Replies::default();
     for (index, after) in after.iter().enumerate() {
@@ -164,6 +170,18 @@ pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
         wait(context, &options, request, retry, None);
     }
     Ok(())
+}
+
+/// The number of entries after an id, up to [`many_elements`]. It is 0 at once if they cannot be that many.
+fn count_if_many(context: &KeyContext<'_, '_>, found: Found, after: StreamId, count: u64) -> usize {
+    let (stream, many) =
+        (context.keyspace.collection::<Stream>(context.database_index, found), many_elements(context));
+    match after.next() {
+        Some(start) if at_most(count).min(stream.log().len() as usize) >= many => {
+            stream.log().entries(start, StreamId::MAX).take(many).count()
+        }
+        _ => 0,
+    }
 }
 
 /// Returns the request with ids instead of each `$`. `None` if it has no `$`.
