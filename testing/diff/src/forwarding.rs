@@ -38,7 +38,8 @@ impl Nodes {
     pub fn start(binary: &str, choice: &Choice, seed: u64) -> Outcome<(Self, Peer)> {
         let threads = choice.io_threads.unwrap_or(1).to_string();
         let options = format!(
-            "--cluster-allow-replica-migration no --io-threads {threads} --io-threads-beyond-cores yes"
+            "--cluster-allow-replica-migration no --io-threads {threads} --io-threads-beyond-cores yes --reply-slice-size {}",
+            choice.slice_size()
         );
         let command: Vec<&str> = [binary, "server"].into_iter().chain(options.split(' ')).collect();
         let mut peers = (0..NODES).map(|_| Peer::forwarding(&command)).collect::<Outcome<Vec<Peer>>>()?;

@@ -91,7 +91,8 @@ impl Pair {
         let ours = [&[binary, "server"], choice.peer.options_of_shoal()].concat();
         let io_threads = choice.io_threads.unwrap_or(1).to_string();
         let threads = ["--io-threads", &io_threads, "--io-threads-beyond-cores", "yes"];
-        let ours = Peer::start("shoal", &[&ours[..], &threads, cluster].concat())?;
+        let slices = ["--reply-slice-size", &choice.slice_size()];
+        let ours = Peer::start("shoal", &[&ours[..], &threads, &slices, cluster].concat())?;
         let program = choice.peer.kind().peer_program()?;
         let mut theirs = Peer::start("peer", &[&[&*program.to_string_lossy()][..], cluster].concat())?;
         let vocabulary = theirs.vocabulary(choice.peer)?;

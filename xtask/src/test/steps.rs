@@ -46,6 +46,7 @@ pub const STEPS: &[Step] = &[
         "random commands, compared with the replies of Redis",
         Work::Verbs(&[
             "diff --ops 200000",
+            "diff --ops 30000 --reply-slice-size 20",
             "diff --ops 20000 --cluster",
             "diff --ops 10000 --users",
             "diff --ops 20000 --group script",
@@ -62,6 +63,7 @@ pub const STEPS: &[Step] = &[
             "random commands and their data, compared with newer Redis and Valkey",
             Work::Verbs(&[
                 "diff --ops 20000 --peer redis8 --seed 1",
+                "diff --ops 10000 --peer redis8 --seed 2 --reply-slice-size 1",
                 "diff --ops 20000 --peer valkey --seed 1",
                 "diff --ops 10000 --peer redis72 --seed 1",
                 "diff --ops 6000 --peer redis8 --exchange --seed 1",

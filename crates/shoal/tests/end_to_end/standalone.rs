@@ -4,6 +4,7 @@ mod check_tools;
 mod configuration;
 mod existing_data;
 mod garbage;
+mod long_reads;
 mod memory;
 mod metrics;
 mod persistence;

@@ -109,9 +109,17 @@ pub struct Choice {
     /// The value of io-threads for Shoal
     #[arg(long, value_name = "N")]
     pub io_threads: Option<u16>,
+    /// The value of reply-slice-size for Shoal. A few bytes make most reads long.
+    #[arg(long, value_name = "BYTES")]
+    pub reply_slice_size: Option<u32>,
 }
 
 impl Choice {
+    /// The value of `reply-slice-size` for Shoal.
+    pub fn slice_size(&self) -> String {
+        self.reply_slice_size.map_or_else(|| "128kb".to_owned(), |bytes| bytes.to_string())
+    }
+
     /// The prefix of all keys.
     pub fn tag(&self) -> &'static str {
         if self.is_cluster { "{t}" } else { "" }

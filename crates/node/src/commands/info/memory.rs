@@ -164,6 +164,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_cluster_slot_migration_input_buffer_peak", import_peak_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
     lines.field("mem_snapshot", node.base.dataset.keys().snapshot_memory().bytes());
+    lines.field("mem_long_reads", node.base.dataset.keys().view_memory().bytes());
     lines.field("mem_sync_buffers", node.synchronisation_bytes());
     lines.field("mem_held_replies", node.replication.quorum.held_bytes());
     lines.field("mem_lazyfree_pending", node.base.dataset.keys().garbage_memory().bytes());

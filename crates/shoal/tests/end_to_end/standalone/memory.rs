@@ -75,7 +75,9 @@ fn the_old_values_of_a_snapshot_evict_nothing() {
         server.call(&["BGSAVE"]);
         assert_eq!(server.call(&["EVAL", script, "0"]), "done");
         assert_eq!(server.call(&["DBSIZE"]), "4006", "{script}");
-        wait_for("INFO shows the old values", SOON, || memory(&server, "mem_snapshot") > 25_000_000);
+        // A change copies the long string, but only parts of the collections.
+        let old_bytes = if script == CHANGE { 9_000_000..12_000_000 } else { 25_000_000..u64::MAX };
+        wait_for("INFO shows the old values", SOON, || old_bytes.contains(&memory(&server, "mem_snapshot")));
         // The limit still holds for new data.
         server.call(&["SETRANGE", "more", "20000000", "x"]);
         wait_for("keys are evicted", SOON, || server.info("stats", "evicted_keys").unwrap() != "0");

@@ -214,6 +214,8 @@ impl Plan {
             timeout_us: TIMEOUT_US,
             sabotage: Sabotage::None,
         };
+        // Small slices make the reads of lists long.
+        settings.directives.push(("reply-slice-size", pick(&mut Rng::new(seed), &["1", "100", "128kb"])));
         if rng.chance(1, 2) {
             settings.directives.push(TWO_DATABASES);
         }
