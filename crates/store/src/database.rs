@@ -232,8 +232,7 @@ impl Database {
     }
 
     fn compute(&self, key: &[u8]) -> HashedKey {
-        let slot = if self.layout == Layout::PerSlot { key_slot(key) } else { 0 };
-        HashedKey { hash: self.hasher.hash(key), slot }
+        HashedKey::new(key, self.layout, &self.hasher)
     }
 
     /// Prefetches what [`Database::prefetch_bucket`] reads first.

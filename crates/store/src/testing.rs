@@ -7,11 +7,13 @@ use crate::digest::{Digest, keyspace_digest};
 use crate::entry::Value as StoredValue;
 use crate::hasher::Hasher;
 use crate::keyspace::Keyspace;
+use crate::snapshot::{self, Decoded, DecoderThread, Piece};
 use crate::types::Collection;
 use shoal_protocol::quoting::{quote, split_arguments};
 use shoal_protocol::value::{Decoder, Value};
 use shoal_protocol::{Arguments, Command, ErrorReply, OutputBuffer, OwnedRequest, Reply, errors};
 use shoal_state_machine::{Monotonic, Now, Rng};
+use std::collections::VecDeque;
 
 pub const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 pub const NOT_NEGATABLE: &str =
@@ -19,6 +21,24 @@ pub const NOT_NEGATABLE: &str =
 
 /// The maximum number of elements for [`small_digest`], so that it stays quick.
 const DIGEST_ELEMENTS_MAX: usize = 100;
+
+/// A substitute for the thread of a decoder. It decodes each piece as late as possible.
+#[derive(Debug)]
+pub struct LateDecoder(Box<snapshot::Decoder>, VecDeque<Piece>);
+
+impl LateDecoder {
+    pub const START: snapshot::StartDecoder = |decoder| Ok(Box::new(Self(decoder, VecDeque::new())));
+}
+
+impl DecoderThread for LateDecoder {
+    fn send(&mut self, piece: Piece) {
+        self.1.push_back(piece);
+    }
+
+    fn receive(&mut self) -> Option<Decoded> {
+        self.1.pop_front().map(|piece| self.0.decode(&piece))
+    }
+}
 
 /// The digest of a small keyspace, or `None` if the keyspace is large. Fixtures use it to find commands that change data and
 /// do not record the change. Replicas and the append-only file would miss it.

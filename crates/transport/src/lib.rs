@@ -16,6 +16,7 @@ mod background_free;
 mod bus;
 mod bus_queue;
 mod child_report;
+mod decoder_thread;
 mod exchange;
 mod executor_queue;
 mod host;

@@ -11,6 +11,7 @@ const READING_MS: u64 = 100;
 /// busy clients do.
 const CHANGE_SHARE: u64 = 64;
 const CHANGE_MIN_BYTES: u64 = 4 << 20;
+const THREAD_ARENA: &CStr = c"thread.arena";
 
 /// The last reading of the memory. A new one takes several times as long as the rest of INFO.
 #[derive(Debug, Default)]
@@ -82,6 +83,20 @@ fn page_bytes(name: &CStr) -> u64 {
         unsafe { tikv_jemalloc_ctl::raw::read::<usize>(name.to_bytes_with_nul()) }.unwrap_or(0) as u64
     };
     read(name) * read(c"arenas.page")
+}
+
+/// The arena from which this thread allocates.
+#[allow(unsafe_code, reason = "a control of jemalloc that its crate lacks")]
+pub fn arena() -> Option<u32> {
+    // SAFETY: the number of an arena has the type `unsigned`.
+    unsafe { tikv_jemalloc_ctl::raw::read(THREAD_ARENA.to_bytes_with_nul()) }.ok()
+}
+
+/// Lets this thread allocate from an arena that [`arena`] has returned. After a failure, the thread keeps its own.
+#[allow(unsafe_code, reason = "a control of jemalloc that its crate lacks")]
+pub fn use_arena(arena: u32) {
+    // SAFETY: the number of an arena has the type `unsigned`.
+    let _ = unsafe { tikv_jemalloc_ctl::raw::write(THREAD_ARENA.to_bytes_with_nul(), arena) };
 }
 
 /// Returns all unused pages to the system.

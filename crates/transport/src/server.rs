@@ -91,7 +91,8 @@ impl Server {
     /// # Errors
     /// Returns the system's error.
     pub fn new(settings: ServerSettings) -> io::Result<Self> {
-        let ServerSettings { node, clock, log, disk, .. } = settings;
+        let ServerSettings { mut node, clock, log, disk, .. } = settings;
+        node.set_start_decoder(crate::decoder_thread::start);
         let config = &node.core().config;
         let file_name = config.dbfilename.clone();
         let aof_directory = config.appenddirname.clone().into();

@@ -6,9 +6,14 @@ use crate::node::{Node, Parts};
 use crate::persistence::StartupLoad;
 use crate::replication::record_damage;
 use shoal_state_machine::Now;
-use shoal_store::snapshot::LoadError;
+use shoal_store::snapshot::{LoadError, StartDecoder};
 
 impl Node {
+    /// Lets all later loads decode large snapshots on a thread that this function starts.
+    pub fn set_start_decoder(&mut self, start: StartDecoder) {
+        self.base.dataset.start_decoder = Some(start);
+    }
+
     /// Begins to load a snapshot of this size into the empty keyspace.
     pub fn begin_startup_load(&mut self, now: Now, total_bytes: u64) {
         let load = StartupLoad::of_snapshot(&self.base, now, total_bytes);
@@ -16,6 +21,7 @@ impl Node {
     }
 
     /// Loads the next bytes of the file. Returns true at the end of the file. Further bytes are ignored.
+    /// If the result is still false after the last bytes, a call without bytes must follow.
     ///
     /// # Errors
     /// The bytes are not a valid snapshot. The caller must discard the node with the keys that were loaded so far.

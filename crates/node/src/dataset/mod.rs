@@ -19,7 +19,7 @@ use shoal_protocol::{Command, CommandId, Request};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::context::Keys;
 use shoal_store::snapshot::Loaded;
-use shoal_store::snapshot::{BuildOptions, LoadOptions};
+use shoal_store::snapshot::{BuildOptions, LoadOptions, StartDecoder};
 use shoal_store::types::stream::Window;
 use shoal_store::{EncodingLimits, Hasher, Keyspace, Layout, StoreOptions};
 
@@ -31,6 +31,8 @@ pub(crate) struct Dataset {
     pub scripts: ScriptCache,
     /// The functions of FUNCTION LOAD.
     pub libraries: Libraries,
+    /// Starts a thread for loading, if the shell has threads.
+    pub start_decoder: Option<StartDecoder>,
     keyspace: Keyspace,
     options: StoreOptions,
     own_keys: OwnKeys,
@@ -55,6 +57,7 @@ impl Dataset {
             keyspace: Keyspace::new(config.database_count() as usize, layout, hasher),
             scripts: ScriptCache::new(config.reported_redis_version.clone()),
             libraries: Libraries::new(config.reported_redis_version.clone()),
+            start_decoder: None,
             options: StoreOptions::default(),
             own_keys: OwnKeys::default(),
             unsaved_changes: 0,
@@ -151,7 +154,12 @@ impl Dataset {
     /// The options for loading a file. Expired keys are loaded too, because only a primary may delete them.
     pub fn load_options(&self, now: Now) -> LoadOptions {
         let build = BuildOptions::new(&self.options, self.keyspace.hasher());
-        LoadOptions { drop_expired: false, lfu: self.options.lfu, ..LoadOptions::new(now, build) }
+        LoadOptions {
+            drop_expired: false,
+            lfu: self.options.lfu,
+            start_decoder: self.start_decoder,
+            ..LoadOptions::new(now, build)
+        }
     }
 
     /// Takes over the data of a file in addition to its keys, such as function libraries. With `joins`, they are added to the

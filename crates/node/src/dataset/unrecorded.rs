@@ -23,7 +23,7 @@ pub(crate) struct DueKeys {
 
 /// These operations change which keys clients see. The caller informs the observers of keys.
 impl Dataset {
-    /// Adds the keys in the next bytes of a snapshot. Returns true at its end.
+    /// Adds the keys in the next bytes of a snapshot. Returns true at its end. See [`Loader::feed`].
     pub fn load(&mut self, loader: &mut Loader, bytes: &[u8]) -> Result<bool, LoadError> {
         loader.feed(&mut self.keyspace, bytes)
     }

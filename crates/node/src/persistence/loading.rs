@@ -91,7 +91,7 @@ impl StartupLoad {
         LoadProgress {
             began_unix_s: self.began.unix_s(),
             total_bytes: self.total_bytes,
-            loaded_bytes,
+            loaded_bytes: loaded_bytes.saturating_sub(loader.map_or(0, Loader::queued_bytes)),
             saved_memory_bytes,
         }
     }
@@ -140,11 +140,10 @@ impl StartupLoad {
 /// A description of the failure. Keys that were loaded before the failure stay.
 pub(crate) fn load_again(below: &mut Below<'_>, replace: bool) -> Result<(), String> {
     let mut loader = Loader::new(LoadOptions { replace, ..load_options(below, below.now) });
-    below
-        .host
-        .snapshots()
-        .read(&mut |bytes| below.base.dataset.load(&mut loader, bytes).map_err(|error| error.to_string()))?;
-    if !loader.is_done() {
+    let mut feed =
+        |bytes: &[u8]| below.base.dataset.load(&mut loader, bytes).map_err(|error| error.to_string());
+    below.host.snapshots().read(&mut feed)?;
+    if !feed(&[])? {
         return Err("the file ends too early".to_owned());
     }
     let loaded = loader.loaded();

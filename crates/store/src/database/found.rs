@@ -1,12 +1,23 @@
 //! The places of keys in a database.
 
+use super::Layout;
+use crate::hasher::Hasher;
 use crate::table::Position;
+use shoal_protocol::slot::key_slot;
 
 /// The hash and slot of a key, computed once for all steps of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HashedKey {
     pub(super) hash: u64,
     pub(super) slot: u16,
+}
+
+impl HashedKey {
+    #[inline]
+    pub(crate) fn new(key: &[u8], layout: Layout, hasher: &Hasher) -> Self {
+        let slot = if layout == Layout::PerSlot { key_slot(key) } else { 0 };
+        Self { hash: hasher.hash(key), slot }
+    }
 }
 
 /// The position of an entry in a database. It is valid until the database changes.

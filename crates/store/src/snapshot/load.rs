@@ -1,17 +1,28 @@
 //! Loads an RDB file into a keyspace.
+//!
+//! ```text
+//! bytes ─▶ decoder: reads, checks, builds entries ─▶ steps ─▶ loader: inserts
+//! ```
+//!
+//! The decoder of a large file can run on another thread. Keys and errors still arrive in the order of the file.
 
-use super::build::{BadValue, BuildOptions, Builder, whole};
+use super::build::{BadValue, BuildOptions};
+use super::decode::{Decoded, Decoder, DecoderThread, Key, Piece, Progress, Shape, StartDecoder, Step};
 use crate::access;
-use crate::database::HashedKey;
-use crate::entry::{Entry, NewValue};
 use crate::keyspace::Keyspace;
-use crate::table::Item;
+use crate::table::{Item, prefetch};
 use shoal_formats::ReplicationPlace;
-use shoal_formats::rdb::{EntryNotes, RdbEntry, RdbError, RdbEvent, RdbOpen, RdbReader};
+use shoal_formats::rdb::RdbError;
 use shoal_state_machine::Now;
 use std::collections::VecDeque;
 use std::fmt;
 
+/// The decoder moves to a thread after this many bytes. A thread would not speed up a smaller file.
+pub(super) const THREAD_FROM_BYTES: u64 = 1024 * 1024;
+/// The maximum size of a piece for the thread. The loader waits for one piece at a time.
+pub(super) const PIECE_MAX_BYTES: usize = 64 * 1024;
+/// The maximum number of pieces that the thread has, decoded or not.
+pub(super) const QUEUED_PIECES_MAX: usize = 8;
 /// The maximum number of auxiliary fields to keep.
 const AUX_MAX: usize = 64;
 /// The maximum number of entries that wait for insertion. Their places in the table are prefetched while the loader reads
@@ -41,6 +52,8 @@ pub struct LoadOptions {
     /// of keys.
     pub file_bytes: u64,
     pub build: BuildOptions,
+    /// Without this function, the caller's thread decodes the whole file.
+    pub start_decoder: Option<StartDecoder>,
 }
 
 impl LoadOptions {
@@ -54,6 +67,7 @@ impl LoadOptions {
             check_checksum: true,
             file_bytes: 0,
             build,
+            start_decoder: None,
         }
     }
 }
@@ -73,6 +87,8 @@ pub enum LoadError {
         /// The reason why the value is refused.
         problem: BadValue,
     },
+    /// The thread of the decoder has ended before the file.
+    DecoderEnded,
 }
 
 impl fmt::Display for LoadError {
@@ -92,6 +108,7 @@ impl fmt::Display for LoadError {
                 let key = String::from_utf8_lossy(key);
                 write!(formatter, "the value of '{key}' in database {database} is refused: {problem}")
             }
+            Self::DecoderEnded => formatter.write_str("the thread that decodes the file has ended too early"),
         }
     }
 }
@@ -129,10 +146,11 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    fn record_expired(&mut self, database: usize, key: &[u8]) {
+    fn record_expired(&mut self, database: usize, key: Box<[u8]>) {
+        self.expired += 1;
         self.expired_names_bytes += key.len();
         if self.expired_names_bytes <= EXPIRED_NAMES_MAX_BYTES {
-            self.expired_names.push((database, key.into()));
+            self.expired_names.push((database, key));
         }
     }
 
@@ -173,9 +191,12 @@ impl Loaded {
 /// Loads a file into a keyspace, piece by piece.
 #[derive(Debug)]
 pub struct Loader {
-    reader: RdbReader,
+    /// `None` after the decoder has moved to `thread`.
+    decoder: Option<Box<Decoder>>,
+    thread: Option<Box<dyn DecoderThread>>,
+    /// The sizes of the pieces that the thread has, oldest first.
+    queued: VecDeque<usize>,
     target: Target,
-    building: Option<Building>,
 }
 
 /// The destination of a file.
@@ -184,93 +205,79 @@ struct Target {
     options: LoadOptions,
     database: usize,
     loaded: Loaded,
-    /// Entries that wait for insertion, oldest first. The queue is empty between two calls of [`Loader::feed`].
-    settling: VecDeque<Settling>,
-}
-
-/// An entry that waits for insertion, with its hash and slot.
-#[derive(Debug)]
-struct Settling {
-    database: usize,
-    place: HashedKey,
-    entry: Entry,
-}
-
-/// A value of many parts that is not complete yet.
-#[derive(Debug)]
-struct Building {
-    key: Vec<u8>,
-    notes: EntryNotes,
-    /// `None` if the key has expired and its value is skipped.
-    builder: Option<Builder>,
+    /// Keys that wait for insertion with their databases, oldest first. The queue is empty between two pieces.
+    settling: VecDeque<(usize, Key)>,
+    offset: u64,
+    /// The bytes behind the end of the file. `None` before the end.
+    rest: Option<Vec<u8>>,
 }
 
 impl Loader {
     /// A loader at the beginning of a file.
     pub fn new(options: LoadOptions) -> Self {
-        let reader = RdbReader::new(options.check_checksum);
         let target = Target {
             options,
             database: 0,
             loaded: Loaded::default(),
             settling: VecDeque::with_capacity(SETTLING),
+            offset: 0,
+            rest: None,
         };
-        Self { reader, target, building: None }
+        Self { decoder: Some(Box::new(Decoder::new(options))), thread: None, queued: VecDeque::new(), target }
     }
 
     /// Adds bytes and loads all complete entries. Returns true at the end of the file. [`Loader::take_rest`] returns the bytes
     /// after the end.
     ///
+    /// With [`LoadOptions::start_decoder`], the last bytes may stay queued. Their entries and errors follow with later calls. A
+    /// call without bytes loads all queued bytes, so it must follow the last piece.
+    ///
     /// # Errors
     /// See [`LoadError`]. Do not use the loader after an error.
     pub fn feed(&mut self, keyspace: &mut Keyspace, bytes: &[u8]) -> Result<bool, LoadError> {
-        self.reader.feed(bytes);
-        let read = self.read(keyspace);
-        while let Some(settling) = self.target.settling.pop_front() {
-            self.target.settle(keyspace, settling)?;
+        let (shape, target) = (Shape::of(keyspace), &mut self.target);
+        if let Some(rest) = &mut target.rest {
+            rest.extend_from_slice(bytes);
+            return Ok(true);
         }
-        read?;
-        Ok(self.reader.is_done())
-    }
-
-    /// Reads all complete entries. The last ones still wait for insertion.
-    fn read(&mut self, keyspace: &mut Keyspace) -> Result<(), LoadError> {
-        while let Some(event) = self.reader.next()? {
-            match event {
-                RdbEvent::Open(open) => self.building = Some(self.target.open(open)),
-                RdbEvent::Element(element) => {
-                    let Some(building) = &mut self.building else { continue };
-                    let Some(builder) = &mut building.builder else { continue };
-                    builder
-                        .element(&element)
-                        .map_err(|problem| self.target.bad_value(&building.key, problem))?;
-                }
-                RdbEvent::Close => {
-                    let Some(Building { key, notes, builder }) = self.building.take() else { continue };
-                    let Some(builder) = builder else { continue };
-                    let object = builder.finish().map(NewValue::Object);
-                    self.target.load(keyspace, &key, notes, object)?;
-                }
-                RdbEvent::Entry(RdbEntry { key, value, notes }) => {
-                    if !self.target.passes_over(key, notes) {
-                        let value = whole(value, &self.target.options.build);
-                        self.target.load(keyspace, key, notes, value)?;
-                    }
-                }
-                event => self.target.remark(keyspace, event)?,
+        if let Some(start) = target.options.start_decoder.take_if(|_| target.offset >= THREAD_FROM_BYTES) {
+            match self.decoder.take().map(start) {
+                Some(Ok(thread)) => self.thread = Some(thread),
+                refused => self.decoder = refused.and_then(Result::err),
             }
         }
-        Ok(())
+        if let Some(decoder) = &mut self.decoder {
+            let end = decoder.read(shape, bytes, |step| target.apply(keyspace, step));
+            target.end_piece(keyspace, end)?;
+            return Ok(self.is_done());
+        }
+        for bytes in bytes.chunks(PIECE_MAX_BYTES) {
+            self.load_queued(keyspace, QUEUED_PIECES_MAX - 1)?;
+            self.thread.iter_mut().for_each(|thread| thread.send(Piece { shape, bytes: bytes.to_vec() }));
+            self.queued.push_back(bytes.len());
+        }
+        if bytes.is_empty() || self.is_done() {
+            self.load_queued(keyspace, 0)?;
+        }
+        if self.is_done() {
+            self.thread = None;
+        }
+        Ok(self.is_done())
     }
 
     /// Whether the end has been read.
     pub fn is_done(&self) -> bool {
-        self.reader.is_done()
+        self.target.rest.is_some()
     }
 
     /// Bytes of the file that have been read.
     pub fn offset(&self) -> u64 {
-        self.reader.offset()
+        self.target.offset
+    }
+
+    /// Bytes that were added, but are still with the thread.
+    pub fn queued_bytes(&self) -> u64 {
+        self.queued.iter().sum::<usize>() as u64
     }
 
     /// The data of the file besides its keys, as far as it has been read.
@@ -278,105 +285,103 @@ impl Loader {
         &self.target.loaded
     }
 
-    /// Removes and returns the bytes that were added but not read. After the end of the file, they belong to other data.
+    /// Removes and returns the bytes after the end of the file. They belong to other data.
     pub fn take_rest(&mut self) -> Vec<u8> {
-        self.reader.take_rest()
+        self.target.rest.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Loads the results of the thread until at most `kept` pieces are queued.
+    fn load_queued(&mut self, keyspace: &mut Keyspace, kept: usize) -> Result<(), LoadError> {
+        while self.queued.len() > kept {
+            let decoded = self.thread.as_mut().and_then(|thread| thread.receive());
+            let Decoded { steps, end } = decoded.ok_or(LoadError::DecoderEnded)?;
+            self.queued.pop_front();
+            let applied = steps.into_iter().try_for_each(|step| self.target.apply(keyspace, step));
+            self.target.end_piece(keyspace, applied.and(end))?;
+        }
+        Ok(())
     }
 }
 
 impl Target {
-    /// Handles the data of the file besides its keys.
-    fn remark(&mut self, keyspace: &mut Keyspace, event: RdbEvent<'_>) -> Result<(), LoadError> {
+    #[inline]
+    fn apply(&mut self, keyspace: &mut Keyspace, step: Step) -> Result<(), LoadError> {
+        if let Step::Key(key) = step {
+            return self.load(keyspace, key);
+        }
+        self.remark(keyspace, step);
+        Ok(())
+    }
+
+    /// Handles the data of the file besides the keys to insert.
+    fn remark(&mut self, keyspace: &mut Keyspace, step: Step) {
         let loaded = &mut self.loaded;
-        match event {
-            RdbEvent::Begin { version } => loaded.version = version,
-            RdbEvent::Aux { name, value } if loaded.aux.len() < AUX_MAX => {
-                loaded.aux.push((name.to_vec(), value.to_vec()));
+        match step {
+            Step::Expired(key) => loaded.record_expired(self.database, key),
+            Step::Empty(key) => {
+                loaded.empty += 1;
+                if loaded.empty_keys.len() < EMPTY_KEYS_MAX {
+                    loaded.empty_keys.push(key.into());
+                }
             }
-            RdbEvent::SelectDatabase(index) => {
-                let count = keyspace.database_count();
-                let known = usize::try_from(index).ok().filter(|index| *index < count);
-                self.database = known.ok_or(LoadError::DatabaseOutOfRange { index, count })?;
+            Step::Version(version) => loaded.version = version,
+            Step::Aux(name, value) if loaded.aux.len() < AUX_MAX => {
+                loaded.aux.push((name.into(), value.into()))
             }
-            RdbEvent::Resize { keys, .. } => {
+            Step::Select(index) => self.database = index,
+            Step::Resize(keys) => {
                 let keys = keys.min(self.options.file_bytes / KEY_BYTES);
                 keyspace.database_mut(self.database).reserve(usize::try_from(keys).unwrap_or(0));
             }
-            RdbEvent::End { .. } => {
+            Step::End => {
                 for index in 0..keyspace.database_count() {
                     keyspace.database_mut(index).release_unused();
                 }
             }
-            RdbEvent::Function(code) => loaded.functions.push(code.to_vec()),
-            RdbEvent::ModuleAux { module_id }
-                if loaded.modules.len() < MODULES_MAX && !loaded.modules.contains(&module_id) =>
-            {
-                loaded.modules.push(module_id);
+            Step::Function(code) => loaded.functions.push(code),
+            Step::Module(id) if loaded.modules.len() < MODULES_MAX && !loaded.modules.contains(&id) => {
+                loaded.modules.push(id);
             }
-            _ => {}
+            Step::Key(_) | Step::Aux(..) | Step::Module(_) => {}
         }
-        Ok(())
     }
 
-    /// Whether a key has expired and is left out.
-    fn passes_over(&mut self, key: &[u8], notes: EntryNotes) -> bool {
-        let now_ms = self.options.now.unix_ms();
-        let expired = self.options.drop_expired && notes.expiry_ms.is_some_and(|at| at < now_ms);
-        self.loaded.expired += u64::from(expired);
-        if expired {
-            self.loaded.record_expired(self.database, key);
-        }
-        expired
-    }
-
-    fn open(&mut self, open: RdbOpen<'_>) -> Building {
-        let builder = !self.passes_over(open.key, open.notes);
-        let builder = builder.then(|| Builder::new(open.layout, open.count, &self.options.build));
-        Building { key: open.key.to_vec(), notes: open.notes, builder }
-    }
-
-    fn bad_value(&self, key: &[u8], problem: BadValue) -> LoadError {
-        LoadError::BadValue { key: key.to_vec(), database: self.database, problem }
-    }
-
-    fn load(
-        &mut self,
-        keyspace: &mut Keyspace,
-        key: &[u8],
-        notes: EntryNotes,
-        value: Result<NewValue<'_>, BadValue>,
-    ) -> Result<(), LoadError> {
-        let value = match value {
-            Ok(value) => value,
-            // Old versions of Redis could write empty collections.
-            Err(BadValue::Empty) => {
-                self.loaded.empty += 1;
-                if self.loaded.empty_keys.len() < EMPTY_KEYS_MAX {
-                    self.loaded.empty_keys.push(key.to_vec());
-                }
-                return Ok(());
-            }
-            Err(problem) => return Err(self.bad_value(key, problem)),
-        };
-        let options = &self.options;
-        let mut entry = Entry::new(key, value, notes.expiry_ms);
-        entry.set_access(access::restored(keyspace, options.now, options.lfu, notes.idle_s, notes.frequency));
-        let database = keyspace.database(self.database);
-        let place = database.hashed(key);
-        database.prefetch_directory(place);
-        self.settling.push_back(Settling { database: self.database, place, entry });
+    fn load(&mut self, keyspace: &mut Keyspace, key: Key) -> Result<(), LoadError> {
+        // The entry may be in the cache of another core.
+        prefetch(key.entry.address());
+        keyspace.database(self.database).prefetch_directory(key.place);
+        self.settling.push_back((self.database, key));
         if let Some(earlier) = self.settling.len().checked_sub(DIRECTORY_AHEAD) {
-            let Settling { database, place, .. } = self.settling[earlier];
-            keyspace.database(database).prefetch_bucket(place);
+            let (database, key) = &self.settling[earlier];
+            keyspace.database(*database).prefetch_bucket(key.place);
         }
         match self.settling.len() {
-            SETTLING => self.settling.pop_front().map_or(Ok(()), |settling| self.settle(keyspace, settling)),
+            SETTLING => self.settle_oldest(keyspace),
             _ => Ok(()),
         }
     }
 
-    fn settle(&mut self, keyspace: &mut Keyspace, settling: Settling) -> Result<(), LoadError> {
-        let Settling { database: index, place, entry } = settling;
+    /// Inserts the waiting keys. They come before the error in `end`.
+    fn end_piece(
+        &mut self,
+        keyspace: &mut Keyspace,
+        end: Result<Progress, LoadError>,
+    ) -> Result<(), LoadError> {
+        while !self.settling.is_empty() {
+            self.settle_oldest(keyspace)?;
+        }
+        let Progress { offset, rest } = end?;
+        match &mut self.rest {
+            Some(earlier) => earlier.extend(rest.unwrap_or_default()),
+            None => (self.offset, self.rest) = (offset, rest),
+        }
+        Ok(())
+    }
+
+    fn settle_oldest(&mut self, keyspace: &mut Keyspace) -> Result<(), LoadError> {
+        let Some((index, key)) = self.settling.pop_front() else { return Ok(()) };
+        let (Key { place, mut entry, idle_s, frequency }, options) = (key, &self.options);
+        entry.set_access(access::restored(keyspace, options.now, options.lfu, idle_s, frequency));
         let database = keyspace.database_mut(index);
         match database.find_at(place, entry.key()) {
             None => {

@@ -6,6 +6,7 @@
 mod array;
 mod build;
 mod commands;
+mod decode;
 mod emit;
 mod hash;
 mod list;
@@ -15,6 +16,7 @@ mod sorted_set;
 mod stream;
 
 pub use build::{BadValue, BuildOptions, Builder, check_whole, read_value};
+pub use decode::{Decoded, Decoder, DecoderThread, Piece, StartDecoder};
 pub(crate) use emit::dump_from;
 use emit::emit;
 pub use emit::{ValueSink, dump};
@@ -412,6 +414,8 @@ impl ValueSink for OneEntry<'_, '_> {
     }
 }
 
+#[cfg(test)]
+mod decode_tests;
 #[cfg(test)]
 mod memory_tests;
 #[cfg(test)]

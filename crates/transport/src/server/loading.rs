@@ -118,7 +118,7 @@ impl Server {
         };
         let before = self.node.keyspace().len();
         let malformed = |error: LoadError| LoadFailure::Malformed(error.to_string());
-        let is_done = count == 0 || self.node.feed_startup_load(&piece[..count]).map_err(malformed)?;
+        let is_done = self.node.feed_startup_load(&piece[..count]).map_err(malformed)? || count == 0;
         self.delay_loading(self.node.keyspace().len().saturating_sub(before));
         self.io.host.set_working(false);
         Ok(is_done)

@@ -138,7 +138,8 @@ impl AofLoad {
             below.host.aof_files().read_piece(&name, self.position, buffer).map_err(|reason| {
                 format!("Unrecoverable error reading the append only file {name}: {reason}")
             })?;
-        if count == 0 {
+        // At the end of a base, the loader first loads the bytes that it has queued.
+        if count == 0 && self.loader().is_none_or(|loader| loader.queued_bytes() == 0) {
             if self.enter_short_block(below) {
                 return Ok(false);
             }

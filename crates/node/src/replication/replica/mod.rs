@@ -363,6 +363,9 @@ impl Upstream {
     }
 
     pub(super) fn each_second(&mut self, below: &mut Below<'_>, aof: &Aof) {
+        if let Some(Err(text)) = self.link.snapshot_receiver_mut().map(SnapshotReceiver::load_queued) {
+            return self.fail(below, Fault::Snapshot(text));
+        }
         // The silence of a connection that the node does not read is not a timeout.
         let last_io = self.held_input.is_none().then_some(self.last_io);
         if let Some(text) = self.link.timeout(below, last_io) {

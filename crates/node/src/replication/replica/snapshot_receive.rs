@@ -182,7 +182,11 @@ impl SnapshotReceiver {
     }
 
     pub fn loaded_bytes(&self) -> u64 {
-        if let Sink::FromFile(_, offset) = self.sink { offset } else { self.read_bytes }
+        match &self.sink {
+            Sink::Beside(loading) => self.read_bytes.saturating_sub(loading.loader.queued_bytes()),
+            Sink::File(_) => self.read_bytes,
+            Sink::FromFile(loading, offset) => offset.saturating_sub(loading.loader.queued_bytes()),
+        }
     }
 
     /// Whether a mark ends the snapshot. The primary then sends nothing more until the replica has acknowledged the snapshot.
@@ -206,12 +210,7 @@ impl SnapshotReceiver {
             *read_bytes += payload.len() as u64;
             if outcome.is_ok() {
                 outcome = match sink {
-                    Sink::Beside(loading) => loading.feed(payload).map_err(|reason| {
-                        format!(
-                            "Failed trying to load the MASTER synchronization DB from socket, check server logs: \
-                             {reason}"
-                        )
-                    }),
+                    Sink::Beside(loading) => loading.feed(payload).map_err(failed_from_socket),
                     Sink::File(check) => check.feed(payload).and_then(|()| {
                         host.received_snapshot().append(payload).map_err(|reason| {
                             format!(
@@ -225,6 +224,9 @@ impl SnapshotReceiver {
             }
         });
         outcome?;
+        if received.is_complete {
+            self.load_queued()?;
+        }
         delay_loading(host, self.key_delay_us, self.sink.loaded_keys() - keys_before);
         let arrival = match (&self.sink, received.is_complete) {
             (_, false) => Arrival::Incomplete,
@@ -232,6 +234,15 @@ impl SnapshotReceiver {
             (Sink::File(_) | Sink::FromFile(..), true) => Arrival::InFile,
         };
         Ok((received, arrival))
+    }
+
+    /// Loads the received bytes that the loader has queued. Otherwise they wait for further bytes.
+    ///
+    /// # Errors
+    /// Returns a text for the log if the snapshot cannot be loaded.
+    pub(super) fn load_queued(&mut self) -> Result<(), String> {
+        let Sink::Beside(loading) = &mut self.sink else { return Ok(()) };
+        loading.feed(&[]).map_err(failed_from_socket)
     }
 
     /// Whether the file holds a complete snapshot. Returns its number of keys.
@@ -274,10 +285,13 @@ impl SnapshotReceiver {
         let keys_before = loading.keyspace.len();
         let count = host.received_snapshot().read(*offset, &mut buffer).map_err(failed)?;
         loading.feed(&buffer[..count.min(FILE_PIECE_BYTES)]).map_err(failed)?;
-        delay_loading(host, self.key_delay_us, loading.keyspace.len() - keys_before);
         *offset += count as u64;
         // A small file is loaded before the next requests, which then get no `-LOADING`.
         let is_whole = count == 0 || self.key_delay_us == 0 && self.total_bytes == Some(*offset);
+        if is_whole {
+            loading.feed(&[]).map_err(failed)?;
+        }
+        delay_loading(host, self.key_delay_us, loading.keyspace.len() - keys_before);
         Ok(if is_whole { Arrival::Loaded } else { Arrival::Incomplete })
     }
 
@@ -287,11 +301,9 @@ impl SnapshotReceiver {
     /// Returns a text for the log if the dataset is not complete.
     pub(super) fn finish(self) -> Result<Loaded, String> {
         match self.sink {
-            Sink::Beside(loading) | Sink::FromFile(loading, _) => loading.finish().map_err(|reason| {
-                format!(
-                    "Failed trying to load the MASTER synchronization DB from socket, check server logs: {reason}"
-                )
-            }),
+            Sink::Beside(loading) | Sink::FromFile(loading, _) => {
+                loading.finish().map_err(failed_from_socket)
+            }
             Sink::File(_) => Err("The snapshot has not been loaded.".to_owned()),
         }
     }
@@ -310,6 +322,10 @@ impl Sink {
             Self::File(_) => 0,
         }
     }
+}
+
+fn failed_from_socket(reason: String) -> String {
+    format!("Failed trying to load the MASTER synchronization DB from socket, check server logs: {reason}")
 }
 
 /// Applies `key-load-delay`, a debugging aid. A positive value means microseconds per key. A negative value means keys per
@@ -347,7 +363,7 @@ impl Loading {
         }
     }
 
-    /// Loads the next bytes.
+    /// Loads the next bytes. See [`Loader::feed`].
     fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
         self.loader.feed(&mut self.keyspace, bytes).map(|_| ()).map_err(|error| error.to_string())
     }

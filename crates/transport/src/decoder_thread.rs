@@ -1,0 +1,51 @@
+//! The thread that decodes and checks a snapshot, while the executor inserts its keys.
+
+use crate::process_stats;
+use shoal_store::snapshot::{Decoded, Decoder, DecoderThread, Piece};
+use shoal_system::processors::{Work, run_as};
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+/// Each thread reports its share of the used memory when it allocates or frees at least this many bytes at once.
+const REPORTED_BYTES: usize = 4096;
+
+/// The executor's side of the thread. The thread is never joined. After the drop, it ends with its current piece.
+#[derive(Debug)]
+struct Channels {
+    pieces: Sender<Piece>,
+    results: Receiver<Decoded>,
+}
+
+/// Moves a decoder to a new thread. Returns the decoder if the executor has only one core, or if no thread starts.
+pub fn start(decoder: Box<Decoder>) -> Result<Box<dyn DecoderThread>, Box<Decoder>> {
+    if !std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1) {
+        return Err(decoder);
+    }
+    let ((hand_over, handed_over), arena) = (channel::<Box<Decoder>>(), process_stats::arena());
+    let ((pieces, queue), (done, results)) = (channel(), channel());
+    let work = move || {
+        run_as(Work::Requests);
+        // In another arena, later writes could not reuse the places of deleted keys.
+        arena.into_iter().for_each(process_stats::use_arena);
+        if let Ok(mut decoder) = handed_over.recv() {
+            let _ = queue.iter().try_for_each(|piece| done.send(decoder.decode(&piece)));
+        }
+        drop((handed_over, queue, done));
+        drop(std::hint::black_box(Vec::<u8>::with_capacity(REPORTED_BYTES)));
+    };
+    if std::thread::Builder::new().name("decoder".to_owned()).spawn(work).is_err() {
+        return Err(decoder);
+    }
+    hand_over.send(decoder).map_err(|unsent| unsent.0)?;
+    Ok(Box::new(Channels { pieces, results }))
+}
+
+impl DecoderThread for Channels {
+    fn send(&mut self, piece: Piece) {
+        // If the thread has ended, `receive` reports it.
+        let _ = self.pieces.send(piece);
+    }
+
+    fn receive(&mut self) -> Option<Decoded> {
+        self.results.recv().ok()
+    }
+}
