@@ -25,11 +25,8 @@ pub(super) const PIECE_MAX_BYTES: usize = 64 * 1024;
 pub(super) const QUEUED_PIECES_MAX: usize = 8;
 /// The maximum number of auxiliary fields to keep.
 const AUX_MAX: usize = 64;
-/// The maximum number of entries that wait for insertion. Their places in the table are prefetched while the loader reads
-/// the next entries. So an insertion does not wait for memory.
-const SETTLING: usize = 24;
-/// After this number of further entries, the directory of a table is in the processor's cache.
-const DIRECTORY_AHEAD: usize = 8;
+/// The number of keys that are inserted together. The processor waits for all their places in the table at the same time.
+const SETTLING: usize = 64;
 /// The minimum size of a key in a file. It limits the reserved space.
 const KEY_BYTES: u64 = 8;
 const EMPTY_KEYS_MAX: usize = 10;
@@ -205,8 +202,8 @@ struct Target {
     options: LoadOptions,
     database: usize,
     loaded: Loaded,
-    /// Keys that wait for insertion with their databases, oldest first. The queue is empty between two pieces.
-    settling: VecDeque<(usize, Key)>,
+    /// Keys of `database` that wait for insertion. The list is empty between two pieces.
+    settling: Vec<Key>,
     offset: u64,
     /// The bytes behind the end of the file. `None` before the end.
     rest: Option<Vec<u8>>,
@@ -219,7 +216,7 @@ impl Loader {
             options,
             database: 0,
             loaded: Loaded::default(),
-            settling: VecDeque::with_capacity(SETTLING),
+            settling: Vec::with_capacity(SETTLING),
             offset: 0,
             rest: None,
         };
@@ -306,11 +303,15 @@ impl Loader {
 impl Target {
     #[inline]
     fn apply(&mut self, keyspace: &mut Keyspace, step: Step) -> Result<(), LoadError> {
-        if let Step::Key(key) = step {
-            return self.load(keyspace, key);
+        match step {
+            Step::Key(key) => self.settling.push(key),
+            Step::Select(index) => {
+                self.settle(keyspace)?;
+                self.database = index;
+            }
+            step => self.remark(keyspace, step),
         }
-        self.remark(keyspace, step);
-        Ok(())
+        if self.settling.len() == SETTLING { self.settle(keyspace) } else { Ok(()) }
     }
 
     /// Handles the data of the file besides the keys to insert.
@@ -328,7 +329,6 @@ impl Target {
             Step::Aux(name, value) if loaded.aux.len() < AUX_MAX => {
                 loaded.aux.push((name.into(), value.into()))
             }
-            Step::Select(index) => self.database = index,
             Step::Resize(keys) => {
                 let keys = keys.min(self.options.file_bytes / KEY_BYTES);
                 keyspace.database_mut(self.database).reserve(usize::try_from(keys).unwrap_or(0));
@@ -342,22 +342,7 @@ impl Target {
             Step::Module(id) if loaded.modules.len() < MODULES_MAX && !loaded.modules.contains(&id) => {
                 loaded.modules.push(id);
             }
-            Step::Key(_) | Step::Aux(..) | Step::Module(_) => {}
-        }
-    }
-
-    fn load(&mut self, keyspace: &mut Keyspace, key: Key) -> Result<(), LoadError> {
-        // The entry may be in the cache of another core.
-        prefetch(key.entry.address());
-        keyspace.database(self.database).prefetch_directory(key.place);
-        self.settling.push_back((self.database, key));
-        if let Some(earlier) = self.settling.len().checked_sub(DIRECTORY_AHEAD) {
-            let (database, key) = &self.settling[earlier];
-            keyspace.database(*database).prefetch_bucket(key.place);
-        }
-        match self.settling.len() {
-            SETTLING => self.settle_oldest(keyspace),
-            _ => Ok(()),
+            Step::Key(_) | Step::Select(_) | Step::Aux(..) | Step::Module(_) => {}
         }
     }
 
@@ -367,9 +352,7 @@ impl Target {
         keyspace: &mut Keyspace,
         end: Result<Progress, LoadError>,
     ) -> Result<(), LoadError> {
-        while !self.settling.is_empty() {
-            self.settle_oldest(keyspace)?;
-        }
+        self.settle(keyspace)?;
         let Progress { offset, rest } = end?;
         match &mut self.rest {
             Some(earlier) => earlier.extend(rest.unwrap_or_default()),
@@ -378,22 +361,29 @@ impl Target {
         Ok(())
     }
 
-    fn settle_oldest(&mut self, keyspace: &mut Keyspace) -> Result<(), LoadError> {
-        let Some((index, key)) = self.settling.pop_front() else { return Ok(()) };
-        let (Key { place, mut entry, idle_s, frequency }, options) = (key, &self.options);
-        entry.set_access(access::restored(keyspace, options.now, options.lfu, idle_s, frequency));
-        let database = keyspace.database_mut(index);
-        match database.find_at(place, entry.key()) {
-            None => {
-                database.insert(place, entry);
+    fn settle(&mut self, keyspace: &mut Keyspace) -> Result<(), LoadError> {
+        let Self { options, database: index, loaded, settling, .. } = self;
+        let database = keyspace.database(*index);
+        // The entries may be in the cache of another core.
+        settling.iter().for_each(|key| prefetch(key.entry.address()));
+        settling.iter().for_each(|key| database.prefetch_directory(key.place));
+        settling.iter().for_each(|key| database.prefetch_bucket(key.place));
+        for Key { place, mut entry, idle_s, frequency } in settling.drain(..) {
+            entry.set_access(access::restored(keyspace, options.now, options.lfu, idle_s, frequency));
+            let database = keyspace.database_mut(*index);
+            match database.find_at(place, entry.key()) {
+                None => {
+                    database.insert(place, entry);
+                }
+                Some(found) if options.replace => drop(database.replace(found, entry)),
+                Some(_) => {
+                    return Err(LoadError::DuplicateKey { key: entry.key().to_vec(), database: *index });
+                }
             }
-            Some(found) if self.options.replace => drop(database.replace(found, entry)),
-            Some(_) => return Err(LoadError::DuplicateKey { key: entry.key().to_vec(), database: index }),
-        }
-        let loaded = &mut self.loaded;
-        loaded.keys += 1;
-        if loaded.databases.last() != Some(&index) && !loaded.databases.contains(&index) {
-            loaded.databases.push(index);
+            loaded.keys += 1;
+            if loaded.databases.last() != Some(index) && !loaded.databases.contains(index) {
+                loaded.databases.push(*index);
+            }
         }
         Ok(())
     }
