@@ -49,3 +49,27 @@ impl DecoderThread for Channels {
         self.results.recv().ok()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use shoal_state_machine::{Monotonic, Now};
+    use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};
+    use shoal_store::{Hasher, Keyspace, Layout, StoreOptions};
+
+    #[test]
+    fn all_keys_arrive() {
+        let mut file = b"REDIS0011".to_vec();
+        for number in 0..40_000 {
+            file.extend(format!("\0\x05{number:05}\x3c{number:060}").bytes());
+        }
+        file.extend(b"\xff\0\0\0\0\0\0\0\0");
+        let mut keyspace = Keyspace::new(1, Layout::Single, Hasher::new(1, 2));
+        let build = BuildOptions::new(&StoreOptions::default(), keyspace.hasher());
+        let options = LoadOptions::new(Now::new(Monotonic(0), 0), build);
+        let mut loader = Loader::new(LoadOptions { start_decoder: Some(super::start), ..options });
+        for piece in file.chunks(100_000).chain([&[][..]]) {
+            loader.feed(&mut keyspace, piece).unwrap();
+        }
+        assert_eq!((loader.is_done(), keyspace.len()), (true, 40_000));
+    }
+}

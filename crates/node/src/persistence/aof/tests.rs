@@ -5,6 +5,8 @@ use crate::host::{SnapshotReport, SnapshotTarget};
 use crate::testing::{Fixture, Ground};
 use shoal_config::AppendFsync;
 use shoal_formats::aof::CommandReader;
+use shoal_store::StoreOptions;
+use shoal_store::snapshot::{Snapshot, SnapshotOptions};
 
 /// A server that has started with an append-only file.
 pub(super) fn started(directives: &[(&str, &str)]) -> Fixture {
@@ -611,4 +613,20 @@ fn the_change_log_reaches_the_file_at_the_next_flush() {
     aof.flush(&mut ground.below());
     let file = &ground.host.aof.files["appendonly.aof.1.incr.aof"];
     assert!(aof.is_synced(position) && String::from_utf8_lossy(file).contains("gone"));
+}
+
+#[test]
+fn commands_follow_a_base_that_a_thread_decodes() {
+    let mut old = Fixture::new();
+    old.check("DEBUG POPULATE 2000 key 1000", "+OK");
+    let options =
+        SnapshotOptions::new(old.host.clock, StoreOptions { compress: false, ..StoreOptions::default() });
+    let mut base = Snapshot::new(old.node.keyspace(), &options).to_vec();
+    base.extend_from_slice(b"*2\r\n$3\r\nDEL\r\n$8\r\nkey:1999\r\n");
+    let mut fixture = Fixture::with_configuration(&[("appendonly", "yes")]);
+    fixture.host.aof.files = started(&[]).host.aof.files.clone();
+    fixture.host.aof.files.insert("appendonly.aof.1.base.rdb".to_owned(), base);
+    fixture.node.set_start_decoder(shoal_store::testing::LateDecoder::START);
+    start(&mut fixture);
+    fixture.check("DBSIZE", ":1999");
 }

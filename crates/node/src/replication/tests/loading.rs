@@ -1,8 +1,11 @@
 //! Tests for `repl-diskless-load`. They check how a snapshot affects the clients of a replica, and which data remains if the
 //! transfer fails.
 
-use super::net::Net;
+use super::net::{Net, answer_attempt};
 use super::synchronisation::{assert_equal, fill};
+use crate::testing::Fixture;
+use crate::{ClientService as _, NodeLink};
+use shoal_store::testing::LateDecoder;
 
 const LOADING: &str = "-LOADING Redis is loading the dataset in memory";
 
@@ -201,4 +204,39 @@ fn a_snapshot_that_never_loads_costs_few_attempts_and_no_data() {
     net.run(0, "MOVE k 0");
     net.follow(1, 0);
     net.check(1, "EXISTS k", ":1");
+}
+
+#[test]
+fn a_decoder_thread_loads_all_keys() {
+    for mode in ["disabled", "swapdb"] {
+        let directives =
+            [("repl-diskless-sync-delay", "0"), ("repl-diskless-load", mode), ("rdbcompression", "no")];
+        let mut net = Net::new(2, &directives, 7);
+        net.check(0, "DEBUG POPULATE 2000 key 1000", "+OK");
+        net.node(1).run("SET mine 1");
+        net.node(1).node.set_start_decoder(LateDecoder::START);
+        net.follow(1, 0);
+        assert_equal(&mut net, 0, 1);
+        net.check(1, "DEBUG RELOAD", "+OK");
+        net.check(1, "DBSIZE", ":2000");
+    }
+}
+
+#[test]
+fn an_error_of_a_decoder_thread_needs_no_further_bytes() {
+    let mut fixture = Fixture::with_configuration(&[("replicaof", "127.0.0.1 7000")]);
+    fixture.node.set_start_decoder(LateDecoder::START);
+    fixture.advance_ms(1000);
+    let handle = answer_attempt(&mut fixture);
+    let start =
+        format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {} 0\r\n$9000000\r\nREDIS0011", "a".repeat(40));
+    let long = [&b"\0\x01k\x80\0\x10\0\0"[..], &vec![b'x'; 1 << 20]].concat();
+    for bytes in [start.as_bytes(), &long, b"\xfe\x3f"] {
+        let Fixture { node, host, .. } = &mut fixture;
+        node.link_input(host.clock, host, NodeLink::Primary(0), handle, bytes);
+    }
+    let text = "from socket, check server logs: the file has keys in database 63";
+    assert!(!fixture.host.has_logged(text));
+    fixture.advance_ms(1000);
+    assert!(fixture.host.has_logged(text));
 }
