@@ -12,6 +12,7 @@
 mod chart;
 mod cluster;
 mod commands;
+mod costs;
 mod durability;
 mod elements;
 mod everysec;
@@ -24,6 +25,7 @@ mod idle;
 mod latency;
 mod launched;
 mod loader;
+mod loading;
 mod memory;
 mod misses;
 mod modes;
@@ -41,6 +43,7 @@ mod settings;
 mod sizes;
 mod snapshots;
 mod speed;
+mod stalls;
 mod sweep;
 mod tails;
 mod threads;
@@ -72,7 +75,7 @@ pub struct Size {
     pub failovers: usize,
     /// Keys of the row with many keys in `threads`.
     pub many_keys: u64,
-    /// The first words of the rows of `commands` that are measured. An empty list selects all.
+    /// The first words of the rows of `commands` and `stalls` that are measured. An empty list selects all.
     pub commands: &'static [String],
     /// The time that a server gets in one round of one row of `commands`.
     pub command_round: Duration,
@@ -86,6 +89,8 @@ pub struct Size {
     pub defrag_seconds: u64,
     /// The sizes of the datasets of `snapshots`.
     pub snapshot_mib: &'static [u64],
+    /// The numbers of elements in the large keys of `stalls`.
+    pub stall_elements: &'static [u64],
     /// The length of a trace of `misses`.
     pub trace_reads: u64,
     /// The duration of `churn`, and its `maxmemory`.
@@ -111,6 +116,7 @@ const FULL: Size = Size {
     defrag_keys: 1_400_000,
     defrag_seconds: 25,
     snapshot_mib: &[1024],
+    stall_elements: &[1_000_000, 10_000_000],
     trace_reads: 2_000_000,
     churn: Duration::from_secs(30 * 60),
     churn_mib: 1024,
@@ -134,6 +140,7 @@ const QUICK: Size = Size {
     defrag_keys: 700_000,
     defrag_seconds: 10,
     snapshot_mib: &[64],
+    stall_elements: &[100_000],
     trace_reads: 200_000,
     churn: Duration::from_secs(20),
     churn_mib: 128,
@@ -164,7 +171,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 30] = [
+const PARTS: [(&str, Measure, Peers); 33] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -174,10 +181,13 @@ const PARTS: [(&str, Measure, Peers); 30] = [
     ("memory", Measure::One(memory::measure), ALL),
     ("latency", Measure::One(latency::measure), REDIS),
     ("tails", Measure::One(tails::measure), NEWEST),
+    ("stalls", Measure::One(stalls::measure), NEWEST),
+    ("costs", Measure::One(costs::measure), NEWEST),
     ("modes", Measure::One(modes::measure), NONE),
     ("security", Measure::One(security::measure), REDIS),
     ("scale", Measure::One(scale::measure), REDIS),
     ("persistence", Measure::One(persistence::measure), NEWEST),
+    ("loading", Measure::One(loading::measure), NEWEST),
     ("everysec", Measure::One(everysec::measure), REDIS),
     ("idle", Measure::One(idle::measure), NONE),
     ("cluster", Measure::One(cluster::measure), REDIS),
@@ -208,12 +218,15 @@ pub struct Options {
     /// Run only these parts, and renew only their rows. The parts `churn` and `profiles` run only if they are named here.
     #[arg(long, value_name = "PART,PART", value_delimiter = ',', value_parser = PARTS.map(|(name, ..)| name))]
     only: Vec<String>,
-    /// Measure only these commands in the part `commands`. Does not change the documents.
+    /// Measure only these commands in the parts `commands` and `stalls`. Does not change the documents.
     #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
     commands: Vec<String>,
     /// The sizes of the datasets in the part `snapshots` [default: 1]. The machine needs twice as much memory.
     #[arg(long, value_name = "GIB,GIB", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
     snapshot_gib: Vec<u16>,
+    /// The numbers of elements in the part `stalls` [default: 1000000,10000000]
+    #[arg(long, value_name = "COUNT,COUNT", value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
+    stall_elements: Vec<u64>,
     /// The duration of the part `churn` [default: 30]
     #[arg(long, value_name = "MINUTES")]
     churn_minutes: Option<u16>,
@@ -285,9 +298,20 @@ impl Options {
             size.snapshot_mib =
                 Vec::leak(self.snapshot_gib.iter().map(|&gib| u64::from(gib) << 10).collect());
         }
+        if !self.stall_elements.is_empty() {
+            size.stall_elements = self.stall_elements.clone().leak();
+        }
         size.churn =
             self.churn_minutes.map_or(size.churn, |minutes| Duration::from_secs(u64::from(minutes) * 60));
         size
+    }
+}
+
+impl Size {
+    /// Whether `--commands` selects a row that begins with these words.
+    fn selects(&self, words: &str) -> bool {
+        let name = words.split([' ', ',']).next().unwrap_or_default();
+        self.commands.is_empty() || self.commands.iter().any(|command| command.eq_ignore_ascii_case(name))
     }
 }
 

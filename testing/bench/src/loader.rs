@@ -49,14 +49,28 @@ pub fn load<W: AsRef<[u8]>>(
     numbers: Range<u64>,
     request: impl Fn(u64) -> Vec<W>,
 ) -> Result<(), ClientError> {
-    let mut client = connect(port)?;
+    load_all(&[port], numbers, request)
+}
+
+/// Like [`load`], for several servers. Each request is created only once.
+pub fn load_all<W: AsRef<[u8]>>(
+    ports: &[u16],
+    numbers: Range<u64>,
+    request: impl Fn(u64) -> Vec<W>,
+) -> Result<(), ClientError> {
+    let mut clients = ports.iter().copied().map(connect).collect::<Result<Vec<_>, _>>()?;
     let mut next = numbers.start;
     while next < numbers.end {
         let end = (next + PIPELINE).min(numbers.end);
-        (next..end).for_each(|number| client.queue(&request(number)));
-        for _ in next..end {
-            if let Value::Error(text) = client.receive()? {
-                return Err(ClientError::Refused(String::from_utf8_lossy(&text).into_owned()));
+        for words in (next..end).map(&request) {
+            clients.iter_mut().for_each(|client| client.queue(&words));
+        }
+        clients.iter_mut().try_for_each(Client::flush)?;
+        for client in &mut clients {
+            for _ in next..end {
+                if let Value::Error(text) = client.receive()? {
+                    return Err(ClientError::Refused(String::from_utf8_lossy(&text).into_owned()));
+                }
             }
         }
         next = end;

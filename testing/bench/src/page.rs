@@ -158,8 +158,11 @@ fn behind(records: &[Record<'_>]) -> String {
     format!("{text}\nShoal misses {} of the project's {limited} limits{parts}.\n", missed.len())
 }
 
+/// Judges the figures that the table shows. The column `ratio` can differ from them, because it may compare single rounds.
 fn is_behind(record: &Record<'_>) -> bool {
-    let Ok(ratio) = record.ratio.parse::<f64>() else { return false };
+    let theirs = record.best_peer().and_then(|(_, figure)| figure.parse::<f64>().ok());
+    let (Ok(ours), Some(theirs)) = (record.ours.parse::<f64>(), theirs) else { return false };
+    let ratio = ours / theirs;
     // `profiles` has no peer, and the number of writes only shows the size of a sample.
     if record.part == "profiles" || record.unit == "writes" {
         return false;
@@ -184,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn noise_depends_on_the_kind_of_figure() {
+    fn the_shown_figures_and_their_kind_decide_what_is_behind() {
         let cases = [
             ("CPU", "µs", "1.10", false),
             ("CPU", "µs", "1.11", true),
@@ -194,8 +197,8 @@ mod tests {
             ("throughput", "requests/s", "0.90", true),
             ("throughput", "requests/s", "2.00", false),
         ];
-        for (figure, unit, ratio, expected) in cases {
-            let data = format!("\nspeed\t{figure}\t{unit}\t1\t1\tR\t{ratio}\t\t\tday\tbox\trelease");
+        for (figure, unit, ours, expected) in cases {
+            let data = format!("\nspeed\t{figure}\t{unit}\t{ours}\t1\tR\t1.50\t\t\tday\tbox\trelease");
             assert_eq!(is_behind(&parse(&data).unwrap()[0]), expected, "{data}");
         }
     }

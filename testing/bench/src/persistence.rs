@@ -1,15 +1,15 @@
-//! Measures snapshots with millions of keys of every type. It measures the background save, the latency during the save,
-//! loading at the start, and the full synchronisation of a replica.
+//! Measures snapshots with millions of keys of every type: the background save, the latency during the save, and the
+//! rewrite of the append-only file.
 //!
-//! Times are as a client sees them. Loading ends with the first reply after the start. The latency during `BGSAVE` is that
+//! Times are as a client sees them. The latency during `BGSAVE` is that
 //! of one connection, which sends `SET` every 200 µs during six snapshots. The row `the file` has the size of a
 //! snapshot.
 
-use super::loader::{connect, load};
+use super::loader::{connect, load_all};
 use super::report::Row;
 use super::server::{Core, KINDS, Server};
 use super::{Size, median, slowest_thousandth_us};
-use shoal_client::{Client, ClientError, wait_for};
+use shoal_client::{Client, wait_for};
 use shoal_harness::Outcome;
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ const PROBED_SAVES: usize = 2;
 const PROBE_INTERVAL: Duration = Duration::from_micros(200);
 /// The time limit for every measured operation.
 const LIMIT: Duration = Duration::from_secs(300);
-/// The limit for the time of a snapshot, of loading it and of a full synchronisation, relative to the best peer.
+/// The limit for the time of a snapshot and of a rewrite, relative to the best peer.
 const RATIO: f64 = 0.8;
 /// Elements of a large collection, and how many of each type there are.
 const LARGE_ELEMENTS: u64 = 5000;
@@ -34,50 +34,34 @@ const LARGE_STEP: u64 = 100;
 struct Figures {
     save_s: Vec<f64>,
     waits: Vec<Duration>,
-    load_s: Vec<f64>,
-    sync_s: Vec<f64>,
     rewrite_s: Vec<f64>,
-    /// The resident memory after loading, and its highest value until then.
-    loaded_bytes: Vec<f64>,
-    peak_bytes: Vec<f64>,
     file_bytes: f64,
 }
 
 /// Runs all measurements of this module.
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
-    let mut servers = Vec::new();
-    for kind in KINDS {
-        let server = Server::start(kind, binary)?;
-        fill(server.port, size.persisted).map_err(|error| format!("filling {kind:?}: {error}"))?;
-        servers.push(server);
-    }
+    let servers = Server::start_newest(binary, Core::Server, &[])?;
+    fill(&servers, size.persisted)?;
     let mut figures = KINDS.map(|_| Figures::default());
     for _ in 0..ROUNDS {
-        for (server, figures) in servers.iter_mut().zip(&mut figures) {
+        for (server, figures) in servers.iter().zip(&mut figures) {
             let mut client = connect(server.port)?;
             figures.save_s.push(seconds(|| background_save(&mut client))?);
             for _ in 0..PROBED_SAVES {
                 probe_while_saving(server.port, &mut client, &mut figures.waits)?;
             }
-            figures.sync_s.push(full_sync(server, binary)?);
+            figures.file_bytes = server.file_bytes("dump.rdb");
             figures.rewrite_s.push(seconds(|| {
                 client.run(&["BGREWRITEAOF"])?;
                 wait_for_info(&mut client, "aof_rewrite_in_progress", "0")
             })?);
-        }
-        for (server, figures) in servers.iter_mut().zip(&mut figures) {
-            connect(server.port)?.run(&["SAVE"])?;
-            figures.file_bytes = server.file_bytes("dump.rdb");
-            figures.load_s.push(seconds(|| server.restart())?);
-            figures.loaded_bytes.push(server.resident_bytes() as f64);
-            figures.peak_bytes.push(server.peak_bytes() as f64);
         }
     }
     Ok(rows(size, &figures))
 }
 
 fn rows(size: Size, [ours, peers @ ..]: &[Figures; KINDS.len()]) -> Vec<Row> {
-    let what = format!("{:.1} M keys of all types", size.persisted as f64 / 1e6);
+    let what = describe(size);
     let theirs = |figure: &dyn Fn(&Figures) -> f64| peers.each_ref().map(figure);
     let against = |name: &str, unit, figure: &dyn Fn(&Figures) -> f64, ratio| {
         Row::against(format!("{name}, {what}"), unit, figure(ours), theirs(figure), ratio)
@@ -87,16 +71,7 @@ fn rows(size: Size, [ours, peers @ ..]: &[Figures; KINDS.len()]) -> Vec<Row> {
     };
     vec![
         against("BGSAVE", "s", &|figures| median(figures.save_s.clone()), RATIO),
-        against("loading a snapshot", "s", &|figures| median(figures.load_s.clone()), RATIO),
-        against("full synchronisation", "s", &|figures| median(figures.sync_s.clone()), RATIO),
         against("BGREWRITEAOF", "s", &|figures| median(figures.rewrite_s.clone()), RATIO),
-        against(
-            "memory at the peak of loading",
-            "MB",
-            &|figures| median(figures.peak_bytes.clone()) / 1e6,
-            1.0,
-        ),
-        against("memory after loading", "MB", &|figures| median(figures.loaded_bytes.clone()) / 1e6, 1.0),
         against(
             "p99.9 of SET during BGSAVE",
             "µs",
@@ -107,7 +82,11 @@ fn rows(size: Size, [ours, peers @ ..]: &[Figures; KINDS.len()]) -> Vec<Row> {
     ]
 }
 
-fn seconds(action: impl FnOnce() -> Outcome<()>) -> Outcome<f64> {
+pub fn describe(size: Size) -> String {
+    format!("{:.1} M keys of all types", size.persisted as f64 / 1e6)
+}
+
+pub fn seconds(action: impl FnOnce() -> Outcome<()>) -> Outcome<f64> {
     let began = Instant::now();
     action()?;
     Ok(began.elapsed().as_secs_f64())
@@ -148,23 +127,13 @@ fn probe_while_saving(port: u16, client: &mut Client, waits: &mut Vec<Duration>)
     Ok(())
 }
 
-/// The time in seconds that a new replica of the same kind needs for a full synchronisation.
-fn full_sync(primary: &Server, binary: &str) -> Outcome<f64> {
-    // The replica runs on the other core. No load generator runs there at this time.
-    let replica = Server::start_on(primary.kind, binary, Core::Load)?;
-    let mut client = connect(replica.port)?;
-    seconds(|| {
-        client.run(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
-        wait_for_info(&mut client, "master_link_status", "up")
-    })
-}
-
 /// Creates this number of keys. Half of them are strings, and the rest are small collections of all types. Also creates a
 /// few large collections.
-pub fn fill(port: u16, keys: u64) -> Result<(), ClientError> {
-    load(port, 0..keys, small)?;
+pub fn fill(servers: &[Server], keys: u64) -> Outcome<()> {
+    let ports: Vec<u16> = servers.iter().map(|server| server.port).collect();
+    load_all(&ports, 0..keys, small)?;
     let steps = LARGE_ELEMENTS / LARGE_STEP;
-    load(port, 0..5 * LARGE_KEYS * steps, |number| large(number / steps, number % steps))
+    Ok(load_all(&ports, 0..5 * LARGE_KEYS * steps, |number| large(number / steps, number % steps))?)
 }
 
 fn small(number: u64) -> Vec<String> {

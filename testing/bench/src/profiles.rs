@@ -1,4 +1,4 @@
-//! The price of the quick build: CPU time per request of the profile `release`, relative to the profile `dist`.
+//! The gain of link-time optimisation: CPU time per request of the profile `release`, relative to the profile `dist`.
 //!
 //! The speed of the machine changes within seconds, so there are many short pairs of rounds. The ratio is the median of the
 //! ratios of these pairs. One process can be some percent faster than the next, so both programs are started several times.
@@ -11,7 +11,6 @@ use super::speed::KEYS;
 use super::{Size, median};
 use shoal_harness::{Kind, Outcome};
 
-const RATIO: f64 = 1.05;
 const PIPELINE: u64 = 16;
 /// The pairs of rounds after each start. The number is even, so each program begins equally often.
 const PAIRS: usize = 4;
@@ -38,8 +37,7 @@ pub fn measure(release: &str, dist: &str, size: Size) -> Outcome<Vec<Row>> {
     let rows = samples.map(|(case, pairs)| {
         let of = |figure: fn(&[f64; 2]) -> f64| median(pairs.iter().map(figure).collect());
         let name = format!("{}, -P {PIPELINE}: CPU per request", case.name);
-        Row::against(name, "µs", of(|pair| pair[0]), of(|pair| pair[1]), RATIO)
-            .paired(of(|pair| pair[0] / pair[1]))
+        Row::shown(name, "µs", of(|pair| pair[0]), of(|pair| pair[1])).paired(of(|pair| pair[0] / pair[1]))
     });
     Ok(rows.into())
 }

@@ -36,6 +36,8 @@ enum Limit {
     Value(f64),
     /// At most this value, and at most the best peer's figure.
     Both(f64),
+    /// At most this multiple of the best peer's figure, or at most this value.
+    Either(f64, f64),
     /// Better than the best peer's figure.
     Ahead,
     /// At least this multiple of the best peer's figure.
@@ -144,6 +146,11 @@ impl Row {
         Self { limit: Limit::Ratio(ratio), ..self }
     }
 
+    /// Like [`Self::at_most_times`], but a figure of at most `value` always keeps the limit.
+    pub fn at_most_times_or(self, ratio: f64, value: f64) -> Self {
+        Self { limit: Limit::Either(ratio, value), ..self }
+    }
+
     /// Sets a fixed lower limit.
     pub fn at_least(self, limit: f64) -> Self {
         Self { limit: Limit::LeastValue(limit), ..self }
@@ -168,6 +175,7 @@ impl Row {
             Limit::Ratio(ratio) => is_within(ratio),
             Limit::Value(value) => is_below(value),
             Limit::Both(value) => is_below(value) && is_within(1.0),
+            Limit::Either(ratio, value) => is_within(ratio) || is_below(value),
             Limit::Ahead => self.ratio().is_some_and(is_ahead),
             Limit::LeastRatio(limit) => self.ratio().is_some_and(|ratio| ratio >= limit),
             Limit::LeastValue(limit) => self.ours.is_some_and(|ours| ours >= limit),
@@ -200,6 +208,7 @@ impl Row {
             Limit::Ratio(ratio) => format!("{ratio} ×"),
             Limit::Value(value) => number(value),
             Limit::Both(value) => format!("{}, 1 ×", number(value)),
+            Limit::Either(ratio, value) => format!("{ratio} × or {}", number(value)),
             Limit::Ahead => "better than 1 ×".to_owned(),
             Limit::LeastRatio(ratio) => format!("at least {ratio} ×"),
             Limit::LeastValue(value) => format!("at least {}", number(value)),
@@ -309,6 +318,14 @@ mod tests {
         let is_met = |unit, ours| Row::ahead("a".to_owned(), unit, Some(ours), [2.0, 4.0]).is_met();
         assert_eq!([1.0, 2.0].map(|ours| is_met("%", ours)), [true, false]);
         assert_eq!([4.0, 5.0].map(|ours| is_met(KEYS_HELD, ours)), [false, true]);
+    }
+
+    #[test]
+    fn a_short_wait_keeps_its_limit_at_any_ratio() {
+        let is_met = |(ours, theirs)| {
+            Row::shown("a".to_owned(), "ms", ours, theirs).at_most_times_or(0.1, 5.0).is_met()
+        };
+        assert_eq!([(4.0, 1.0), (6.0, 50.0), (6.0, 70.0)].map(is_met), [true, false, true]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `peer_figures`, `peers` | lists in the same order, separated by ` / `. `best of A, B` is one entry |
 //! | `ratio` | Shoal's figure divided by that of the best peer. For CPU time in `threads` and `profiles`, it is the median of the ratios of single rounds |
-//! | `limit` | `0.8 ×` is at most 0.8 times the best peer. `65.00` is at most this value. `65.00, 1 ×` is both. A lower limit begins with `at least` |
+//! | `limit` | `0.8 ×` is at most 0.8 times the best peer. `65.00` is at most this value. `65.00, 1 ×` is both. `0.1 × or 5.00` is one of both. A lower limit begins with `at least` |
 //! | `verdict` | `kept`, `missed`, or `failed: ` with the reason why the row has no figures |
 //! | `profile` | the cargo profile of the measured program |
 //!
@@ -28,7 +28,6 @@ pub struct Record<'a> {
     pub ours: &'a str,
     theirs: &'a str,
     peers: &'a str,
-    pub ratio: &'a str,
     pub verdict: &'a str,
     pub date: &'a str,
     pub machine: &'a str,
@@ -67,7 +66,7 @@ pub fn read() -> Outcome<String> {
 pub fn parse(text: &str) -> Outcome<Vec<Record<'_>>> {
     let mut records = Vec::new();
     for (index, line) in text.lines().enumerate().skip(1) {
-        let [part, figure, unit, ours, theirs, peers, ratio, _limit, verdict, date, machine, profile] =
+        let [part, figure, unit, ours, theirs, peers, _ratio, _limit, verdict, date, machine, profile] =
             line.split('\t').collect::<Vec<_>>()[..]
         else {
             return Err(format!(
@@ -75,19 +74,7 @@ pub fn parse(text: &str) -> Outcome<Vec<Record<'_>>> {
                 index + 1
             ));
         };
-        records.push(Record {
-            part,
-            figure,
-            unit,
-            ours,
-            theirs,
-            peers,
-            ratio,
-            verdict,
-            date,
-            machine,
-            profile,
-        });
+        records.push(Record { part, figure, unit, ours, theirs, peers, verdict, date, machine, profile });
     }
     Ok(records)
 }
@@ -96,7 +83,7 @@ pub fn parse(text: &str) -> Outcome<Vec<Record<'_>>> {
 pub fn origin(profile: &str) -> Outcome<String> {
     let day = process::output(Command::new("date").args(["-u", "+%Y-%m-%d"]))?;
     let cores = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let count = cores.lines().filter(|line| line.starts_with("processor")).count();
+    let count = crate::server::core_count();
     let model = cores.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or_default();
     let model = model.trim_start_matches([' ', '\t', ':']);
     Ok(format!("{}\t{count} cores ({model})\t{profile}", day.trim()))

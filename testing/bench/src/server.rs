@@ -32,27 +32,33 @@ impl Core {
     pub fn command(self, program: impl AsRef<OsStr>) -> Command {
         let Some(list) = self.list() else { return Command::new(program) };
         let mut command = Command::new("taskset");
-        command.args(["-c", list]).arg(program);
+        command.args(["-c", &list]).arg(program);
         command
     }
 
     /// Moves this process to the core. The programs that it starts inherit the core.
     pub fn enter(self) {
         let own = std::process::id().to_string();
-        if !self.list().is_some_and(|list| succeeds("taskset", &["-a", "-p", "-c", list, &own])) {
+        if !self.list().is_some_and(|list| succeeds("taskset", &["-a", "-p", "-c", &list, &own])) {
             eprintln!("cannot pin the load to a core with taskset, so figures will vary");
         }
     }
 
     /// The argument for `taskset`, if the machine has several cores.
-    fn list(self) -> Option<&'static str> {
-        let online = std::fs::read_to_string("/sys/devices/system/cpu/online").ok()?;
-        (online.trim() != "0").then_some(match self {
-            Self::Load => "0",
-            Self::Server => "1",
-            Self::Any => "0,1",
+    fn list(self) -> Option<String> {
+        let count = core_count();
+        (count > 1).then(|| match self {
+            Self::Load => "0".to_owned(),
+            Self::Server => "1".to_owned(),
+            Self::Any => format!("0-{}", count - 1),
         })
     }
+}
+
+/// The number of cores of the machine, also while this process is pinned to one.
+pub fn core_count() -> usize {
+    let text = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    text.lines().filter(|line| line.starts_with("processor")).count()
 }
 
 /// A port for TLS, with new certificates.

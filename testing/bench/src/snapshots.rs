@@ -12,6 +12,7 @@ use super::loader::{connect, fill, generator};
 use super::persistence::probe;
 use super::report::{RATE, Row};
 use super::server::{Core, Server, Settings};
+use super::stalls::SHORT_WAIT_MS;
 use super::{Size, median, slowest_thousandth_us};
 use shoal_client::{Client, wait_for};
 use shoal_harness::{Daemon, Kind, Outcome, SOON, field};
@@ -29,6 +30,7 @@ const LIMIT: Duration = Duration::from_secs(1800);
 const PROBES_PER_LOOK: usize = 32;
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 const PEAK_RATIO: f64 = 1.1;
+const LONGEST_RATIO: f64 = 0.5;
 const PAUSE_MAX_MS: f64 = 2.0;
 
 const VARIANTS: [(Kind, Settings<'static>); 4] = [
@@ -62,7 +64,12 @@ const FIGURES: [Figure; 8] = [
     ("pause at the start under writes", "ms", |round| round.loaded.pause_ms, |row| row.at_most(PAUSE_MAX_MS)),
     ("peak memory under writes", "× before", |round| round.peak_ratio, |row| row.at_most(PEAK_RATIO)),
     ("p99.9 of SET under writes", "µs", |round| round.tail_us, |row| row.at_most_times(1.0)),
-    ("the longest SET under writes", "ms", |round| round.longest_ms, |row| row),
+    (
+        "the longest SET under writes",
+        "ms",
+        |round| round.longest_ms,
+        |row| row.at_most_times_or(LONGEST_RATIO, SHORT_WAIT_MS),
+    ),
     ("throughput of the writes", RATE, |round| round.writes_per_s, |row| row),
 ];
 

@@ -29,16 +29,12 @@ struct Spent {
 }
 
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
-    let is_chosen = |name: &str| {
-        let command = name.split([' ', ',']).next().unwrap_or_default();
-        size.commands.is_empty() || size.commands.iter().any(|chosen| chosen.eq_ignore_ascii_case(command))
-    };
     let servers = Server::start_newest(binary, Core::Server, &[])?;
     let mut rows = Vec::new();
-    for case in cases::all()?.iter().filter(|case| is_chosen(case.request)) {
+    for case in cases::all()?.iter().filter(|case| size.selects(case.request)) {
         rows.push(row(case.name(), case.limit, of_case(&servers, case, size)));
     }
-    for pattern in PATTERNS.iter().filter(|pattern| is_chosen(pattern.name)) {
+    for pattern in PATTERNS.iter().filter(|pattern| size.selects(pattern.name)) {
         for bytes in MESSAGE_BYTES {
             let name = format!("{}, message of {bytes} bytes", pattern.name);
             rows.push(row(name, RATIO_MAX, of_pattern(&servers, pattern, bytes, size)));

@@ -4,18 +4,19 @@
 //! for 1 and 3 threads: start all servers, then for each command: Shoal, Valkey, Redis, Shoal, Valkey, …
 //! ```
 //!
-//! Servers with three threads share two cores with the load generator. The ratio of CPU times is the median over the rounds
-//! of Shoal's time divided by that of the better peer. So it can differ from the ratio of the medians.
+//! No server gets more threads than the machine has cores. Servers with threads share all cores with the load generator.
+//! The ratio of CPU times is the median over the rounds of Shoal's time divided by that of the better peer.
+//! So it can differ from the ratio of the medians.
 
 use super::commands::{self, CASES, Case, Figures, Keys, SCRIPT, SCRIPT_CHECKSUM};
 use super::loader::{VALUE, connect, load, set};
 use super::report::{OF_BEST_PEER, RATE, Row};
-use super::server::{Core, Server};
+use super::server::{Core, Server, core_count};
 use super::speed::KEYS;
 use super::{Size, median};
 use shoal_harness::Outcome;
 
-const THREADS: [&str; 2] = ["1", "3"];
+const THREADS: [usize; 2] = [1, 3];
 const PIPELINES: [u64; 2] = [1, 16];
 /// There are many cases, so each of them gets fewer rounds than other figures.
 const ROUNDS_MAX: usize = 5;
@@ -26,13 +27,13 @@ type Measured = [Row; 5];
 /// Returns the rows of all cases, and a summary for each number of threads and each pipeline.
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let mut rows = Vec::new();
-    for threads in THREADS {
+    for threads in THREADS.into_iter().filter(|&threads| threads <= core_count()) {
         // Servers with threads need all cores, and so does their load.
-        let core = if threads == "1" { Core::Server } else { Core::Any };
+        let core = if threads == 1 { Core::Server } else { Core::Any };
         if core == Core::Any {
             core.enter();
         }
-        let servers = Server::start_newest(binary, core, &["--io-threads", threads])?;
+        let servers = Server::start_newest(binary, core, &["--io-threads", &threads.to_string()])?;
         for server in &servers {
             prepare(server)?;
         }
