@@ -57,4 +57,42 @@ pub const CORRECTIONS: &[(&str, &str, &str)] = &[
         "#include \"ldo.h\"
         $0 lua_CFunction check = *(lua_CFunction *)G(L)->ud; if (check && check(L)) luaD_throw(L, LUA_ERRMEM);",
     ),
+    // Between two cycles all objects are white, so a full collection needs no first sweep.
+    ("lgc.c", "if (g->gcstate <= GCSpropagate) {", "if (g->gcstate == GCSpause) g->gcstate = GCSfinalize; $0"),
+    // A cycle only halves the table of strings, and the buffer in which Lua joins strings. A full collection frees all surplus.
+    (
+        "lgc.c",
+        "  setthreshold(g);\n}\n\n\nvoid luaC_barrierf",
+        "int size = g->strt.size;
+        while (g->strt.nuse < cast(lu_int32, size / 4) && size > MINSTRTABSIZE * 2) size /= 2;
+        if (size < g->strt.size) luaS_resize(L, size);
+        if (luaZ_sizebuffer(&g->buff) > LUA_MINBUFFER) luaZ_resizebuffer(L, &g->buff, LUA_MINBUFFER);
+        $0",
+    ),
+    // A walk through the table of strings would wait for the memory of each string. So it prefetches those of later buckets.
+    // GCC removes calls of a function that only prefetches, unless it is inlined.
+    (
+        "lstring.h",
+        "#define sizestring(s)",
+        "static inline __attribute__((always_inline)) void luaS_prefetch (const stringtable *tb, int i) {
+          if (i >= tb->size - 32) return;
+          __builtin_prefetch(tb->hash[i + 32]);
+          if (tb->hash[i + 16]) __builtin_prefetch(tb->hash[i + 16]->gch.next);
+        }
+        $0",
+    ),
+    ("lgc.c", "sweepwholelist(L, &g->strt.hash[g->sweepstrgc++]);", "luaS_prefetch(&g->strt, g->sweepstrgc); $0"),
+    ("lstring.c", "GCObject *p = tb->hash[i];", "$0 luaS_prefetch(tb, i);"),
+    // `sprintf` is slow. Positive integers of up to 14 digits have the same text without it.
+    (
+        "lvm.c",
+        "lua_number2str(s, n);",
+        "if (n >= 1 && n < 1e14 && n == (long long)n) {
+          char *end = s + sizeof s, *first = end;
+          for (long long rest = n; rest > 0; rest /= 10) *--first = '0' + rest % 10;
+          setsvalue2s(L, obj, luaS_newlstr(L, first, end - first));
+          return 1;
+        }
+        $0",
+    ),
 ];

@@ -146,15 +146,8 @@ impl Budget {
     pub unsafe fn collect(&self, state: *mut ffi::lua_State) {
         // The collector allocates a smaller table of strings, which must not fail.
         let limit = self.limit_bytes.replace(usize::MAX);
-        loop {
-            let before = self.counted_bytes();
-            // SAFETY: see above. No value has a finaliser.
-            unsafe { ffi::lua_gc(state, ffi::LUA_GCCOLLECT, 0) };
-            // A collection only halves the buffer in which Lua joins strings.
-            if self.counted_bytes() >= before / 8 * 7 {
-                break;
-            }
-        }
+        // SAFETY: see above. No value has a finaliser.
+        unsafe { ffi::lua_gc(state, ffi::LUA_GCCOLLECT, 0) };
         self.limit_bytes.set(limit);
         self.live_bytes.set(self.used_bytes.get());
         self.check.set(None);

@@ -38,6 +38,27 @@ fn extreme_scripts_get_a_result_or_an_error() {
     }
 }
 
+#[test]
+fn numbers_have_the_text_of_sprintf() {
+    let script = "for _, n in ipairs({0, -1 / math.huge, 0.5, 1, -1, 1.5, 10, 2^32, 1e14 - 1, 1e14, 2^63, 1 / 0, 0 / 0}) do
+            if n .. '' ~= ('%.14g'):format(n) then return n .. '' end
+        end
+        return 7";
+    assert!(Fixture::new().run(script).starts_with(":7"));
+}
+
+#[test]
+fn one_full_collection_frees_all_garbage() {
+    let script = "collectgarbage()
+        local before, t = collectgarbage('count'), {}
+        for i = 1, 100000 do t[i] = 'text' .. i end
+        t[1] = ('x'):rep(2^20) .. 'y'
+        t = nil
+        collectgarbage()
+        return collectgarbage('count') - before < 64";
+    assert!(Fixture::new().run(script).starts_with(":1"));
+}
+
 /// Keys with the same hash are in a table in the order of their arrival, or in the opposite one.
 #[test]
 fn each_byte_of_a_string_changes_its_hash() {
