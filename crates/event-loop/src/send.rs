@@ -5,8 +5,8 @@ use shoal_server_core::{ClientService, Close, Committed, CoreHost, Handle};
 use std::io::{self, IoSlice, Write};
 
 const SLICES_PER_WRITE: usize = 64;
-/// The maximum output of one connection in one turn.
-const WRITTEN_PER_TURN_BYTES: usize = 256 * 1024;
+/// The maximum output of one connection in one turn. The system copies it in about [`SENDING_US`].
+const WRITTEN_PER_TURN_BYTES: usize = 1024 * 1024;
 /// After this time in one turn, only connections with little output are served. The others follow in the next turn.
 const SENDING_US: u64 = 500;
 const LITTLE_BYTES: usize = 16 * 1024;
@@ -77,18 +77,12 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
         let mut written = 0;
         while !connection.is_write_blocked && written < WRITTEN_PER_TURN_BYTES {
-            let mut slices = service.output_slices(handle, SLICES_PER_WRITE);
-            let mut bytes = 0;
-            let fits = |slice: &&IoSlice<'_>| {
-                bytes += slice.len();
-                bytes <= WRITTEN_PER_TURN_BYTES
-            };
-            let fitting = slices.iter().take_while(fits).count();
-            slices.truncate(fitting.max(1));
+            let slices = service.output_slices(handle, SLICES_PER_WRITE);
+            let room = WRITTEN_PER_TURN_BYTES - written;
             let result = match slices.as_slice() {
                 [] => break,
-                [slice] => connection.stream.write(&slice[..slice.len().min(WRITTEN_PER_TURN_BYTES)]),
-                slices => connection.stream.write_vectored(slices),
+                [slice] => connection.stream.write(&slice[..slice.len().min(room)]),
+                slices => connection.stream.write_vectored(&first_bytes(slices, room)),
             };
             drop(slices);
             match result {
@@ -108,5 +102,27 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
         let close = service.core().close_of(handle);
         close == Close::Now || close == Close::AfterReply && !has_output
+    }
+}
+
+/// Cuts the slices after `room` bytes. A header leaves together with its large value, because each write wakes the client.
+fn first_bytes<'a>(slices: &'a [IoSlice<'_>], mut room: usize) -> Vec<IoSlice<'a>> {
+    let cut = |slice: &'a IoSlice<'_>| {
+        let count = slice.len().min(room);
+        room -= count;
+        (count > 0).then(|| IoSlice::new(&slice[..count]))
+    };
+    slices.iter().filter_map(cut).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{IoSlice, first_bytes};
+
+    #[test]
+    fn the_last_slice_is_cut() {
+        let slices = [&b"ab"[..], b"cde", b"f"].map(IoSlice::new);
+        let lengths = |room| first_bytes(&slices, room).iter().map(|slice| slice.len()).collect::<Vec<_>>();
+        assert_eq!([2, 4, 9].map(lengths), [vec![2], vec![2, 2], vec![2, 3, 1]]);
     }
 }
