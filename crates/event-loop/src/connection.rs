@@ -176,17 +176,8 @@ impl Stream {
 
     /// Configures a new TCP connection. Small packets are sent without delay, and idle connections are probed.
     pub fn configure(&self, keepalive_seconds: u32) {
-        let Some(stream) = self.tcp() else { return };
-        let socket = SockRef::from(stream);
-        // The socket also works without this option.
-        let _ = socket.set_tcp_nodelay(true);
-        if keepalive_seconds > 0 {
-            let interval = Duration::from_secs(u64::from(keepalive_seconds / 3).max(1));
-            let keepalive = TcpKeepalive::new()
-                .with_time(Duration::from_secs(u64::from(keepalive_seconds)))
-                .with_interval(interval)
-                .with_retries(3);
-            let _ = socket.set_tcp_keepalive(&keepalive);
+        if let Some(stream) = self.tcp() {
+            set_options(&SockRef::from(stream), keepalive_seconds);
         }
     }
 
@@ -273,6 +264,21 @@ impl Write for Stream {
             Self::Secret(stream) => stream.flush(),
         }
     }
+}
+
+/// Sets the options of [`Stream::configure`]. The socket also works without them, so errors are ignored.
+pub(crate) fn set_options(socket: &SockRef<'_>, keepalive_seconds: u32) {
+    let _ = socket.set_tcp_nodelay(true);
+    if keepalive_seconds == 0 {
+        let _ = socket.set_keepalive(false);
+        return;
+    }
+    let interval = Duration::from_secs(u64::from(keepalive_seconds / 3).max(1));
+    let keepalive = TcpKeepalive::new()
+        .with_time(Duration::from_secs(u64::from(keepalive_seconds)))
+        .with_interval(interval)
+        .with_retries(3);
+    let _ = socket.set_tcp_keepalive(&keepalive);
 }
 
 fn no_tls() -> io::Error {

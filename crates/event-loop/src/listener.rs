@@ -1,10 +1,12 @@
 //! Sockets that accept connections.
 
+use crate::connection::{Stream, set_options};
 use crate::marks::tcp_socket;
 use crate::resolver::{Resolved, Resolver};
 use mio::net::{TcpListener, UnixListener};
 use shoal_tls::SharedTls;
-use socket2::{Domain, SockAddr, Socket, Type};
+use socket2::{Domain, SockAddr, SockRef, Socket, Type};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -46,6 +48,8 @@ pub struct Listeners {
     names: Names,
     /// The addresses of the TCP sockets, as they were configured.
     pub addresses: Vec<String>,
+    /// The `tcp-keepalive` that all waiting and future connections have, by the index in `tcp`.
+    pub(crate) inherited: BTreeMap<usize, u32>,
 }
 
 impl Listeners {
@@ -126,6 +130,7 @@ impl Listeners {
             unix_path: self.unix_path.clone(),
             names: self.names.clone(),
             addresses: self.addresses.clone(),
+            inherited: BTreeMap::new(),
         })
     }
 
@@ -133,6 +138,33 @@ impl Listeners {
     pub fn ips(&self) -> Vec<IpAddr> {
         let sockets = self.tcp.iter().chain(&self.tls);
         sockets.filter_map(|socket| socket.local_addr().ok()).map(|address| address.ip()).collect()
+    }
+
+    /// Accepts a TCP connection, with the options of [`Stream::configure`]. Returns `None` if the socket is closed.
+    ///
+    /// Connections inherit the options of their listener, which saves five system calls. After a change, those that already
+    /// wait have the old options. So each connection is configured until the queue was empty once.
+    pub(crate) fn accept_tcp(
+        &mut self,
+        index: usize,
+        keepalive_seconds: u32,
+    ) -> Option<std::io::Result<Stream>> {
+        let listener = self.tcp.get(index)?;
+        let accept = || listener.accept().map(|(stream, _)| Stream::Tcp(stream));
+        if self.inherited.get(&index) == Some(&keepalive_seconds) {
+            return Some(accept());
+        }
+        self.inherited.remove(&index);
+        set_options(&SockRef::from(listener), keepalive_seconds);
+        let accepted = accept();
+        match &accepted {
+            Ok(stream) => stream.configure(keepalive_seconds),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                self.inherited.insert(index, keepalive_seconds);
+            }
+            Err(_) => {}
+        }
+        Some(accepted)
     }
 
     /// Clients are served from now on, so no lookup may take long.
@@ -245,4 +277,30 @@ fn listen_at(address: SocketAddr, backlog: u32) -> std::io::Result<TcpListener> 
     socket.bind(&SockAddr::from(address))?;
     socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
     Ok(TcpListener::from_std(socket.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_have_the_options_of_the_moment_of_their_acceptance() {
+        let mut listeners = Listeners::default();
+        listeners.bind_tcp(&["127.0.0.1".to_owned()], 0, 8).unwrap();
+        let address = listeners.tcp[0].local_addr().unwrap();
+        for seconds in [300, 300, 60, 60, 0, 0, 300] {
+            let _clients = [(); 2].map(|()| std::net::TcpStream::connect(address).unwrap());
+            let mut accepted = 0;
+            while accepted < 2 {
+                let Some(Ok(Stream::Tcp(stream))) = listeners.accept_tcp(0, seconds) else { continue };
+                let socket = SockRef::from(&stream);
+                let time = socket.keepalive().unwrap().then(|| socket.tcp_keepalive_time().unwrap());
+                assert_eq!(time.unwrap_or_default().as_secs(), u64::from(seconds));
+                assert!(socket.tcp_nodelay().unwrap());
+                accepted += 1;
+            }
+            assert!(listeners.accept_tcp(0, seconds).unwrap().is_err());
+            assert_eq!(listeners.inherited[&0], seconds);
+        }
+    }
 }

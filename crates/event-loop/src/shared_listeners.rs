@@ -42,14 +42,13 @@ impl SharedListeners {
     }
 
     /// Accepts a connection on the socket with this token. `None` if this socket is closed.
-    pub(crate) fn accept(&self, token: usize) -> Option<io::Result<Stream>> {
-        let listeners = self.lock();
+    pub(crate) fn accept(&self, token: usize, keepalive_seconds: u32) -> Option<io::Result<Stream>> {
+        let mut listeners = self.lock();
         if token == FIRST_LISTENER {
             let accepted = listeners.unix.as_ref()?.accept();
             return Some(accepted.map(|(stream, _)| Stream::Unix(stream)));
         }
-        let accepted = listeners.tcp.get(token - FIRST_LISTENER - 1)?.accept();
-        Some(accepted.map(|(stream, _)| Stream::Tcp(stream)))
+        listeners.accept_tcp(token - FIRST_LISTENER - 1, keepalive_seconds)
     }
 
     /// Replaces the TCP sockets. The old sockets are closed first, so the caller must open them
@@ -63,6 +62,7 @@ impl SharedListeners {
             let _ = self.registry.deregister(&mut listener);
         }
         listeners.addresses.clear();
+        listeners.inherited.clear();
         ports.iter().try_for_each(|&port| listeners.bind_tcp(addresses, port, backlog))?;
         register_tcp(&mut listeners, &self.registry)
             .map_err(|reason| ListenError { address: addresses.join(" "), reason })

@@ -202,7 +202,10 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
         for arrival in self.listeners.take_finished(service.core().config.max_new_tls_connections_per_cycle) {
             match arrival {
-                Ok(stream) => self.welcome(service, stream),
+                Ok(stream) => {
+                    stream.configure(service.core().config.tcp_keepalive_seconds);
+                    self.welcome(service, stream);
+                }
                 Err(reason) => host.log(LogLevel::Verbose, &reason),
             }
         }
@@ -222,7 +225,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         token: usize,
     ) {
         for _ in 0..service.core().config.max_new_connections_per_cycle {
-            match self.listeners.accept(token) {
+            match self.listeners.accept(token, service.core().config.tcp_keepalive_seconds) {
                 None => return,
                 Some(Ok(stream)) => self.welcome(service, stream),
                 Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => return,
@@ -242,7 +245,6 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     }
 
     pub(crate) fn welcome<S: ClientService<Link = L>>(&mut self, service: &mut S, mut stream: Stream) {
-        stream.configure(service.core().config.tcp_keepalive_seconds);
         let mut identity = stream.identity(&self.unix_path);
         identity.certificate_names = stream.certificate_names(service.core().config.tls_auth_clients_user);
         // The system gives out the lowest free descriptor.
