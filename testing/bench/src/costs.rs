@@ -6,14 +6,20 @@ use super::Size;
 use super::loader::{connect, fill, generator};
 use super::report::Row;
 use super::server::{Core, Server};
-use shoal_harness::{Outcome, process};
+use shoal_harness::{LATER, Outcome, process};
+use std::time::Duration;
 
 /// The limit for a reply and a connection, relative to the best peer.
 const RATIO: f64 = 0.9;
 const LARGE_BYTES: u64 = 500_000;
 const LARGE_KEYS: u64 = 10;
+/// The name of a row, and the last arguments of the load generator.
+const REQUESTS: [(&str, &[&str]); 2] =
+    [("GET of 500 KB", &["GET", "key:__rand_int__"]), ("PING on a new connection", &["-k", "0", "PING"])];
 /// Scripts of Shoal may use as much memory as the data, so the garbage does not fit.
 const MAXMEMORY: &str = "64mb";
+/// The script takes seconds.
+const SCRIPT_ROUNDS: usize = 3;
 const SCRIPT: &str = "local kept = {} \
     for i = 1, 650000 do kept[i] = 'a string that the script keeps:' .. i end \
     for i = 1, 2000000 do local discarded = 'a string that the script discards:' .. i end \
@@ -24,34 +30,43 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     for server in &servers {
         fill(binary, server, LARGE_KEYS, LARGE_BYTES)?;
     }
-    // Returns the CPU time of one of `count` operations, in units of which a second has `scale`.
-    let samples = |count: u64, scale: f64, work: &dyn Fn(&Server) -> Outcome<()>| {
-        let mut samples = <[Vec<f64>; 3]>::default();
-        for _ in 0..size.rounds {
-            for (server, samples) in servers.iter().zip(&mut samples) {
-                let before = server.cpu_at_rest()?;
-                server.named(work(server))?;
-                samples
-                    .push(server.cpu_at_rest()?.saturating_sub(before).as_secs_f64() * scale / count as f64);
-            }
+    let (mut rows, count) = (Vec::new(), size.requests / 100);
+    for (name, words) in REQUESTS {
+        for clients in ["1", "50"] {
+            let send = |server: &Server| {
+                let mut command = generator(binary, server, LARGE_KEYS, 1);
+                // The generator warns about `-k 0`, so its output is shown only after a failure.
+                let finished = process::caught(
+                    command.args(["-c", clients, "-n", &count.to_string()]).args(words),
+                    LATER,
+                )?;
+                if finished.success { Ok(()) } else { Err(finished.output) }
+            };
+            let samples = samples(&servers, size.rounds, send, |cpu| cpu.as_secs_f64() * 1e6 / count as f64)?;
+            rows.push(Row::of_rounds(format!("{name}, -c {clients}: CPU per request"), "µs", samples, RATIO));
         }
-        Outcome::Ok(samples)
-    };
-    let requests = |name: &str, count: u64, arguments: &[&str]| {
-        let samples = samples(count, 1e6, &|server| {
-            let mut command = generator(binary, server, LARGE_KEYS, 1);
-            process::output(command.args(["-n", &count.to_string()]).args(arguments)).map(drop)
-        });
-        Outcome::Ok(Row::of_rounds(format!("{name}: CPU per request"), "µs", samples?, RATIO))
-    };
+    }
     let script = |server: &Server| Ok(connect(server.port)?.run(&["EVAL", SCRIPT, "0"]).map(drop)?);
-    let script_name = "a script that keeps 650,000 strings and discards 2 million, with maxmemory: CPU";
-    let (gets, connections) = (size.requests / 100, size.requests / 100);
-    Ok(vec![
-        requests("GET of 500 KB, 1 client", gets, &["-c", "1", "GET", "key:__rand_int__"])?,
-        requests("GET of 500 KB, 50 clients", gets, &["-c", "50", "GET", "key:__rand_int__"])?,
-        requests("PING on a new connection, 1 client", connections, &["-c", "1", "-k", "0", "PING"])?,
-        requests("PING on a new connection, 50 clients", connections, &["-c", "50", "-k", "0", "PING"])?,
-        Row::of_rounds(script_name.to_owned(), "ms", samples(1, 1e3, &script)?, 1.0),
-    ])
+    let samples = samples(&servers, SCRIPT_ROUNDS, script, |cpu| cpu.as_secs_f64())?;
+    let name = "a script that keeps 650,000 strings and discards 2 million, with maxmemory: CPU";
+    rows.push(Row::of_rounds(name.to_owned(), "s", samples, 1.0));
+    Ok(rows)
+}
+
+/// Returns a figure for the CPU time of each round of each server.
+fn samples(
+    servers: &[Server; 3],
+    rounds: usize,
+    work: impl Fn(&Server) -> Outcome<()>,
+    figure: impl Fn(Duration) -> f64,
+) -> Outcome<[Vec<f64>; 3]> {
+    let mut samples = <[Vec<f64>; 3]>::default();
+    for _ in 0..rounds {
+        for (server, samples) in servers.iter().zip(&mut samples) {
+            let before = server.cpu_at_rest()?;
+            server.named(work(server))?;
+            samples.push(figure(server.cpu_at_rest()?.saturating_sub(before)));
+        }
+    }
+    Ok(samples)
 }
