@@ -217,6 +217,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "sha2",
     "siphasher",
     "toml",
+    "triomphe",
     "xxhash-rust",
 ];
 

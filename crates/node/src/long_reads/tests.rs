@@ -228,7 +228,8 @@ fn the_logs_get_one_entry_at_the_end() {
     let (mut fixture, reader) = with_reader(&directives, &[]);
     let entries = |fixture: &mut Fixture, line| fixture.run(line).matches("HGETALL").count();
     assert_eq!(entries(&mut fixture, "SLOWLOG GET 100"), 0);
-    receive(&mut fixture, reader, 1, |_| ());
+    send(&mut fixture, reader, "PING");
+    receive(&mut fixture, reader, 2, |_| ());
     assert_eq!(entries(&mut fixture, "SLOWLOG GET 100"), 1);
     assert_eq!(entries(&mut fixture, "COMMANDLOG GET 100 large-reply"), 1);
 }

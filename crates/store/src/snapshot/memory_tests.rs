@@ -27,7 +27,8 @@ fn old_values_count_until_they_are_written() {
             ("STRLEN string", 0),
             ("SETBIT string 1 0", 1),
             ("SET string v", 1),
-            ("HSET hash a b", 1),
+            ("HSET hash a b", 0),
+            ("HSET hash large b", 1),
             ("DEL hash string", 2),
             ("FLUSHALL", 2),
         ] {

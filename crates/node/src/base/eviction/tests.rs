@@ -145,7 +145,8 @@ fn a_full_cache_frees_a_little_more_than_it_must() {
 fn slow_clients_do_not_cause_eviction() {
     let mut fixture = Fixture::new();
     fixture.base_memory_bytes = Some(BASE_BYTES);
-    fixture.configure(&["maxmemory", "30000000", "maxmemory-policy", "allkeys-lru"]);
+    // Each reply is written at once, as in a transaction.
+    fixture.configure(&["maxmemory", "30000000", "maxmemory-policy", "allkeys-lru", "reply-slice-size", "0"]);
     let value = "x".repeat(10_000);
     (0..1000).for_each(|_| drop(fixture.run(&format!("RPUSH list {value}"))));
     fixture.check("LLEN list", ":1000");
