@@ -28,7 +28,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let mut samples = <[Vec<[f64; 4]>; 3]>::default();
     for _ in 0..ROUNDS {
         for (server, rounds) in servers.iter_mut().zip(&mut samples) {
-            let load_s = seconds(|| server.restart())?;
+            let load_s = server.restart()?.as_secs_f64();
             let [peak_mb, loaded_mb] =
                 [server.peak_bytes(), server.resident_bytes()].map(|bytes| bytes as f64 / 1e6);
             rounds.push([load_s, full_sync_s(server, binary)?, peak_mb, loaded_mb]);

@@ -175,11 +175,12 @@ impl Server {
         Ok(Self { process, kind, port, command, directory, _reserved: reserved })
     }
 
-    /// Kills the server and starts it again in the same directory. Returns after it has loaded its snapshot.
-    pub fn restart(&mut self) -> Outcome<()> {
+    /// Kills the server and starts it again in the same directory. Returns the time from its start until it has loaded its snapshot.
+    pub fn restart(&mut self) -> Outcome<Duration> {
         self.process.kill();
+        let began = std::time::Instant::now();
         self.process = spawn(&mut self.command, &self.directory, self.port)?;
-        Ok(())
+        Ok(began.elapsed())
     }
 
     /// Adds the name of the server to an error.

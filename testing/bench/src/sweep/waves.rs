@@ -68,7 +68,7 @@ impl<'a> Waves<'a> {
         }
         let value = text(0, case.scale.bytes);
         create.run(&mut control)?;
-        let dump = if case.request.contains("{dump}") {
+        let dump = if case.request.contains("{dump}") || is_restored(case) {
             control.run(&["DUMP", ORIGINAL])?.as_bytes().unwrap_or_default().to_vec()
         } else {
             Vec::new()
@@ -108,7 +108,7 @@ impl<'a> Waves<'a> {
             client.run(&["PING"])?;
             self.connections.push((client, batch));
         }
-        self.restore = restoration(self.case, &names);
+        self.restore = restoration(self.case, &names, &self.dump);
         self.restore.run(&mut self.control)?;
         self.survivors = if uses == Uses::Many && request.contains("{key}") { names } else { Vec::new() };
         Ok(())
@@ -188,7 +188,13 @@ pub fn creation(case: &Case) -> Outcome<Batch> {
     Ok(batch)
 }
 
-fn restoration(case: &Case, keys: &[String]) -> Batch {
+/// A copy in Shoal shares its memory until its first change. That work belongs to the preparation. So a string gets a first
+/// change there, and a collection is restored instead.
+fn is_restored(case: &Case) -> bool {
+    !case.fixture.add.is_empty() && case.command.flags.contains(Flags::WRITE)
+}
+
+fn restoration(case: &Case, keys: &[String], dump: &[u8]) -> Batch {
     let (mut batch, request) = (Batch::default(), case.request);
     if request.starts_with("MOVE ") {
         for words in [["SELECT", "1"], ["FLUSHDB", "SYNC"], ["SELECT", "0"]] {
@@ -196,13 +202,11 @@ fn restoration(case: &Case, keys: &[String]) -> Batch {
         }
     }
     for key in keys {
-        if request.contains("{key}") {
+        if request.contains("{key}") && is_restored(case) {
+            batch.push(&[b"RESTORE", key.as_bytes(), b"0", dump, b"REPLACE"]);
+        } else if request.contains("{key}") {
             batch.push(&["COPY", ORIGINAL, key, "REPLACE"]);
-            // Shoal copies a long string only at its first change. That work belongs to the preparation.
-            if case.fixture.add.is_empty()
-                && case.scale.bytes > 1024
-                && case.command.flags.contains(Flags::WRITE)
-            {
+            if case.scale.bytes > 1024 && case.command.flags.contains(Flags::WRITE) {
                 batch.push(&["BITFIELD", key, "INCRBY", "u8", "0", "0"]);
             }
         }
