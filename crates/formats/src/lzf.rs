@@ -32,6 +32,9 @@ const SKIPPED_SHARE: usize = 32;
 const SKIPPED_MAX: usize = 27;
 /// Short pieces are copied with this fixed length, and the surplus is removed. This needs neither a call nor a branch.
 const COPY_BYTES: usize = 16;
+/// A piece of up to this length is copied word by word, without a call. It may overlap its source.
+const WORDS_MAX_BYTES: usize = 96;
+const WORD_BYTES: usize = 8;
 /// The output of a longer text grows step by step, because it may stay far shorter than the text.
 const RESERVED_MAX_BYTES: usize = 128 * 1024;
 /// The compressor collects about this many bytes before it appends them to its output.
@@ -207,6 +210,10 @@ fn read_pieces(mut input: &[u8], limit: usize, text: &mut [u8]) -> Option<usize>
             let from = at.checked_sub(((control & 0x1f) << 8 | usize::from(low)) + 1)?;
             if count <= COPY_BYTES && from + count <= at {
                 text.copy_within(from..from + COPY_BYTES, at);
+            } else if count <= WORDS_MAX_BYTES && from + WORD_BYTES <= at {
+                for offset in (0..count).step_by(WORD_BYTES) {
+                    text.copy_within(from + offset..from + offset + WORD_BYTES, at + offset);
+                }
             } else {
                 repeat(&mut text[from..at + count], at - from);
             }
