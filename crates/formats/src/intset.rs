@@ -95,6 +95,12 @@ impl Intset {
         if ascends { Ok(set) } else { Err(Malformed) }
     }
 
+    /// See [`ThinBytes::address`].
+    #[inline]
+    pub fn address(&self) -> *const u8 {
+        self.bytes.address()
+    }
+
     /// The bytes, as files keep them.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes

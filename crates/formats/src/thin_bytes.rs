@@ -179,6 +179,12 @@ impl ThinBytes {
         if self.is_packed() { self.packed_bytes() } else { self.layout().size() }
     }
 
+    /// The address of the block, for prefetching. The call does not read it.
+    #[inline]
+    pub fn address(&self) -> *const u8 {
+        self.block.as_ptr()
+    }
+
     /// Reserves space at both ends for later changes. Very large blocks stay as they are.
     #[inline]
     pub fn make_roomy(&mut self) {

@@ -156,12 +156,14 @@ impl LongReads {
         let (Some(running), Some(mut session)) = (reads.front_mut(), below.core.clients.take(handle)) else {
             return;
         };
+        // A client that takes its reply, or waits for it, is not idle.
+        session.last_input_at = below.now.monotonic;
         let mut slice = OutputBuffer::new();
         let progress = running.step(below, &mut slice);
         let has_ended = matches!(progress, Progress::Ended { .. });
         session.output.fill_gap(&mut slice, has_ended);
         if let Progress::Needs(job) = progress {
-            below.host.process().run_aside(job);
+            below.host.process().run_aside(*job);
         }
         if let Some(running) = reads.pop_front_if(|_| has_ended) {
             running.end(below, &session);
@@ -179,6 +181,9 @@ impl LongReads {
         (self.reviewed_at, self.view_bytes) = (below.now.monotonic, 0);
         for (&handle, reads) in &self.readers {
             let Some(session) = below.core.clients.session_mut(handle) else { continue };
+            if reads.front().is_some_and(|running| !running.read.is_ready()) {
+                session.last_input_at = below.now.monotonic;
+            }
             let view_bytes: usize = reads.iter().map(|running| running.read.view_bytes()).sum();
             let own_bytes = |running: &Running| running.read.own_bytes() + running.request.size_bytes();
             session.memory.view_bytes = view_bytes;

@@ -250,7 +250,7 @@ impl ClientCore {
             all_own_bytes += own_bytes as u64;
             if session.place == Place::Link {
                 link_bytes += own_bytes as u64;
-            } else if !session.no_evict && session.close == Close::No {
+            } else if !session.no_evict && session.is_limited() {
                 evictable.push((if counts_data { own_bytes } else { session.memory.counted_bytes }, handle));
             }
         };

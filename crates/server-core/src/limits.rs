@@ -74,11 +74,11 @@ impl ClientCore {
     pub fn check_output_limits(&mut self, now: Now, host: &mut dyn CoreHost) {
         for handle in std::mem::take(&mut self.over_output_limit) {
             let Some(mut session) = self.clients.take(handle) else { continue };
-            if session.close == Close::No {
+            if session.is_limited() {
                 self.check_own_output(now, host, &mut session);
             }
             // A client over its soft limit is checked again until it has read enough or the time limit has passed.
-            if session.memory.over_soft_limit_since.is_some() && session.close == Close::No {
+            if session.memory.over_soft_limit_since.is_some() && session.is_limited() {
                 self.over_output_limit.push(handle);
             }
             self.clients.put_back(handle, session);

@@ -329,6 +329,11 @@ impl Session {
         !self.is_resp3 && !self.subscriptions.is_empty()
     }
 
+    /// Whether the limits of clients still apply. The memory of an unfinished reply can grow until the connection has ended.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.close == Close::No || self.close == Close::AfterReply && self.output.has_gap()
+    }
+
     /// Whether nothing but its own requests causes output for this client.
     pub fn only_answers(&self) -> bool {
         self.kind == ClientKind::Normal

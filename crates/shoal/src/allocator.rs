@@ -40,8 +40,11 @@ const UNTOLD_MAX_BYTES: i64 = 2 * 1024;
 
 /// The shared counter of allocated bytes.
 static USED_BYTES: AtomicI64 = AtomicI64::new(0);
+/// The part of them that a thread has allocated since its [`count_apart`].
+static APART_BYTES: AtomicI64 = AtomicI64::new(0);
 
 thread_local! {
+    static COUNTS_APART: Cell<bool> = const { Cell::new(false) };
     /// The bytes of this thread that are not yet in the shared counter. The value needs no destructor, so it is usable while a
     /// thread starts or ends.
     static UNTOLD_BYTES: Cell<i64> = const { Cell::new(0) };
@@ -52,6 +55,17 @@ thread_local! {
 pub fn used_bytes() -> u64 {
     let used = USED_BYTES.load(Ordering::Relaxed) + UNTOLD_BYTES.try_with(Cell::get).unwrap_or(0);
     u64::try_from(used).unwrap_or(0)
+}
+
+/// Begins or ends a second count of what the calling thread allocates. Only one thread may use it.
+pub fn count_apart(is_on: bool) {
+    COUNTS_APART.set(is_on);
+    APART_BYTES.store(0, Ordering::Relaxed);
+}
+
+/// The result of the second count, or 0.
+pub fn apart_bytes() -> u64 {
+    u64::try_from(APART_BYTES.load(Ordering::Relaxed)).unwrap_or(0)
 }
 
 /// The largest size for which this module computes the size class itself. Up to this size there are four classes per
@@ -78,9 +92,22 @@ fn count(bytes: i64) {
             untold.set(bytes);
         } else {
             untold.set(0);
-            USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
+            tell(bytes);
         }
     });
+}
+
+#[inline(never)]
+fn tell(bytes: i64) {
+    // The second count is never too low for a reader that looks at it before and after the first.
+    let apart = if COUNTS_APART.try_with(Cell::get) == Ok(true) { bytes } else { 0 };
+    if apart > 0 {
+        APART_BYTES.fetch_add(apart, Ordering::Relaxed);
+    }
+    USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
+    if apart < 0 {
+        APART_BYTES.fetch_add(apart, Ordering::Relaxed);
+    }
 }
 
 /// Counts the bytes of an allocation, unless it has failed.

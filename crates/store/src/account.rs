@@ -113,6 +113,22 @@ impl Account {
         kept
     }
 
+    /// A recent result of [`Account::borrow`] with the same value as this twin.
+    pub(crate) fn find_view(&self, twin: &Entry) -> Option<Arc<Kept>> {
+        const SEARCHED_MAX: usize = 64;
+        let watched = self.watched();
+        let (recent, identity) = (watched.lent.iter().rev().take(SEARCHED_MAX), Some(twin.value_identity()?));
+        recent.filter(|loan| loan.identity == identity).find_map(|loan| loan.watch.kept.upgrade())
+    }
+
+    /// Ends the loans of keys that have none of their parts any more. The arguments are a database and a key.
+    pub(crate) fn end_loans(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
+        let watched = &mut *self.watched();
+        let ended: Vec<Loan> =
+            watched.lent.extract_if(.., |loan| is_meant(loan.database, &loan.key)).collect();
+        ended.into_iter().for_each(|loan| watched.adopt(loan.watch));
+    }
+
     /// Finds the lent values that their keys have changed or given up.
     pub(crate) fn review_loans(&self, keys: &Keyspace) {
         let watched = &mut *self.watched();
@@ -185,12 +201,13 @@ impl Watched {
 
 impl Loan {
     /// Claims the parts that changes have left to the value. Returns false if the key may have none of its parts.
-    fn review(&self, keys: &Keyspace) -> bool {
+    fn review(&mut self, keys: &Keyspace) -> bool {
         let database = keys.database(self.database);
         let (Some(claim), Some(found)) = (self.watch.claim.upgrade(), database.find(&self.key)) else {
             return false;
         };
         if database.entry(found).value_identity() == self.identity {
+            self.since = Since::now();
             return true;
         }
         let left_bytes = self.since.left_bytes();
@@ -235,7 +252,8 @@ impl Kept {
 
     /// Ends the use of a view. Returns it as garbage if it may be the last owner of its value.
     pub(crate) fn release(kept: Arc<Self>) -> Option<Garbage> {
-        let has_other_owner = matches!(&kept.contents, Garbage::Entry(entry) if entry.is_lent());
+        let has_other_owner = Arc::strong_count(&kept) > 1
+            || matches!(&kept.contents, Garbage::Entry(entry) if entry.is_lent());
         (!has_other_owner).then_some(Garbage::Counted(kept))
     }
 

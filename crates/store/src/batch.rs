@@ -94,7 +94,7 @@ impl Batch {
     pub(crate) fn push(&mut self, entry: &mut Entry, is_changing: bool) {
         // Samples can miss a large element. A collection that seems small has few, so all are measured.
         let value_bytes = entry.string_length().unwrap_or_else(|| match entry.size_bytes(SAMPLES) {
-            ..LENT_MIN_BYTES => entry.size_bytes(0),
+            ..LENT_MIN_BYTES if entry.free_effort() > SAMPLES => entry.size_bytes(0),
             estimate => estimate,
         });
         if value_bytes < LENT_MIN_BYTES || matches!(entry.text(), Some(Text::Bytes(_))) {

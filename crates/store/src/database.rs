@@ -428,10 +428,12 @@ impl Database {
         Some(table.move_segment(hash, mover, visit).map_or((slot as u16 + 1, 0), |next| (slot as u16, next)))
     }
 
-    /// Reserves space for `keys` keys. Does nothing if the database has keys or has one table per slot.
+    /// Reserves space for `keys` keys in all. Does nothing if the database has half of them, or has one table per slot.
     pub fn reserve(&mut self, keys: usize) {
-        if self.layout == Layout::Single && self.length == 0 {
-            self.table_mut(0).reserve(keys);
+        if self.layout == Layout::Single && self.length < keys / 2 {
+            let hasher = self.hasher;
+            self.recent = Recent::default();
+            self.table_mut(0).spread(keys, &hasher);
         }
     }
 

@@ -6,8 +6,7 @@ use crate::database::{Database, Found, Garbage, Layout, slot_bits};
 use crate::entry::{Entry, Text};
 use crate::eviction::Adaptive;
 use crate::hasher::Hasher;
-use crate::sharing::record_left;
-use crate::table::ItemRef;
+use crate::table::{Item, ItemRef};
 use crate::types::Collection;
 use shoal_formats::rdb::FormatNeed;
 use std::marker::PhantomData;
@@ -204,8 +203,20 @@ impl Keyspace {
 
     /// Empties database `index`.
     pub fn clear(&mut self, index: usize) {
-        let garbage = self.databases[index].clear();
+        let garbage = self.take_all(index);
         self.discard(garbage);
+    }
+
+    /// Empties database `index`, and leaves its memory to the caller.
+    pub(crate) fn take_all(&mut self, index: usize) -> Garbage {
+        self.end_loans(|database, _| database == index);
+        self.databases[index].clear()
+    }
+
+    /// Tells the accounts that these keys have given up their whole values. The arguments are a database and a key.
+    fn end_loans(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
+        self.snapshot_memory.end_loans(&is_meant);
+        self.view_memory.end_loans(&is_meant);
     }
 
     /// Empties all databases.
@@ -218,13 +229,15 @@ impl Keyspace {
     /// Keeps discarded memory until the shell frees it.
     pub fn discard(&mut self, garbage: Garbage) {
         if garbage.cost() > 0 {
-            record_left(garbage.shareable_bytes());
             self.garbage.push(garbage);
         }
     }
 
     /// Frees an entry. Cheap entries are freed at once, others wait for the shell.
     pub fn discard_entry(&mut self, entry: Entry) {
+        if entry.text().is_none() && self.snapshot_memory.bytes() + self.view_memory.bytes() > 0 {
+            self.end_loans(|_, key| key == entry.key());
+        }
         if Self::is_slow_to_free(&entry) {
             self.discard(Garbage::Entry(entry));
         }
@@ -235,7 +248,7 @@ impl Keyspace {
         match entry.text() {
             Some(Text::Shared(bytes)) => bytes.len() > LAZY_FREE_BYTES,
             Some(_) => false,
-            None => entry.free_effort() > LAZY_FREE_EFFORT || entry.is_lent(),
+            None => entry.free_effort() > LAZY_FREE_EFFORT,
         }
     }
 

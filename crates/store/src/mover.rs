@@ -131,7 +131,7 @@ impl<'a> Mover<'a> {
     /// Moves a part, unless it is shared. The contents get a clone, so use it for contents without further blocks.
     pub(crate) fn part<T: Contents>(&mut self, part: &mut Part<T>) {
         if part.unshared().is_some() && self.wants(&raw const **part, size_of::<T>()) {
-            part.unshare();
+            *part = Part::new(T::clone(part));
         }
     }
 

@@ -48,32 +48,36 @@ pub trait Contents: Clone {
 
 /// A part of a collection. Its clones share the contents until one of them changes.
 #[derive(Debug)]
-pub struct Part<T: Contents>(Arc<T>);
+pub struct Part<T: Contents>(Arc<Recorded<T>>);
+
+/// Contents whose copies leave the original to the other owners.
+#[derive(Debug)]
+struct Recorded<T>(T);
+
+impl<T: Contents> Clone for Recorded<T> {
+    #[cold]
+    #[inline(never)]
+    fn clone(&self) -> Self {
+        record_left(self.0.clone_bytes());
+        Self(self.0.clone())
+    }
+}
 
 impl<T: Contents> Part<T> {
     pub fn new(contents: T) -> Self {
-        Self(Arc::new(contents))
+        Self(Arc::new(Recorded(contents)))
     }
 
     /// The contents, to be changed. Copies them first if they are shared.
     #[inline]
     pub fn edit(&mut self) -> &mut T {
-        if !self.0.is_unique() {
-            self.unshare();
-        }
-        Arc::get_mut(&mut self.0).expect("the part has one owner")
+        &mut Arc::make_mut(&mut self.0).0
     }
 
     /// The contents, unless they are shared.
     #[inline]
     pub fn unshared(&mut self) -> Option<&mut T> {
-        Arc::get_mut(&mut self.0)
-    }
-
-    #[cold]
-    #[inline(never)]
-    pub(crate) fn unshare(&mut self) {
-        *self = Self::new(T::clone(self));
+        Arc::get_mut(&mut self.0).map(|contents| &mut contents.0)
     }
 }
 
@@ -95,7 +99,7 @@ impl<T: Contents> Deref for Part<T> {
 
     #[inline]
     fn deref(&self) -> &T {
-        &self.0
+        &self.0.0
     }
 }
 
@@ -128,6 +132,6 @@ mod tests {
         assert!(part.unshared().is_none());
         part.edit().0 = 2;
         part.edit().0 = 3;
-        assert_eq!((part.0.0, view.0.0, since.left_bytes()), (3, 1, 1024));
+        assert_eq!(((*part).0, (*view).0, since.left_bytes()), (3, 1, 1024));
     }
 }

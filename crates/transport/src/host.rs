@@ -413,6 +413,10 @@ impl Process for ShellHost {
         self.reading.run(job);
     }
 
+    fn aside_bytes(&mut self) -> u64 {
+        self.reading.bytes()
+    }
+
     fn free(&mut self, garbage: Vec<Garbage>) {
         self.freeing.free(garbage);
     }

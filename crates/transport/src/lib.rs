@@ -32,5 +32,6 @@ mod snapshot_thread;
 pub use bus::BusSettings;
 pub use disk::{Disk, DiskFile, SharedDisk, SystemDisk};
 pub use process_stats::{allocator_name, purge_old};
+pub use reading_thread::ThreadMemory;
 pub use server::{LoadFailure, Server, ServerSettings};
 pub use shoal_system::disk;

@@ -8,16 +8,31 @@ use std::sync::Arc;
 use std::sync::mpsc::{SendError, Sender, channel};
 use std::time::Instant;
 
+/// The allocator's count for one thread.
+#[derive(Clone, Copy, Debug)]
+pub struct ThreadMemory {
+    /// Begins or ends the count for the calling thread.
+    pub count: fn(bool),
+    /// The bytes that this thread has allocated since the beginning, or 0.
+    pub bytes: fn() -> u64,
+}
+
 /// The executor's side of the thread. Each client has at most one job in the queue.
 #[derive(Debug)]
 pub struct ReadingThread {
     sender: Option<Sender<Job>>,
     waker: Arc<Waker>,
+    memory: ThreadMemory,
 }
 
 impl ReadingThread {
-    pub fn new(waker: Arc<Waker>) -> Self {
-        Self { sender: None, waker }
+    pub fn new(waker: Arc<Waker>, memory: ThreadMemory) -> Self {
+        Self { sender: None, waker, memory }
+    }
+
+    /// The memory of the running job.
+    pub fn bytes(&self) -> u64 {
+        (self.memory.bytes)()
     }
 
     /// Runs a job, and wakes the executor afterwards. Without a thread, the caller runs it.
@@ -37,11 +52,14 @@ impl ReadingThread {
 
     fn start(&self) -> Option<Sender<Job>> {
         let ((sender, receiver), waker) = (channel(), Arc::clone(&self.waker));
+        let count = self.memory.count;
         let work = move || {
             run_as(Work::Background);
             give_way();
             for job in receiver {
+                count(true);
                 run_timed(job);
+                count(false);
                 // Without the signal, the executor continues at its next tick.
                 let _ = waker.wake();
             }

@@ -10,7 +10,7 @@ use crate::background_free::BackgroundFree;
 use crate::bus::BusHandle;
 use crate::disk::SharedDisk;
 use crate::host::{ShellHost, Tick};
-use crate::reading_thread::ReadingThread;
+use crate::reading_thread::{ReadingThread, ThreadMemory};
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::{Progress, SnapshotWriter};
 use mio::Token;
@@ -45,6 +45,7 @@ pub struct ServerSettings {
     pub disk: SharedDisk,
     /// Returns the number of allocated bytes. The call must be cheap. The result is 0 if the allocator does not count them.
     pub used_memory: fn() -> u64,
+    pub thread_memory: ThreadMemory,
     /// The allocator, if it supports defragmentation.
     pub heap: Option<&'static dyn Heap>,
     /// A socket that becomes readable when a signal arrives, and the function that returns the requests.
@@ -115,7 +116,7 @@ impl Server {
             heap: settings.heap,
             recent_stats: Default::default(),
             freeing: BackgroundFree::start(),
-            reading: ReadingThread::new(Arc::clone(&waker)),
+            reading: ReadingThread::new(Arc::clone(&waker), settings.thread_memory),
             received_snapshot: ReceivedSnapshot::new(Arc::clone(&disk), file_name.clone()),
             snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone(), waker),
             aof: AofFiles::new(disk, aof_directory, file_name),

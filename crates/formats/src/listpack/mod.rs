@@ -176,6 +176,12 @@ impl Listpack {
         self.bytes.is_packed()
     }
 
+    /// See [`ThinBytes::address`].
+    #[inline]
+    pub fn address(&self) -> *const u8 {
+        self.bytes.address()
+    }
+
     /// The space that the listpack needs in a pack.
     pub fn packed_bytes(&self) -> usize {
         self.bytes.packed_bytes()

@@ -81,10 +81,11 @@ impl Housekeeping {
     /// The counted memory. It is too high while large values of other owners are unmeasured.
     fn apparent_bytes(&self, below: &mut Below<'_>) -> u64 {
         // Other threads claim memory before they allocate it, and free it before their claim ends.
-        let before = self.uncounted_bytes(below);
+        let uncounted =
+            |below: &mut Below<'_>| below.host.process().aside_bytes() + self.uncounted_bytes(below);
+        let before = uncounted(below);
         let used = below.host.used_memory_bytes();
-        let uncounted = before.max(self.uncounted_bytes(below));
-        used.saturating_sub(uncounted)
+        used.saturating_sub(before.max(uncounted(below)))
     }
 
     fn apparent_excess_bytes(&self, below: &mut Below<'_>) -> u64 {

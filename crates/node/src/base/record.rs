@@ -5,7 +5,7 @@ use crate::clients::{Own, reborrow};
 use crate::key_observers::{Audience, KeyObservers, publish_events};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, OutputBuffer, Reply, Request};
-use shoal_server_core::{ClientKind, ReplyMode, Session, TrackingSummary};
+use shoal_server_core::{ClientKind, ReplyMode, Session, TrackingSummary, UNCHECKED_OUTPUT_BYTES};
 use shoal_state_machine::Now;
 use shoal_store::context::Effects;
 use shoal_store::{Access, KeyContext};
@@ -139,7 +139,11 @@ impl Base {
             reply_max_bytes: if session.is_script {
                 0
             } else {
-                self.core.output_limit(session).hard_bytes as usize
+                // A reply may only break off if its client is disconnected.
+                match self.core.output_limit(session).hard_bytes as usize {
+                    0 => 0,
+                    bytes => bytes.max(UNCHECKED_OUTPUT_BYTES),
+                }
             },
             slice_bytes: if self.can_wait_for_slices(session) {
                 self.core.config.reply_slice_size_bytes as usize

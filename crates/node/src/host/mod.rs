@@ -639,6 +639,11 @@ pub trait Process {
         job.run(|| 0);
     }
 
+    /// The memory that the running job has allocated.
+    fn aside_bytes(&mut self) -> u64 {
+        0
+    }
+
     /// Frees memory on another thread.
     fn free(&mut self, garbage: Vec<Garbage>);
 }

@@ -1,8 +1,9 @@
 //! Tests of replies that are written in slices.
 
 use crate::testing::Fixture;
+use shoal_protocol::OwnedRequest;
 use shoal_protocol::value::Value;
-use shoal_server_core::{Handle, Service as _};
+use shoal_server_core::{ClientService as _, Close, Handle, Service as _};
 use shoal_state_machine::Rng;
 
 const READS: [&str; 31] = [
@@ -243,4 +244,59 @@ fn transactions_scripts_and_silent_clients_leave_no_gap() {
     send(&mut fixture, reader, "CLIENT REPLY SKIP");
     send(&mut fixture, reader, "HGETALL h");
     fixture.check_as(reader, "PING", "+PONG");
+}
+
+#[test]
+fn a_view_claims_what_only_readers_have() {
+    let claimed = |readers: usize, lines: &[&str]| {
+        let (mut fixture, _) = with_reader(&[], &[]);
+        let other = fixture.connect();
+        for line in ["SELECT 1", "SADD s a"] {
+            fixture.run_as(other, line);
+        }
+        for _ in 1..readers {
+            let reader = fixture.connect();
+            send(&mut fixture, reader, "HGETALL h");
+        }
+        for line in lines {
+            fixture.run_as(if *line == "FLUSHDB" { other } else { fixture.first() }, line);
+        }
+        (0..3).for_each(|_| fixture.advance_ms(100));
+        fixture.node.keyspace().view_memory().bytes()
+    };
+    assert!(claimed(1, &["HSET h f v", "FLUSHDB"]) < 20_000);
+    let whole = 400_000..600_000;
+    assert!(whole.contains(&claimed(1, &["FLUSHALL SYNC", "HSET h f v"])));
+    assert!(whole.contains(&claimed(1, &["HSET h f v", "DEL h", "HSET h f v"])));
+    assert!(whole.contains(&claimed(5, &["DEL h"])));
+}
+
+#[test]
+fn a_client_that_has_ended_its_input_keeps_its_limits() {
+    let (mut fixture, reader) = with_reader(&[("client-output-buffer-limit", "normal 200kb 0 0")], &[]);
+    assert!(fixture.node.input_ended(reader));
+    fixture.node.take_pending(&mut Vec::new());
+    let delete = OwnedRequest::new(["DEL", "h"]);
+    let first = fixture.first();
+    fixture.node.execute(fixture.host.clock, &mut fixture.host, first, delete.as_request());
+    for _ in 0..3 {
+        fixture.host.advance_us(100_000);
+        fixture.node.work(&mut fixture.host);
+    }
+    assert_eq!(fixture.node.core().close_of(reader), Close::Now);
+}
+
+#[test]
+fn a_client_that_takes_its_reply_is_not_idle() {
+    let (mut fixture, reader) = with_reader(&[], &[]);
+    fixture.configure(&["timeout", "1"]);
+    assert_eq!(length(&receive(&mut fixture, reader, 1, |fixture| fixture.advance_ms(100))[0]), 4000);
+}
+
+#[test]
+fn a_tiny_output_limit_tears_no_reply() {
+    let mut fixture = Fixture::with_configuration(&[("client-output-buffer-limit", "normal 1000 0 0")]);
+    (0..20).for_each(|_| drop(fixture.run(&format!("RPUSH l {}", "v".repeat(100)))));
+    fixture.check_all(&[("MULTI", "+OK"), ("LRANGE l 0 -1", "+QUEUED")]);
+    assert_eq!(fixture.run("EXEC").matches('v').count(), 2000);
 }

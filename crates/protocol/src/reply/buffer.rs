@@ -185,6 +185,10 @@ impl OutputBuffer {
         self.gaps > 0
     }
 
+    pub fn gap_count(&self) -> usize {
+        self.gaps
+    }
+
     /// The index of the first gap and the number of pending bytes before it, if that number is below `bytes`.
     fn first_gap(&self, bytes: usize) -> Option<(usize, usize)> {
         let mut before = 0;

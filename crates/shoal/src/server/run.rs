@@ -118,6 +118,10 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Server, String> {
             move || signals.stop_was_aborted()
         }),
         used_memory: crate::allocator::used_bytes,
+        thread_memory: shoal_transport::ThreadMemory {
+            count: crate::allocator::count_apart,
+            bytes: crate::allocator::apart_bytes,
+        },
         heap: crate::slabs::heap(),
         signals: Some((wakes, take_signals(signals, Arc::clone(&stop_options)))),
         tick: Box::new({

@@ -681,7 +681,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.effects.0.dirty += length as u64;
         self.effects.0.changed_databases.push(index);
         if frees_at_once {
-            drop(self.keyspace.0.database_mut(index).clear());
+            drop(self.keyspace.0.take_all(index));
         } else {
             self.keyspace.0.clear(index);
         }

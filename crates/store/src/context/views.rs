@@ -32,7 +32,7 @@ impl Keys<'_> {
     /// A frozen view of a key, which counts for [`Keyspace::view_memory`].
     pub(crate) fn freeze(&mut self, database: usize, found: Found) -> Arc<Kept> {
         let twin = self.lend(database, found);
-        self.view_memory().borrow(database, twin)
+        self.view_memory().find_view(&twin).unwrap_or_else(|| self.view_memory().borrow(database, twin))
     }
 
     /// See [`crate::Database::begin_listing`].

@@ -1,9 +1,9 @@
 //! The memory that a database has given up.
 
 use crate::account::Kept;
-use crate::batch::SAMPLES;
 use crate::entry::Entry;
 use crate::field_expiry::FieldExpiry;
+use crate::sharing::record_left;
 use crate::table::Table;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -32,6 +32,8 @@ pub struct Removed {
 impl Removed {
     /// `effort` is the approximate number of allocations.
     pub(crate) fn new(parts: impl Debug + Send + 'static, effort: usize, size_bytes: usize) -> Self {
+        // A view may still have the parts.
+        record_left(size_bytes);
         Self { _parts: Box::new(parts), effort, size_bytes }
     }
 }
@@ -52,18 +54,6 @@ impl Garbage {
             Self::Entry(entry) => entry.free_effort(),
             Self::Removed(removed) => removed.effort,
             Self::Counted(kept) => kept.contents().cost(),
-        }
-    }
-
-    /// A quick estimate of the bytes that views may still need.
-    pub(crate) fn shareable_bytes(&self) -> usize {
-        /// More than any value has. It would take long to look at the keys of tables.
-        const UNKNOWN_BYTES: usize = 1 << 40;
-        match self {
-            Self::Tables(..) => UNKNOWN_BYTES,
-            Self::Entry(entry) => entry.size_bytes(SAMPLES),
-            Self::Removed(removed) => removed.size_bytes,
-            Self::Counted(_) => 0,
         }
     }
 

@@ -1,5 +1,6 @@
 //! The forms in which commands read, change and store the value of a key.
 
+use crate::table::prefetch_item;
 use crate::types::{Array, Collection, Hash, List, Object, Set, SortedSet, Stream, Type};
 use shoal_protocol::{Reply, SharedBytes};
 
@@ -87,6 +88,21 @@ impl Value<'_> {
             Self::Array(array) => array.needs_redis_8_8(),
             Self::Stream(stream) => stream.needs_redis_8_8(),
             _ => false,
+        }
+    }
+
+    /// Prefetches the first block of the value.
+    #[inline]
+    pub(crate) fn prefetch(self) {
+        match self {
+            Self::String(Text::Bytes(bytes)) => prefetch_item(bytes.as_ptr()),
+            Self::List(List::Packed(listpack))
+            | Self::Set(Set::Packed(listpack))
+            | Self::Hash(Hash::Packed(listpack))
+            | Self::SortedSet(SortedSet::Packed(listpack)) => prefetch_item(listpack.address()),
+            Self::Set(Set::Integers(intset)) => prefetch_item(intset.address()),
+            Self::Stream(stream) => prefetch_item(std::ptr::from_ref(stream.log()).cast()),
+            _ => {}
         }
     }
 

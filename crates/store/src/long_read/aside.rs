@@ -1,7 +1,7 @@
 //! A command that runs on another thread. Its usual handler reads a keyspace that has only the frozen views of its keys.
 
 use super::Progress;
-use crate::account::Claim;
+use crate::account::{Account, Claim};
 use crate::commands::Handler;
 use crate::context::{Access, Effects, KeyContext, StoreOptions};
 use crate::database::Layout;
@@ -22,8 +22,6 @@ pub(super) struct Moment {
     pub access: Access,
     pub options: StoreOptions,
     pub seed: u64,
-    /// An upper estimate of the memory for the computation and the reply.
-    pub needed_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -49,7 +47,8 @@ pub struct Job {
     request: OwnedRequest,
     is_resp3: bool,
     answer: Weak<Mutex<Option<Answer>>>,
-    claim: Claim,
+    /// It gets the memory of the reply. Until then, the shell counts what the job allocates.
+    account: Account,
 }
 
 impl Aside {
@@ -68,14 +67,14 @@ impl Aside {
         reply: &mut Reply<'_>,
     ) -> Progress {
         if let Some(moment) = self.moment.take() {
-            return Progress::Needs(Job {
-                claim: keys.view_memory().claim(moment.needed_bytes),
+            return Progress::Needs(Box::new(Job {
+                account: keys.view_memory().clone(),
                 moment,
                 handler,
                 request: OwnedRequest::copy(&request.as_request()),
                 is_resp3: reply.is_resp3(),
                 answer: Arc::downgrade(&self.answer),
-            });
+            }));
         }
         let Some(mut answer) = lock(&self.answer).take() else { return Progress::Continues };
         reply.output().take_blocks(&mut answer.output);
@@ -85,12 +84,12 @@ impl Aside {
 }
 
 impl Job {
-    /// Computes the reply, unless its client has left. The views are freed on this thread.
+    /// Computes the reply, unless its client has left.
     pub fn run(self, mut stopwatch_us: impl FnMut() -> u64) {
         if self.answer.strong_count() == 0 {
             return;
         }
-        let Moment { entries, now, hasher, access, options, seed, .. } = self.moment;
+        let Moment { entries, now, hasher, access, options, seed } = self.moment;
         let began_us = stopwatch_us();
         let mut keys = Keyspace::new(1, Layout::Single, hasher);
         let database = keys.database_mut(0);
@@ -121,7 +120,8 @@ impl Job {
         drop(keys);
         let duration_us = stopwatch_us().saturating_sub(began_us);
         if let Some(answer) = self.answer.upgrade() {
-            *lock(&answer) = Some(Answer { output, error, duration_us, _claim: self.claim });
+            let claim = self.account.claim(output.own_bytes());
+            *lock(&answer) = Some(Answer { output, error, duration_us, _claim: claim });
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use super::aside::{Aside, Moment};
 use super::{LongRead, Slice, Work};
-use crate::batch::SAMPLES;
 use crate::context::KeyContext;
 use crate::database::Found;
 use crate::entry::Value;
@@ -10,8 +9,8 @@ use crate::types::Collection;
 
 /// The work of computing with one element or listing one key, as a number of written bytes.
 const ELEMENT_BYTES: usize = 16;
-/// A command that is computed on another thread needs at most this memory for an element, besides its text.
-const COMPUTED_ELEMENT_BYTES: usize = 128;
+/// A client with this many unfinished replies begins no further listing, because each one slows down writes and flushes.
+const LISTINGS_MAX: usize = 8;
 /// Behind an unfinished reply, the first slice is only this fraction (1/32). So a client that does not read holds little.
 const BEHIND_SHARE: usize = 32;
 /// The first change behind a view clones the list of parts. A first slice of this many allocations per byte takes longer, so
@@ -69,11 +68,20 @@ pub(crate) fn many_elements(context: &KeyContext<'_, '_>) -> usize {
     }
 }
 
-/// Leaves the reply of KEYS to a listing.
-pub(crate) fn list_in_steps(context: &mut KeyContext<'_, '_>, pattern: &[u8], only_slot: Option<u16>) {
+/// Leaves the reply of KEYS to a listing, if it must visit many `keys`. Returns whether it does.
+pub(crate) fn lists_in_steps(
+    context: &mut KeyContext<'_, '_>,
+    keys: usize,
+    pattern: &[u8],
+    only_slot: Option<u16>,
+) -> bool {
+    if keys < many_elements(context) || context.reply.output().gap_count() >= LISTINGS_MAX {
+        return false;
+    }
     let expired_at_ms = (!context.access.sees_expired()).then(|| context.now.unix_ms());
     let listing = context.keyspace.begin_listing(context.database_index, (pattern, only_slot), expired_at_ms);
     context.effects.leave(LongRead { views: Vec::new(), work: Work::Listing(listing) });
+    true
 }
 
 /// Leaves the whole command to another thread, if it must visit many elements. Returns whether it does. The command has looked up
@@ -86,24 +94,19 @@ pub(crate) fn sets_aside<'q>(
 ) -> bool {
     let is_long = context.access.slice_bytes > 0 && elements >= many_elements(context);
     if is_long {
-        set_aside(context, elements, &mut keys.into_iter());
+        set_aside(context, &mut keys.into_iter());
     }
     is_long
 }
 
 #[inline(never)]
-fn set_aside(context: &mut KeyContext<'_, '_>, elements: usize, keys: &mut dyn Iterator<Item = &[u8]>) {
-    /// The estimate stays below this size, so that a wrong count cannot turn off `maxmemory`.
-    const COUNTED_ELEMENTS_MAX: usize = 1 << 26;
-    let mut needed_bytes = elements.min(COUNTED_ELEMENTS_MAX) * COMPUTED_ELEMENT_BYTES;
+fn set_aside(context: &mut KeyContext<'_, '_>, keys: &mut dyn Iterator<Item = &[u8]>) {
     let (mut views, mut entries) = (Vec::new(), Vec::new());
     for key in keys {
         let is_live = |found: &Found| !context.is_expired(context.database().entry(*found).expiry_ms());
         let Some(found) = context.database().find(key).filter(is_live) else { continue };
         views.push(context.keyspace.freeze(context.database_index, found));
-        let entry = context.keyspace.lend(context.database_index, found);
-        needed_bytes += 2 * entry.size_bytes(SAMPLES);
-        entries.push(entry);
+        entries.push(context.keyspace.lend(context.database_index, found));
     }
     let moment = Moment {
         entries,
@@ -112,7 +115,6 @@ fn set_aside(context: &mut KeyContext<'_, '_>, elements: usize, keys: &mut dyn I
         access: context.access,
         options: *context.options,
         seed: context.rng.next_u64(),
-        needed_bytes,
     };
     context.effects.leave(LongRead { views, work: Work::Aside(Box::new(Aside::new(moment))) });
 }

@@ -12,7 +12,7 @@ mod aside;
 mod begin;
 
 pub use aside::Job;
-pub(crate) use begin::{list_in_steps, many_elements, read_in_steps, read_value_in_steps, sets_aside};
+pub(crate) use begin::{lists_in_steps, many_elements, read_in_steps, read_value_in_steps, sets_aside};
 
 use crate::account::Kept;
 use crate::commands::Handler;
@@ -69,7 +69,7 @@ pub enum Progress {
     /// More steps must follow.
     Continues,
     /// The next step can follow after this job has run.
-    Needs(Job),
+    Needs(Box<Job>),
     /// The reply is complete. Another thread has worked on it for this time.
     Ended { elsewhere_us: u64 },
 }
@@ -105,9 +105,9 @@ impl LongRead {
         if has_ended { Progress::Ended { elsewhere_us: 0 } } else { Progress::Continues }
     }
 
-    /// The old values that only this read needs. They are a part of [`Keyspace::view_memory`].
+    /// The old values of this read. Reads with the same view count equal shares. They are a part of [`Keyspace::view_memory`].
     pub fn view_bytes(&self) -> usize {
-        self.views.iter().map(|view| view.claimed_bytes()).sum()
+        self.views.iter().map(|view| view.claimed_bytes() / Arc::strong_count(view)).sum()
     }
 
     /// The other memory of the read.

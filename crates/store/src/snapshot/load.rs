@@ -29,6 +29,10 @@ const AUX_MAX: usize = 64;
 const SETTLING: usize = 64;
 /// The minimum size of a key in a file. It limits the reserved space.
 const KEY_BYTES: u64 = 8;
+/// Without the size of the file, space is reserved when this fraction (1/64) of the announced keys has arrived.
+const ARRIVED_SHARE: u64 = 64;
+/// Such a reservation is for at most this many keys, so that it takes little time.
+const SPREAD_KEYS_MAX: u64 = 1 << 24;
 const EMPTY_KEYS_MAX: usize = 10;
 const MODULES_MAX: usize = 16;
 /// The maximum total size of the names in [`Loaded::expired_names`].
@@ -204,6 +208,8 @@ struct Target {
     loaded: Loaded,
     /// Keys of `database` that wait for insertion. The list is empty between two pieces.
     settling: Vec<Key>,
+    /// The announced number of keys in `database`, while no space is reserved for them.
+    announced: Option<u64>,
     offset: u64,
     /// The bytes behind the end of the file. `None` before the end.
     rest: Option<Vec<u8>>,
@@ -217,6 +223,7 @@ impl Loader {
             database: 0,
             loaded: Loaded::default(),
             settling: Vec::with_capacity(SETTLING),
+            announced: None,
             offset: 0,
             rest: None,
         };
@@ -307,7 +314,7 @@ impl Target {
             Step::Key(key) => self.settling.push(key),
             Step::Select(index) => {
                 self.settle(keyspace)?;
-                self.database = index;
+                (self.database, self.announced) = (index, None);
             }
             step => self.remark(keyspace, step),
         }
@@ -327,7 +334,10 @@ impl Target {
             }
             Step::Version(version) => loaded.version = version,
             Step::Aux(name, value) if loaded.aux.len() < AUX_MAX => {
-                loaded.aux.push((name.into(), value.into()))
+                loaded.aux.push((name.into(), value.into()));
+            }
+            Step::Resize(keys) if self.options.file_bytes == 0 => {
+                self.announced = Some(keys.min(SPREAD_KEYS_MAX))
             }
             Step::Resize(keys) => {
                 let keys = keys.min(self.options.file_bytes / KEY_BYTES);
@@ -362,12 +372,17 @@ impl Target {
     }
 
     fn settle(&mut self, keyspace: &mut Keyspace) -> Result<(), LoadError> {
-        let Self { options, database: index, loaded, settling, .. } = self;
+        let Self { options, database: index, loaded, settling, announced, .. } = self;
+        let arrived = keyspace.database(*index).len() as u64;
+        if let Some(keys) = announced.take_if(|keys| arrived >= *keys / ARRIVED_SHARE) {
+            keyspace.database_mut(*index).reserve(keys as usize);
+        }
         let database = keyspace.database(*index);
         // The entries may be in the cache of another core.
         settling.iter().for_each(|key| prefetch(key.entry.address()));
         settling.iter().for_each(|key| database.prefetch_directory(key.place));
         settling.iter().for_each(|key| database.prefetch_bucket(key.place));
+        settling.iter().for_each(|key| key.entry.value().prefetch());
         for Key { place, mut entry, idle_s, frequency } in settling.drain(..) {
             entry.set_access(access::restored(keyspace, options.now, options.lfu, idle_s, frequency));
             let database = keyspace.database_mut(*index);

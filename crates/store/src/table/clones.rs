@@ -1,6 +1,6 @@
 //! Clones of a table share its segments. The owner of a table calls [`Table::unshare`] before each change.
 
-use super::{Item, Table};
+use super::{Item, Position, Table};
 use crate::sharing::record_left;
 
 /// The memory for one more owner of a segment: its fields, its counter and its entries in the directory.
@@ -21,12 +21,20 @@ impl<T: Item + Clone> Clone for Table<T> {
 impl<T: Item + Clone> Table<T> {
     /// Gives the table its own segment for this hash. Positions stay valid. `moved` receives each item whose clone has another
     /// address, and that clone.
-    #[inline]
+    #[inline(always)]
     pub fn unshare(&mut self, hash: u64, moved: impl FnMut(&T, &T)) {
         if let Some(place) = self.directory.place(hash)
             && !self.segments[place as usize].reclaim()
         {
             self.copy_segment(place, moved);
+        }
+    }
+
+    /// Like [`Table::unshare`], for the segment of an item.
+    #[inline(always)]
+    pub fn unshare_at(&mut self, position: Position, moved: impl FnMut(&T, &T)) {
+        if !self.segments[position.segment()].reclaim() {
+            self.copy_segment(position.segment() as u32, moved);
         }
     }
 

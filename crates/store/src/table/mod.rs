@@ -296,15 +296,27 @@ impl<T: Item> Table<T> {
         if !self.is_empty() || items <= MAX_SLOTS {
             return;
         }
-        let depth = items.div_ceil(RESERVED_ITEMS_MAX).next_power_of_two().trailing_zeros().min(MAX_DEPTH);
-        let below = |place: u64| share_below(place as f64 / (1_u64 << depth) as f64) * items as f64;
-        let segment = |place: u64| {
-            // Reserve the average plus one standard deviation. About one segment in six gets more items and grows as usual.
-            let mean = (below(place + 1) - below(place)) as usize;
-            Segment::with_room(place << (64 - depth), depth, mean + mean.isqrt())
-        };
-        self.segments = (0..1 << depth).map(segment).collect();
+        let (depth, ranges) = reserved_ranges(items);
+        self.segments = ranges.map(|(start, room)| Segment::with_room(start, depth, room)).collect();
         self.directory = Directory::of(depth, self.entries());
+    }
+
+    /// Like [`Table::reserve`], but also for a table that has some of the items.
+    pub fn spread(&mut self, items: usize, hasher: &Hasher) {
+        if self.is_empty() || items <= MAX_SLOTS {
+            return self.reserve(items);
+        }
+        let (depth, ranges) = reserved_ranges(items);
+        for (start, room) in ranges {
+            while let Some(index) = self.directory.place(start) {
+                if self.segments[index as usize].depth() >= depth {
+                    self.segments[index as usize].make_room(room);
+                    self.enter(index);
+                    break;
+                }
+                self.split(index, hasher);
+            }
+        }
     }
 
     /// Replaces an item by another with the same key. Keeps the mark and returns the old item.
@@ -582,6 +594,18 @@ impl<T: Item> Table<T> {
             self.enter(place);
         }
     }
+}
+
+/// The depth of a table for more than [`MAX_SLOTS`] items. Also the first hash of each segment, and the items that it must fit.
+fn reserved_ranges(items: usize) -> (u32, impl Iterator<Item = (u64, usize)>) {
+    let depth = items.div_ceil(RESERVED_ITEMS_MAX).next_power_of_two().trailing_zeros().min(MAX_DEPTH);
+    let below = move |place: u64| share_below(place as f64 / (1_u64 << depth) as f64) * items as f64;
+    let range = move |place: u64| {
+        // Reserve the average plus one standard deviation. About one segment in six gets more items and grows as usual.
+        let mean = (below(place + 1) - below(place)) as usize;
+        (place << (64 - depth), mean + mean.isqrt())
+    };
+    (depth, (0..1 << depth).map(range))
 }
 
 #[cfg(test)]

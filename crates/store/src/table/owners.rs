@@ -21,13 +21,15 @@ impl Owners {
     /// Returns whether the caller is the only owner.
     #[inline]
     pub fn reclaim(&mut self) -> bool {
-        self.is_sole() || self.is_last() && self.leave()
+        self.is_sole() || self.leave_if_last()
     }
 
-    fn is_last(&mut self) -> bool {
+    #[cold]
+    #[inline(never)]
+    fn leave_if_last(&mut self) -> bool {
         // SAFETY: the pointer is not null. The reference stays with `self`.
         let counter = ManuallyDrop::new(unsafe { Arc::from_raw(*self.0.get_mut()) });
-        Arc::strong_count(&counter) == 1
+        Arc::strong_count(&counter) == 1 && self.leave()
     }
 
     /// Ends the ownership of the caller. Returns true if it was the last owner.

@@ -404,6 +404,13 @@ impl<T: Item> Segment<T> {
         true
     }
 
+    /// Grows until `items` items fit, up to the largest size.
+    pub fn make_room(&mut self, items: usize) {
+        if size_for(items) > self.buckets.len() {
+            self.resize(size_for(items));
+        }
+    }
+
     /// Shrinks if more than half of the slots are empty. After many removals, places all items again to clear old overflow
     /// bits. Returns true if the buckets have changed.
     pub fn shrink(&mut self) -> bool {

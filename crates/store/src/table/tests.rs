@@ -90,6 +90,18 @@ fn scan_all(table: &Table<Boxed>, count: usize) -> Vec<Vec<u8>> {
 }
 
 #[test]
+fn a_table_with_items_is_spread_for_more() {
+    let mut table = Table::new();
+    (0..MANY / 50).for_each(|number| _ = insert(&mut table, number));
+    table.spread(MANY as usize, &HASHER);
+    let capacity = table.capacity();
+    assert!((MANY as usize..2 * MANY as usize).contains(&capacity), "{capacity}");
+    (MANY / 50..MANY).for_each(|number| _ = insert(&mut table, number));
+    assert!((0..MANY).all(|number| find(&table, number).is_some()));
+    assert!(table.capacity() < capacity + capacity / 5);
+}
+
+#[test]
 fn grows_and_shrinks_and_stays_full() {
     let mut table = Table::new();
     for number in 0..MANY {

@@ -4,7 +4,7 @@ use crate::commands::reply_null;
 use crate::context::KeyContext;
 use crate::database::Database;
 use crate::entry::Entry;
-use crate::long_read::{list_in_steps, many_elements};
+use crate::long_read::lists_in_steps;
 use crate::table::Item;
 use shoal_formats::listpack::Element;
 use shoal_protocol::glob::{Case, matches};
@@ -24,10 +24,11 @@ pub(crate) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let database = context.keyspace.database(context.database_index);
     let only_slot =
         pattern.literal_hash_tag().filter(|_| database.layout() == crate::Layout::PerSlot).map(key_slot);
-    if only_slot.map_or(database.len(), |slot| database.slot_len(slot)) >= many_elements(context) {
-        list_in_steps(context, pattern.0, only_slot);
+    let keys = only_slot.map_or(database.len(), |slot| database.slot_len(slot));
+    if lists_in_steps(context, keys, pattern.0, only_slot) {
         return Ok(());
     }
+    let database = context.keyspace.database(context.database_index);
     let length = context.reply.deferred();
     let mut count = 0;
     let (reply, now_ms, access) = (&mut *context.reply, context.now.unix_ms(), context.access);

@@ -36,13 +36,14 @@ impl Fields {
 
     pub(super) fn set(&mut self, name: &[u8], value: &[u8]) -> bool {
         let hash = self.hasher.hash(name);
-        self.table.unshare(hash, |_, _| ());
         match self.table.find(hash, name) {
             Some(position) => {
+                self.table.unshare_at(position, |_, _| ());
                 self.table.item_mut(position).set_value(value);
                 false
             }
             None => {
+                self.table.unshare(hash, |_, _| ());
                 self.table.insert(&self.hasher, hash, Field::new(name, value));
                 true
             }

@@ -165,7 +165,7 @@ impl Tree {
     }
 
     /// Gives the table its own segment for a hash. If that copies an element, its link changes in the nodes and in `unlinked`.
-    #[inline]
+    #[inline(always)]
     fn unshare(&mut self, hash: u64, unlinked: &mut [Link]) {
         self.table.unshare(hash, |old, copy| {
             // SAFETY: the copy replaces the old element in the table, and its link replaces the old link.
