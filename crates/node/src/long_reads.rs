@@ -6,6 +6,9 @@
 //! ```
 //!
 //! So a reply keeps its place, later commands of the client run at once, and a client that does not read gets no further slices.
+//!
+//! Changes leave old values to a read. If these exceed the limits of its client, the read hurries: it writes the whole rest, and
+//! frees them. So the limits disconnect a client only for the size of its replies, as in Redis.
 
 use crate::base::{Base, Below};
 use shoal_protocol::{Command, OutputBuffer, OwnedRequest, Reply, Request};
@@ -18,6 +21,8 @@ use std::collections::{BTreeMap, VecDeque};
 const TURN_US: u64 = 250;
 /// The time between two measurements of the memory that reads hold.
 const REVIEW_MS: u64 = 10;
+/// A client that holds less is not hurried for the total of all clients.
+const SMALL_BYTES: u64 = 64 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Running {
@@ -31,15 +36,21 @@ pub(crate) struct Running {
     reply_bytes: usize,
 }
 
+/// A client with unfinished replies.
+#[derive(Debug, Default)]
+struct Reader {
+    /// The reads in the order of their gaps. Each has cost a first slice or a request, so the limits of clients bound the list.
+    reads: VecDeque<Running>,
+    /// The replies are written whether the client reads or not.
+    is_hurried: bool,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct LongReads {
-    /// The reads of each client, in the order of its gaps. No list is empty. Each read has cost a first slice or a request, so
-    /// the limits of clients bound the lists.
-    readers: BTreeMap<Handle, VecDeque<Running>>,
+    readers: BTreeMap<Handle, Reader>,
     /// The client that comes first in the next turn.
     next: u32,
     reviewed_at: Monotonic,
-    view_bytes: u64,
 }
 
 impl Running {
@@ -101,12 +112,7 @@ impl LongReads {
     /// Leaves a gap for the rest of a reply.
     pub fn begin(&mut self, (handle, session): (Handle, &mut Session), running: Running) {
         session.output.leave_gap();
-        self.readers.entry(handle).or_default().push_back(running);
-    }
-
-    /// The old values that count as the memory of clients, and in the accounts of the keyspace too.
-    pub fn view_bytes(&self) -> u64 {
-        self.view_bytes
+        self.readers.entry(handle).or_default().reads.push_back(running);
     }
 
     #[inline]
@@ -142,17 +148,18 @@ impl LongReads {
 
     fn next_ready(&self, base: &Base, from: u32) -> Option<Handle> {
         let slice_bytes = slice_bytes(base);
-        let takes_slice =
-            |session: &Session| session.close != Close::Now && session.output.is_gap_within(slice_bytes);
-        let (handle, _) = self.readers.range(Handle(from)..).find(|(handle, reads)| {
+        let (handle, _) = self.readers.range(Handle(from)..).find(|(handle, reader)| {
+            let window_bytes = if reader.is_hurried { usize::MAX } else { slice_bytes };
+            let takes_slice =
+                |session: &Session| session.close != Close::Now && session.output.is_gap_within(window_bytes);
             base.core.clients.session(**handle).is_some_and(takes_slice)
-                && reads.front().is_some_and(|running| running.read.is_ready())
+                && reader.reads.front().is_some_and(|running| running.read.is_ready())
         })?;
         Some(*handle)
     }
 
     fn write_slice(&mut self, below: &mut Below<'_>, handle: Handle) {
-        let Some(reads) = self.readers.get_mut(&handle) else { return };
+        let Some(Reader { reads, .. }) = self.readers.get_mut(&handle) else { return };
         let (Some(running), Some(mut session)) = (reads.front_mut(), below.core.clients.take(handle)) else {
             return;
         };
@@ -176,31 +183,37 @@ impl LongReads {
         below.core.clients.mark_pending(handle);
     }
 
-    /// Counts the memory of the reads for their clients, and applies the limits.
+    /// Measures what the reads hold, and hurries those that hold too much.
     fn review(&mut self, below: &mut Below<'_>) {
-        (self.reviewed_at, self.view_bytes) = (below.now.monotonic, 0);
-        for (&handle, reads) in &self.readers {
+        self.reviewed_at = below.now.monotonic;
+        let view_bytes = below.dataset.keys().view_memory().bytes();
+        let is_full = below.core.client_limit_bytes().is_some_and(|limit| view_bytes > limit / 2);
+        for (&handle, reader) in &mut self.readers {
+            let Some(limit) =
+                below.core.clients.session(handle).map(|session| below.core.output_limit(session))
+            else {
+                continue;
+            };
             let Some(session) = below.core.clients.session_mut(handle) else { continue };
-            if reads.front().is_some_and(|running| !running.read.is_ready()) {
-                session.last_input_at = below.now.monotonic;
+            if reader.reads.front().is_some_and(|running| !running.read.is_ready()) {
+                session.last_input_at = self.reviewed_at;
             }
-            let view_bytes: usize = reads.iter().map(|running| running.read.view_bytes()).sum();
             let own_bytes = |running: &Running| running.read.own_bytes() + running.request.size_bytes();
-            session.memory.view_bytes = view_bytes;
-            session.memory.long_read_bytes = view_bytes + reads.iter().map(own_bytes).sum::<usize>();
-            self.view_bytes += view_bytes as u64;
-            let waiting_bytes = session.output.len() + session.memory.long_read_bytes;
-            below.core.record_output(handle, waiting_bytes);
+            session.memory.long_read_bytes = reader.reads.iter().map(own_bytes).sum();
+            let view_bytes: usize = reader.reads.iter().map(|running| running.read.view_bytes()).sum();
+            let held_bytes = (view_bytes + session.memory.long_read_bytes) as u64;
+            let exceeds = |limit_bytes: u64| limit_bytes > 0 && held_bytes > limit_bytes;
+            reader.is_hurried |=
+                exceeds(limit.hard_bytes) || exceeds(limit.soft_bytes) || is_full && exceeds(SMALL_BYTES);
+            below.core.record_client_memory(handle);
         }
-        below.base.core.check_output_limits(below.now, below.host);
     }
 
     /// Ends the reads of a client.
     pub fn forget(&mut self, below: &mut Below<'_>, handle: Handle, session: &mut Session) {
-        self.view_bytes =
-            self.view_bytes.saturating_sub(std::mem::take(&mut session.memory.view_bytes) as u64);
         session.memory.long_read_bytes = 0;
-        self.readers.remove(&handle).into_iter().flatten().for_each(|running| running.end(below, session));
+        let reads = self.readers.remove(&handle).unwrap_or_default().reads;
+        reads.into_iter().for_each(|running| running.end(below, session));
     }
 }
 

@@ -95,7 +95,6 @@ impl Node {
                 + migrations.export_bytes(&self.base)
                 + migrations.import_bytes(&self.base),
             held_reply_bytes: self.replication.quorum.held_bytes() as u64,
-            view_bytes: self.long_reads.view_bytes(),
             is_synchronising: self.replication.upstream().is_some_and(Upstream::is_synchronising),
             has_imported_keys: migrations.has_imported_keys(self.base.dataset.keys()),
             is_dropping_keys: migrations.has_keys_to_drop(),

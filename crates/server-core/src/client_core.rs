@@ -277,6 +277,17 @@ impl ClientCore {
         if timeout_ms == 0 {
             return;
         }
+        // A client that is taking a long reply is not silent.
+        self.clients.for_each_mut(|session| {
+            let earlier_bytes =
+                std::mem::replace(&mut session.traffic.earlier_output_bytes, session.traffic.output_bytes);
+            if session.kind == crate::ClientKind::Normal
+                && session.traffic.output_bytes > earlier_bytes
+                && !session.output.is_empty()
+            {
+                session.last_input_at = now.monotonic;
+            }
+        });
         let is_idle = |session: &Session| {
             session.kind == crate::ClientKind::Normal
                 && session.place != Place::Link

@@ -142,7 +142,7 @@ pub fn write_line(
 
 /// Appends the fields of Redis 8 and Valkey. They come last, so that the older ones keep their positions.
 fn write_newer_fields(out: &mut String, session: &Session, output_bytes: usize) {
-    let Traffic { input_bytes, output_bytes: sent_bytes, commands, reads, pipelines, thread } =
+    let Traffic { input_bytes, output_bytes: sent_bytes, commands, reads, pipelines, thread, .. } =
         session.traffic;
     let shared_bytes = session.output.shared_bytes().min(output_bytes);
     let _ = writeln!(

@@ -137,7 +137,7 @@ impl ClientCore {
 
     fn is_output_over(&mut self, session: &mut Session, now: Now) -> bool {
         let limit = self.output_limit(session);
-        let waiting_bytes = (session.output.len() + session.memory.long_read_bytes) as u64;
+        let waiting_bytes = session.output.len() as u64;
         is_over_limit(limit, waiting_bytes, &mut session.memory.over_soft_limit_since, now.monotonic)
     }
 }

@@ -136,6 +136,8 @@ impl TrackingSummary {
 pub struct Traffic {
     pub input_bytes: u64,
     pub output_bytes: u64,
+    /// Its value at the last search for idle clients.
+    pub(crate) earlier_output_bytes: u64,
     /// The commands that have run.
     pub commands: u64,
     pub reads: u64,
@@ -207,9 +209,8 @@ pub struct MemoryRecord {
     pub(crate) over_soft_limit_since: Option<Monotonic>,
     /// The memory of the client's prefixes for client-side caching, in bytes.
     pub tracked_prefix_bytes: usize,
-    /// The memory for replies that are not written yet, and the part of it that is old values.
+    /// The memory for replies that are not written yet, without old values.
     pub long_read_bytes: usize,
-    pub view_bytes: usize,
 }
 
 /// The state of one connection.

@@ -26,7 +26,7 @@ const KEYS: u64 = 100_000;
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let servers = [Server::start(Kind::Shoal, binary)?, Server::start(Kind::Redis, binary)?];
     for server in &servers {
-        persistence::fill(std::slice::from_ref(&server), size.persisted)
+        persistence::fill(std::slice::from_ref(server), size.persisted)
             .map_err(|error| format!("filling: {error}"))?;
         let mut client = connect(server.port)?;
         for (name, value) in

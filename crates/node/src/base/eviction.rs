@@ -38,8 +38,6 @@ pub(crate) struct Housekeeping {
     pub link_bytes: u64,
     /// The replies that wait for a majority.
     pub held_reply_bytes: u64,
-    /// The old values of long reads, which both the clients and the accounts of the keyspace count.
-    pub view_bytes: u64,
     /// A second dataset is arriving, which will replace this one.
     pub is_synchronising: bool,
     /// An import has received keys, and can still be given up.
@@ -62,8 +60,7 @@ impl Housekeeping {
     fn uncounted_bytes(&self, base: &Base) -> u64 {
         let of_lua = (base.dataset.scripts.held_bytes() + base.dataset.libraries.held_bytes()) as u64;
         // The data of clients include held replies, but miss the small buffer that each client keeps.
-        let client_bytes = base.core.client_data_bytes().saturating_sub(self.view_bytes);
-        let of_clients = client_bytes.max(self.held_reply_bytes) + base.core.leaving_bytes();
+        let of_clients = base.core.client_data_bytes().max(self.held_reply_bytes) + base.core.leaving_bytes();
         self.bytes(base) + of_clients + of_lua
     }
 

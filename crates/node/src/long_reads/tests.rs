@@ -200,7 +200,7 @@ fn a_client_that_does_not_read_holds_little_and_its_commands_run() {
 }
 
 #[test]
-fn old_values_count_for_the_limits_of_their_client() {
+fn a_reply_beyond_the_limits_ends_with_its_key() {
     for limit in [("client-output-buffer-limit", "normal 200kb 0 0"), ("maxmemory-clients", "200kb")] {
         let (mut fixture, reader) = with_reader(&[], &[]);
         fixture.configure(&[limit.0, limit.1]);
@@ -208,9 +208,24 @@ fn old_values_count_for_the_limits_of_their_client() {
         (0..3).for_each(|_| fixture.advance_ms(100));
         assert!(fixture.is_connected(reader), "{limit:?}");
         fixture.run("DEL h");
-        (0..3).for_each(|_| fixture.advance_ms(100));
+        (0..4).for_each(|_| fixture.advance_ms(100));
         assert!(!fixture.is_connected(reader), "{limit:?}");
         assert_eq!(fixture.node.keyspace().view_memory().bytes(), 0);
+    }
+}
+
+#[test]
+fn a_reply_within_the_limits_survives_its_key() {
+    for limit in [("client-output-buffer-limit", "normal 200kb 0 0"), ("maxmemory-clients", "400kb")] {
+        let (mut fixture, first) = with_reader(&[], &[]);
+        fixture.disconnect(first);
+        fixture.configure(&[limit.0, limit.1]);
+        let reader = fixture.connect();
+        send(&mut fixture, reader, "HKEYS h");
+        fixture.run("DEL h");
+        (0..4).for_each(|_| fixture.advance_ms(100));
+        assert_eq!(fixture.node.keyspace().view_memory().bytes(), 0);
+        assert_eq!(length(&fixture.values(reader)[0]), 2000, "{limit:?}");
     }
 }
 
@@ -279,7 +294,7 @@ fn a_client_that_has_ended_its_input_keeps_its_limits() {
     let delete = OwnedRequest::new(["DEL", "h"]);
     let first = fixture.first();
     fixture.node.execute(fixture.host.clock, &mut fixture.host, first, delete.as_request());
-    for _ in 0..3 {
+    for _ in 0..4 {
         fixture.host.advance_us(100_000);
         fixture.node.work(&mut fixture.host);
     }

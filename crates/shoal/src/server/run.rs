@@ -18,7 +18,7 @@ use shoal_event_loop::{Clock, Listeners, SignalRequests, TakeSignals, describe_c
 use shoal_node::{Node, NodeSettings, ShutdownRequest};
 use shoal_system::signals::{Signals, StopSignal};
 use shoal_transport::nodes_file;
-use shoal_transport::{BusSettings, LoadFailure, Server, ServerSettings, SharedDisk};
+use shoal_transport::{BusSettings, LoadFailure, Server, ServerSettings, SharedDisk, ThreadMemory};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,6 +26,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The last log message of a server that cannot load its snapshot.
 const TERMINATING: &str = "Terminating server after rdb file reading failure.";
+
+/// How the allocator counts the memory of the reading thread apart from the data.
+const THREAD_MEMORY: ThreadMemory =
+    ThreadMemory { count: crate::allocator::count_apart, bytes: crate::allocator::apart_bytes };
 
 /// Runs the server until it stops. The error is the text for the log.
 pub fn serve(prepared: &mut Prepared, disk: &SharedDisk) -> Result<(), String> {
@@ -118,10 +122,7 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Server, String> {
             move || signals.stop_was_aborted()
         }),
         used_memory: crate::allocator::used_bytes,
-        thread_memory: shoal_transport::ThreadMemory {
-            count: crate::allocator::count_apart,
-            bytes: crate::allocator::apart_bytes,
-        },
+        thread_memory: THREAD_MEMORY,
         heap: crate::slabs::heap(),
         signals: Some((wakes, take_signals(signals, Arc::clone(&stop_options)))),
         tick: Box::new({

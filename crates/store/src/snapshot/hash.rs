@@ -32,7 +32,7 @@ pub(super) fn emit(hash: &Hash, rdb_version: u16, at: &mut usize, sink: &mut imp
         name.with_text(|name| {
             value.with_text(|value| match first_ms {
                 Some(_) => {
-                    sink.element(&Element::TimedField { name, value, expiry_ms: hash.expiry_ms(name) })
+                    sink.element(&Element::TimedField { name, value, expiry_ms: hash.expiry_ms(name) });
                 }
                 None => sink.element(&Element::Field { name, value }),
             });

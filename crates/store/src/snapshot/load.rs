@@ -337,7 +337,7 @@ impl Target {
                 loaded.aux.push((name.into(), value.into()));
             }
             Step::Resize(keys) if self.options.file_bytes == 0 => {
-                self.announced = Some(keys.min(SPREAD_KEYS_MAX))
+                self.announced = Some(keys.min(SPREAD_KEYS_MAX));
             }
             Step::Resize(keys) => {
                 let keys = keys.min(self.options.file_bytes / KEY_BYTES);

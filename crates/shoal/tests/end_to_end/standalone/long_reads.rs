@@ -73,3 +73,18 @@ fn a_client_that_has_ended_its_input_gets_the_whole_reply() {
     socket.read_to_end(&mut bytes).unwrap();
     assert!(bytes.len() > MEMBERS * 1000 && bytes.ends_with(b"m\r\n+PONG\r\n"));
 }
+
+#[test]
+fn a_client_that_takes_a_long_string_is_not_idle() {
+    const LENGTH: usize = 40_000_000;
+    let server = Server::shoal("");
+    server.call(&["SETRANGE", "k", &LENGTH.to_string(), "x"]);
+    server.call(&["CONFIG", "SET", "timeout", "2"]);
+    let mut socket = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
+    socket.write_all(b"GET k\r\n").unwrap();
+    let mut piece = vec![0; LENGTH / 40];
+    for _ in 0..40 {
+        socket.read_exact(&mut piece).unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+}

@@ -70,13 +70,13 @@ pub(crate) fn arop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
                 Operation::Min => reply.or_null(cells.extreme(-1.0, Number::min), Number::write),
                 Operation::Max => reply.or_null(cells.extreme(1.0, Number::max), Number::write),
                 Operation::And => {
-                    reply.or_null(cells.reduce(integer_of, |all, one| *all &= one), Reply::integer)
+                    reply.or_null(cells.reduce(integer_of, |all, one| *all &= one), Reply::integer);
                 }
                 Operation::Or => {
-                    reply.or_null(cells.reduce(integer_of, |all, one| *all |= one), Reply::integer)
+                    reply.or_null(cells.reduce(integer_of, |all, one| *all |= one), Reply::integer);
                 }
                 Operation::Xor => {
-                    reply.or_null(cells.reduce(integer_of, |all, one| *all ^= one), Reply::integer)
+                    reply.or_null(cells.reduce(integer_of, |all, one| *all ^= one), Reply::integer);
                 }
                 Operation::Match => {
                     reply.integer(cells.reduce(|cell| Some(i64::from(*cell == wanted)), add).unwrap_or(0));

@@ -109,7 +109,7 @@ pub(crate) fn sdiff(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
                 reply_with_members(reply, &subtract_each(first, &others, settings));
             }
             Subtraction::Whole(first, others) => {
-                reply_with_set(reply, &subtract_whole(first, &others, settings))
+                reply_with_set(reply, &subtract_whole(first, &others, settings));
             }
         }
     })

@@ -39,7 +39,7 @@ fn set_keys(keyspace: &mut Keyspace, index: usize, numbers: Range<usize>, exists
         let key = key.as_bytes();
         match database.find(key) {
             None if exists => {
-                _ = database.insert(database.hashed(key), Entry::new(key, NewValue::Integer(1), None))
+                _ = database.insert(database.hashed(key), Entry::new(key, NewValue::Integer(1), None));
             }
             Some(found) if !exists => drop(database.remove(found, false)),
             _ => {}
