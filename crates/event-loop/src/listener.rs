@@ -282,6 +282,7 @@ fn listen_at(address: SocketAddr, backlog: u32) -> std::io::Result<TcpListener> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::{Duration, Instant};
 
     #[test]
     fn connections_have_the_options_of_the_moment_of_their_acceptance() {
@@ -290,8 +291,9 @@ mod tests {
         let address = listeners.tcp[0].local_addr().unwrap();
         for seconds in [300, 300, 60, 60, 0, 0, 300] {
             let _clients = [(); 2].map(|()| std::net::TcpStream::connect(address).unwrap());
-            let mut accepted = 0;
+            let (mut accepted, deadline) = (0, Instant::now() + Duration::from_secs(10));
             while accepted < 2 {
+                assert!(Instant::now() < deadline, "only {accepted} connections have arrived");
                 let Some(Ok(Stream::Tcp(stream))) = listeners.accept_tcp(0, seconds) else { continue };
                 let socket = SockRef::from(&stream);
                 let time = socket.keepalive().unwrap().then(|| socket.tcp_keepalive_time().unwrap());

@@ -81,10 +81,12 @@ fn a_client_that_takes_a_long_string_is_not_idle() {
     server.call(&["SETRANGE", "k", &LENGTH.to_string(), "x"]);
     server.call(&["CONFIG", "SET", "timeout", "2"]);
     let mut socket = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
+    socket.set_read_timeout(Some(SOON)).unwrap();
     socket.write_all(b"GET k\r\n").unwrap();
     let mut piece = vec![0; LENGTH / 40];
+    // The pauses make the client slow: it needs twice the timeout for the reply.
     for _ in 0..40 {
-        socket.read_exact(&mut piece).unwrap();
+        socket.read_exact(&mut piece).expect("the connection stays open");
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
 }

@@ -339,6 +339,7 @@ mod tests {
             map.remove(StreamId::new(ms, 0));
         }
         assert_eq!((map.len(), map.runs.len()), (2000, 1000));
+        // Each run has a shared block of 32 bytes, which is 16 of the bytes for each of its two items.
         assert!(map.size_bytes() < 2000 * 144);
     }
 }
