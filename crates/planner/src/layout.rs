@@ -1,5 +1,7 @@
 //! The nodes of a cluster, with their roles, slots and places.
 
+use crate::goal::Progress;
+
 /// A cluster as one observer sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
@@ -18,6 +20,7 @@ pub struct Node {
     pub slots: Vec<(u16, u16)>,
     /// The time for which the node has been failing. `None` while it works.
     pub lost_for_ms: Option<u64>,
+    pub progress: Progress,
 }
 
 /// The parts of the world that fail together with a node.

@@ -2,6 +2,11 @@
 //!
 //! The manager, the launcher, the console and the nodes each describe what they see as a [`Layout`].
 
+pub mod goal;
 pub mod layout;
+pub mod spread;
+pub mod steps;
 
+pub use goal::{Goal, Progress};
 pub use layout::{Layout, Node, Place, Role};
+pub use steps::{Cause, Next, Obstacle, Step, next};

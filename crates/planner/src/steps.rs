@@ -1,0 +1,193 @@
+//! Chooses the next step towards a goal.
+//!
+//! A step depends only on the present layout, so another node can continue after any interruption. The rules, in the
+//! order in which they are tried:
+//!
+//! 1. Nothing happens without a majority of the primaries, or while a running node is silent.
+//! 2. A lost node is forgotten after its grace time, if all shards are whole without it.
+//! 3. A step waits for the end of the previous one. Only a repair overtakes work that lasts long.
+//! 4. A shard gets its new member before the old one leaves.
+//! 5. A new shard gets its replicas before its slots. The first one takes all slots, and so founds the cluster.
+//! 6. Primaries and members spread over zones and machines.
+//!
+//! No step touches a lost shard, or a node with keys that no shard owns.
+
+mod members;
+mod shards;
+mod slots;
+#[cfg(test)]
+mod tests;
+mod words;
+
+use crate::goal::Goal;
+use crate::layout::{Layout, Node};
+use crate::spread::next_promotion_among;
+use shards::Shards;
+use shoal_protocol::slot::SLOT_COUNT;
+
+/// A repair waits at most this long for the work of other shards.
+const STUCK_AFTER_MS: u64 = 60_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Next<'a> {
+    Step(Step<'a>, Cause),
+    Wait(Obstacle<'a>),
+    Reached,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step<'a> {
+    /// A spare, or a replica that its shard does not need, follows this primary.
+    Replicate {
+        replica: &'a Node,
+        primary: &'a Node,
+    },
+    /// This replica becomes a spare.
+    Release(&'a Node),
+    /// This replica takes over in a coordinated failover.
+    Promote(&'a Node),
+    /// This primary takes all slots.
+    Found(&'a Node),
+    MoveSlots {
+        source: &'a Node,
+        target: &'a Node,
+        slots: Vec<(u16, u16)>,
+    },
+    Forget(&'a Node),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    AllNodesHaveMet,
+    MissingMember,
+    ExtraMember,
+    ExtraNode,
+    MissingShard,
+    ExtraShard,
+    UnequalShares,
+    Leaving,
+    LostPrimary,
+    LostForLong,
+    CrowdedMembers,
+    CrowdedPrimaries,
+}
+
+/// The reason why no step is possible now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle<'a> {
+    NoMajority,
+    Silent(&'a Node),
+    Busy(&'a Node),
+    /// This node is lost, and still has its place.
+    Lost(&'a Node),
+    /// This lost primary has slots.
+    LostShard(&'a Node),
+    /// This node has keys, but no shard.
+    HasKeys(&'a Node),
+    UnownedSlots(usize),
+    /// No replica of this leaving primary may take over.
+    NoSuccessor(&'a Node),
+    TooFewNodes {
+        present: usize,
+        wanted: usize,
+    },
+}
+
+/// Returns the next step, or the reason why there is none.
+pub fn next<'a>(goal: &Goal, layout: &'a Layout) -> Next<'a> {
+    if let Some(obstacle) = general_obstacle(goal, layout) {
+        return Next::Wait(obstacle);
+    }
+    let shards = Shards::new(goal, layout);
+    if let Some(node) = node_to_forget(&shards) {
+        return Next::Step(Step::Forget(node), Cause::LostForLong);
+    }
+    if let Some(busy) = shards.busy_nodes().next() {
+        let are_stuck = shards.busy_nodes().all(|node| node.progress.busy_for_ms >= Some(STUCK_AFTER_MS));
+        let repair = members::repair(&shards).filter(|_| are_stuck);
+        return repair.unwrap_or(Next::Wait(Obstacle::Busy(busy)));
+    }
+    (members::repair(&shards))
+        .or_else(|| owner_obstacle(layout).map(Next::Wait))
+        .or_else(|| members::hand_over(&shards))
+        .or_else(|| members::release(&shards))
+        .or_else(|| members::build(&shards))
+        .or_else(|| members::trim(&shards))
+        .or_else(|| spread_primaries(&shards))
+        .or_else(|| members::spread(&shards))
+        .or_else(|| slots::assign(&shards))
+        .or_else(|| members::use_extra_node(&shards))
+        .or_else(|| lack(&shards).map(Next::Wait))
+        .unwrap_or(Next::Reached)
+}
+
+/// Whether a primary with slots has fewer running members than the goal asks for.
+pub fn lacks_members(goal: &Goal, layout: &Layout) -> bool {
+    Shards::new(goal, layout).owners().any(|shard| shard.running().count() < goal.members())
+}
+
+fn general_obstacle<'a>(goal: &Goal, layout: &'a Layout) -> Option<Obstacle<'a>> {
+    let mut running = layout.nodes.iter().filter(|node| !node.is_lost());
+    let owners = layout.owners().count();
+    let answering = layout.owners().filter(|owner| !owner.is_lost() && !owner.progress.is_silent).count();
+    if let Some(silent) = running.clone().find(|node| node.progress.is_silent) {
+        return Some(Obstacle::Silent(silent));
+    }
+    if owners > 0 {
+        return (2 * answering <= owners).then_some(Obstacle::NoMajority);
+    }
+    let present = running.clone().count();
+    let too_few = (present < goal.nodes()).then_some(Obstacle::TooFewNodes { present, wanted: goal.nodes() });
+    running.find(|node| node.progress.has_keys).map(Obstacle::HasKeys).or(too_few)
+}
+
+/// Returns the reason why some slots have no running owner in a founded cluster.
+fn owner_obstacle(layout: &Layout) -> Option<Obstacle<'_>> {
+    let owned: usize = layout.owners().map(Node::slot_count).sum();
+    let unowned = usize::from(SLOT_COUNT).saturating_sub(owned);
+    let lost = layout.owners().find(|owner| owner.is_lost()).map(Obstacle::LostShard);
+    lost.or((owned > 0 && unowned > 0).then_some(Obstacle::UnownedSlots(unowned)))
+}
+
+fn node_to_forget<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {
+    let Shards { goal, layout, .. } = shards;
+    let are_whole = shards.owners().all(|shard| {
+        let primary = shard.primary;
+        !primary.is_lost()
+            && !primary.progress.needs_lost_members
+            && shard.running().count() >= goal.members()
+    });
+    if !are_whole || !shards.is_founded() {
+        return None;
+    }
+    let is_due = |node: &&Node| node.lost_for_ms >= Some(goal.forget_after_ms);
+    layout.nodes.iter().filter(is_due).find(|node| layout.replicas(node).all(Node::is_lost))
+}
+
+fn spread_primaries<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
+    // The end of a shard would undo the spread.
+    if !shards.extra.is_empty() {
+        return None;
+    }
+    let replica = next_promotion_among(shards.layout, |node| shards.stays(node))?;
+    Some(Next::Step(Step::Promote(replica), Cause::CrowdedPrimaries))
+}
+
+/// Explains a difference from the goal for which there is no step.
+fn lack<'a>(shards: &Shards<'_, 'a>) -> Option<Obstacle<'a>> {
+    let Shards { goal, layout, wanted, .. } = shards;
+    let is_whole = |shard: &&shards::Shard<'_>| {
+        shard.primary.has_slots()
+            && shard.running().filter(|node| shards.stays(node)).count() >= goal.members()
+    };
+    if wanted.iter().filter(is_whole).count() == goal.shards && shards.extra.is_empty() {
+        let mut primaries = wanted.iter().map(|shard| shard.primary);
+        return primaries.find(|primary| !shards.stays(primary)).map(Obstacle::NoSuccessor);
+    }
+    let usable = |node: &&Node| !node.is_lost() && shards.stays(node);
+    let too_few =
+        Obstacle::TooFewNodes { present: layout.nodes.iter().filter(usable).count(), wanted: goal.nodes() };
+    let mut members = wanted.iter().flat_map(|shard| &shard.replicas).copied();
+    let lost = members.find(|node| node.is_lost() && shards.has_place(node)).map(Obstacle::Lost);
+    lost.or(shards.strays.first().copied().map(Obstacle::HasKeys)).or(Some(too_few))
+}

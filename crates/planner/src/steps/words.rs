@@ -1,0 +1,74 @@
+//! The texts of steps, causes and obstacles, for logs, events and `status`.
+
+use super::{Cause, Obstacle, Step};
+use std::fmt;
+
+impl fmt::Display for Step<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Replicate { replica, primary } => {
+                write!(formatter, "{} becomes a replica of {}", replica.address, primary.address)
+            }
+            Self::Release(replica) => write!(formatter, "{} becomes a spare", replica.address),
+            Self::Promote(replica) => write!(formatter, "{} takes over from its primary", replica.address),
+            Self::Found(primary) => write!(formatter, "{} founds the cluster", primary.address),
+            Self::MoveSlots { source, target, slots } => {
+                let count: usize = slots.iter().map(|&(first, last)| (first..=last).len()).sum();
+                write!(formatter, "{count} slots move from {} to {}", source.address, target.address)
+            }
+            Self::Forget(node) => write!(formatter, "{} is forgotten", node.address),
+        }
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::AllNodesHaveMet => "the expected nodes have met, and all are empty",
+            Self::MissingMember => "the shard lacks a member",
+            Self::ExtraMember => "the shard has more members than the goal",
+            Self::ExtraNode => "the node has no shard",
+            Self::MissingShard => "the cluster lacks a shard",
+            Self::ExtraShard => "the cluster has more shards than the goal",
+            Self::UnequalShares => "the shards have unequal numbers of slots",
+            Self::Leaving => "a member of the shard is leaving",
+            Self::LostPrimary => "its primary is lost, and had no slots",
+            Self::LostForLong => "it is lost, and its grace time is over",
+            Self::CrowdedMembers => "members of the shard share a zone or machine",
+            Self::CrowdedPrimaries => "too many primaries share a zone or machine",
+        })
+    }
+}
+
+impl fmt::Display for Obstacle<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoMajority => formatter.write_str("No majority of the primaries answers."),
+            Self::Silent(node) => {
+                write!(formatter, "{} has not reported yet. All nodes need cluster-join.", node.address)
+            }
+            Self::Busy(node) => {
+                write!(formatter, "{} is loading, catching up or moving slots.", node.address)
+            }
+            Self::Lost(node) => write!(formatter, "{} is lost, and may still return.", node.address),
+            Self::LostShard(primary) => {
+                write!(formatter, "The primary {} is lost, and no replica has taken over.", primary.address)
+            }
+            Self::HasKeys(node) => {
+                write!(formatter, "{} has keys, but no slots. Save them, and empty the node.", node.address)
+            }
+            Self::UnownedSlots(count) => {
+                write!(formatter, "{count} slots have no owner. Run shoal cli --cluster fix.")
+            }
+            Self::NoSuccessor(primary) => {
+                write!(formatter, "{} is leaving, but its replicas may not take over.", primary.address)
+            }
+            Self::TooFewNodes { present, wanted } => {
+                write!(
+                    formatter,
+                    "{present} of {wanted} nodes are present. Start empty nodes with the same line."
+                )
+            }
+        }
+    }
+}
