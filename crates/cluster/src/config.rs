@@ -40,6 +40,8 @@ pub struct ClusterConfig {
     pub announce_hostname: Option<Arc<str>>,
     /// `cluster-announce-human-nodename`.
     pub announce_human_name: Option<Arc<str>>,
+    /// `availability-zone`, without the separators of nodes.conf.
+    pub zone: Option<Arc<str>>,
     /// `cluster-announce-client-ipv4`, `-ipv6`, `-port` and `-tls-port`. `None` if none of them is set.
     pub announce_client: Option<Arc<ClientAddress>>,
     /// `cluster-preferred-endpoint-type`.
@@ -96,6 +98,7 @@ impl Default for ClusterConfig {
             announce_bus_port: 0,
             announce_hostname: None,
             announce_human_name: None,
+            zone: None,
             announce_client: None,
             preferred_endpoint: EndpointKind::Ip,
             node_timeout_ms: 15_000,

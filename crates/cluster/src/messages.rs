@@ -135,6 +135,8 @@ pub struct Extensions {
     pub hostname: Option<Arc<str>>,
     /// A name for people (Redis 7.2).
     pub human_name: Option<Arc<str>>,
+    /// The sender's `availability-zone` (Valkey 9.1).
+    pub zone: Option<Arc<str>>,
     /// Nodes to forget, and for how many seconds (Redis 7.2).
     pub forgotten: Vec<(NodeId, u64)>,
     /// The shard of the sender (Redis 7.2).

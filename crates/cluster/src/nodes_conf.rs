@@ -35,6 +35,8 @@ const HAD_KEYS: &str = "hadKeys";
 /// Shoal's own variable for the addresses of nodes for clients. The format is `NODE,client-ipv4=ADDRESS,…`, separated by
 /// semicolons. The fields are those of Valkey 9.
 const CLIENT_ADDRESSES: &str = "clientAddresses";
+/// Shoal's own variable for the zones of nodes. The format is `NODE=ZONE`, separated by commas.
+const ZONES: &str = "availabilityZones";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodesConf {
@@ -74,6 +76,7 @@ pub struct SavedNode {
     pub hostname: Option<Arc<str>>,
     /// The human-readable name of the node (7.2).
     pub human_name: Option<Arc<str>>,
+    pub zone: Option<Arc<str>>,
     /// The address of the node for clients, if it is a different one.
     pub client: Option<Arc<ClientAddress>>,
     /// The shard of the node (7.2).
@@ -162,6 +165,8 @@ impl NodesConf {
                 self.voted_against = parse_votes(value)?;
             } else if is(CLIENT_ADDRESSES) {
                 self.parse_client_addresses(value)?;
+            } else if is(ZONES) {
+                self.parse_zones(value)?;
             } else {
                 match value.parse().map_err(|_| "a variable that is not a number")? {
                     value if is("currentEpoch") => self.current_epoch = value,
@@ -186,6 +191,16 @@ impl NodesConf {
             }
             if let Some(node) = self.nodes.iter_mut().find(|node| node.id.as_str() == id) {
                 node.client = client.if_any();
+            }
+        }
+        Ok(())
+    }
+
+    fn parse_zones(&mut self, text: &str) -> Result<(), &'static str> {
+        for entry in text.split(',') {
+            let (id, zone) = entry.split_once('=').ok_or("a node without a zone")?;
+            if let Some(node) = self.nodes.iter_mut().find(|node| node.id.as_str() == id) {
+                node.zone = Some(zone.into());
             }
         }
         Ok(())
@@ -219,6 +234,7 @@ impl NodesConf {
             bus_port: address.bus_port,
             hostname: address.hostname,
             human_name: address.human_name,
+            zone: address.zone,
             client: address.client.if_any(),
             shard_id: address.shard_id,
             flags: node_flags,
@@ -305,6 +321,7 @@ struct Address {
     bus_port: u16,
     hostname: Option<Arc<str>>,
     human_name: Option<Arc<str>>,
+    zone: Option<Arc<str>>,
     client: ClientAddress,
     shard_id: Option<NodeId>,
 }
@@ -329,6 +346,7 @@ impl Address {
             bus_port,
             hostname,
             human_name: None,
+            zone: None,
             client: ClientAddress::default(),
             shard_id: None,
         };
@@ -339,6 +357,7 @@ impl Address {
                     address.shard_id = Some(NodeId::parse(value.as_bytes()).ok_or("not a shard name")?);
                 }
                 "nodename" => address.human_name = Some(value.into()),
+                "availability-zone" if !value.is_empty() => address.zone = Some(value.into()),
                 // The bus later provides other facts again, such as the ports of the other kind.
                 _ => parse_client_field(&mut address.client, name, value)?,
             }
@@ -397,6 +416,11 @@ impl fmt::Display for NodesConf {
         for (index, (id, client)) in with_client.enumerate() {
             let before = if index == 0 { format!(" {CLIENT_ADDRESSES} ") } else { ";".to_owned() };
             write!(formatter, "{before}{id}{}", client_fields(client))?;
+        }
+        let with_zone = self.nodes.iter().filter_map(|node| Some((node.id, node.zone.as_deref()?)));
+        for (index, (id, zone)) in with_zone.enumerate() {
+            let before = if index == 0 { format!(" {ZONES} ") } else { ",".to_owned() };
+            write!(formatter, "{before}{id}={zone}")?;
         }
         if self.had_keys {
             write!(formatter, " {HAD_KEYS} 1")?;

@@ -307,12 +307,14 @@ pub(super) fn apply_config(state: &mut State, config: Arc<ClusterConfig>) {
         && (me.port, me.other_port, me.bus_port) == (ports.port, ports.other_port, ports.bus_port)
         && me.hostname == config.announce_hostname
         && me.human_name == config.announce_human_name
+        && me.zone == config.zone
         && me.client == config.announce_client;
     me.flags = flags;
     me.host = host;
     (me.port, me.other_port, me.bus_port) = (ports.port, ports.other_port, ports.bus_port);
     me.hostname = config.announce_hostname.clone();
     me.human_name = config.announce_human_name.clone();
+    me.zone = config.zone.clone();
     me.client = config.announce_client.clone();
     state.request(Check::Health);
     state.request(Check::View);

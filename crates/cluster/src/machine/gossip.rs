@@ -149,6 +149,8 @@ impl Gossip {
         let Some(node) = target.and_then(|key| state.node(key)) else { return extensions };
         if node.takes_extensions {
             extensions.human_name = state.config().announce_human_name.clone();
+            // Redis would log a warning for each message. A node of Valkey shows itself by its own zone.
+            extensions.zone = state.config().zone.clone().filter(|_| node.is_shoal || node.zone.is_some());
             let now = state.now();
             // The random start gives every forgotten node a chance to be in a message.
             let surplus = self.forgotten.len().saturating_sub(MAX_FORGOTTEN_TOLD);
@@ -275,7 +277,11 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     // A node that has just started does not know yet which extensions this node understands. It then omits the shard and the
     // facts below.
     let is_told = !takes_extensions || extensions.shard_id.is_some();
-    if is_told && (node.client != extensions.client || node.human_name != extensions.human_name) {
+    let is_same = node.client == extensions.client
+        && node.human_name == extensions.human_name
+        && node.zone == extensions.zone;
+    if is_told && !is_same {
+        node.zone = extensions.zone.clone();
         node.client = extensions.client.clone();
         node.human_name = extensions.human_name.clone();
         has_changed = true;

@@ -60,6 +60,7 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         bus_port: node.bus_port,
         hostname: node.hostname.clone(),
         human_name: node.human_name.clone(),
+        zone: node.zone.clone(),
         client: node.client.clone(),
         shard_id: Some(node.shard_id),
         flags: node.flags,
@@ -94,6 +95,7 @@ fn loaded_node(rng: &mut Rng, now: Monotonic, line: &SavedNode) -> Node {
     node.bus_port = line.bus_port;
     node.hostname = line.hostname.clone();
     node.human_name = line.human_name.clone();
+    node.zone = line.zone.clone();
     node.client = line.client.clone();
     node.config_epoch = line.config_epoch;
     node.failed_at = now;

@@ -130,6 +130,7 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         host,
         hostname: node.hostname.clone(),
         human_name: node.human_name.clone(),
+        zone: node.zone.clone(),
         client: node.client.clone(),
         port,
         other_port,

@@ -68,6 +68,7 @@ pub struct Node {
     /// The announced host name of the node.
     pub hostname: Option<Arc<str>>,
     pub human_name: Option<Arc<str>>,
+    pub zone: Option<Arc<str>>,
     pub client: Option<Arc<ClientAddress>>,
     pub accepted_link: Option<LinkId>,
     /// The time when the node was marked as failed.
@@ -106,6 +107,7 @@ impl Node {
             host: HostAddress::unknown(),
             hostname: None,
             human_name: None,
+            zone: None,
             client: None,
             port: 0,
             other_port: 0,

@@ -124,6 +124,8 @@ pub struct NodeFacts {
     /// The announced host name of the node.
     pub hostname: Option<Arc<str>>,
     pub human_name: Option<Arc<str>>,
+    /// The `availability-zone` of the node.
+    pub zone: Option<Arc<str>>,
     pub client: Option<Arc<ClientAddress>>,
     pub port: u16,
     /// The other client port of the node, 0 if there is none.

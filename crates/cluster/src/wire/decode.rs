@@ -4,9 +4,9 @@ use super::{
     EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORT,
     EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_COPY, EXTENSION_DURABLE,
     EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE, EXTENSION_PAUSE,
-    EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, FLAG_EXTENSIONS,
-    FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE,
-    WireError,
+    EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, EXTENSION_ZONE,
+    FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE,
+    SIGNATURE, WireError,
 };
 use crate::messages::{
     Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, ReplicaCopy,
@@ -183,6 +183,7 @@ fn extension_data(
     match kind {
         EXTENSION_HOSTNAME => extensions.hostname = text(data.bytes)?,
         EXTENSION_HUMAN_NAME => extensions.human_name = text(data.bytes)?,
+        EXTENSION_ZONE => extensions.zone = text(data.bytes)?,
         EXTENSION_FORGOTTEN => {
             let node = data.name()?;
             extensions.forgotten.push((node, data.u64()?));

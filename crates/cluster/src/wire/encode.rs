@@ -4,7 +4,7 @@ use super::{
     EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORTS, EXTENSION_COPY,
     EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE,
     EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER,
-    FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH,
+    EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH,
     LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
 };
 use crate::messages::{Body, Extensions, Gossip, GossipEntry, Message, Publication};
@@ -189,11 +189,13 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
         bytes.resize(bytes.len() + padded - 8 - length, 0);
         count += 1;
     };
-    if let Some(hostname) = &extensions.hostname {
-        append(EXTENSION_HOSTNAME, &[hostname.as_bytes(), &[0]]);
-    }
-    if let Some(name) = &extensions.human_name {
-        append(EXTENSION_HUMAN_NAME, &[name.as_bytes(), &[0]]);
+    let texts = [
+        (EXTENSION_HOSTNAME, &extensions.hostname),
+        (EXTENSION_HUMAN_NAME, &extensions.human_name),
+        (EXTENSION_ZONE, &extensions.zone),
+    ];
+    for (kind, text) in texts {
+        text.iter().for_each(|text| append(kind, &[text.as_bytes(), &[0]]));
     }
     for (node, seconds) in &extensions.forgotten {
         append(EXTENSION_FORGOTTEN, &[node.as_bytes(), &seconds.to_be_bytes()]);

@@ -61,9 +61,10 @@ const EXTENSION_SHARD_ID: u16 = 3;
 /// The extensions for client addresses come from Valkey 8. Redis 8 uses number 4 for a secret that its nodes share.
 const EXTENSION_CLIENT_IPV4: u16 = 4;
 const EXTENSION_CLIENT_IPV6: u16 = 5;
-/// The extensions for client ports come from Valkey 9. It also has number 8, the availability zone, which Shoal ignores.
+/// The extensions for client ports and the availability zone come from Valkey 9.
 const EXTENSION_CLIENT_PORT: u16 = 6;
 const EXTENSION_CLIENT_TLS_PORT: u16 = 7;
+const EXTENSION_ZONE: u16 = 8;
 /// Shoal's own extensions have numbers far above those of Redis. Only Shoal nodes receive them.
 const EXTENSION_TAKE_OVER: u16 = 0x5301;
 const EXTENSION_CLIENT_PORTS: u16 = 0x5302;

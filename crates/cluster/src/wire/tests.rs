@@ -63,6 +63,7 @@ fn bodies() -> Vec<Body> {
     let extensions = Extensions {
         hostname: Some("host.example".into()),
         human_name: Some("blue".into()),
+        zone: Some("west-1".into()),
         forgotten: vec![(name(b'f'), 60)],
         client: client(),
         shard_id: Some(name(b'e')),
@@ -195,6 +196,7 @@ fn extensions_of_redis_8_and_valkey_9() {
     let of_valkey = Extensions {
         hostname: Some("h9.example".into()),
         human_name: Some("blue".into()),
+        zone: Some("zone-1".into()),
         shard_id: NodeId::parse(b"c4bbfc8c6a0e16cbce2b3d58db1e9307e99ed3c0"),
         client: client(),
         ..Extensions::default()

@@ -435,7 +435,7 @@ pub(super) fn shards(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
 
 fn reply_shard_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, network: ClientNetwork) {
     let hostname = node.hostname.as_deref();
-    reply.map(7 + usize::from(hostname.is_some()));
+    reply.map(7 + usize::from(hostname.is_some()) + usize::from(node.zone.is_some()));
     reply.bulk(b"id");
     reply.bulk(node.id.as_bytes());
     reply.bulk(b"port");
@@ -457,6 +457,10 @@ fn reply_shard_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts,
     reply.integer(node.replication_offset.cast_signed());
     reply.bulk(b"health");
     reply.bulk(node.health().as_bytes());
+    if let Some(zone) = &node.zone {
+        reply.bulk(b"availability-zone");
+        reply.bulk(zone.as_bytes());
+    }
 }
 
 pub(super) fn links(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 /// With `durability`, a replica migrates only if this number stays. Three members are writable after a failure.
 const DURABLE_REPLICAS: usize = 2;
+/// Each message of gossip has the zone, so a longer name is cut.
+const ZONE_LETTERS_MAX: usize = 255;
 /// No messages are dropped.
 pub(crate) const NO_PACKET_FILTER: i32 = -1;
 
@@ -24,6 +26,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         announce_bus_port: config.cluster_announce_bus_port,
         announce_hostname: text(&config.cluster_announce_hostname),
         announce_human_name: text(&config.cluster_announce_human_nodename),
+        zone: text(&zone_name(&config.availability_zone)),
         announce_client: ClientAddress {
             ipv4: text(&config.cluster_announce_client_ipv4),
             ipv6: text(&config.cluster_announce_client_ipv6),
@@ -61,4 +64,13 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         logs_reports: matches!(config.loglevel, LogLevel::Debug | LogLevel::Verbose),
         drop_packet_filter: NO_PACKET_FILTER,
     }
+}
+
+/// Replaces the letters that the bus and nodes.conf refuse in a text.
+fn zone_name(zone: &str) -> String {
+    let is_separator = |letter: char| letter.is_whitespace() || letter.is_control() || letter == ',';
+    zone.chars()
+        .take(ZONE_LETTERS_MAX)
+        .map(|letter| if is_separator(letter) { '_' } else { letter })
+        .collect()
 }

@@ -96,6 +96,7 @@ mod tests {
             host: "127.0.0.1".into(),
             hostname: None,
             human_name: None,
+            zone: None,
             client: None,
             port: 6379,
             other_port: 0,

@@ -53,3 +53,18 @@ fn a_joining_node_learns_about_all_nodes() {
 fn stranger() -> Header {
     Header { sender: id(STRANGER), port: 7000, bus_port: 17000, config_epoch: 0, ..in_epoch(1, 0) }
 }
+
+#[test]
+fn zones_travel_in_gossip_and_survive_a_restart() {
+    let mut bench = Bench::new(0);
+    let extensions = Extensions { zone: Some("b=1".into()), shard_id: Some(id(1)), ..Extensions::default() };
+    bench.receive_on(bench.link(1), header(1), Body::Pong(Gossip { entries: Vec::new(), extensions }));
+    let of_redis = Extensions { shard_id: Some(id(2)), ..Extensions::default() };
+    let pong = Body::Pong(Gossip { entries: Vec::new(), extensions: of_redis });
+    bench.receive_on(bench.link(2), Header { shoal_version: 0, ..header(2) }, pong);
+    let outputs = bench.configure(ClusterConfig { zone: Some("a".into()), ..config() });
+    let told = outputs.gossip().filter(|(_, gossip)| gossip.extensions.zone.as_deref() == Some("a"));
+    assert_eq!(told.map(|(receiver, _)| receiver).collect::<Vec<_>>(), [1]);
+    bench.restart();
+    assert_eq!((bench.node(1).zone.as_deref(), bench.node(2).zone.as_deref()), (Some("b=1"), None));
+}
