@@ -21,14 +21,21 @@ pub(super) fn bump_config_epoch(state: &mut State) -> bool {
 /// Resolves a collision of two primaries with the same config epoch. The one with the smaller name takes a new epoch, so
 /// that finally all epochs differ. A node waits with this until its grants have ended. After a restart it would forget a
 /// grant, and its greater epoch would win against the new owner.
+///
+/// Between Shoal nodes, a primary without slots always gives way to an owner. The owner may return from a long absence, and
+/// with a new epoch it would take its slots back from its successor.
 pub(super) fn resolve_collision(state: &mut State, sender: NodeKey, header: &Header) {
     let Some(node) = state.node(sender) else { return };
     let me = state.me();
+    let is_mixed = header.shoal_version > 0
+        && state.config().announces_shoal
+        && me.has_slots() == header.slots.is_empty();
+    let gives_way = if is_mixed { !me.has_slots() } else { me.id < node.id };
     if header.config_epoch != me.config_epoch
         || node.config_epoch != me.config_epoch
         || !node.is_primary()
         || !me.is_primary()
-        || node.id <= me.id
+        || !gives_way
         || state.slots().has_grants()
     {
         return;

@@ -68,3 +68,25 @@ fn zones_travel_in_gossip_and_survive_a_restart() {
     bench.restart();
     assert_eq!((bench.node(1).zone.as_deref(), bench.node(2).zone.as_deref()), (Some("b=1"), None));
 }
+
+/// New nodes that meet each other first get small epochs, as the first primaries of the cluster have.
+#[test]
+fn an_owner_keeps_its_epoch_when_an_empty_node_has_the_same() {
+    let mut bench = Bench::new(0);
+    let empty = Header {
+        config_epoch: 1,
+        slots: Arc::default(),
+        primary: None,
+        flags: NodeFlags::PRIMARY,
+        ..header(5)
+    };
+    bench.receive_on(bench.link(5), empty, Body::Pong(Gossip::default()));
+    assert_eq!((bench.node(5).config_epoch, bench.me().config_epoch), (1, 1));
+
+    let mut bench = Bench::new(5);
+    bench.command(ClusterCommand::LeaveShard);
+    let owner = Header { config_epoch: 3, ..header(2) };
+    bench.machine.state.me_mut().config_epoch = 3;
+    bench.receive_on(bench.link(2), owner, Body::Pong(Gossip::default()));
+    assert_eq!(bench.me().config_epoch, 7);
+}
