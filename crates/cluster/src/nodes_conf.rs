@@ -512,7 +512,7 @@ mod tests {
         assert!(lines[0].contains(&format!(" 127.0.0.1:7000@17000,,shard-id={OTHER},nodename=blue myself,")));
         assert!(lines[1].contains(" 127.0.0.1:7001@17001 master "), "{text}");
         let addresses = format!(" clientAddresses {ME}{fields};{OTHER},client-ipv4=192.0.2.8");
-        assert!(lines[2].ends_with(&addresses), "{text}");
+        assert!(lines[2].ends_with(&format!("{addresses} availabilityZones {ME}=zone-1")), "{text}");
         assert_eq!(parse(&text), of_valkey_9);
     }
 
