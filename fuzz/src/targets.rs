@@ -40,6 +40,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "aof", run: aof::fuzz_aof },
     Target { name: "aof_manifest", run: aof_manifest },
     Target { name: "nodes_conf", run: nodes_conf },
+    Target { name: "coordination", run: shoal_cluster::coordination::fuzz_coordination },
     Target { name: "shared_settings", run: shoal_cluster::sharing::fuzz_settings },
     Target { name: "redis_conf", run: redis_conf },
     Target { name: "replication", run: replication },

@@ -21,6 +21,7 @@
 use crate::messages::{Message, Publication};
 use crate::nodes_conf::NodesConf;
 use crate::{ClusterCommand, ClusterConfig, ClusterView, CommandResult, LinkId, NodeId, SlotRanges, SlotSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The interval at which a node without changes sends its status.
@@ -165,6 +166,15 @@ pub enum NodeMessage {
         to: Vec<NodeId>,
         bytes: Arc<[u8]>,
     },
+    /// Send a message of [`crate::coordination`] to these nodes. It can get lost.
+    Coordination {
+        to: Vec<NodeId>,
+        bytes: Arc<[u8]>,
+    },
+    /// Like CLUSTER MEET, without a reply. [`MachineMessage::Met`] reports a success.
+    Meet(Contact),
+    /// Give the cluster this mark, unless it has one.
+    Mark(u64),
     /// The executor has stopped writes, as [`MachineMessage::PauseWrites`] requested. The replication stream ends here until
     /// writes resume. It does not even contain a PING.
     Paused {
@@ -202,6 +212,14 @@ pub enum NodeMessage {
     InheritSlots,
     /// CONFIG SET changed the configuration.
     ConfigChanged(Arc<ClusterConfig>),
+}
+
+/// An address at which a node may listen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Contact {
+    pub ip: IpAddr,
+    pub port: u16,
+    pub bus_port: u16,
 }
 
 /// The status of replication, as far as the state machine needs it.
@@ -277,6 +295,10 @@ pub enum MachineMessage {
     },
     /// A message of [`crate::sharing`]. The state machine itself answers with an empty one for a node that cannot.
     Sealed { from: NodeId, bytes: Arc<[u8]> },
+    /// A message of [`crate::coordination`].
+    Coordination { from: NodeId, bytes: Arc<[u8]> },
+    /// This node has answered a handshake at this address.
+    Met { contact: Contact, node: NodeId },
     /// Send a status as soon as the replication offset reaches this (a manual failover waits for it).
     ReportOffset { reach: u64 },
 }

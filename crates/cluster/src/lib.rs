@@ -23,6 +23,7 @@
 pub mod client_address;
 pub mod command;
 pub mod config;
+pub mod coordination;
 pub mod failure_reports;
 pub mod flags;
 pub mod host_address;
@@ -48,7 +49,7 @@ pub use failure_reports::FailureReports;
 pub use flags::NodeFlags;
 pub use host_address::HostAddress;
 pub use interface::{
-    Input, LogLevel, MachineMessage, NodeMessage, NodeOrder, NodeStatus, Output, PrimaryLink,
+    Contact, Input, LogLevel, MachineMessage, NodeMessage, NodeOrder, NodeStatus, Output, PrimaryLink,
 };
 pub use key_move::{KeyMove, MoveSide};
 pub use link_id::LinkId;

@@ -30,6 +30,7 @@ mod hand_over;
 mod health;
 mod key_moves;
 mod links;
+mod mark;
 mod migration;
 mod name_search;
 mod process_death;
@@ -62,6 +63,7 @@ use hand_over::HandOver;
 use health::Health;
 use key_moves::KeyMoves;
 use links::{Links, Peer};
+use mark::Mark;
 use restart::Step;
 use shoal_state_machine::{Machine, Monotonic, Now, Rng};
 use slot_claims::SlotClaims;
@@ -84,6 +86,7 @@ pub struct ClusterMachine {
     key_moves: KeyMoves,
     health: Health,
     announcements: Announcements,
+    mark: Mark,
 }
 
 impl Machine for ClusterMachine {
@@ -156,6 +159,7 @@ impl ClusterMachine {
             key_moves: KeyMoves::new(&mut state),
             health: Health::new(&state, saved.is_some_and(|saved| saved.had_keys)),
             announcements,
+            mark: Mark::new(saved.and_then(|saved| saved.mark)),
             state,
             rng,
         }
@@ -202,6 +206,7 @@ impl ClusterMachine {
         }
         let contents = |state: &State| NodesConf {
             had_keys: self.health.had_keys(),
+            mark: self.mark.own(),
             ..self.election.add_to(state, saved::nodes_conf(state))
         };
         for action in self.announcements.settle(&mut self.state, contents) {
@@ -358,6 +363,16 @@ impl ClusterMachine {
                 self.send(links::to_shard(&self.state), self.header(), Body::PublishShard(publication));
             }
             NodeMessage::Sealed { to, bytes } => self.send_sealed(&to, bytes),
+            NodeMessage::Coordination { to, bytes } => {
+                let links: Vec<_> =
+                    to.iter().filter_map(|id| state.open_link(state.nodes().find(id)?)).collect();
+                self.send(links, self.header(), Body::Coordination(bytes));
+            }
+            NodeMessage::Meet(contact) => self.begin_meeting(contact),
+            NodeMessage::Mark(mark) => {
+                self.mark.adopt(state, mark);
+                state.when_safe(Action::BroadcastPong);
+            }
             NodeMessage::Paused { ticket, offset } => {
                 if let Some(ping) = self.hand_over.on_paused(ticket, offset) {
                     let status = NodeStatus { replication_offset: offset, ..*self.health.status() };
@@ -387,6 +402,15 @@ impl ClusterMachine {
         if slots::denies_own_promotion(&self.state, header) || !self.links.admit(&mut self.state, link, body)
         {
             return;
+        }
+        if let Some(mark) = body.gossip().and_then(|gossip| gossip.extensions.mark) {
+            if self.mark.is_foreign(&mut self.state, header, mark) {
+                return self.links.close(&mut self.state, link);
+            }
+            // A stranger at a reused address does not make this node a part of its cluster.
+            if matches!(body, Body::Meet(_)) || self.links.expects(&self.state, link, header) {
+                self.mark.adopt(&mut self.state, mark);
+            }
         }
         let sender = self.links.identify(&mut self.state, link, header);
         if let Some(sender) = sender {
@@ -426,6 +450,12 @@ impl ClusterMachine {
             }
             Body::Sealed(bytes) => {
                 state.tell_executor(MachineMessage::Sealed { from: header.sender, bytes: bytes.clone() });
+            }
+            Body::Coordination(bytes) => {
+                state.tell_executor(MachineMessage::Coordination {
+                    from: header.sender,
+                    bytes: bytes.clone(),
+                });
             }
             Body::AuthRequest => {
                 let effects = self.election.on_vote_request(state, sender, header);
@@ -628,6 +658,9 @@ impl ClusterMachine {
     fn send_gossip(&mut self, link: LinkId, body: fn(messages::Gossip) -> Body, entries: Vec<GossipEntry>) {
         let (state, target) = (&self.state, self.links.node(link));
         let mut extensions = self.gossip.extensions_for(state, &mut self.rng, target);
+        let is_other_program = |node: &Node| !node.is_shoal && node.data_received.is_some();
+        extensions.mark =
+            self.mark.own().filter(|_| !target.and_then(|key| state.node(key)).is_some_and(is_other_program));
         if let Some(key) = target
             && let Some(node) = state.node(key)
         {
@@ -706,6 +739,7 @@ impl ClusterMachine {
             links_over_limit: counts.over_limit,
             manual_failover: self.election.is_manual() || self.hand_over.is_pausing(),
             restart: self.health.restart_stage(),
+            mark: self.mark.own(),
             config: state.config().clone(),
         }
     }

@@ -98,6 +98,8 @@ pub enum Body {
     Module,
     /// A message of [`crate::sharing`], in the form of a message between modules. It is empty if the sender shares no settings.
     Sealed(Arc<[u8]>),
+    /// A message of [`crate::coordination`], in the same form.
+    Coordination(Arc<[u8]>),
 }
 
 /// The data of PING, PONG and MEET.
@@ -143,6 +145,8 @@ pub struct Extensions {
     pub shard_id: Option<NodeId>,
     /// The address of the sender for clients. Valkey 8 has the extension for addresses. The one for ports comes from Shoal.
     pub client: Option<Arc<ClientAddress>>,
+    /// The mark of the sender's cluster, if that has a goal (Shoal).
+    pub mark: Option<u64>,
     /// The sender's `replica-priority`, if it is not the default (Shoal).
     pub replica_priority: Option<u32>,
     /// The sender's `durability` is not `async` (Shoal).
@@ -212,7 +216,7 @@ impl Body {
             Self::AuthAck => 6,
             Self::Update { .. } => 7,
             Self::ManualFailoverStart => 8,
-            Self::Module | Self::Sealed(_) => 9,
+            Self::Module | Self::Sealed(_) | Self::Coordination(_) => 9,
             Self::PublishShard(_) => 10,
         }
     }

@@ -35,6 +35,8 @@ const HAD_KEYS: &str = "hadKeys";
 /// Shoal's own variable for the addresses of nodes for clients. The format is `NODE,client-ipv4=ADDRESS,…`, separated by
 /// semicolons. The fields are those of Valkey 9.
 const CLIENT_ADDRESSES: &str = "clientAddresses";
+/// The variable for [`NodesConf::mark`].
+const MARK: &str = "clusterMark";
 /// Shoal's own variable for the zones of nodes. The format is `NODE=ZONE`, separated by commas.
 const ZONES: &str = "availabilityZones";
 
@@ -61,6 +63,8 @@ pub struct NodesConf {
     /// This node's votes, as pairs of the primary to replace and the replica. Contains only votes for elections whose result is
     /// not known.
     pub voted_against: Vec<(NodeId, NodeId)>,
+    /// The number by which the nodes of a cluster with a goal recognise each other.
+    pub mark: Option<u64>,
     /// Whether to write the auxiliary fields of 7.2.
     pub auxiliary: bool,
 }
@@ -172,6 +176,7 @@ impl NodesConf {
                     value if is("currentEpoch") => self.current_epoch = value,
                     value if is(NEVER_IN_STEP) => self.never_synced = value != 0,
                     value if is(HAD_KEYS) => self.had_keys = value != 0,
+                    value if is(MARK) => self.mark = Some(value),
                     value if is("lastVoteEpoch") => self.last_vote_epoch = value,
                     _ => {}
                 }
@@ -421,6 +426,9 @@ impl fmt::Display for NodesConf {
         for (index, (id, zone)) in with_zone.enumerate() {
             let before = if index == 0 { format!(" {ZONES} ") } else { ",".to_owned() };
             write!(formatter, "{before}{id}={zone}")?;
+        }
+        if let Some(mark) = self.mark {
+            write!(formatter, " {MARK} {mark}")?;
         }
         if self.had_keys {
             write!(formatter, " {HAD_KEYS} 1")?;

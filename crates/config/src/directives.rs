@@ -585,6 +585,11 @@ directives! {
     cluster_databases: u32 = 1, "cluster-databases", integer(1, INT), [IMMUTABLE NEWER];
     /// Whether the server is a node of a cluster.
     cluster_enabled: bool = false, "cluster-enabled", Kind::Bool, [IMMUTABLE];
+    /// Seconds after which a cluster with `cluster-join` forgets a lost node that it has replaced.
+    cluster_forget_after_seconds: u32 = 300, "cluster-forget-after", integer(1, INT), [NEWER];
+    /// The names of other nodes, as `NAME[:PORT],…`. With them, the cluster [founds and heals itself](healing.md). Only Shoal
+    /// has this directive.
+    cluster_join: String = String::new(), "cluster-join", Kind::OptionalText(crate::joining::check_addresses), [IMMUTABLE NEWER];
     /// The maximum number of bytes that wait on a bus link. 0 means no limit.
     cluster_link_sendbuf_limit_bytes: u64 = 0, "cluster-link-sendbuf-limit", memory(0, UNSIGNED_LONG), [] => bus;
     /// Whether nodes detect the crash of a primary immediately, instead of after the node timeout. Only Shoal has this
@@ -606,6 +611,10 @@ directives! {
     cluster_port: u16 = 0, "cluster-port", integer(0, 65535), [IMMUTABLE];
     /// The kind of node name that clients receive.
     cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip, "cluster-preferred-endpoint-type", Kind::Choice(EndpointType::WORDS), [] => cluster_addresses;
+    /// Seconds after which a spare takes the place of a lost node, with `cluster-join`.
+    cluster_replace_after_seconds: u32 = 10, "cluster-replace-after", integer(0, INT), [NEWER];
+    /// The number of replicas of each shard, with `cluster-join`.
+    cluster_replicas: u16 = 0, "cluster-replicas", integer(0, 8), [IMMUTABLE NEWER];
     /// Whether this replica never starts a failover automatically.
     cluster_replica_no_failover: bool = false, "cluster-replica-no-failover" / "cluster-slave-no-failover", Kind::Bool, [];
     /// The maximum age of a replica's data for a failover, in node timeouts. 0 means no limit.
@@ -624,11 +633,15 @@ directives! {
     cluster_slot_migration_max_rate_bytes: u64 = 0, "cluster-slot-migration-max-rate", memory(0, UNSIGNED_LONG), [NEWER];
     /// Whether one slot without an owner stops the whole cluster.
     cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Kind::Bool, [];
+    /// The number of shards, with `cluster-join`.
+    cluster_shards: u16 = 0, "cluster-shards", integer(0, 16384), [IMMUTABLE NEWER];
     /// Whether users, function libraries and the directives of `CLUSTER CONFIG SET` reach all nodes. Only Shoal has this directive.
     cluster_shared_settings: bool = false, "cluster-shared-settings", Kind::Bool, [IMMUTABLE NEWER];
     /// A random text of at least 16 characters, equal on all nodes. It authenticates and encrypts their links and
     /// the shared settings, also outside a cluster. Only Shoal has this directive.
     cluster_secret: Vec<u8> = Vec::new(), "cluster-secret", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
+    /// A file whose text replaces `cluster-secret` at the start. Without both, the variable `SHOAL_CLUSTER_SECRET` counts.
+    cluster_secret_file: String = String::new(), "cluster-secret-file", OPTIONAL, [IMMUTABLE NEWER];
     /// A second valid secret, while `cluster-secret` is being replaced.
     cluster_secret_previous: Vec<u8> = Vec::new(), "cluster-secret-previous", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
     /// Whether nodes without the secret are refused. With `auto`, a cluster refuses them once all its nodes have the secret.

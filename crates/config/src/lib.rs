@@ -22,6 +22,7 @@ mod comment;
 mod composite;
 mod directives;
 mod documentation;
+mod joining;
 mod kind;
 mod load;
 mod lookup;
@@ -53,6 +54,7 @@ pub use composite::{
     OutputBufferLimits, Percentiles, ReplicaOf, SavePoint, SavePoints, ShutdownOptions,
 };
 pub use directives::{Config, Directive, parse_version};
+pub use joining::JoinAddress;
 pub use kind::{Flags, Kind};
 pub use load::{FileAccess, FileDirectives, LoadError, Mode, RenamedCommand, SentinelLine, UserLine};
 pub use number::{format_memory, parse_memory};

@@ -63,6 +63,8 @@ pub struct FileDirectives {
     pub acl_text: Option<Vec<u8>>,
     /// The text of the file with the shared settings. It reaches the server in the same way.
     pub shared_text: Option<Vec<u8>>,
+    /// The text of the file with the goal of the cluster. It reaches the server in the same way.
+    pub goal_text: Option<Vec<u8>>,
     /// `sentinel` lines in their order, in Sentinel mode.
     pub sentinel_lines: Vec<SentinelLine>,
     /// The directives that have a line.
@@ -188,6 +190,9 @@ impl Config {
         loader.read(options, text.split_inclusive(|byte| *byte == b'\n').count() + 1)?;
         let on_disk = loader.on_disk.take().map(Arc::new);
         self.file.on_disk = on_disk;
+        if mode == Mode::Server {
+            self.apply_join_defaults()?;
+        }
         if self.cluster_enabled && self.replica_of.0.is_some() {
             return Err(LoadError::without_line("replicaof directive not allowed in cluster mode"));
         }

@@ -89,12 +89,12 @@ impl Config {
             self.rewrite_changes(&mut state, users, force);
             return state.finish();
         }
-        let default = Self::default();
+        let default = self.defaults();
         for row in DIRECTIVES {
             let is_left_out = self.is_left_out(row);
             let mut lines =
                 if is_left_out { Vec::new() } else { (row.rewrite)(self, row.name, &default, &row.kind) };
-            lines.iter_mut().for_each(|line| line.is_forced |= force);
+            lines.iter_mut().for_each(|line| line.is_forced |= force || self.is_required(row));
             state.write(row.name, lines);
         }
         if let Some(users) = users {
@@ -135,6 +135,11 @@ impl Config {
     }
 
     /// Whether the configuration file must not contain this directive. In a cluster, nodes.conf contains the primary of the node.
+    /// Whether the server does not start without a line for this directive.
+    fn is_required(&self, row: &Directive) -> bool {
+        row.name == "cluster-replicas" && self.joins_cluster()
+    }
+
     fn is_left_out(&self, row: &Directive) -> bool {
         row.name == "replicaof" && self.cluster_enabled
     }

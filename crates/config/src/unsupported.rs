@@ -15,6 +15,12 @@ pub(crate) const SECRET_MIN_BYTES: usize = 16;
 
 const UNSUPPORTED: &[Unsupported] = &[
     Unsupported {
+        directive: "cluster-join",
+        is_set: |config| config.joins_cluster() && config.cluster_secret.len() < SECRET_MIN_BYTES,
+        reason: "Each program that reaches the bus could join. Give all nodes the same random text of at least 16 \
+            characters, in cluster-secret-file or in the variable SHOAL_CLUSTER_SECRET",
+    },
+    Unsupported {
         directive: "cluster-shared-settings",
         is_set: |config| config.shares_settings() && config.cluster_secret.len() < SECRET_MIN_BYTES,
         reason: "Each program that reaches the bus could add users. Set cluster-secret to the same random text of at least 16 \

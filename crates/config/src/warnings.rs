@@ -75,6 +75,11 @@ impl Config {
             {
                 "It needs at least 16 characters."
             }
+            "cluster-shards" | "cluster-replicas" | "cluster-replace-after" | "cluster-forget-after"
+                if !self.joins_cluster() =>
+            {
+                "cluster-join is not set."
+            }
             "tls-cert-file" | "tls-auth-clients" if !uses_tls => "tls-port is not set.",
             _ => without_effect::reason(name)?,
         };

@@ -16,7 +16,9 @@ const THREADS_MAX: usize = 256;
 /// The maximum number of names without an answer. Further names fail at once.
 const NAMES_MAX: usize = 10_000;
 /// The maximum number of addresses in an answer.
-const ADDRESSES_MAX: usize = 16;
+const ADDRESSES_MAX: usize = 1024;
+/// The maximum number of addresses that one connection tries.
+const TRIED_MAX: usize = 16;
 
 /// The result of a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,13 +34,18 @@ impl Resolved {
         self.found.as_ref().ok()?.first().map(SocketAddr::ip)
     }
 
-    /// All addresses with this port, in the order that the system prefers.
+    pub fn ips(&self) -> impl Iterator<Item = IpAddr> {
+        self.found.iter().flatten().map(SocketAddr::ip)
+    }
+
+    /// The first addresses with this port, in the order that the system prefers.
     ///
     /// # Errors
     /// The lookup has failed. The text names the host.
     pub fn addresses(&self, port: u16) -> io::Result<Vec<SocketAddr>> {
         let failed = |reason| io::Error::other(format!("{}: {reason}", self.name));
         let mut addresses = self.found.clone().map_err(failed)?;
+        addresses.truncate(TRIED_MAX);
         addresses.iter_mut().for_each(|address| address.set_port(port));
         Ok(addresses)
     }

@@ -1,7 +1,7 @@
 //! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
 
 use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, NO_MAJORITY, end_blocking};
-use crate::cluster::{ClusterState, Forwarding, SharedSettings};
+use crate::cluster::{ClusterState, Forwarding, Healing, SharedSettings, heal};
 use crate::commands::info;
 use crate::commands::is_implemented;
 use crate::cron::Cron;
@@ -364,6 +364,7 @@ impl Node {
         if base.core.config.shares_settings() {
             cluster.shared = Some(Box::new(SharedSettings::new(&mut base.core, base.rng.next_u64())?));
         }
+        cluster.healing = Healing::new(&mut base.core.config);
         cluster.forwarding = Forwarding::new(&base.core.config, now, seed);
         Ok(Self {
             expiry: Expiry::default(),
@@ -577,6 +578,8 @@ impl Node {
             }
             cluster.claims.review(below);
             cluster.shared.iter_mut().for_each(|shared| shared.tick(below));
+            let is_stopping = shutdown.remaining_ms(below.now).is_some();
+            heal(below, cluster, persistence, replication, is_stopping);
             cluster.report(below, replication);
         });
     }

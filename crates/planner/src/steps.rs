@@ -160,7 +160,10 @@ fn node_to_forget<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {
     if !are_whole || !shards.is_founded() {
         return None;
     }
-    let is_due = |node: &&Node| node.lost_for_ms >= Some(goal.forget_after_ms);
+    let is_due = |node: &&Node| {
+        node.lost_for_ms
+            >= Some(if shards.stays(node) { goal.forget_after_ms } else { goal.replace_after_ms })
+    };
     layout.nodes.iter().filter(is_due).find(|node| layout.replicas(node).all(Node::is_lost))
 }
 

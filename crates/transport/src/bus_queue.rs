@@ -86,7 +86,9 @@ impl BusReceiver {
 fn published_bytes(message: &ToBus) -> usize {
     match message {
         ToBus::Message(NodeMessage::Published { publication, .. }) => publication_bytes(publication),
-        ToBus::Message(NodeMessage::Sealed { bytes, .. }) => bytes.len() + size_of::<ToBus>(),
+        ToBus::Message(NodeMessage::Sealed { bytes, .. } | NodeMessage::Coordination { bytes, .. }) => {
+            bytes.len() + size_of::<ToBus>()
+        }
         _ => 0,
     }
 }

@@ -13,7 +13,7 @@ use shoal_state_machine::Monotonic;
 use shoal_tls::{SecretStream, SharedTls, TlsStream, Traffic};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// The time after which an unused connection is closed.
@@ -79,6 +79,11 @@ impl Exchanges {
     pub fn is_looking_up(&mut self, now: Monotonic, host: &str, port: u16, timeout_ms: u64) -> bool {
         !self.connections.contains_key(&(host.to_owned(), port))
             && self.names.is_pending(now, host, timeout_ms)
+    }
+
+    /// All addresses of a name, or `None` while its lookup runs.
+    pub fn addresses(&mut self, now: Monotonic, host: &str) -> Option<Vec<IpAddr>> {
+        self.names.all_addresses(now, host)
     }
 
     /// Whether a lookup has ended or timed out since the last call.

@@ -157,7 +157,9 @@ fn published_bytes(event: &BusEvent) -> Option<usize> {
         BusEvent::ToNode(MachineMessage::DeliverPublish { publication, .. }) => {
             Some(publication_bytes(publication))
         }
-        BusEvent::ToNode(MachineMessage::Sealed { bytes, .. }) => Some(bytes.len() + size_of::<BusEvent>()),
+        BusEvent::ToNode(
+            MachineMessage::Sealed { bytes, .. } | MachineMessage::Coordination { bytes, .. },
+        ) => Some(bytes.len() + size_of::<BusEvent>()),
         _ => None,
     }
 }

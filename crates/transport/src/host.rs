@@ -316,6 +316,10 @@ impl Remote for ShellHost {
         self.exchanges.is_looking_up(self.clock.monotonic(), host, port, timeout_ms)
     }
 
+    fn addresses(&mut self, host: &str) -> Option<Vec<std::net::IpAddr>> {
+        self.exchanges.addresses(self.clock.monotonic(), host)
+    }
+
     fn open(&mut self, host: &str, port: u16, timeout_ms: u64) -> Result<bool, String> {
         self.exchanges.open(self.clock.monotonic(), host, port, timeout_ms)
     }

@@ -108,7 +108,10 @@ impl NodeModel {
                 MachineMessage::EpochAgreed { ticket, epoch } => self.migrations.agreed.push((ticket, epoch)),
                 MachineMessage::Reclaimed { slots } => self.migrations.reclaimed(&slots),
                 MachineMessage::ReportOffset { reach } => self.report_at = Some(reach),
-                MachineMessage::DeliverPublish { .. } | MachineMessage::Sealed { .. } => {}
+                MachineMessage::DeliverPublish { .. }
+                | MachineMessage::Sealed { .. }
+                | MachineMessage::Coordination { .. }
+                | MachineMessage::Met { .. } => {}
             }
         }
     }

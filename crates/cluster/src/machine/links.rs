@@ -12,7 +12,7 @@ use super::state::State;
 use crate::messages::{Body, Header, MESSAGE_TYPES, Message};
 use crate::tables::Node;
 use crate::view::{LinkFacts, NodeFacts, NodeKey};
-use crate::{HostAddress, LinkId, LogLevel, NodeFlags, Output};
+use crate::{Contact, HostAddress, LinkId, LogLevel, MachineMessage, NodeFlags, Output};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -229,6 +229,12 @@ impl Links {
         Some(sender)
     }
 
+    /// Whether the sender of a message is a known node, or answers a handshake.
+    pub fn expects(&self, state: &State, link: LinkId, header: &Header) -> bool {
+        let is_handshake = self.node(link).and_then(|key| state.node(key)).is_some_and(Node::is_in_handshake);
+        is_handshake || state.nodes().find(&header.sender).is_some()
+    }
+
     /// Checks whether the peer on an outgoing link is the expected node.
     pub fn check_peer(&mut self, state: &mut State, link: LinkId, header: &Header) -> Peer {
         if link.is_accepted() {
@@ -237,8 +243,14 @@ impl Links {
         let Some(key) = self.node(link) else { return Peer::Wrong(None) };
         let Some(node) = state.node(key) else { return Peer::Wrong(None) };
         if node.is_in_handshake() {
+            let contact =
+                node.host.parse().map(|ip| Contact { ip, port: node.port, bus_port: node.bus_port });
+            let node_host = node.host.clone();
+            if let Ok(contact) = contact {
+                state.tell_executor(MachineMessage::Met { contact, node: header.sender });
+            }
             if let Some(sender) = state.nodes().find(&header.sender) {
-                let host = header.announced_host.clone().map_or_else(|| node.host.clone(), HostAddress::from);
+                let host = header.announced_host.clone().map_or(node_host, HostAddress::from);
                 let id = header.sender;
                 let text = format!("Handshake: we already know node {id}, updating the address if needed.");
                 state.log(LogLevel::Verbose, text);

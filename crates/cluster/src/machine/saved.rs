@@ -83,6 +83,7 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         voted_against: Vec::new(),
         never_synced: false,
         had_keys: false,
+        mark: None,
         auxiliary: !state.config().nodes_conf_without_auxiliary,
     }
 }

@@ -93,6 +93,8 @@ pub struct ClusterView {
     /// Whether a manual failover is running. Meanwhile replicas must not vote or be elected.
     pub manual_failover: bool,
     pub restart: RestartStage,
+    /// The number by which the nodes of a cluster with a goal recognise each other.
+    pub mark: Option<u64>,
     /// The configuration in force.
     pub config: Arc<ClusterConfig>,
 }

@@ -1,12 +1,12 @@
 //! Decodes messages from bytes.
 
 use super::{
-    EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORT,
-    EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_COPY, EXTENSION_DURABLE,
-    EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE, EXTENSION_PAUSE,
-    EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, EXTENSION_ZONE,
-    FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE,
-    SIGNATURE, WireError,
+    COORDINATION_MODULE, EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6,
+    EXTENSION_CLIENT_PORT, EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_COPY,
+    EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE,
+    EXTENSION_MARK, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID,
+    EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
+    HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE, WireError,
 };
 use crate::messages::{
     Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, ReplicaCopy,
@@ -196,6 +196,7 @@ fn extension_data(
         EXTENSION_CLIENT_TLS_PORT => client.tls_port = data.padded_port()?,
         EXTENSION_CLIENT_PORTS => (client.port, client.tls_port) = (data.u16()?, data.u16()?),
         EXTENSION_PRIORITY => extensions.replica_priority = Some(data.u32()?),
+        EXTENSION_MARK => extensions.mark = Some(data.u64()?),
         EXTENSION_DURABLE => extensions.is_durable = true,
         EXTENSION_RELIEF => extensions.wants_relief = true,
         EXTENSION_TAKE_OVER => extensions.take_over = true,
@@ -254,11 +255,15 @@ fn publication(reader: &mut Reader<'_>) -> Result<Publication, WireError> {
 /// Reads a message between modules. It consists of the module id (8 bytes), a length (4), a type (1) and data
 /// of that length.
 fn module(reader: &mut Reader<'_>) -> Result<Body, WireError> {
-    let is_sealed = reader.take(8)? == SEALED_MODULE;
+    let module = reader.array()?;
     let length = reader.u32()? as usize;
     reader.take(1)?;
     let data = reader.take(length)?;
-    Ok(if is_sealed { Body::Sealed(data.into()) } else { Body::Module })
+    Ok(match module {
+        SEALED_MODULE => Body::Sealed(data.into()),
+        COORDINATION_MODULE => Body::Coordination(data.into()),
+        _ => Body::Module,
+    })
 }
 
 pub(super) struct Reader<'a> {

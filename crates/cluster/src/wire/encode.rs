@@ -3,9 +3,9 @@
 use super::{
     EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORTS, EXTENSION_COPY,
     EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE,
-    EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER,
-    EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH,
-    LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
+    EXTENSION_MARK, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID,
+    EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
+    HEADER_LENGTH, HOST_LENGTH, LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
 };
 use crate::messages::{Body, Extensions, Gossip, GossipEntry, Message, Publication};
 
@@ -62,12 +62,8 @@ fn body(bytes: &mut Vec<u8>, message: &Message) -> (usize, u16) {
         }
         // Module id, length zero, type and the three bytes that close the fixed part.
         Body::Module => bytes.extend_from_slice(&[0; 13]),
-        Body::Sealed(data) => {
-            bytes.extend_from_slice(&super::SEALED_MODULE);
-            bytes.extend_from_slice(&(data.len() as u32).to_be_bytes());
-            bytes.push(0);
-            bytes.extend_from_slice(data);
-        }
+        Body::Sealed(data) => module(bytes, super::SEALED_MODULE, data),
+        Body::Coordination(data) => module(bytes, super::COORDINATION_MODULE, data),
         Body::AuthRequest | Body::AuthAck | Body::ManualFailoverStart => {}
     }
     (bytes.len() - begins, extensions_count)
@@ -79,7 +75,7 @@ fn body_capacity(body: &Body) -> usize {
         Body::Publish(publication) | Body::PublishShard(publication) => {
             8 + publication.channel.len() + publication.message.len()
         }
-        Body::Sealed(data) => 13 + data.len(),
+        Body::Sealed(data) | Body::Coordination(data) => 13 + data.len(),
         Body::Update { .. } => 2096,
         _ => 40,
     }
@@ -166,6 +162,13 @@ fn gossip_entry(bytes: &mut Vec<u8>, entry: &GossipEntry) {
     bytes.extend_from_slice(&[0; 2]);
 }
 
+fn module(bytes: &mut Vec<u8>, id: [u8; 8], data: &[u8]) {
+    bytes.extend_from_slice(&id);
+    bytes.extend_from_slice(&(data.len() as u32).to_be_bytes());
+    bytes.push(0);
+    bytes.extend_from_slice(data);
+}
+
 fn publish(bytes: &mut Vec<u8>, publication: &Publication) {
     for part in [&publication.channel, &publication.message] {
         bytes.extend_from_slice(&u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
@@ -213,6 +216,9 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
         if (client.port, client.tls_port) != (0, 0) {
             append(EXTENSION_CLIENT_PORTS, &[&client.port.to_be_bytes(), &client.tls_port.to_be_bytes()]);
         }
+    }
+    if let Some(mark) = extensions.mark {
+        append(EXTENSION_MARK, &[&mark.to_be_bytes()]);
     }
     if let Some(priority) = extensions.replica_priority {
         append(EXTENSION_PRIORITY, &[&priority.to_be_bytes()]);

@@ -41,6 +41,8 @@ pub const REPORTS_COPY_VERSION: u8 = 5;
 pub const SEALED_VERSION: u8 = 6;
 /// The module id of sealed messages.
 const SEALED_MODULE: [u8; 8] = *b"shoalset";
+/// The module id of the messages about the goal.
+const COORDINATION_MODULE: [u8; 8] = *b"shoalgol";
 pub const LIGHT_HEADER_LENGTH: usize = 48;
 /// The type number of a light message is this value combined with the type of the message.
 const LIGHT_KIND: u16 = 0x5300;
@@ -75,6 +77,7 @@ const EXTENSION_DURABLE: u16 = 0x5306;
 const EXTENSION_PAUSE: u16 = 0x5307;
 const EXTENSION_RELIEF: u16 = 0x5308;
 const EXTENSION_KEY_MOVE: u16 = 0x5310;
+const EXTENSION_MARK: u16 = 0x5311;
 
 /// The reasons why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

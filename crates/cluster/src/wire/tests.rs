@@ -64,6 +64,7 @@ fn bodies() -> Vec<Body> {
         hostname: Some("host.example".into()),
         human_name: Some("blue".into()),
         zone: Some("west-1".into()),
+        mark: Some(77),
         forgotten: vec![(name(b'f'), 60)],
         client: client(),
         shard_id: Some(name(b'e')),

@@ -1,5 +1,5 @@
 //! The recent changes of the cluster, for `CLUSTER EVENTS`. The events are the differences between two successive views of
-//! this node, with their causes.
+//! this node, with their causes, and the steps towards a goal.
 
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{ClusterView, NodeFlags, NodeId};
@@ -15,7 +15,7 @@ pub(crate) struct ClusterEvent {
     pub id: u64,
     /// Milliseconds since 1970.
     pub at_ms: u64,
-    /// `joined`, `left`, `suspected`, `failed`, `recovered`, `role`, `address`, `slots`, `epoch` or `state`.
+    /// `joined`, `left`, `suspected`, `failed`, `recovered`, `role`, `address`, `slots`, `epoch`, `state` or `step`.
     pub kind: &'static str,
     pub node: NodeId,
     /// A description of the change.
@@ -37,23 +37,20 @@ impl ClusterEvents {
 
     /// Records the differences between two views.
     pub fn record(&mut self, now: Now, old: &ClusterView, new: &ClusterView) {
-        for (kind, node, what, why) in differences(old, new) {
-            self.count += 1;
-            if self.events.len() == EVENTS_MAX {
-                self.events.pop_front();
-            }
-            self.events.push_back(ClusterEvent {
-                id: self.count,
-                at_ms: now.unix_ms(),
-                kind,
-                node,
-                what,
-                why,
-            });
+        differences(old, new).into_iter().for_each(|difference| self.add(now, difference));
+    }
+
+    pub fn add(&mut self, now: Now, difference: Difference) {
+        let (kind, node, what, why) = difference;
+        self.count += 1;
+        if self.events.len() == EVENTS_MAX {
+            self.events.pop_front();
         }
+        self.events.push_back(ClusterEvent { id: self.count, at_ms: now.unix_ms(), kind, node, what, why });
     }
 }
 
+/// The kind of an event, its node, its description and its reason.
 type Difference = (&'static str, NodeId, String, String);
 
 fn differences(old: &ClusterView, new: &ClusterView) -> Vec<Difference> {

@@ -5,6 +5,7 @@ mod claims;
 mod events;
 mod fences;
 mod forwarding;
+mod healing;
 mod leftovers;
 mod routing;
 mod shared;
@@ -13,6 +14,7 @@ mod slot_stats;
 mod targets;
 
 pub(crate) use forwarding::{Forwarding, Place};
+pub(crate) use healing::{Healing, heal};
 pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint, has_one_key, selected_by};
 pub use shared::apply_saved_directives;
 pub(crate) use shared::{Knowledge, SharedSettings, UNINFORMED};
@@ -56,6 +58,8 @@ pub(crate) struct ClusterState {
     leftovers: Leftovers,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
+    /// `None` without `cluster-join`.
+    pub healing: Option<Box<Healing>>,
     /// `None` without `cluster-forwarding`.
     pub forwarding: Option<Box<Forwarding>>,
     /// The last report to the cluster state machine, and its time.
@@ -158,6 +162,16 @@ impl ClusterState {
                     .cluster_bus()
                     .notify(NodeMessage::Sealed { to: vec![from], bytes: Arc::default() }),
             },
+            MachineMessage::Coordination { from, bytes } => {
+                if let Some(healing) = &mut self.healing {
+                    healing.coordination.receive(below.now.monotonic, from, &bytes);
+                }
+            }
+            MachineMessage::Met { contact, node } => {
+                self.healing
+                    .iter_mut()
+                    .for_each(|healing| healing.coordination.record_meeting(contact, node));
+            }
             MachineMessage::ReportOffset { reach } => {
                 self.report_at_offset = Some(reach);
                 self.report(below, replication);

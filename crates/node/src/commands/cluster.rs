@@ -5,6 +5,7 @@ use crate::context::NodeContext;
 use crate::host::BusTraffic;
 use crate::node::Parts;
 use shoal_cluster::command::{NodeName, SetSlotAction};
+use shoal_cluster::coordination::{Coordination, Work};
 use shoal_cluster::view::{NodeFacts, ViewRole};
 use shoal_cluster::{
     ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags,
@@ -230,6 +231,8 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     arguments.finish()?;
     let database_is_empty = context.keys().is_empty();
     run(context, ClusterCommand::Reset { kind, database_is_empty })?;
+    let Parts { below, cluster, .. } = &mut context.parts();
+    cluster.healing.as_mut().and_then(|healing| healing.turn(below, Work::default(), Coordination::reset));
     context.node.replication.quorum.start_again(context.now.monotonic);
     Ok(())
 }
@@ -528,6 +531,8 @@ pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         "    Some keys of the selected database that this node has in a slot.",
         "GETSLOTMIGRATIONS",
         "    Migrations of slots to and from this node, now and in the past.",
+        "GOAL [PAUSE|RESUME|SET [SHARDS <count>] [REPLICAS <count>] [LEAVING <count> <node-id> ...]]",
+        "    Show or change the goal of a cluster that heals itself.",
         "INFO",
         "    How the cluster is doing.",
         "KEYSLOT <key>",

@@ -3,6 +3,7 @@
 mod acl;
 mod client;
 mod cluster;
+mod cluster_goal;
 mod cluster_insight;
 mod config;
 mod connection;

@@ -20,6 +20,7 @@ use shoal_store::mover::Heap;
 use shoal_store::snapshot::SnapshotOptions;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// A walk copies this many bytes in much less than a millisecond.
 pub(crate) const SLICE_BYTES: u64 = 64 * 1024;
@@ -206,7 +207,7 @@ impl BusBytes {
         self.all += bytes as u64;
         match body {
             Body::Publish(_) | Body::PublishShard(_) => self.pubsub += bytes as u64,
-            Body::Module | Body::Sealed(_) => self.module += bytes as u64,
+            Body::Module | Body::Sealed(_) | Body::Coordination(_) => self.module += bytes as u64,
             _ => {}
         }
     }
@@ -575,6 +576,11 @@ pub trait Remote {
     /// Whether [`Remote::open`] would wait for a name server. The shell then calls `Node::lookup_ended`, at the latest after
     /// the timeout.
     fn is_looking_up(&mut self, host: &str, port: u16, timeout_ms: u64) -> bool;
+
+    /// Returns all addresses of a name, or `None` while the name server is being asked. Never waits.
+    fn addresses(&mut self, host: &str) -> Option<Vec<IpAddr>> {
+        Some(host.parse().into_iter().collect())
+    }
 
     /// Connects to another server, or reuses the connection of an earlier exchange. Returns true if the connection is new.
     ///

@@ -133,6 +133,7 @@ mod tests {
             manual_failover: false,
             key_moves: Default::default(),
             restart: shoal_cluster::view::RestartStage::Settled,
+            mark: None,
             config: Arc::new(ClusterConfig::default()),
         };
         MachineMessage::View { view: Arc::new(view), orders: Vec::new() }

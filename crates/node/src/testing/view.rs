@@ -66,6 +66,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
         manual_failover: false,
         key_moves: Default::default(),
         restart: shoal_cluster::view::RestartStage::Settled,
+        mark: None,
         config: Arc::default(),
     }
 }

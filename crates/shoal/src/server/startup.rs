@@ -311,14 +311,19 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
     if let Some(message) = disk.failure {
         return Err(log_error(message));
     }
-    let checked = loaded.and_then(|()| match run.mode {
+    loaded.map_err(|error| say_error(&error))?;
+    read_secret(&mut config).map_err(log_error)?;
+    let checked = match run.mode {
         Mode::Server => config.check_supported(),
         Mode::Sentinel => sentinel::state::read(&config).map(drop),
-    });
+    };
     checked.map_err(|error| say_error(&error))?;
     if !config.aclfile.is_empty() {
         let failed = |message| log_error(format!("Aborting Redis startup because of ACL errors: {message}"));
         config.file.acl_text = Some(read_file(Path::new(&config.aclfile)).map_err(failed)?);
+    }
+    if run.mode == Mode::Server && config.joins_cluster() {
+        config.file.goal_text = read_if_present(&config.goal_file(), "the goal").map_err(log_error)?;
     }
     if run.mode == Mode::Server && config.shares_settings() {
         read_shared_settings(&mut config).map_err(log_error)?;
@@ -332,15 +337,34 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
     Ok(config)
 }
 
-fn read_shared_settings(config: &mut Config) -> Result<(), String> {
-    let path = config.shared_settings_file();
-    config.file.shared_text = match std::fs::read(&path) {
-        Ok(text) => Some(text),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => {
-            return Err(format!("Cannot read the shared settings in {path}: {}", error_text(&error)));
-        }
+/// Takes the secret of the cluster from its file or from the environment. Editors add white space and a byte order mark.
+fn read_secret(config: &mut Config) -> Result<(), String> {
+    let path = &config.cluster_secret_file;
+    let text = if !path.is_empty() {
+        read_if_present(path, "the secret")?
+            .ok_or_else(|| format!("The cluster-secret-file {path} does not exist"))?
+    } else if let Some(text) =
+        env::var_os("SHOAL_CLUSTER_SECRET").filter(|_| config.cluster_secret.is_empty())
+    {
+        text.into_vec()
+    } else {
+        return Ok(());
     };
+    config.cluster_secret = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text).trim_ascii().to_vec();
+    config.file.given.insert("cluster-secret");
+    Ok(())
+}
+
+fn read_if_present(path: &str, what: &str) -> Result<Option<Vec<u8>>, String> {
+    match std::fs::read(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("Cannot read {what} in {path}: {}", error_text(&error))),
+    }
+}
+
+fn read_shared_settings(config: &mut Config) -> Result<(), String> {
+    config.file.shared_text = read_if_present(&config.shared_settings_file(), "the shared settings")?;
     for warning in shoal_node::apply_saved_directives(config)? {
         log_line!(Warning, "{warning}");
     }

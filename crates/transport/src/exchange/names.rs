@@ -1,4 +1,4 @@
-//! The addresses of MIGRATE's targets. Only the client of the command waits for a lookup.
+//! The addresses of MIGRATE's targets and of `cluster-join`. Only the client of the command waits for a lookup.
 
 use shoal_event_loop::{Resolved, Resolver};
 use shoal_state_machine::Monotonic;
@@ -70,6 +70,16 @@ impl TargetNames {
             }
             let answer = self.resolver.wait_for_answer(limit.saturating_sub(began.elapsed()));
             self.record(now, answer.ok_or(io::ErrorKind::TimedOut)?);
+        }
+    }
+
+    /// Begins a lookup if one is necessary. Returns all addresses once it has ended, and none if it has failed.
+    pub fn all_addresses(&mut self, now: Monotonic, name: &str) -> Option<Vec<IpAddr>> {
+        self.left_ms(now, name, 0);
+        match self.lookups.get(name) {
+            Some(Lookup::Running { .. }) => None,
+            Some(Lookup::Ended { answer, .. }) => Some(answer.ips().collect()),
+            None => Some(name.parse().into_iter().collect()),
         }
     }
 

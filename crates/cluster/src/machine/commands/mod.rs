@@ -3,6 +3,7 @@
 mod slots;
 
 use super::effects::{Action, Check, Effect, Save};
+use super::mark::Mark;
 use super::slots::set_as_primary;
 use super::{ClusterMachine, epochs, gossip, key_moves};
 use crate::command::{NodeName, unknown_node};
@@ -11,8 +12,8 @@ use crate::messages::Body;
 use crate::tables::{Node, SlotTable};
 use crate::view::NodeKey;
 use crate::{
-    ClusterCommand, CommandReply, CommandResult, FailoverKind, HostAddress, LogLevel, NodeFlags, NodeId,
-    NodeOrder, ResetKind,
+    ClusterCommand, CommandReply, CommandResult, Contact, FailoverKind, HostAddress, LogLevel, NodeFlags,
+    NodeId, NodeOrder, ResetKind,
 };
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -108,12 +109,17 @@ impl ClusterMachine {
         let address: IpAddr = host.parse().map_err(|_| invalid())?;
         let bus_port = bus_port.unwrap_or(port.saturating_add(i64::from(BUS_PORT_OFFSET)));
         let check = |port: i64| u16::try_from(port).ok().filter(|&port| port > 0).ok_or_else(invalid);
-        let (host, ports) = (HostAddress::from(address.to_string()), (check(port)?, 0, check(bus_port)?));
+        self.begin_meeting(Contact { ip: address, port: check(port)?, bus_port: check(bus_port)? });
+        Ok(())
+    }
+
+    pub(super) fn begin_meeting(&mut self, contact: Contact) {
+        let host = HostAddress::from(contact.ip.to_string());
+        let ports = (contact.port, 0, contact.bus_port);
         let added = gossip::begin_handshake(&mut self.state, &mut self.rng, host, ports, NodeFlags::MEET);
         if let Some(key) = added.filter(|_| !self.state.is_silent()) {
             self.links.connect(&mut self.state, key);
         }
-        Ok(())
     }
 
     fn replicate(&mut self, name: &NodeName, database_is_empty: bool) -> Outcome {
@@ -170,6 +176,7 @@ impl ClusterMachine {
         self.leave_shard();
         self.hand_over.end_pause(&mut self.state);
         self.state.change_slots(SlotTable::reset);
+        self.mark = Mark::default();
         for key in self.state.nodes().keys() {
             self.remove_node(key);
         }

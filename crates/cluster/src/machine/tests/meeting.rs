@@ -90,3 +90,24 @@ fn an_owner_keeps_its_epoch_when_an_empty_node_has_the_same() {
     bench.receive_on(bench.link(2), owner, Body::Pong(Gossip::default()));
     assert_eq!(bench.me().config_epoch, 7);
 }
+
+#[test]
+fn a_node_keeps_its_first_mark_and_ignores_other_clusters() {
+    let marked = |mark| Gossip {
+        entries: Vec::new(),
+        extensions: Extensions { mark: Some(mark), ..Extensions::default() },
+    };
+    let mut bench = Bench::new(0);
+    let link = bench.accept(100, "10.0.0.9", "10.0.0.0");
+    bench.receive_on(link, stranger(), Body::Ping(marked(5)));
+    assert_eq!(bench.machine.mark.own(), None, "a stranger's ping gives no mark");
+    bench.receive_on(bench.link(1), header(1), Body::Pong(marked(7)));
+    bench.restart();
+    let link = bench.accept(100, "10.0.0.9", "10.0.0.0");
+    let outputs = bench.receive_on(link, stranger(), Body::Meet(marked(5)));
+    assert_eq!(pick!(outputs.all, Output::Close { link } => *link), [link]);
+    assert_eq!((outputs.messages.len(), bench.machine.state.nodes().len()), (0, 6));
+    let link = bench.accept(101, "10.0.0.9", "10.0.0.0");
+    let outputs = bench.receive_on(link, stranger(), Body::Meet(marked(7)));
+    assert_eq!(outputs.gossip().map(|(_, gossip)| gossip.extensions.mark).collect::<Vec<_>>(), [Some(7)]);
+}

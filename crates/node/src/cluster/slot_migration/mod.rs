@@ -624,7 +624,7 @@ impl Migrations {
         }
     }
 
-    fn running_count(&self) -> usize {
+    pub fn running_count(&self) -> usize {
         self.exports.len() + self.imports.len() + self.invitations.facts().count()
     }
 

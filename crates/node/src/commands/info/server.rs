@@ -86,6 +86,14 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
     if let Some(forwarding) = &facts.node.cluster.forwarding {
         forwarding.info(&facts.node.base, lines);
     }
+    if let Some(healing) = &facts.node.cluster.healing {
+        let (state, detail) = healing.coordination.state(facts.now.monotonic);
+        lines.field("cluster_goal_state", state.word());
+        lines.field("cluster_goal_detail", detail);
+        lines.field("cluster_goal_shards", healing.size(config).shards);
+        lines.field("cluster_goal_replicas", healing.size(config).replicas);
+        lines.field("cluster_goal_placed", u8::from(healing.coordination.is_placed()));
+    }
     if let Some(shared) = &facts.node.cluster.shared {
         lines.field("shared_settings_informed", u8::from(shared.knowledge() == Knowledge::Informed));
         lines.field("shared_settings_bytes", shared.table().size_bytes());

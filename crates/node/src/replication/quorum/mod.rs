@@ -146,6 +146,28 @@ impl Quorum {
         self.is_candidate() || self.leading().is_some_and(|leading| !leading.has_majority())
     }
 
+    /// Whether this node is a member in step, or leads a majority whose members do not change.
+    pub fn is_settled(&self, config: &Config) -> bool {
+        let seat = self.own.as_ref().map(|own| &own.seat);
+        match &self.role {
+            _ if config.durability == Durability::Async => true,
+            Role::Follower(following) => {
+                following.follows_async()
+                    || following.is_in_step() && seat.is_some_and(Seat::is_complete_member)
+            }
+            Role::Leader(leading) => {
+                leading.has_majority()
+                    && seat.and_then(Seat::members).is_some_and(|members| members.previous.is_empty())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether absent members may have confirmed writes that this primary lacks. One of two confirms none alone.
+    pub fn needs_absent_members(&self) -> bool {
+        self.is_candidate() || self.lacks_majority() && self.member_count() > 2
+    }
+
     pub(super) fn was_replaced(&self) -> bool {
         self.was_replaced
     }

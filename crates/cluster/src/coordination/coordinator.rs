@@ -1,0 +1,247 @@
+//! The node that asks the planner for the next step, and orders it.
+
+use super::charter::{Change, Charter};
+use super::losses::Losses;
+use super::message::{Event, Message, Order, Report, State, Status, Task};
+use super::record::Record;
+use super::survey::Survey;
+use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_founded, running_nodes};
+use crate::NodeId;
+use shoal_planner::steps::lacks_members;
+use shoal_planner::{Cause, Goal, Layout, Next, Node, Obstacle, Step};
+use shoal_state_machine::Monotonic;
+
+/// A shorter silence of a node is the usual delay of its reports.
+const SILENCE_MS: u64 = 3000;
+/// Nodes and primaries spread only this long after a loss or a return, so that a rolling restart does not meet
+/// further failovers.
+const CALM_MS: u64 = 3000;
+/// The delays before a step is repeated.
+const FIRST_RETRY_MS: u64 = 1000;
+const RETRY_MAX_MS: u64 = 30_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Coordinator {
+    survey: Survey,
+    has_news: bool,
+    last_step: Option<LastStep>,
+    silent_since: Option<Monotonic>,
+    /// The last status, and the time at which it was sent.
+    status: Option<(Status, Monotonic)>,
+}
+
+#[derive(Debug)]
+struct LastStep {
+    event: Event,
+    /// The slots that its node had before. The same step with the same slots is a repetition.
+    slots: Vec<(u16, u16)>,
+    number: u64,
+    ordered_at: Monotonic,
+    retry_ms: u64,
+}
+
+type Verdict = (State, String);
+
+impl Coordinator {
+    pub fn record_report(&mut self, from: NodeId, at: Monotonic, report: Report) {
+        let is_same = |old: &Report| Report { stamp_ms: report.stamp_ms, ..old.clone() } == report;
+        self.has_news |= !self.survey.report(from).is_some_and(is_same);
+        self.survey.record(from, at, report);
+    }
+
+    pub fn tick(&mut self, turn: &mut Turn<'_>, record: &mut Record, losses: &Losses) {
+        let is_due = self.status.as_ref().is_none_or(|(_, at)| turn.now.ms_since(*at) >= REPEAT_MS);
+        let is_working = self.status.as_ref().is_some_and(|(status, _)| status.state == State::Working);
+        if !(std::mem::take(&mut self.has_news) || is_due || is_working) {
+            return;
+        }
+        self.survey.drop_old(turn.now);
+        let layout = self.survey.layout(turn, losses, record.charter());
+        let goal = goal_of(turn, record.charter());
+        let (state, detail) = self.decide(turn, record, losses, &goal, &layout);
+        let charter = record.charter().cloned();
+        let status = Status { state, detail, lacks_members: lacks_members(&goal, &layout), charter };
+        if is_due || self.status.as_ref().is_none_or(|(last, _)| *last != status) {
+            turn.send(self.survey.reports().map(|(id, _)| id).collect(), &Message::Status(status.clone()));
+            self.status = Some((status, turn.now));
+        }
+    }
+
+    fn decide(
+        &mut self,
+        turn: &mut Turn<'_>,
+        record: &mut Record,
+        losses: &Losses,
+        goal: &Goal,
+        layout: &Layout,
+    ) -> Verdict {
+        let next = shoal_planner::next(goal, layout);
+        let is_silent = matches!(next, Next::Wait(Obstacle::Silent(_)));
+        self.silent_since = is_silent.then(|| self.silent_since.unwrap_or(turn.now));
+        if self.awaits_order(turn.now)
+            || self.silent_since.is_some_and(|at| turn.now.ms_since(at) < SILENCE_MS)
+        {
+            return self.working();
+        }
+        if let Next::Wait(obstacle @ (Obstacle::Silent(_) | Obstacle::NoMajority)) = &next {
+            return (State::Waiting, obstacle.to_string());
+        }
+        let may_disagree = record.charter().is_none() && !matches!(next, Next::Wait(Obstacle::Busy(_)));
+        if let Some(reason) = may_disagree.then(|| self.disagreement(turn, &next)).flatten() {
+            return (State::Waiting, reason);
+        }
+        if let Some(charter) = self.next_charter(turn, record.charter(), layout, next == Next::Reached) {
+            record.learn(turn, Some(&charter));
+            return self.working();
+        }
+        let is_paused = record.charter().is_some_and(|charter| charter.is_paused);
+        match next {
+            Next::Step(step, cause) if is_paused => {
+                (State::Paused, format!("Next, {step}, because {cause}."))
+            }
+            Next::Wait(obstacle) if is_paused => (State::Paused, obstacle.to_string()),
+            Next::Reached if is_paused => (State::Paused, "No step is needed.".to_owned()),
+            Next::Step(_, cause @ (Cause::CrowdedMembers | Cause::CrowdedPrimaries))
+                if losses.calm_for_ms(turn.now) < CALM_MS =>
+            {
+                (State::Working, format!("The next step follows soon, because {cause}."))
+            }
+            Next::Step(step, cause) => self.order(turn, &step, cause),
+            Next::Wait(obstacle @ Obstacle::Busy(_)) => (State::Working, obstacle.to_string()),
+            Next::Wait(obstacle) => (State::Waiting, obstacle.to_string()),
+            Next::Reached => self.reach(turn, record.charter()),
+        }
+    }
+
+    fn working(&self) -> Verdict {
+        let step = self
+            .last_step
+            .as_ref()
+            .map(|LastStep { event, .. }| format!("{}, because {}.", event.what, event.why));
+        (State::Working, step.unwrap_or_else(|| "The nodes exchange their reports.".to_owned()))
+    }
+
+    fn reach(&mut self, turn: &mut Turn<'_>, charter: Option<&Charter>) -> Verdict {
+        self.last_step = None;
+        // All nodes have this charter now, so no other coordinator has another mark.
+        turn.outputs
+            .extend(charter.filter(|_| turn.view.mark.is_none()).map(|charter| Output::Mark(charter.mark)));
+        let size = charter.map_or(turn.settings.line, |charter| charter.size);
+        (State::Reached, format!("The cluster has {}.", size.describe()))
+    }
+
+    /// Whether the last order is still valid, and its node has not reported its result.
+    fn awaits_order(&self, now: Monotonic) -> bool {
+        self.last_step.as_ref().is_some_and(|last| {
+            let is_done = last.number == 0
+                || self.survey.report(last.event.node).is_some_and(|report| report.order == last.number);
+            !is_done && now.ms_since(last.ordered_at) <= ORDER_VALID_MS
+        })
+    }
+
+    /// The reason why these nodes can neither found a cluster nor give their cluster its first goal.
+    fn disagreement(&self, turn: &Turn<'_>, next: &Next<'_>) -> Option<String> {
+        let reports =
+            || running_nodes(turn.view).filter_map(|node| Some((node, self.survey.report(node.id)?)));
+        if let Some((node, report)) = reports().find(|(_, report)| report.line != turn.settings.line) {
+            let (one, other) = (report.line.describe(), turn.settings.line.describe());
+            return Some(format!(
+                "{} wants {one}, but {} wants {other}.",
+                address_of(node),
+                address_of(turn.me)
+            ));
+        }
+        let (node, report) = reports().find(|(_, report)| !report.gap.is_empty())?;
+        let count = if let Next::Wait(Obstacle::TooFewNodes { present, wanted }) = next {
+            format!("{present} of {wanted} nodes have met. ")
+        } else {
+            String::new()
+        };
+        Some(format!("{count}{} {}", address_of(node), report.gap))
+    }
+
+    /// Returns a change of the charter, which all nodes must know before the next step.
+    fn next_charter(
+        &self,
+        turn: &mut Turn<'_>,
+        charter: Option<&Charter>,
+        layout: &Layout,
+        is_reached: bool,
+    ) -> Option<Charter> {
+        let line = turn.settings.line;
+        let Some(old) = charter else {
+            let mark = turn.view.mark.unwrap_or_else(|| turn.rng.next_u64());
+            return is_founded(turn.view).then(|| Charter::new(mark, line));
+        };
+        if line != old.line
+            && self.survey.reports().all(|(_, report)| report.line == line && report.is_line_new)
+        {
+            let change =
+                Change { shards: Some(line.shards), replicas: Some(line.replicas), ..Change::default() };
+            return Some(Charter { line, ..old.changed(change) });
+        }
+        let mut new = Charter { revision: old.revision.saturating_add(1), ..old.clone() };
+        new.balances =
+            !is_reached && (old.balances || layout.owners().count() != usize::from(old.size.shards));
+        new.leaving.retain(|id| !is_reached || turn.view.node_by_name(id.as_bytes()).is_some());
+        (new.balances != old.balances || new.leaving != old.leaving).then_some(new)
+    }
+
+    fn order(&mut self, turn: &mut Turn<'_>, step: &Step<'_>, cause: Cause) -> Verdict {
+        let Some((node, id, task)) = task_of(step) else { return self.working() };
+        let event = Event { node: id, what: step.to_string(), why: cause.to_string() };
+        let repeated = self.last_step.as_ref().filter(|last| last.event == event && last.slots == node.slots);
+        if repeated.is_some_and(|last| turn.now.ms_since(last.ordered_at) < last.retry_ms) {
+            let trouble =
+                self.survey.report(id).map(|report| &report.trouble).filter(|text| !text.is_empty());
+            let failure =
+                trouble.map(|trouble| format!("A step has failed, and is repeated soon: {step}. {trouble}"));
+            return failure.map_or_else(|| self.working(), |text| (State::Waiting, text));
+        }
+        let retry_ms = repeated.map_or(FIRST_RETRY_MS, |last| (2 * last.retry_ms).min(RETRY_MAX_MS));
+        let mut number = 0;
+        match task.zip(self.survey.report(id)) {
+            Some((task, report)) => {
+                number = turn.rng.next_u64().max(1);
+                let order = Order { number, stamp_ms: report.stamp_ms, primary: report.primary, task };
+                turn.send(vec![id], &Message::Order(order));
+            }
+            None if node.is_lost() => turn.outputs.push(Output::Act(Action::Forget(id))),
+            None => return self.working(),
+        }
+        turn.send(self.survey.reports().map(|(id, _)| id).collect(), &Message::Event(event.clone()));
+        self.last_step =
+            Some(LastStep { event, slots: node.slots.clone(), number, ordered_at: turn.now, retry_ms });
+        self.working()
+    }
+}
+
+fn goal_of(turn: &Turn<'_>, charter: Option<&Charter>) -> Goal {
+    let size = charter.map_or(turn.settings.line, |charter| charter.size);
+    Goal {
+        shards: size.shards.into(),
+        replicas: size.replicas.into(),
+        leaving: charter.into_iter().flat_map(|charter| &charter.leaving).map(NodeId::to_string).collect(),
+        balances: charter.is_some_and(|charter| charter.balances),
+        uses_all_nodes: false,
+        replace_after_ms: turn.settings.replace_after_ms,
+        forget_after_ms: turn.settings.forget_after_ms,
+    }
+}
+
+/// Returns the node that a step concerns, its ID and its task. A lost node has none; the coordinator forgets it.
+fn task_of<'a>(step: &Step<'a>) -> Option<(&'a Node, NodeId, Option<Task>)> {
+    let id_of = |node: &Node| NodeId::parse(node.id.as_bytes());
+    let (node, task) = match *step {
+        Step::Replicate { replica, primary } => (replica, Some(Task::Replicate(id_of(primary)?))),
+        Step::Release(replica) => (replica, Some(Task::Release)),
+        Step::Promote(replica) => (replica, Some(Task::Promote)),
+        Step::Found(primary) => (primary, Some(Task::Found)),
+        Step::MoveSlots { source, target, ref slots } => {
+            let slots = slots.iter().flat_map(|&(first, last)| first..=last).collect();
+            (source, Some(Task::MoveSlots(id_of(target)?, slots)))
+        }
+        Step::Forget(lost) => (lost, None),
+    };
+    Some((node, id_of(node)?, task))
+}

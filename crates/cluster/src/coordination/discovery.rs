@@ -1,0 +1,114 @@
+//! Meets the nodes at the addresses of `cluster-join`. Gossip introduces all others.
+//!
+//! A node searches until the cluster is founded, and later only if it has lost its coordinator. The coordinator also
+//! searches while shards lack members. So a cluster at its goal asks no name server.
+
+use super::{Output, STATUS_VALID_MS, Turn, is_founded, is_running, running_nodes};
+use crate::{ClusterView, Contact, NodeId};
+use shoal_state_machine::Monotonic;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+/// The interval between two rounds of a node that knows no cluster.
+const FIRST_INTERVAL_MS: u64 = 500;
+/// An answer of a name server is used for this time.
+const ANSWER_MS: u64 = 1000;
+
+/// An entry of `cluster-join`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Seed {
+    pub name: String,
+    pub port: u16,
+    pub bus_port: u16,
+}
+
+#[derive(Debug)]
+pub(super) struct Discovery {
+    /// Each entry, with its last addresses.
+    seeds: Vec<(Seed, Vec<Contact>)>,
+    /// The nodes that have answered at these addresses. They can announce others.
+    answered: BTreeMap<Contact, NodeId>,
+    is_searching: bool,
+    /// A node that has just started gets time to find its coordinator.
+    next_round_at: Option<Monotonic>,
+}
+
+impl Discovery {
+    pub fn new(seeds: Vec<Seed>) -> Self {
+        let seeds = seeds.into_iter().map(|seed| (seed, Vec::new())).collect();
+        Self { seeds, answered: BTreeMap::new(), is_searching: true, next_round_at: None }
+    }
+
+    pub fn look_up(&mut self, mut addresses_of: impl FnMut(&str) -> Option<Vec<IpAddr>>) {
+        if !self.is_searching {
+            return;
+        }
+        for (seed, contacts) in &mut self.seeds {
+            let Some(mut addresses) = addresses_of(&seed.name) else { continue };
+            // Both families of a name lead to the same nodes, and a meeting changes the address of a node.
+            if addresses.iter().any(IpAddr::is_ipv4) {
+                addresses.retain(IpAddr::is_ipv4);
+            }
+            *contacts = addresses
+                .into_iter()
+                .map(|ip| Contact { ip, port: seed.port, bus_port: seed.bus_port })
+                .collect();
+        }
+        let seeds = &self.seeds;
+        self.answered.retain(|contact, _| seeds.iter().any(|(_, contacts)| contacts.contains(contact)));
+    }
+
+    pub fn record_meeting(&mut self, contact: Contact, node: NodeId) {
+        if self.contacts().any(|known| known == contact) {
+            self.answered.insert(contact, node);
+        }
+    }
+
+    /// `needs_nodes` tells that a node of a founded cluster has a reason to search.
+    pub fn tick(&mut self, turn: &mut Turn<'_>, needs_nodes: bool) {
+        let is_founded = is_founded(turn.view);
+        self.is_searching = needs_nodes || !is_founded;
+        let interval_ms = if is_founded { STATUS_VALID_MS } else { FIRST_INTERVAL_MS };
+        let due_at =
+            *self.next_round_at.get_or_insert(turn.now.plus_ms(if is_founded { ANSWER_MS } else { 0 }));
+        if !self.is_searching {
+            // The first round waits for new answers.
+            self.next_round_at = Some(turn.now.plus_ms(ANSWER_MS));
+        } else if due_at <= turn.now {
+            self.next_round_at = Some(turn.now.plus_ms(interval_ms));
+            // A known node may have forgotten this one. It then answers pings, but never connects.
+            let knows_me = |id: NodeId| {
+                id == turn.me.id
+                    || turn.view.node_by_name(id.as_bytes()).is_some_and(|node| node.link_from.is_some())
+            };
+            let strange =
+                self.contacts().filter(|contact| !self.node_at(turn.view, *contact).is_some_and(knows_me));
+            turn.outputs.extend(strange.map(Output::Meet).collect::<Vec<_>>());
+        }
+    }
+
+    /// Names an entry of `cluster-join` that does not lead to a running node. That node could belong to a cluster.
+    pub fn gap(&self, view: &ClusterView) -> Option<String> {
+        self.seeds.iter().find_map(|(seed, contacts)| {
+            if contacts.is_empty() {
+                return Some(format!("finds no address for {}.", seed.name));
+            }
+            let Contact { ip, port, bus_port } = contacts.iter().find(|contact| self.node_at(view, **contact).is_none())?;
+            Some(format!("gets no answer from {ip}:{port}. Start that node, and check its port {bus_port} and its secret."))
+        })
+    }
+
+    fn contacts(&self) -> impl Iterator<Item = Contact> {
+        self.seeds.iter().flat_map(|(_, contacts)| contacts).copied()
+    }
+
+    /// The running node at an address.
+    fn node_at(&self, view: &ClusterView, contact: Contact) -> Option<NodeId> {
+        let host = contact.ip.to_string();
+        let announced =
+            running_nodes(view).find(|node| node.bus_port == contact.bus_port && *node.host == *host);
+        let answered =
+            || view.node_by_name(self.answered.get(&contact)?.as_bytes()).filter(|node| is_running(node));
+        announced.or_else(answered).map(|node| node.id)
+    }
+}

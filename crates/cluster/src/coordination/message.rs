@@ -1,0 +1,263 @@
+//! The messages between the nodes and their coordinator.
+
+use super::charter::{Charter, Size};
+use super::fields::{self, Fields};
+use crate::{NodeId, SlotRanges, SlotSet};
+use shoal_protocol::slot::SLOT_COUNT;
+use std::fmt;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Message {
+    Report(Report),
+    Status(Status),
+    Order(Order),
+    Event(Event),
+    Founding(FoundingMessage),
+}
+
+/// The facts about a node that only its executor knows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Work {
+    pub has_keys: bool,
+    /// The node loads, catches up, moves slots, fails over or shuts down.
+    pub is_busy: bool,
+    /// The node is a durable primary, and a lost member may have writes that it lacks.
+    pub needs_lost_members: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Report {
+    /// The clock of the sender. An order repeats it.
+    pub stamp_ms: u64,
+    pub primary: Option<NodeId>,
+    pub slot_count: u16,
+    pub work: Work,
+    pub line: Size,
+    /// No command has changed the size since the start of the sender.
+    pub is_line_new: bool,
+    /// The reason why the sender cannot take part in a founding, or an empty text.
+    pub gap: String,
+    /// The number of the last order, and the reason if it has failed.
+    pub order: u64,
+    pub trouble: String,
+    pub charter: Option<Charter>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Waiting,
+    Working,
+    Paused,
+    Reached,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Status {
+    pub state: State,
+    pub detail: String,
+    pub lacks_members: bool,
+    pub charter: Option<Charter>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Order {
+    pub number: u64,
+    /// The stamp and the primary in the last report of the receiver.
+    pub stamp_ms: u64,
+    pub primary: Option<NodeId>,
+    pub task: Task,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Task {
+    Replicate(NodeId),
+    Release,
+    Promote,
+    Found,
+    MoveSlots(NodeId, SlotRanges),
+}
+
+/// A step, for `CLUSTER EVENTS`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    pub node: NodeId,
+    pub what: String,
+    pub why: String,
+}
+
+/// Each message has the random number of an attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum FoundingMessage {
+    /// The sender wants to found the cluster with this size, and with the members of its shard.
+    Ask(u64, Size, Vec<NodeId>),
+    Pledge(u64),
+    /// The sender has pledged itself, and asks for the result.
+    Query(u64),
+    /// The attempt has ended, and its node has taken no slots.
+    Over(u64),
+}
+
+impl State {
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Working => "working",
+            Self::Paused => "paused",
+            Self::Reached => "reached",
+        }
+    }
+}
+
+impl Message {
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let fields = Fields::parse(bytes)?;
+        let attempt = || fields.value("attempt");
+        Some(match fields.kind {
+            "report" => Self::Report(Report::read(&fields)?),
+            "status" => Self::Status(Status::read(&fields)?),
+            "order" => Self::Order(Order::read(&fields)?),
+            "event" => Self::Event(Event {
+                node: fields.node("node")?,
+                what: fields.text("what"),
+                why: fields.text("why"),
+            }),
+            "ask" => Self::Founding(FoundingMessage::Ask(
+                attempt()?,
+                fields.value("size")?,
+                fields.nodes("shard")?,
+            )),
+            "pledge" => Self::Founding(FoundingMessage::Pledge(attempt()?)),
+            "query" => Self::Founding(FoundingMessage::Query(attempt()?)),
+            "over" => Self::Founding(FoundingMessage::Over(attempt()?)),
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Message {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Report(report) => report.fmt(formatter),
+            Self::Status(status) => status.fmt(formatter),
+            Self::Order(order) => order.fmt(formatter),
+            Self::Event(Event { node, what, why }) => {
+                writeln!(formatter, "event")?;
+                fields::write(formatter, &[("node", node), ("what", what), ("why", why)])
+            }
+            Self::Founding(FoundingMessage::Ask(attempt, size, shard)) => {
+                writeln!(formatter, "ask\nattempt {attempt}\nsize {size}\nshard {}", fields::list(shard))
+            }
+            Self::Founding(FoundingMessage::Pledge(attempt)) => {
+                writeln!(formatter, "pledge\nattempt {attempt}")
+            }
+            Self::Founding(FoundingMessage::Query(attempt)) => {
+                writeln!(formatter, "query\nattempt {attempt}")
+            }
+            Self::Founding(FoundingMessage::Over(attempt)) => writeln!(formatter, "over\nattempt {attempt}"),
+        }
+    }
+}
+
+impl Report {
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        Some(Self {
+            stamp_ms: fields.value("stamp")?,
+            primary: fields.node("primary"),
+            slot_count: fields.value("slots")?,
+            work: Work {
+                has_keys: fields.value("keys")?,
+                is_busy: fields.value("busy")?,
+                needs_lost_members: fields.value("needs-lost-members")?,
+            },
+            line: fields.value("line")?,
+            is_line_new: fields.value("new-line")?,
+            gap: fields.text("gap"),
+            order: fields.value("order")?,
+            trouble: fields.text("trouble"),
+            charter: Charter::read(fields),
+        })
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(formatter, "report")?;
+        fields::write(
+            formatter,
+            &[
+                ("stamp", &self.stamp_ms),
+                ("primary", &fields::list(&self.primary)),
+                ("slots", &self.slot_count),
+                ("keys", &self.work.has_keys),
+                ("busy", &self.work.is_busy),
+                ("needs-lost-members", &self.work.needs_lost_members),
+                ("line", &self.line),
+                ("new-line", &self.is_line_new),
+                ("gap", &self.gap),
+                ("order", &self.order),
+                ("trouble", &self.trouble),
+            ],
+        )?;
+        self.charter.iter().try_for_each(|charter| charter.fmt(formatter))
+    }
+}
+
+impl Status {
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        let states = [State::Waiting, State::Working, State::Paused, State::Reached];
+        Some(Self {
+            state: states.into_iter().find(|state| state.word() == fields.text("state"))?,
+            detail: fields.text("detail"),
+            lacks_members: fields.value("lacks-members")?,
+            charter: Charter::read(fields),
+        })
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(formatter, "status\nstate {}", self.state.word())?;
+        fields::write(formatter, &[("detail", &self.detail), ("lacks-members", &self.lacks_members)])?;
+        self.charter.iter().try_for_each(|charter| charter.fmt(formatter))
+    }
+}
+
+impl Order {
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        let task = match &*fields.text("task") {
+            "replicate" => Task::Replicate(fields.node("node")?),
+            "release" => Task::Release,
+            "promote" => Task::Promote,
+            "found" => Task::Found,
+            "move" => Task::MoveSlots(fields.node("node")?, parse_slots(&fields.text("slots"))?),
+            _ => return None,
+        };
+        let primary = fields.node("primary");
+        Some(Self { number: fields.value("number")?, stamp_ms: fields.value("stamp")?, primary, task })
+    }
+}
+
+impl fmt::Display for Order {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { number, stamp_ms, primary, task } = self;
+        writeln!(formatter, "order\nnumber {number}\nstamp {stamp_ms}\nprimary {}", fields::list(primary))?;
+        match task {
+            Task::Replicate(node) => writeln!(formatter, "task replicate\nnode {node}"),
+            Task::Release => writeln!(formatter, "task release"),
+            Task::Promote => writeln!(formatter, "task promote"),
+            Task::Found => writeln!(formatter, "task found"),
+            Task::MoveSlots(node, slots) => writeln!(formatter, "task move\nnode {node}\nslots {slots}"),
+        }
+    }
+}
+
+/// Reads ranges as CLUSTER NODES shows them. No slot may occur twice, which bounds the work.
+fn parse_slots(text: &str) -> Option<SlotRanges> {
+    let slot = |word: &str| word.parse::<u16>().ok().filter(|slot| *slot < SLOT_COUNT);
+    let mut slots = SlotSet::empty();
+    for word in text.split(' ') {
+        let (first, last) = word.split_once('-').unwrap_or((word, word));
+        (slot(first)?..=slot(last)?).all(|slot| slots.insert(slot)).then_some(())?;
+    }
+    (!slots.is_empty()).then(|| slots.ranges())
+}

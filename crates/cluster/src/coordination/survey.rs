@@ -1,0 +1,95 @@
+//! The reports that a coordinator has collected, and the layout that follows from them and its view.
+
+use super::charter::Charter;
+use super::losses::Losses;
+use super::message::Report;
+use super::{Turn, address_of, known_nodes};
+use crate::view::NodeFacts;
+use crate::{ClusterView, NodeFlags, NodeId};
+use shoal_planner::{Layout, Node, Place, Progress, Role};
+use shoal_state_machine::Monotonic;
+use std::collections::BTreeMap;
+
+/// A report counts for this time. It is shorter than the validity of an order.
+const REPORT_VALID_MS: u64 = 1500;
+
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    entries: BTreeMap<NodeId, Entry>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    report: Report,
+    received_at: Monotonic,
+    busy_since: Option<Monotonic>,
+}
+
+impl Survey {
+    pub fn record(&mut self, from: NodeId, at: Monotonic, report: Report) {
+        let earlier = self.entries.get(&from).and_then(|entry| entry.busy_since);
+        let busy_since = report.work.is_busy.then(|| earlier.unwrap_or(at));
+        self.entries.insert(from, Entry { report, received_at: at, busy_since });
+    }
+
+    pub fn drop_old(&mut self, now: Monotonic) {
+        self.entries.retain(|_, entry| now.ms_since(entry.received_at) <= REPORT_VALID_MS);
+    }
+
+    pub fn report(&self, id: NodeId) -> Option<&Report> {
+        self.entries.get(&id).map(|entry| &entry.report)
+    }
+
+    pub fn reports(&self) -> impl Iterator<Item = (NodeId, &Report)> + Clone {
+        self.entries.iter().map(|(id, entry)| (*id, &entry.report))
+    }
+
+    /// A node is silent unless it agrees with this one about its role, its slots and the charter.
+    pub fn layout(&self, turn: &Turn<'_>, losses: &Losses, charter: Option<&Charter>) -> Layout {
+        let describe = |node: &NodeFacts| {
+            let lost_for_ms = losses.lost_for_ms(turn.now, node.id);
+            let primary = node.primary.and_then(|key| turn.view.node(key)).map(|primary| primary.id);
+            let agrees = |entry: &&Entry| {
+                let report = &entry.report;
+                report.primary == primary
+                    && report.slot_count == node.slots.len()
+                    && report.charter.as_ref() == charter
+            };
+            let entry = self.entries.get(&node.id).filter(agrees).filter(|_| super::is_running(node));
+            let primary = primary.or_else(|| lost_for_ms.and_then(|_| successor(turn.view, node)));
+            Node {
+                id: node.id.to_string(),
+                address: address_of(node),
+                place: Place {
+                    zone: node.zone.as_deref().unwrap_or_default().to_owned(),
+                    machine: node.host.to_string(),
+                },
+                role: primary.map_or(Role::Primary, |primary| Role::Replica(primary.to_string())),
+                slots: node.slots.ranges().as_slice().to_vec(),
+                lost_for_ms,
+                progress: progress(turn.now, node, entry),
+            }
+        };
+        let mut nodes: Vec<Node> = known_nodes(turn.view).map(describe).collect();
+        // The next coordinator then makes the same choices.
+        nodes.sort_by(|one, other| (&one.address, &one.id).cmp(&(&other.address, &other.id)));
+        Layout { nodes }
+    }
+}
+
+fn progress(now: Monotonic, node: &NodeFacts, entry: Option<&Entry>) -> Progress {
+    let work = entry.map(|entry| entry.report.work).unwrap_or_default();
+    Progress {
+        is_silent: entry.is_none(),
+        has_keys: work.has_keys,
+        busy_for_ms: entry.and_then(|entry| entry.busy_since).map(|since| now.ms_since(since)),
+        needs_lost_members: work.needs_lost_members,
+        stays_replica: node.flags.has(NodeFlags::NO_FAILOVER),
+    }
+}
+
+/// The node that has replaced a lost primary. The lost one follows it when it returns.
+fn successor(view: &ClusterView, lost: &NodeFacts) -> Option<NodeId> {
+    let has_taken_over = |node: &&NodeFacts| node.shard_id == lost.shard_id && !node.slots.is_empty();
+    view.nodes.iter().find(has_taken_over).filter(|_| lost.slots.is_empty()).map(|node| node.id)
+}

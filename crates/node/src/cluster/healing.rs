@@ -1,0 +1,202 @@
+//! The node's side of `cluster-join`. It gives [`Coordination`] the facts of this node, and carries out its outputs.
+
+use super::ClusterState;
+use crate::base::Below;
+use crate::persistence::Persistence;
+use crate::replication::Replication;
+use shoal_cluster::coordination::{Action, Coordination, Output, Seed, Settings, Size, Turn, Work};
+use shoal_cluster::slot_migration::{JobName, Outcome};
+use shoal_cluster::view::{RestartStage, ViewRole};
+use shoal_cluster::{
+    ClusterCommand, ClusterView, FailoverKind, LogLevel, NodeFlags, NodeId, NodeMessage, SlotRanges,
+};
+use shoal_config::Config;
+use shoal_protocol::slot::SLOT_COUNT;
+use shoal_state_machine::Monotonic;
+
+/// A durable primary without slots and keys waits this long for its members. Then it continues without them.
+const EMPTY_SHARD_WAIT_MS: u64 = 3000;
+
+#[derive(Debug)]
+pub(crate) struct Healing {
+    pub coordination: Coordination,
+    /// The move of slots that the last order has begun.
+    export: Option<JobName>,
+    lacks_members_since: Option<Monotonic>,
+}
+
+impl Healing {
+    /// Takes the saved goal from the configuration. Returns `None` without `cluster-join`.
+    pub fn new(config: &mut Config) -> Option<Box<Self>> {
+        let file = config.file.goal_text.take();
+        let addresses = config.join_addresses().into_iter();
+        let seeds: Vec<Seed> = addresses
+            .map(|join| Seed { name: join.name, port: join.port, bus_port: join.bus_port })
+            .collect();
+        if seeds.is_empty() {
+            return None;
+        }
+        let coordination = Coordination::new(seeds, file.as_deref());
+        Some(Box::new(Self { coordination, export: None, lacks_members_since: None }))
+    }
+
+    /// Lets `input` use the facts of this node. Returns `None` before the first view.
+    pub fn turn<R>(
+        &mut self,
+        below: &mut Below<'_>,
+        work: Work,
+        input: impl FnOnce(&mut Coordination, &mut Turn<'_>) -> R,
+    ) -> Option<(R, Vec<Output>)> {
+        let view = below.view()?.clone();
+        let config = &below.base.core.config;
+        let path = config.goal_file();
+        let settings = Settings {
+            line: line_size(config),
+            replace_after_ms: u64::from(config.cluster_replace_after_seconds) * 1000,
+            forget_after_ms: u64::from(config.cluster_forget_after_seconds) * 1000,
+        };
+        let mut turn = Turn {
+            now: below.now.monotonic,
+            view: &view,
+            me: view.my_facts()?,
+            settings,
+            work,
+            rng: &mut below.base.rng,
+            disk: &mut |text| below.host.configuration().write(&path, text.as_bytes()),
+            outputs: Vec::new(),
+        };
+        Some((input(&mut self.coordination, &mut turn), turn.outputs))
+    }
+
+    /// The size of the goal. Before the cluster is founded, it is that of the directives.
+    pub fn size(&self, config: &Config) -> Size {
+        self.coordination.charter().map_or_else(|| line_size(config), |charter| charter.size)
+    }
+
+    /// Members that a spare had in an earlier shard must not keep it from its next one.
+    fn review_empty_shard(&mut self, below: &Below<'_>, replication: &mut Replication, view: &ClusterView) {
+        let now = below.now.monotonic;
+        let is_empty = view.role == ViewRole::Primary
+            && view.shard_slots().is_empty()
+            && view.rivals().all(|rival| rival.slots.is_empty())
+            && below.dataset.keys().is_empty()
+            && !below.dataset.is_loading();
+        let lacks_members = is_empty && replication.quorum.lacks_majority();
+        self.lacks_members_since = lacks_members.then(|| self.lacks_members_since.unwrap_or(now));
+        if self.lacks_members_since.take_if(|since| now.ms_since(*since) >= EMPTY_SHARD_WAIT_MS).is_some() {
+            replication.quorum.start_again(now);
+        }
+    }
+}
+
+/// The regular work. It belongs to no part, because a step can change all of them.
+pub(crate) fn heal(
+    below: &mut Below<'_>,
+    cluster: &mut ClusterState,
+    persistence: &mut Persistence,
+    replication: &mut Replication,
+    is_stopping: bool,
+) {
+    let Some(view) = below.view().filter(|_| cluster.healing.is_some()).cloned() else { return };
+    let work = Work {
+        has_keys: !below.dataset.keys().is_empty() || below.dataset.is_loading(),
+        is_busy: is_stopping || is_busy(below, cluster, replication, &view),
+        needs_lost_members: replication.quorum.needs_absent_members(),
+    };
+    let Some(healing) = &mut cluster.healing else { return };
+    healing.review_empty_shard(below, replication, &view);
+    let export = healing.export.and_then(|name| cluster.migrations.find(below.dataset.keys(), (name, false)));
+    if let Some(facts) = export.filter(|facts| facts.state == Outcome::Failed.word()) {
+        healing.coordination.record_trouble(&facts.message);
+        healing.export = None;
+    }
+    healing.coordination.look_up(|name| below.host.remote().addresses(name));
+    let outputs = healing.turn(below, work, Coordination::tick).map(|((), outputs)| outputs);
+    for output in outputs.into_iter().flatten() {
+        match output {
+            Output::Send { to, text } => {
+                below
+                    .host
+                    .cluster_bus()
+                    .notify(NodeMessage::Coordination { to, bytes: text.as_bytes().into() });
+            }
+            Output::Meet(contact) => below.host.cluster_bus().notify(NodeMessage::Meet(contact)),
+            Output::Mark(mark) => below.host.cluster_bus().notify(NodeMessage::Mark(mark)),
+            Output::Event(event) => {
+                cluster.events.add(below.now, ("step", event.node, event.what, event.why))
+            }
+            Output::Log(LogLevel::Warning, text) => below.warn(&text),
+            Output::Log(_, text) => below.notice(&text),
+            Output::Act(action) => {
+                let result = act(below, cluster, persistence, replication, action);
+                if let Some((reason, healing)) = result.err().zip(cluster.healing.as_mut()) {
+                    below.warn(&format!("A step towards the goal has failed: {reason}"));
+                    healing.coordination.record_trouble(&reason);
+                }
+            }
+        }
+    }
+}
+
+fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication, view: &ClusterView) -> bool {
+    let has_open_slots = !view.migrating.is_empty() || !view.importing.is_empty();
+    below.dataset.is_loading()
+        || view.manual_failover
+        || view.restart == RestartStage::Comparing
+        || has_open_slots
+        || cluster.migrations.running_count() > 0
+        || cluster.migrations.has_keys_to_drop()
+        || replication.upstream().is_some_and(|upstream| !upstream.is_up())
+        || !replication.quorum.is_settled(&below.core.config)
+}
+
+fn act(
+    below: &mut Below<'_>,
+    cluster: &mut ClusterState,
+    persistence: &mut Persistence,
+    replication: &mut Replication,
+    action: Action,
+) -> Result<(), String> {
+    let database_is_empty = below.dataset.keys().is_empty() && !below.dataset.is_loading();
+    let leaves_shard = action == Action::LeaveShard;
+    let command = match action {
+        Action::Replicate(primary) => {
+            ClusterCommand::Replicate { node: primary.as_bytes()[..].into(), database_is_empty }
+        }
+        Action::LeaveShard => ClusterCommand::LeaveShard,
+        Action::TakeOver => ClusterCommand::Failover { kind: FailoverKind::Coordinated },
+        Action::BumpEpoch => ClusterCommand::BumpEpoch,
+        Action::TakeAllSlots => ClusterCommand::AddSlots { slots: (0..SLOT_COUNT).collect() },
+        Action::Forget(node) => ClusterCommand::Forget { node: node.as_bytes()[..].into() },
+        Action::MoveSlots { target, slots } => return move_slots(below, cluster, replication, target, slots),
+    };
+    cluster.run_command(below, persistence, replication, command)?;
+    if leaves_shard {
+        replication.quorum.start_again(below.now.monotonic);
+    }
+    Ok(())
+}
+
+fn move_slots(
+    below: &mut Below<'_>,
+    cluster: &mut ClusterState,
+    replication: &Replication,
+    target: NodeId,
+    slots: SlotRanges,
+) -> Result<(), String> {
+    let view = below.view().cloned().ok_or("The node has no view of the cluster.")?;
+    let is_primary =
+        view.node_by_name(target.as_bytes()).is_some_and(|node| node.flags.has(NodeFlags::PRIMARY));
+    if !is_primary || !slots.iter().all(|slot| view.owns(slot)) || is_busy(below, cluster, replication, &view)
+    {
+        return Err("The roles or slots have changed.".to_owned());
+    }
+    let name = JobName::random(&mut below.rng);
+    cluster.migrations.begin_export(below, &view, name, slots, target);
+    cluster.healing.iter_mut().for_each(|healing| healing.export = Some(name));
+    Ok(())
+}
+
+fn line_size(config: &Config) -> Size {
+    Size { shards: config.cluster_shards, replicas: config.cluster_replicas }
+}
