@@ -71,6 +71,11 @@ impl Node {
         self.replication.is_replica()
     }
 
+    /// Whether this node has the data of its primary, and has its place in a durable shard.
+    pub fn is_synchronized(&self) -> bool {
+        self.replication.is_settled(self.config())
+    }
+
     /// The part of the configuration that the cluster state machine needs.
     pub fn cluster_config(&self) -> ClusterConfig {
         self.cluster.machine_config(self.config())

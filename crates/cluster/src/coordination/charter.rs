@@ -45,7 +45,8 @@ pub struct Change {
 }
 
 impl Size {
-    pub(super) fn nodes(self) -> usize {
+    /// The number of nodes without spares.
+    pub fn nodes(self) -> usize {
         usize::from(self.shards) * (usize::from(self.replicas) + 1)
     }
 

@@ -6,7 +6,7 @@ use super::message::{Event, Message, Order, Report, State, Status, Task};
 use super::record::Record;
 use super::survey::Survey;
 use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_founded, running_nodes};
-use crate::NodeId;
+use crate::{LogLevel, NodeId};
 use shoal_planner::steps::lacks_members;
 use shoal_planner::{Cause, Goal, Layout, Next, Node, Obstacle, Step};
 use shoal_state_machine::Monotonic;
@@ -209,6 +209,7 @@ impl Coordinator {
             None if node.is_lost() => turn.outputs.push(Output::Act(Action::Forget(id))),
             None => return self.working(),
         }
+        turn.log(LogLevel::Verbose, format!("Ordering a step: {step}."));
         turn.send(self.survey.reports().map(|(id, _)| id).collect(), &Message::Event(event.clone()));
         self.last_step =
             Some(LastStep { event, slots: node.slots.clone(), number, ordered_at: turn.now, retry_ms });

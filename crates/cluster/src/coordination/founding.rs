@@ -8,8 +8,8 @@ use super::charter::Size;
 use super::message::{FoundingMessage, Message};
 use super::record::{Pledge, Record};
 use super::{Action, Output, REPEAT_MS, Turn, is_founded, running_nodes};
-use crate::NodeId;
 use crate::view::ViewRole;
+use crate::{LogLevel, NodeId};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;
 
@@ -64,6 +64,7 @@ impl Founding {
             attempt.is_decided = true;
             // A command that the cluster state machine has not answered can still take effect.
             attempt.ends_at = Monotonic(u64::MAX);
+            turn.log(LogLevel::Notice, "All nodes have pledged. This node founds the cluster.".to_owned());
             turn.outputs.push(Output::Act(Action::TakeAllSlots));
         }
         if is_founded(turn.view) || turn.now < self.repeat_at {

@@ -44,8 +44,9 @@ impl Survey {
         self.entries.iter().map(|(id, entry)| (*id, &entry.report))
     }
 
-    /// A node is silent unless it agrees with this one about its role, its slots and the charter.
+    /// A node is silent unless it agrees with this one about its role, its slots, the founding and the charter.
     pub fn layout(&self, turn: &Turn<'_>, losses: &Losses, charter: Option<&Charter>) -> Layout {
+        let is_founded = super::is_founded(turn.view);
         let describe = |node: &NodeFacts| {
             let lost_for_ms = losses.lost_for_ms(turn.now, node.id);
             let primary = node.primary.and_then(|key| turn.view.node(key)).map(|primary| primary.id);
@@ -54,6 +55,7 @@ impl Survey {
                 report.primary == primary
                     && report.slot_count == node.slots.len()
                     && report.charter.as_ref() == charter
+                    && (report.gap.is_empty() || !is_founded)
             };
             let entry = self.entries.get(&node.id).filter(agrees).filter(|_| super::is_running(node));
             let primary = primary.or_else(|| lost_for_ms.and_then(|_| successor(turn.view, node)));

@@ -126,7 +126,8 @@ pub(crate) fn heal(
                 cluster.events.add(below.now, ("step", event.node, event.what, event.why))
             }
             Output::Log(LogLevel::Warning, text) => below.warn(&text),
-            Output::Log(_, text) => below.notice(&text),
+            Output::Log(LogLevel::Notice, text) => below.notice(&text),
+            Output::Log(_, text) => below.host.log(crate::LogLevel::Verbose, &text),
             Output::Act(action) => {
                 let result = act(below, cluster, persistence, replication, action);
                 if let Some((reason, healing)) = result.err().zip(cluster.healing.as_mut()) {
@@ -146,8 +147,7 @@ fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication,
         || has_open_slots
         || cluster.migrations.running_count() > 0
         || cluster.migrations.has_keys_to_drop()
-        || replication.upstream().is_some_and(|upstream| !upstream.is_up())
-        || !replication.quorum.is_settled(&below.core.config)
+        || !replication.is_settled(&below.core.config)
 }
 
 fn act(

@@ -89,6 +89,11 @@ impl Replication {
         self.followed().is_some()
     }
 
+    /// Whether this node neither catches up with a primary, nor waits for its place in a durable shard.
+    pub fn is_settled(&self, config: &Config) -> bool {
+        self.upstream().is_none_or(|upstream| upstream.is_up()) && self.quorum.is_settled(config)
+    }
+
     /// Reads the saved state of this member, after the data were loaded.
     ///
     /// # Errors

@@ -15,6 +15,7 @@ use crate::{
     ClusterCommand, CommandReply, CommandResult, Contact, FailoverKind, HostAddress, LogLevel, NodeFlags,
     NodeId, NodeOrder, ResetKind,
 };
+use shoal_protocol::slot::SLOT_COUNT;
 use std::borrow::Cow;
 use std::net::IpAddr;
 
@@ -47,7 +48,13 @@ impl ClusterMachine {
                 self.links.set_reached_at(reached_at);
                 self.meet(&host, port, bus_port)?;
             }
-            ClusterCommand::AddSlots { slots } => self.add_slots(&slots)?,
+            ClusterCommand::AddSlots { slots } => {
+                self.add_slots(&slots)?;
+                // The founder of a cluster takes all slots, and the other nodes wait for this news.
+                if slots.len() == usize::from(SLOT_COUNT) {
+                    self.state.when_safe(Action::BroadcastPong);
+                }
+            }
             ClusterCommand::DeleteSlots { slots } => self.delete_slots(&slots)?,
             ClusterCommand::FlushSlots { database_is_empty } => {
                 refuse_if(!database_is_empty, "ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")?;
