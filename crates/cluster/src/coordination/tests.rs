@@ -1,1 +1,79 @@
+//! The formats. The simulator of healing tests the behaviour of whole clusters.
 
+use super::charter::{Change, Charter, Size};
+use super::message::{Event, FoundingMessage, Message, Order, Report, State, Status, Task, Work};
+use super::record::Record;
+use crate::NodeId;
+
+const SIZE: Size = Size { shards: 3, replicas: 2 };
+
+fn id(letter: u8) -> NodeId {
+    NodeId::parse(&[letter; 40]).unwrap()
+}
+
+fn charter() -> Charter {
+    Charter::new(7, SIZE).changed(Change { leaving: Some([id(b'a'), id(b'b')].into()), ..Change::default() })
+}
+
+fn order(task: Task) -> Message {
+    Message::Order(Order { number: 4, stamp_ms: 9, primary: None, task })
+}
+
+#[test]
+fn every_message_survives_a_round_trip() {
+    let report = Report {
+        stamp_ms: 9,
+        primary: Some(id(b'c')),
+        slot_count: 100,
+        work: Work { has_keys: true, is_busy: false, needs_lost_members: true },
+        line: SIZE,
+        is_line_new: true,
+        gap: "finds no address for a.".to_owned(),
+        order: 4,
+        trouble: String::new(),
+        charter: Some(charter()),
+    };
+    let status =
+        Status { state: State::Paused, detail: "A b.".to_owned(), lacks_members: true, charter: None };
+    for message in [
+        Message::Report(report),
+        Message::Status(status),
+        Message::Event(Event { node: id(b'a'), what: "a b".to_owned(), why: "c d".to_owned() }),
+        order(Task::Replicate(id(b'a'))),
+        order(Task::Release),
+        order(Task::Promote),
+        order(Task::Found),
+        order(Task::MoveSlots(id(b'a'), [0, 1, 2, 16383].into_iter().collect())),
+        Message::Founding(FoundingMessage::Ask(5, SIZE, vec![id(b'b'), id(b'a')])),
+        Message::Founding(FoundingMessage::Pledge(5)),
+        Message::Founding(FoundingMessage::Query(5)),
+        Message::Founding(FoundingMessage::Over(5)),
+    ] {
+        let text = format!("{message}of-a-later-version 1\n");
+        assert_eq!(Message::parse(text.as_bytes()), Some(message));
+    }
+}
+
+#[test]
+fn orders_with_impossible_slots_are_dropped() {
+    let text = order(Task::MoveSlots(id(b'a'), [77].into_iter().collect())).to_string();
+    for slots in ["16384", "5-4", "1 1", "0-9 5-20", "", "-"] {
+        assert_eq!(Message::parse(text.replace("77", slots).as_bytes()), None, "{slots}");
+    }
+}
+
+#[test]
+fn the_change_of_an_operator_wins_against_the_notes_of_a_coordinator() {
+    let noted = Charter { revision: 9, balances: true, ..charter() };
+    assert!(charter() < noted);
+    assert!(noted < charter().changed(Change { shards: Some(1), ..Change::default() }));
+}
+
+#[test]
+fn a_file_that_is_cut_off_has_no_charter() {
+    let text = format!("shoal-goal 1\n{}end\n", charter());
+    assert_eq!(Record::parse(text.as_bytes()).charter(), Some(&charter()));
+    for length in 0..text.len() {
+        assert_eq!(Record::parse(&text.as_bytes()[..length]).charter(), None, "{length}");
+    }
+}

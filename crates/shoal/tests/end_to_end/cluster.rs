@@ -6,6 +6,7 @@ mod create;
 mod databases;
 mod failover;
 mod forwarding;
+mod healing;
 mod newer_commands;
 mod newer_servers;
 mod resharding;

@@ -1,0 +1,204 @@
+//! Clusters that found and heal themselves. `docs/healing.md` describes them.
+
+use crate::support::{Cluster, Kind, LATER, Server, Setup, directory, wait_for};
+use std::fs;
+use tempfile::TempDir;
+
+const SECRET: &str = "a-secret-of-20-bytes";
+const KEYS: usize = 200;
+
+/// Nodes that all include one file with `cluster-join`.
+struct Fleet {
+    cluster: Cluster,
+    setup: Setup,
+    _common: TempDir,
+}
+
+impl Fleet {
+    /// Prepares nodes in three zones. `cluster-join` names the first two.
+    fn prepare(count: usize, lines: &str) -> Self {
+        let common = directory().unwrap();
+        let path = common.path().join("join.conf");
+        let setup = Setup::shoal()
+            .conf(&format!(
+                "cluster-replace-after 1\ncluster-forget-after 2\n{lines}\ninclude {}",
+                path.display()
+            ))
+            .environment("SHOAL_CLUSTER_SECRET", SECRET);
+        let mut fleet = Self { cluster: Cluster { nodes: Vec::new() }, setup, _common: common };
+        (0..count).for_each(|_| fleet.prepare_node());
+        let addresses: Vec<String> = fleet.cluster.nodes.iter().take(2).map(Server::address).collect();
+        fs::write(path, format!("cluster-join {}\n", addresses.join(","))).unwrap();
+        fleet
+    }
+
+    /// Starts the nodes, and writes keys when they have reached their goal.
+    fn start(count: usize, lines: &str) -> Self {
+        let mut fleet = Self::prepare(count, lines);
+        fleet.cluster.nodes.iter_mut().for_each(Server::start);
+        fleet.wait_for_goal();
+        fleet.write_keys();
+        fleet
+    }
+
+    fn prepare_node(&mut self) {
+        let zone = format!("availability-zone zone-{}", self.cluster.nodes.len() % 3);
+        self.cluster.nodes.push(self.setup.clone().conf(&zone).prepare());
+    }
+
+    fn add_node(&mut self) {
+        self.prepare_node();
+        self.cluster.nodes.last_mut().unwrap().start();
+    }
+
+    fn call(&self, index: usize, line: &str) -> String {
+        self.cluster.nodes[index].call(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    fn wait_for_detail(&self, index: usize, text: &str) {
+        let detail = || self.cluster.nodes[index].info("cluster", "cluster_goal_detail").unwrap_or_default();
+        wait_for(text, LATER, || detail().contains(text));
+    }
+
+    /// Waits until all running nodes are at the goal, and know only each other.
+    fn wait_for_goal(&self) {
+        let cluster = &self.cluster;
+        wait_for("the goal", LATER, || {
+            cluster.running().all(|index| {
+                let table = cluster.table(index);
+                cluster.nodes[index].info("cluster", "cluster_goal_state").as_deref() == Some("reached")
+                    && cluster.cluster_info(index, "cluster_state").as_deref() == Some("ok")
+                    && table.len() == cluster.running().count()
+                    && !table.iter().any(|line| line.has("noaddr"))
+            })
+        });
+    }
+
+    /// The numbers of primaries with slots, and of replicas.
+    fn roles(&self) -> (usize, usize) {
+        let table = self.cluster.table(self.cluster.running().next().unwrap());
+        let owners = table.iter().filter(|line| !line.slots.is_empty()).count();
+        (owners, table.iter().filter(|line| line.has("slave")).count())
+    }
+
+    fn write_keys(&self) {
+        let request = |number: usize| vec!["SET".to_owned(), format!("key:{number}"), number.to_string()];
+        self.cluster.write(&(0..KEYS).map(request).collect::<Vec<_>>());
+    }
+
+    fn assert_keys(&self) {
+        let found = self.cluster.contents(&["GET"]);
+        assert_eq!(found.len(), KEYS);
+        assert!(found.iter().all(|(key, (value, _))| *key == format!("key:{value}")), "{found:?}");
+    }
+}
+
+#[test]
+fn nodes_say_what_they_wait_for_and_found_one_cluster() {
+    let mut fleet = Fleet::prepare(4, "cluster-shards 3\ncluster-replicas 0");
+    fleet.cluster.nodes[0].start();
+    let missing = fleet.cluster.nodes[1].address();
+    fleet.wait_for_detail(0, &format!("gets no answer from {missing}"));
+    assert!(fleet.call(0, "CLUSTER GOAL PAUSE").contains("not founded"));
+    fleet.cluster.nodes[1].start();
+    fleet.wait_for_detail(1, "2 of 3 nodes are present");
+    assert!(fleet.call(1, "SET a 1").starts_with("CLUSTERDOWN"));
+    fleet.cluster.nodes[2..].iter_mut().for_each(Server::start);
+    fleet.wait_for_goal();
+    assert_eq!(fleet.roles(), (3, 0));
+    let founders =
+        fleet.cluster.nodes.iter().filter(|node| node.log().contains("This node founds the cluster"));
+    assert_eq!(founders.count(), 1);
+    assert!(fleet.call(0, "CLUSTER EVENTS COUNT 100").contains("the cluster lacks a shard"));
+}
+
+#[test]
+fn empty_nodes_take_the_places_of_lost_ones() {
+    let mut fleet = Fleet::start(9, "cluster-shards 3\ncluster-replicas 2\ndurability disk");
+    let primary = fleet.cluster.owner("key:0");
+    let zone: Vec<usize> = (0..9).filter(|index| index % 3 == primary % 3).collect();
+    for &index in &zone {
+        fleet.cluster.nodes[index].kill();
+        fs::remove_dir_all(fleet.cluster.nodes[index].directory()).unwrap();
+        fs::create_dir(fleet.cluster.nodes[index].directory()).unwrap();
+    }
+    // Two nodes return empty at their addresses, and the third one at another.
+    zone[..2].iter().for_each(|&index| fleet.cluster.nodes[index].start());
+    fleet.add_node();
+    fleet.wait_for_goal();
+    assert_eq!(fleet.roles(), (3, 6));
+    fleet.assert_keys();
+    fleet.write_keys();
+}
+
+#[test]
+fn a_new_goal_adds_and_drains_shards_unless_it_is_paused() {
+    let mut fleet = Fleet::start(4, "cluster-shards 2\ncluster-replicas 1");
+    for line in ["CLUSTER GOAL SET SHARDS 0", "CLUSTER GOAL SET REPLICAS 9", "CLUSTER GOAL SET LEAVING 1 x"] {
+        assert!(fleet.call(3, line).starts_with("ERR"), "{line}");
+    }
+    assert_eq!(fleet.call(3, "CLUSTER GOAL SET SHARDS 3"), "OK");
+    fleet.wait_for_detail(0, "4 of 6 nodes are present");
+    assert_eq!(fleet.call(0, "CLUSTER GOAL PAUSE"), "OK");
+    (0..2).for_each(|_| fleet.add_node());
+    fleet.wait_for_detail(1, "Next, ");
+    assert_eq!(fleet.roles(), (2, 2));
+    assert_eq!(fleet.call(1, "CLUSTER GOAL RESUME"), "OK");
+    fleet.wait_for_goal();
+    assert_eq!(fleet.roles(), (3, 3));
+    fleet.assert_keys();
+
+    let leaving = [0, 1].map(|index| fleet.cluster.id(index)).join(" ");
+    assert_eq!(fleet.call(2, &format!("CLUSTER GOAL SET SHARDS 2 LEAVING 2 {leaving}")), "OK");
+    fleet.wait_for_detail(2, "The cluster has 2 shards");
+    for index in [0, 1] {
+        assert_eq!(fleet.call(index, "DBSIZE"), "0");
+        fleet.cluster.nodes[index].kill();
+    }
+    fleet.wait_for_goal();
+    assert_eq!(fleet.roles(), (2, 2));
+    fleet.assert_keys();
+}
+
+#[test]
+fn a_node_that_has_known_a_cluster_founds_no_other() {
+    let mut fleet = Fleet::start(2, "cluster-shards 1\ncluster-replicas 1");
+    fleet.cluster.nodes.iter_mut().for_each(Server::kill);
+    // The first node keeps only the file with the goal.
+    for (index, name) in [(0, "nodes.conf"), (1, "nodes.conf"), (1, "nodes.conf.goal")] {
+        fs::remove_file(fleet.cluster.nodes[index].path(name)).unwrap();
+        let _ = fs::remove_file(fleet.cluster.nodes[index].path("nodes.conf-journal"));
+        let _ = fs::remove_file(fleet.cluster.nodes[index].path("dump.rdb"));
+    }
+    fleet.cluster.nodes.iter_mut().for_each(Server::start);
+    fleet.wait_for_detail(1, "was a part of a cluster");
+    assert_eq!(fleet.roles().0, 0);
+    assert_eq!(fleet.call(0, "CLUSTER RESET"), "OK");
+    fleet.wait_for_goal();
+    assert_eq!(fleet.roles(), (1, 1));
+}
+
+#[test]
+fn a_cluster_adopts_the_directives_without_a_change() {
+    let setups =
+        (0..6).map(|_| Cluster::setup(Kind::Shoal).conf(&format!("cluster-secret {SECRET}\nappendonly yes")));
+    let cluster = Cluster::start(setups.collect());
+    cluster.join(3);
+    let mut fleet = Fleet { cluster, ..Fleet::prepare(0, "") };
+    fleet.write_keys();
+    assert!(fleet.call(0, "CLUSTER GOAL").starts_with("ERR This node has no goal"));
+    let lines =
+        format!("cluster-join {}\ncluster-shards 3\ncluster-replicas 1\n", fleet.cluster.nodes[0].address());
+    for index in 0..6 {
+        let node = &mut fleet.cluster.nodes[index];
+        node.stop();
+        let path = node.path("server.conf");
+        fs::write(&path, fs::read_to_string(&path).unwrap() + &lines).unwrap();
+        node.start();
+        fleet.cluster.wait_until_ready();
+    }
+    fleet.wait_for_goal();
+    assert_eq!(fleet.roles(), (3, 3));
+    fleet.assert_keys();
+    assert!(fleet.cluster.nodes.iter().all(|node| !node.log().contains("slots move from")));
+}
