@@ -29,7 +29,10 @@ pub struct Options {
     /// Simulate a cluster of whole nodes with clients on their forwarding ports
     #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
     forwarding: bool,
-    /// With --whole-nodes, --whole-group or --forwarding: make the nodes durable, and allow no lost write and no stale read
+    /// Simulate a cluster of whole nodes that founds and heals itself
+    #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
+    healing: bool,
+    /// With whole nodes: make the nodes durable, and allow no lost write and no stale read
     #[arg(long, requires = "whole")]
     linearizable: bool,
     /// With --linearizable: let the nodes ignore one safety rule, so that seeds must fail
@@ -89,7 +92,7 @@ pub fn run(options: Options) -> Outcome<()> {
     }
     let (first, end) = match (options.seed, options.seeds) {
         (Some(seed), _) => (seed, seed + 1),
-        (None, None) if is_replication || options.whole_nodes || options.whole_group => {
+        (None, None) if is_replication || options.healing || options.whole_nodes || options.whole_group => {
             DEFAULT_WHOLE_NODE_SEEDS
         }
         (None, None) if options.operator => DEFAULT_OPERATOR_SEEDS,
@@ -110,6 +113,7 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo.args(options.whole_nodes.then_some("--whole-nodes"));
     cargo.args(options.whole_group.then_some("--whole-group"));
     cargo.args(options.forwarding.then_some("--forwarding"));
+    cargo.args(options.healing.then_some("--healing"));
     cargo.args(options.linearizable.then_some("--linearizable"));
     cargo.args(options.without.as_ref().map(|rule| format!("--without={rule}")));
     cargo.args(options.containers.then_some("--containers"));

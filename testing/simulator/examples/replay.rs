@@ -26,6 +26,8 @@ struct Arguments {
     #[arg(long)]
     forwarding: bool,
     #[arg(long)]
+    healing: bool,
+    #[arg(long)]
     linearizable: bool,
     #[arg(long, value_parser = rule_named)]
     without: Option<Rule>,
@@ -53,6 +55,7 @@ impl Arguments {
             (self.whole_nodes, Simulation::WholeNodes),
             (self.whole_group, Simulation::WholeGroup),
             (self.forwarding, Simulation::Forwarding),
+            (self.healing, Simulation::Healing),
             (self.replication, Simulation::Replication),
             (self.sentinels, Simulation::Sentinels),
             (self.proxy, Simulation::Proxy),

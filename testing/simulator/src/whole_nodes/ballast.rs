@@ -3,7 +3,7 @@
 
 use super::cluster::Cluster;
 use super::keys::Key;
-use super::operator::{Layout, Operator};
+use super::operator::Operator;
 use super::plan::Values;
 use shoal_node::testing::show;
 
@@ -54,14 +54,13 @@ impl Ballast {
         self.values.iter().map(|(name, _)| name.clone())
     }
 
-    /// Checks that the owner of the slot has the values. Returns their number.
+    /// Checks that this owner of the slot has the values. Returns their number.
     pub fn check(
         &self,
         operator: &mut Operator,
         cluster: &mut Cluster,
-        layout: &Layout,
+        node: usize,
     ) -> Result<usize, String> {
-        let node = layout.primary(layout.owners[&self.slot]);
         let mut count = 0;
         operator.database = 0;
         for (key, value) in &self.values {

@@ -48,7 +48,8 @@ pub(super) struct Clients {
     clients: Vec<Client>,
     pipelines: Vec<Pipeline>,
     keys: Vec<Key>,
-    nodes: usize,
+    /// The nodes that a client tries when it knows no route.
+    nodes: Vec<usize>,
     replicas: usize,
     sentinels: Range<usize>,
     are_varied: bool,
@@ -129,7 +130,7 @@ impl Clients {
                 .map(|index| Pipeline::new(index, settings.databases()))
                 .collect(),
             keys: Key::all(settings.shards),
-            nodes: settings.nodes(),
+            nodes: (0..settings.nodes()).collect(),
             replicas: settings.replicas,
             sentinels: settings.sentinels(),
             are_varied: settings.has_varied_clients(),
@@ -151,6 +152,12 @@ impl Clients {
         PIPELINES.take(self.pipelines.len()).for_each(|index| network.wake(Actor::Client(index), 0));
     }
 
+    /// Tells the clients which nodes exist now.
+    pub fn use_nodes(&mut self, nodes: Vec<usize>) {
+        self.clients.iter_mut().for_each(|client| client.routes.retain(|_, node| nodes.contains(node)));
+        self.nodes = nodes;
+    }
+
     /// Whether the clients of forwarding ports have no open requests.
     pub fn are_pipelines_done(&self) -> bool {
         self.pipelines.iter().all(Pipeline::is_done)
@@ -165,8 +172,12 @@ impl Clients {
         let now_us = network.now_us();
         if let Some(place) = index.checked_sub(PIPELINES.start) {
             let pause_max_us = if now_us < self.hurry_until_us { PIPELINE_PAUSE_US } else { 4 * PAUSE_US };
-            let load =
-                self.focus.map(|focus| Load { keys: &self.keys, focus, nodes: self.nodes, pause_max_us });
+            let load = self.focus.map(|focus| Load {
+                keys: &self.keys,
+                focus,
+                nodes: self.nodes.len(),
+                pause_max_us,
+            });
             if let Some(pipeline) = self.pipelines.get_mut(place) {
                 pipeline.run(load, &mut self.history, network, journal);
             }
@@ -212,7 +223,7 @@ impl Clients {
         let is_focused = rng.chance(3, 4);
         let keys: Vec<Key> =
             self.keys.iter().copied().filter(|key| !is_focused || key.slot == focus).collect();
-        let Some(&key) = rng.choose(&keys) else { return };
+        let Some(&key) = rng.choose(&keys).filter(|_| !self.nodes.is_empty()) else { return };
         let may_write = !self.are_varied || index > 0;
         let number = (rng.chance(1, 2) && may_write).then(|| self.history.begin_write(key, begin_us));
         let form = match (self.are_varied && may_write).then(|| rng.index(12)) {
@@ -232,7 +243,8 @@ impl Clients {
             client.caller.open(network, request.node);
             client.caller.send(network, request.node, &format!("SENTINEL GET-MASTER-ADDR-BY-NAME {GROUP}"));
         } else {
-            request.node = *client.routes.entry(route).or_insert_with(|| rng.index(self.nodes));
+            request.node =
+                *client.routes.entry(route).or_insert_with(|| self.nodes[rng.index(self.nodes.len())]);
             client.send(network, &mut request, false);
         }
         client.request = Some(request);

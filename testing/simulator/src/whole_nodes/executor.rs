@@ -91,6 +91,7 @@ impl Executor {
             .map_err(|error| error.to_string())?;
         config.file.path = Some(CONFIGURATION_FILE.to_owned());
         config.file.shared_text = files.get(&config.shared_settings_file()).cloned();
+        config.file.goal_text = files.get(&config.goal_file()).cloned();
         shoal_node::apply_saved_directives(&mut config)?;
         let run_id = rng.hex_id().map(char::from).iter().collect();
         let identity = ServerIdentity { run_id, ..ServerIdentity::default() };
@@ -107,6 +108,11 @@ impl Executor {
     /// The number of keys, including those that the node hides from clients.
     pub fn key_count(&self) -> usize {
         self.node.keyspace().len()
+    }
+
+    /// Whether the node is a primary, or has the data of its primary.
+    pub fn is_synchronized(&self) -> bool {
+        matches!(self.stage, Stage::Serving) && self.node.is_synchronized()
     }
 
     /// Handles SIGTERM.

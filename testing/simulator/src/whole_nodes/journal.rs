@@ -39,8 +39,13 @@ const NUMBERS: &[&str] = &[
     "removed nodes",
 ];
 
+const NUMBERS_OF_HEALING: &[&str] =
+    &["foundings", "steps", "changes of the goal", "destroyed nodes", "lost zones"];
+
 /// Beginnings of log lines of a node, and the numbers that count them.
-const COUNTED_LINES: [(&str, &str); 5] = [
+const COUNTED_LINES: [(&str, &str); 7] = [
+    ("All nodes have pledged", "foundings"),
+    ("Ordering a step", "steps"),
     ("This node has been replaced", "handed slots"),
     ("Taking the slots that the replaced", "inherited slots"),
     ("Failover election won", "promotions"),
@@ -57,6 +62,14 @@ pub(super) struct Journal {
 impl Journal {
     pub fn new(keeps_log: bool) -> Self {
         Self { report: Report::new(NUMBERS), keeps_log, failure: None }
+    }
+
+    pub fn of_healing(keeps_log: bool) -> Self {
+        Self { report: Report::new(&[NUMBERS, NUMBERS_OF_HEALING].concat()), ..Self::new(keeps_log) }
+    }
+
+    pub fn number(&self, name: &str) -> u64 {
+        self.report[name]
     }
 
     pub fn record(&mut self, now_us: u64, text: impl FnOnce() -> String) {

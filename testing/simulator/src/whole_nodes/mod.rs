@@ -46,6 +46,7 @@ mod clients;
 mod cluster;
 mod executor;
 mod files;
+pub(crate) mod healing;
 mod heap;
 mod history;
 mod journal;

@@ -245,8 +245,9 @@ impl World {
             let lost = self.cluster.clients.history.check(key, &numbers, self.plan.promise);
             self.lost.extend(lost.map_err(|text| format!("{key}: {text}"))?);
         }
-        counts[self.layout.owners[&self.ballast.slot]] +=
-            self.ballast.check(&mut self.operator, &mut self.cluster, &self.layout)?;
+        let shard = self.layout.owners[&self.ballast.slot];
+        counts[shard] +=
+            self.ballast.check(&mut self.operator, &mut self.cluster, self.layout.primary(shard))?;
         Ok(counts)
     }
 

@@ -9,6 +9,8 @@ use shoal_cluster::view::ViewRole;
 
 /// The time after which a process that has ended by itself starts again.
 pub(super) const RESTART_US: u64 = 500_000;
+/// No run lasts this long.
+const FOR_GOOD_US: u64 = 24 * 3600 * 1_000_000;
 
 impl Cluster {
     /// Copies the directories of the nodes, for [`Fault::OldDirectory`]. Some nodes keep an older copy.
@@ -82,6 +84,21 @@ impl Cluster {
             self.network.wake(Actor::Bus(node), until_us);
             self.network.wake(Actor::Executor(node), until_us);
         }
+    }
+
+    /// Cuts the power of a node, which later starts with an empty directory.
+    pub fn wipe(&mut self, node: usize, down_us: u64) {
+        self.record(|| format!("n{node} is wiped"));
+        self.crash(node, Fault::PowerCut, down_us);
+        self.members[node].files.wipe();
+    }
+
+    /// Cuts the power of a node permanently.
+    pub fn unplug(&mut self, node: usize) {
+        self.record(|| format!("n{node} is lost"));
+        self.members[node].is_present = false;
+        self.network.cut_power(node, self.network.now_us() + FOR_GOOD_US);
+        self.end_process(node, 0);
     }
 
     pub(super) fn crash(&mut self, node: usize, fault: Fault, down_us: u64) {

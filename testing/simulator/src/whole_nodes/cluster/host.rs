@@ -18,6 +18,7 @@ use shoal_node::{
 use shoal_sentinel::SentinelHost;
 use shoal_server_core::AclHost;
 use shoal_state_machine::Now;
+use std::net::IpAddr;
 
 /// The time limit of a CLUSTER command.
 const COMMAND_DEADLINE_US: u64 = 5_000_000;
@@ -229,6 +230,10 @@ impl ClusterBus for Cluster {
 impl Remote for Cluster {
     fn is_looking_up(&mut self, _: &str, _: u16, _: u64) -> bool {
         false
+    }
+
+    fn addresses(&mut self, host: &str) -> Option<Vec<IpAddr>> {
+        Some(self.names.answer(self.node(), host))
     }
 
     fn open(&mut self, host: &str, _: u16, _: u64) -> Result<bool, String> {

@@ -2,6 +2,7 @@
 
 mod faults;
 mod host;
+mod names;
 
 use super::bus::{Bus, Outside};
 use super::caller::Caller;
@@ -20,6 +21,7 @@ use crate::queue::Queue;
 use crate::scenario::{Scenario, ready_configurations};
 use crate::world::PORT;
 
+use names::Names;
 use shoal_cluster::{ClusterMachine, ClusterView};
 use shoal_sentinel::{Sentinel, State};
 use shoal_state_machine::Rng;
@@ -33,6 +35,7 @@ const BUSY_TURNS_MAX: u32 = 20_000;
 
 pub(super) struct Cluster {
     pub network: Network,
+    pub names: Names,
     pub journal: Journal,
     pub clients: Clients,
     pub settings: Settings,
@@ -93,6 +96,21 @@ enum Event {
 }
 
 impl Cluster {
+    pub fn without_nodes(settings: Settings, clients: Clients, journal: Journal, rng: Rng) -> Self {
+        Self {
+            network: Network::new(rng),
+            names: Names::default(),
+            journal,
+            clients,
+            settings,
+            members: Vec::new(),
+            schedule: Queue::new(),
+            takeovers: BTreeSet::new(),
+            running: (0, 0),
+            discarded_files: Files::default(),
+        }
+    }
+
     /// Creates a cluster whose nodes know each other, and start at once.
     pub fn new(settings: Settings, clients: Clients, journal: Journal, mut rng: Rng) -> Self {
         let mut members: Vec<Member> = (0..settings.sentinels().end).map(|_| Member::default()).collect();
@@ -105,17 +123,7 @@ impl Cluster {
             }
         }
         let first = (0..settings.nodes()).chain(settings.sentinels());
-        let mut cluster = Self {
-            network: Network::new(rng),
-            journal,
-            clients,
-            settings,
-            members,
-            schedule: Queue::new(),
-            takeovers: BTreeSet::new(),
-            running: (0, 0),
-            discarded_files: Files::default(),
-        };
+        let mut cluster = Self { members, ..Self::without_nodes(settings, clients, journal, rng) };
         if cluster.settings.has_slow_replicas {
             let end = cluster.settings.nodes();
             cluster.network.slow_nodes.extend(end - cluster.settings.shards..end);
@@ -130,10 +138,29 @@ impl Cluster {
         if self.settings.topology == Topology::Sentinels && node != primary {
             text = format!("{text}replicaof {} {PORT}\n", address(primary));
         }
+        self.configure(node, text);
         let member = &mut self.members[node];
-        member.files.host.files.insert(CONFIGURATION_FILE.to_owned(), text.into_bytes());
         (member.is_present, member.files.is_lying) = (true, self.settings.sabotage == Sabotage::LyingDisk);
         self.schedule(0, Event::Start(node));
+    }
+
+    /// Starts a node without files at a new address. Returns its index.
+    pub fn add_empty(&mut self, configuration: String, delay_us: u64) -> usize {
+        let node = self.members.len();
+        self.members.push(Member { is_present: true, ..Member::default() });
+        self.configure(node, configuration);
+        self.schedule(self.network.now_us() + delay_us, Event::Start(node));
+        node
+    }
+
+    /// Replaces the configuration file of a node.
+    pub fn configure(&mut self, node: usize, text: String) {
+        self.members[node].files.host.files.insert(CONFIGURATION_FILE.to_owned(), text.into_bytes());
+    }
+
+    /// The number of addresses that have been used.
+    pub fn node_count(&self) -> usize {
+        self.members.len()
     }
 
     /// Kills a node permanently.
@@ -151,7 +178,8 @@ impl Cluster {
 
     /// The present nodes, without the Sentinels.
     pub fn nodes(&self) -> impl Iterator<Item = usize> {
-        (0..self.settings.sentinels().start).filter(|&node| self.members[node].is_present)
+        let is_present = |node: &usize| self.members[*node].is_present;
+        (0..self.members.len()).filter(is_present).filter(|node| !self.settings.sentinels().contains(node))
     }
 
     pub fn record(&mut self, text: impl FnOnce() -> String) {
@@ -210,8 +238,11 @@ impl Cluster {
     }
 
     pub fn key_count(&self, node: usize) -> Option<usize> {
-        let Program::Node(executor) = self.staying(node)?.executor.as_ref()? else { return None };
-        Some(executor.key_count())
+        self.executor(node).map(Executor::key_count)
+    }
+
+    pub fn is_synchronized(&self, node: usize) -> bool {
+        self.executor(node).is_some_and(Executor::is_synchronized)
     }
 
     /// The memory that a process has allocated since its start. Without a limit the number is fixed, because
@@ -227,6 +258,11 @@ impl Cluster {
     /// Returns the nodes that were part of a takeover since the last call, without those that the operator has forced.
     pub fn take_takeovers(&mut self) -> BTreeSet<usize> {
         std::mem::take(&mut self.takeovers)
+    }
+
+    fn executor(&self, node: usize) -> Option<&Executor> {
+        let Program::Node(executor) = self.staying(node)?.executor.as_ref()? else { return None };
+        Some(executor)
     }
 
     fn staying(&self, node: usize) -> Option<&Process> {

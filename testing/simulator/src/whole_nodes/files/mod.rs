@@ -177,6 +177,13 @@ impl Files {
         self.host = TestHost { files: std::mem::take(&mut self.host.files), ..TestHost::default() };
     }
 
+    /// Loses all files except the configuration file.
+    pub fn wipe(&mut self) {
+        self.lose_disk();
+        self.nodes_conf = None;
+        self.older_nodes_conf = None;
+    }
+
     /// Loses all files except nodes.conf and the configuration file.
     pub fn lose_disk(&mut self) {
         self.lose_keys();

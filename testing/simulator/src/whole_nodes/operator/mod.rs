@@ -227,7 +227,7 @@ impl Operator {
     }
 
     /// Checks that no migration runs, and that the replicas reach the offset of the primary.
-    fn check_shard(&mut self, cluster: &mut Cluster, nodes: &[usize]) -> Result<(), String> {
+    pub fn check_shard(&mut self, cluster: &mut Cluster, nodes: &[usize]) -> Result<(), String> {
         let is_cluster = cluster.settings.topology == Topology::Cluster;
         let migrations =
             is_cluster.then(|| self.ask(cluster, nodes[0], "CLUSTER GETSLOTMIGRATIONS")).transpose()?;
@@ -252,14 +252,14 @@ impl Operator {
         Ok(())
     }
 
-    /// Checks that a durable shard has exactly these members, that they are in step, and that it confirms a write.
-    fn check_promise(&mut self, cluster: &mut Cluster, layout: &Layout, shard: usize) -> Result<(), String> {
-        let (primary, count) = (layout.primary(shard), layout.shards[shard].len());
-        for &node in &layout.shards[shard] {
+    /// Checks that a durable shard has exactly these members, and that they are in step.
+    pub fn check_members(&mut self, cluster: &mut Cluster, nodes: &[usize]) -> Result<(), String> {
+        let count = nodes.len();
+        for &node in nodes {
             let text = show(&self.ask(cluster, node, "INFO replication")?);
             let fields: Vec<&str> =
                 text.split("\\r\\n").filter_map(|line| line.strip_prefix("durability_")).collect();
-            let wanted = match node == primary {
+            let wanted = match node == nodes[0] {
                 true => format!("holds:1 members:{count} members_in_step:{count}"),
                 false => "is_member:1".to_owned(),
             };
@@ -267,6 +267,13 @@ impl Operator {
                 return Err(format!("n{node} has {fields:?} instead of {wanted}"));
             }
         }
+        Ok(())
+    }
+
+    /// Checks the members of a durable shard, and that it confirms a write.
+    fn check_promise(&mut self, cluster: &mut Cluster, layout: &Layout, shard: usize) -> Result<(), String> {
+        self.check_members(cluster, &layout.shards[shard])?;
+        let primary = layout.primary(shard);
         let key = Key::probe(self.shards, shard);
         self.ask(cluster, primary, &key.write(0))?;
         self.ask(cluster, primary, &format!("DEL {key}")).map(drop)

@@ -197,7 +197,7 @@ impl Plan {
         }
     }
 
-    fn without_forwarding(seed: u64, topology: Topology, promise: Promise) -> Self {
+    pub fn without_forwarding(seed: u64, topology: Topology, promise: Promise) -> Self {
         let rng = &mut Rng::new(seed ^ 0x706c_616e);
         let storage =
             pick(rng, &[Storage::Always, Storage::Always, Storage::EverySecond, Storage::Snapshots]);
@@ -428,6 +428,6 @@ impl<'a> Dice<'a> {
     }
 }
 
-fn pick<T: Copy>(rng: &mut Rng, items: &[T]) -> T {
+pub(super) fn pick<T: Copy>(rng: &mut Rng, items: &[T]) -> T {
     items[rng.index(items.len())]
 }

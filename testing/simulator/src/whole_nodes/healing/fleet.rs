@@ -1,0 +1,214 @@
+//! The nodes that an operator runs, with their zones, names and command lines.
+
+use super::plan::{Plan, Return, Victims};
+use crate::whole_nodes::cluster::Cluster;
+use crate::whole_nodes::plan::Durability;
+use shoal_cluster::coordination::Size;
+use shoal_cluster::view::NodeFacts;
+use std::collections::BTreeSet;
+
+pub(super) const ZONES: usize = 3;
+const COMMON_NAME: &str = "nodes.test";
+const DIRECTIVES: &str =
+    "cluster-secret a-secret-of-20-bytes\ncluster-replace-after 2\ncluster-forget-after 4\n";
+
+pub(super) struct Fleet {
+    seats: Vec<Seat>,
+    line: Size,
+    /// The number of seats that `cluster-join` names. With none, it has the common name.
+    named_seats: usize,
+    /// The nodes that were destroyed when no other node knew that they had founded the cluster.
+    pub destroyed_founders: u64,
+}
+
+/// A place with a name and a zone. It keeps both when its node is replaced.
+#[derive(Clone, Copy)]
+struct Seat {
+    node: usize,
+    zone: usize,
+    name: usize,
+}
+
+impl Fleet {
+    pub fn new(plan: &Plan) -> Self {
+        let named_seats = if plan.has_one_name { 0 } else { plan.size.nodes().min(ZONES) };
+        Self { seats: Vec::new(), line: plan.size, named_seats, destroyed_founders: 0 }
+    }
+
+    pub fn nodes(&self) -> Vec<usize> {
+        self.seats.iter().map(|seat| seat.node).collect()
+    }
+
+    pub fn zone_of(&self, node: usize) -> Option<usize> {
+        self.seats.iter().find(|seat| seat.node == node).map(|seat| seat.zone)
+    }
+
+    pub fn grow(&mut self, cluster: &mut Cluster) {
+        let name = self.seats.iter().map(|seat| seat.name + 1).max().unwrap_or(0);
+        self.add_seat(cluster, self.seats.len() % ZONES, name, 0);
+    }
+
+    /// Starts a node that inherits the zone and the name of another one. Returns the other one.
+    pub fn add_successor(&mut self, cluster: &mut Cluster) -> usize {
+        let old = self.seats[cluster.network.rng.index(self.seats.len())];
+        self.add_seat(cluster, old.zone, old.name, 0);
+        old.node
+    }
+
+    /// Stops nodes for good.
+    pub fn retire(&mut self, cluster: &mut Cluster, nodes: &[usize]) {
+        nodes.iter().for_each(|&node| cluster.remove(node));
+        self.seats.retain(|seat| !nodes.contains(&seat.node));
+        self.publish(cluster);
+    }
+
+    /// Changes the numbers with which the nodes start from now on.
+    pub fn change_line(&mut self, cluster: &mut Cluster, line: Size) {
+        self.line = line;
+        for seat in &self.seats {
+            cluster.configure(seat.node, self.configuration(cluster, seat.zone, seat.name));
+        }
+    }
+
+    pub fn choose(&self, cluster: &mut Cluster, victims: Victims) -> Vec<usize> {
+        let mut seats = self.seats.clone();
+        cluster.network.rng.shuffle(&mut seats);
+        match victims {
+            Victims::One => seats.truncate(1),
+            Victims::Leader => {
+                let rank = |facts: NodeFacts| facts.slots.is_empty().then_some(facts.id);
+                seats.sort_by_key(|seat| {
+                    own_facts(cluster, seat.node).map_or((1, None), |facts| (0, rank(facts)))
+                });
+                seats.truncate(1);
+            }
+            Victims::Zone => {
+                let zone = seats[0].zone;
+                seats.retain(|seat| seat.zone == zone);
+            }
+            Victims::Half => seats.truncate(seats.len().div_ceil(2)),
+            Victims::All => {}
+        }
+        seats.iter().map(|seat| seat.node).collect()
+    }
+
+    /// Replaces nodes by empty ones, unless no cluster can survive that.
+    pub fn destroy(&mut self, cluster: &mut Cluster, nodes: &[usize], return_kind: Return, for_us: u64) {
+        let is_founded = cluster.journal.number("foundings") > self.destroyed_founders;
+        let is_secret = is_founded && self.hides_founding(cluster, nodes);
+        if is_founded && !is_secret && !self.survives(cluster, nodes)
+            || self.line.replicas == 0 && !is_founded
+        {
+            return cluster.record(|| format!("the cluster cannot lose {nodes:?} now"));
+        }
+        self.destroyed_founders += u64::from(is_secret);
+        cluster.journal.count("destroyed nodes", nodes.len() as u64);
+        cluster.journal.count("lost zones", u64::from(nodes.len() > 1));
+        let lost: Vec<Seat> = self.seats.iter().copied().filter(|seat| nodes.contains(&seat.node)).collect();
+        for seat in lost {
+            if return_kind == Return::SameAddress {
+                cluster.wipe(seat.node, for_us);
+            } else {
+                cluster.unplug(seat.node);
+                self.seats.retain(|other| other.node != seat.node);
+                self.add_seat(cluster, seat.zone, seat.name, for_us);
+            }
+        }
+    }
+
+    /// Lets each node see about half of the addresses, or only those of its half of the nodes.
+    pub fn omit_addresses(&self, cluster: &mut Cluster) {
+        let count = cluster.node_count() + self.line.nodes() + ZONES;
+        let rng = &mut cluster.network.rng;
+        let is_split = rng.chance(1, 2);
+        let pairs = (0..count).flat_map(|asker| (0..count).map(move |node| (asker, node)));
+        cluster.names.omitted = pairs
+            .filter(|(asker, node)| if is_split { asker % 2 != node % 2 } else { rng.chance(1, 2) })
+            .collect();
+    }
+
+    pub fn complete_answers(&self, cluster: &mut Cluster) {
+        cluster.names.omitted.clear();
+        self.publish(cluster);
+    }
+
+    /// Whether only these nodes can know of the founding, and their shard has other members.
+    fn hides_founding(&self, cluster: &Cluster, nodes: &[usize]) -> bool {
+        let knows_no_owner = |node| {
+            cluster.view(node).is_some_and(|view| view.nodes.iter().all(|facts| facts.slots.is_empty()))
+        };
+        let mut others = self.nodes().into_iter().filter(|node| !nodes.contains(node));
+        self.line.replicas > 0
+            && cluster.journal.number("confirmed writes") == 0
+            && others.all(knows_no_owner)
+    }
+
+    /// Whether each shard keeps a majority of its members or one of two, and a majority can replace its primary.
+    fn survives(&self, cluster: &Cluster, nodes: &[usize]) -> bool {
+        let Some(views) = cluster.views().filter(|views| views.len() == self.seats.len()) else {
+            return false;
+        };
+        let lost: BTreeSet<_> = nodes.iter().filter_map(|&node| Some(own_facts(cluster, node)?.id)).collect();
+        views.values().all(|view| {
+            let owners: Vec<&NodeFacts> = view.nodes.iter().filter(|facts| !facts.slots.is_empty()).collect();
+            let keeps_data = |owner: &&NodeFacts| {
+                let members = view
+                    .nodes
+                    .iter()
+                    .filter(|facts| facts.id == owner.id || facts.primary == Some(owner.key));
+                let (gone, kept): (Vec<_>, Vec<_>) = members.partition(|facts| lost.contains(&facts.id));
+                // A member that has just joined may have no data yet.
+                let has_data = |facts: &&&NodeFacts| {
+                    views.iter().any(|(&node, view)| {
+                        view.my_facts().is_some_and(|own| own.id == facts.id) && cluster.is_synchronized(node)
+                    })
+                };
+                let copies = kept.iter().filter(has_data).count();
+                gone.is_empty() || copies > gone.len() || (copies, kept.len(), gone.len()) == (1, 1, 1)
+            };
+            let kept_owners = owners.iter().filter(|owner| !lost.contains(&owner.id)).count();
+            let elects_alone = ELECTS_ALONE && cluster.settings.durability != Durability::Async;
+            owners.iter().all(keeps_data)
+                && (owners.is_empty() || 2 * kept_owners > owners.len() || elects_alone)
+        })
+    }
+
+    fn add_seat(&mut self, cluster: &mut Cluster, zone: usize, name: usize, delay_us: u64) {
+        let node = cluster.add_empty(self.configuration(cluster, zone, name), delay_us);
+        self.seats.push(Seat { node, zone, name });
+        self.publish(cluster);
+    }
+
+    fn publish(&self, cluster: &mut Cluster) {
+        let records = &mut cluster.names.records;
+        records.clear();
+        for seat in &self.seats {
+            for name in [COMMON_NAME.to_owned(), host_name(seat.name)] {
+                records.entry(name).or_default().push(seat.node);
+            }
+        }
+        cluster.clients.use_nodes(self.nodes());
+    }
+
+    fn configuration(&self, cluster: &Cluster, zone: usize, name: usize) -> String {
+        let names: Vec<String> = (0..self.named_seats).map(host_name).collect();
+        let join = if names.is_empty() { COMMON_NAME.to_owned() } else { names.join(",") };
+        let Size { shards, replicas } = self.line;
+        format!(
+            "{}{DIRECTIVES}cluster-join {join}\ncluster-shards {shards}\ncluster-replicas {replicas}\n\
+             availability-zone zone-{zone}\ncluster-announce-hostname {}\n",
+            cluster.settings.configuration(),
+            host_name(name),
+        )
+    }
+}
+
+const ELECTS_ALONE: bool = false;
+
+fn host_name(seat: usize) -> String {
+    format!("seat-{seat}.test")
+}
+
+fn own_facts(cluster: &Cluster, node: usize) -> Option<NodeFacts> {
+    cluster.view(node)?.my_facts().cloned()
+}

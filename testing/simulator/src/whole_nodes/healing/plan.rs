@@ -1,0 +1,207 @@
+//! The settings and the episodes that a seed chooses for a cluster that heals itself.
+
+use crate::whole_nodes::clients::Clients;
+use crate::whole_nodes::history::Promise;
+use crate::whole_nodes::plan::{self, Durability, Fault, Settings, Storage, Topology, Values, pick};
+use shoal_cluster::coordination::Size;
+use shoal_state_machine::Rng;
+
+/// The episodes after the founding.
+const EPISODES: usize = 2;
+const SHARDS_MAX: u16 = 4;
+/// The nodes start within this time.
+const STARTS_US: u64 = 2_000_000;
+
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    pub settings: Settings,
+    pub promise: Promise,
+    pub size: Size,
+    /// Whether `cluster-join` has one name for all nodes, or the names of the first three.
+    pub has_one_name: bool,
+    pub episodes: Vec<Episode>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Episode {
+    /// The deeds, and their earliest times since the begin of the episode in microseconds.
+    pub deeds: Vec<(u64, Deed)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Deed {
+    /// One more empty node starts.
+    Start,
+    /// A fault that keeps all files.
+    Disturb {
+        fault: Fault,
+        victims: Victims,
+        for_us: u64,
+    },
+    /// Nodes lose power and all files, and empty ones start after this time.
+    Destroy {
+        victims: Victims,
+        return_kind: Return,
+        for_us: u64,
+    },
+    /// The name server gives partial answers until the faults of the episode end.
+    OmitAddresses,
+    Resize(Size),
+    RestartWith(Size),
+    /// A node gets a successor, leaves by CLUSTER GOAL, and then stops.
+    Retire,
+    Pause {
+        for_us: u64,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Victims {
+    One,
+    /// A node with slots. Before the founding, the node that coordinates.
+    Leader,
+    Zone,
+    Half,
+    All,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Return {
+    SameAddress,
+    NewAddress,
+}
+
+impl Deed {
+    pub fn duration_us(self) -> u64 {
+        match self {
+            Self::Disturb { for_us, .. } | Self::Destroy { for_us, .. } => for_us,
+            _ => 0,
+        }
+    }
+
+    pub fn is_fault(self) -> bool {
+        matches!(self, Self::Disturb { .. } | Self::Destroy { .. })
+    }
+}
+
+impl Plan {
+    pub fn random(seed: u64, promise: Promise) -> Self {
+        let rng = &mut Rng::new(seed ^ 0x6865_616c);
+        let durability = match promise {
+            Promise::Asynchronous => Durability::Async,
+            Promise::Linearizable => pick(rng, &[Durability::Disk, Durability::Disk, Durability::Replicated]),
+        };
+        let settings = Settings {
+            durability,
+            storage: Storage::Always,
+            has_automatic_failover: true,
+            values: pick(rng, &[Values::Small, Values::Uneven]),
+            has_slow_replicas: false,
+            ..plan::Plan::without_forwarding(seed, Topology::Cluster, Promise::Asynchronous).settings
+        };
+        let size =
+            Size { shards: pick(rng, &[1, 2, 3, 3, 3, 3]), replicas: pick(rng, &[0, 1, 1, 2, 2, 2, 2]) };
+        let mut dice = Dice { rng, durability, size, line: size };
+        let mut episodes = vec![dice.founding()];
+        episodes.extend((0..EPISODES).map(|_| dice.episode()));
+        for episode in &mut episodes {
+            episode.deeds.sort_by_key(|(at_us, _)| *at_us);
+        }
+        Self { settings, promise, size, has_one_name: rng.chance(2, 3), episodes }
+    }
+}
+
+struct Dice<'a> {
+    rng: &'a mut Rng,
+    durability: Durability,
+    size: Size,
+    /// The numbers with which the nodes start.
+    line: Size,
+}
+
+impl Dice<'_> {
+    fn founding(&mut self) -> Episode {
+        // Twice the expected nodes can found two clusters, if no name leads from one half to the other.
+        let spares = self.rng.index(3).min(self.size.nodes() - 1);
+        let mut deeds = vec![(0, Deed::Start)];
+        deeds.extend((1..self.size.nodes() + spares).map(|_| (self.rng.below(STARTS_US), Deed::Start)));
+        deeds.extend(self.rng.chance(1, 2).then_some((0, Deed::OmitAddresses)));
+        for _ in 0..self.rng.index(4) {
+            deeds.push((self.rng.below(4 * STARTS_US), self.disturbance()));
+        }
+        if self.rng.chance(1, 2) {
+            let victims = pick(self.rng, &[Victims::One, Victims::Leader]);
+            deeds.push((self.rng.below(4 * STARTS_US), self.destruction(victims)));
+        }
+        Episode { deeds }
+    }
+
+    fn episode(&mut self) -> Episode {
+        let mut deeds = Vec::new();
+        match self.rng.index(12) {
+            0 if let size = self.other_size()
+                && size != self.line =>
+            {
+                (self.size, self.line) = (size, size);
+                return Episode { deeds: vec![(0, Deed::RestartWith(size))] };
+            }
+            1 => {
+                self.size = self.other_size();
+                let pause = Deed::Pause { for_us: 2_000_000 };
+                return Episode { deeds: vec![(0, Deed::Resize(self.size)), (1_000_000, pause)] };
+            }
+            0..=5 => {
+                self.size = self.other_size();
+                deeds.push((0, Deed::Resize(self.size)));
+            }
+            6 => deeds.push((0, Deed::Retire)),
+            _ => {
+                let victims = pick(self.rng, &[Victims::One, Victims::Leader, Victims::Zone, Victims::Zone]);
+                deeds.push((0, self.destruction(victims)));
+                deeds.extend(self.rng.chance(1, 4).then_some((0, Deed::OmitAddresses)));
+            }
+        }
+        // A change of the goal reaches the other nodes before a node can be destroyed with it.
+        if !deeds[0].1.is_fault() && self.rng.chance(1, 3) {
+            deeds.push((1_000_000 + self.rng.below(4_000_000), self.destruction(Victims::One)));
+        }
+        for _ in 0..self.rng.index(3) {
+            deeds.push((1_000_000 + self.rng.below(5_000_000), self.disturbance()));
+        }
+        Episode { deeds }
+    }
+
+    fn other_size(&mut self) -> Size {
+        let Size { shards, replicas } = self.size;
+        match self.rng.index(4) {
+            0 => Size { shards, replicas: (replicas + pick(self.rng, &[1, 2])) % 3 },
+            1 if shards > 1 => Size { shards: shards - 1, replicas },
+            _ if shards < SHARDS_MAX => Size { shards: shards + 1, replicas },
+            _ => Size { shards: shards - 1, replicas },
+        }
+    }
+
+    fn destruction(&mut self, victims: Victims) -> Deed {
+        let return_kind = pick(self.rng, &[Return::SameAddress, Return::NewAddress]);
+        Deed::Destroy { victims, return_kind, for_us: self.duration_us() }
+    }
+
+    fn disturbance(&mut self) -> Deed {
+        let cut_off = Fault::CutOff { clients: self.rng.index(Clients::COUNT) };
+        let mut faults = vec![cut_off, cut_off, cut_off, Fault::Pause, Fault::BreakConnections, Fault::Slow];
+        // With `durability replicated`, a restart can lose data, and so counts as a destruction.
+        if self.durability != Durability::Replicated {
+            faults.extend([Fault::Kill, Fault::PowerCut, Fault::PowerCut, Fault::Terminate]);
+        }
+        let fault = pick(self.rng, &faults);
+        let many = if fault == Fault::PowerCut { Victims::All } else { Victims::Half };
+        let victims = pick(self.rng, &[Victims::One, Victims::Leader, Victims::Leader, Victims::Zone, many]);
+        Deed::Disturb { fault, victims, for_us: self.duration_us() }
+    }
+
+    /// The longest faults outlast both grace times.
+    fn duration_us(&mut self) -> u64 {
+        let longest_us = pick(self.rng, &[300_000, 2_000_000, 4_000_000, 9_000_000]);
+        longest_us / 3 + self.rng.below(2 * longest_us / 3)
+    }
+}
