@@ -145,6 +145,7 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         failure_reports: node.failure_reports.len(),
         takes_slots: node.takes_slots || is_me,
         withholds_slots: node.withholds_slots,
+        has_named_shard: node.has_named_shard,
         link_to: None,
         link_from: None,
     }

@@ -59,6 +59,8 @@ pub struct Node {
     pub data_received: Option<Monotonic>,
 
     pub shard_id: NodeId,
+    /// See [`crate::view::NodeFacts::has_named_shard`].
+    pub has_named_shard: bool,
     /// The time when the node was added.
     pub created: Monotonic,
     /// The greatest config epoch that the node has announced.
@@ -98,6 +100,7 @@ impl Node {
         Self {
             id,
             shard_id,
+            has_named_shard: false,
             created,
             flags,
             config_epoch: 0,

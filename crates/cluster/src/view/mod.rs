@@ -150,6 +150,8 @@ pub struct NodeFacts {
     pub takes_slots: bool,
     /// Its last message has left out some of its slots, because it has granted them.
     pub withholds_slots: bool,
+    /// The node has named its shard to this process. Otherwise `shard_id` can be outdated or random.
+    pub has_named_shard: bool,
     pub link_to: Option<LinkFacts>,
     pub link_from: Option<LinkFacts>,
 }

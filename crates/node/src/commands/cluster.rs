@@ -6,7 +6,7 @@ use crate::host::BusTraffic;
 use crate::node::Parts;
 use shoal_cluster::command::{NodeName, SetSlotAction};
 use shoal_cluster::coordination::{Coordination, Work};
-use shoal_cluster::view::{NodeFacts, ViewRole};
+use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{
     ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags,
     ResetKind, SlotSet, command,
@@ -183,12 +183,7 @@ pub(super) fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<
         if !node.eq_ignore_ascii_case(b"no") || !arguments.take_keyword("one") || !arguments.is_empty() {
             return Err(errors::wrong_arity(context.command.name));
         }
-        let was_replica = context.view()?.role != ViewRole::Primary;
-        run(context, ClusterCommand::LeaveShard)?;
-        if was_replica {
-            context.node.replication.quorum.start_again(context.now.monotonic);
-        }
-        return Ok(());
+        return run(context, ClusterCommand::LeaveShard);
     }
     let database_is_empty = context.keys().is_empty();
     run(context, ClusterCommand::Replicate { node, database_is_empty })

@@ -102,6 +102,7 @@ mod tests {
             other_port: 0,
             bus_port: 16379,
             withholds_slots: false,
+            has_named_shard: false,
             flags: NodeFlags::default(),
             primary: None,
             ping_sent_ms: 0,

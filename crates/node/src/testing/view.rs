@@ -43,6 +43,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
             failure_reports: 0,
             takes_slots: true,
             withholds_slots: false,
+            has_named_shard: false,
             link_to: None,
             link_from: None,
         }

@@ -116,6 +116,9 @@ impl Campaign {
         {
             self.candidate.record_fetched(position);
         }
+        if own.has_become_spare(below) {
+            own.leave(below, "it is an empty primary without slots");
+        }
         let name = peers.own_name(below);
         let forgotten = own.forgotten_nodes(below, peers);
         peers.drop_silent(below, &forgotten);

@@ -5,7 +5,11 @@ use super::file::MembersFile;
 use super::peers::Peers;
 use crate::base::{Base, Below};
 use crate::persistence::Aof;
-use shoal_replication::quorum::{Disk, Facts, Leader, MemberId, Position, Receipt, Saved, Seat};
+use shoal_cluster::view::NodeFacts;
+use shoal_cluster::{ClusterView, NodeFlags};
+use shoal_replication::quorum::{
+    Disk, Facts, Leader, MemberId, Members, Position, Receipt, Report, Saved, Seat,
+};
 
 #[derive(Debug)]
 pub(super) struct Own {
@@ -130,28 +134,47 @@ impl Own {
         members.map(|member| &*member.name).collect::<Vec<_>>().join(", ")
     }
 
-    /// The nodes that an operator or the cluster has forgotten, and the members that follow the owner of other slots.
+    /// The nodes that an operator or the cluster has forgotten, and those that are in another shard of the cluster.
     pub fn forgotten_nodes(&self, base: &Base, peers: &Peers) -> Vec<MemberId> {
         let mut ids = self.forgotten.clone();
         let Some((view, members)) = base.view().zip(self.seat.members()) else { return ids };
-        let has_slots = |key| view.node(key).is_some_and(|node| !node.slots.is_empty());
         let has_left = |name: &str| {
-            view.node_by_name(name.as_bytes()).is_none_or(|node| {
-                let primary =
-                    node.primary.and_then(|key| view.node(key)).filter(|primary| has_slots(primary.key));
-                has_slots(view.myself)
-                    && primary
-                        .zip(view.my_facts())
-                        .is_some_and(|(primary, myself)| primary.shard_id != myself.shard_id)
-            })
+            view.node_by_name(name.as_bytes()).is_none_or(|node| is_in_other_shard(view, members, node))
         };
         let absent = members.all().filter(|member| peers.answering(member.id).is_none());
         ids.extend(absent.filter(|member| has_left(&member.name)).map(|member| member.id));
-        let unknown =
-            peers.reports().iter().filter(|report| view.node_by_name(report.name.as_bytes()).is_none());
-        ids.extend(unknown.map(|report| report.id));
+        // A node joins only after the view shows it in this shard. So another shard in a later view is news.
+        let is_refused = |report: &&Report| match members.contains(report.id) {
+            true => view.node_by_name(report.name.as_bytes()).is_none(),
+            false => has_left(&report.name),
+        };
+        ids.extend(peers.reports().iter().filter(is_refused).map(|report| report.id));
         ids
     }
+
+    /// Whether this member is an empty primary in a new shard of the cluster, after CLUSTER REPLICATE NO ONE.
+    pub fn has_become_spare(&self, base: &Base) -> bool {
+        let is_spare = |view: &ClusterView, myself: &NodeFacts| {
+            let shard = view.nodes.iter().filter(|node| node.shard_id == myself.shard_id);
+            myself.flags.has(NodeFlags::PRIMARY) && myself.slots.is_empty() && shard.count() == 1
+        };
+        self.seat.members().is_some()
+            && base.dataset.keys().is_empty()
+            && base.view().is_some_and(|view| view.my_facts().is_some_and(|myself| is_spare(view, myself)))
+    }
+}
+
+fn is_in_other_shard(view: &ClusterView, members: &Members, node: &NodeFacts) -> bool {
+    let primary = match node.flags.has(NodeFlags::PRIMARY) {
+        true => Some(node),
+        false => node.primary.and_then(|key| view.node(key)),
+    };
+    let Some((primary, myself)) = primary.zip(view.my_facts()) else { return false };
+    // A nodes.conf without auxiliary fields gives this node a new shard ID at each start.
+    let may_be_successor = myself.slots.is_empty()
+        && !primary.slots.is_empty()
+        && members.all().any(|member| member.name == primary.id.as_str());
+    node.has_named_shard && primary.shard_id != myself.shard_id && !may_be_successor
 }
 
 /// Records that the data files cannot be loaded. Returns false unless other members can supply the data.

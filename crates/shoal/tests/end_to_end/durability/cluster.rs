@@ -2,7 +2,7 @@
 
 use super::{REFUSED, insist, lock_replicas_out, wait_for_members};
 use crate::support::{Cluster, Kind, LATER, wait_for};
-use shoal_harness::cluster::key_of;
+use shoal_harness::cluster::{key_of, share};
 
 /// Starts three shards. The nodes 3, 6, … follow node 0.
 fn cluster(members: usize) -> Cluster {
@@ -122,4 +122,51 @@ fn a_forgotten_member_stops_counting_although_it_runs() {
     let id = cluster.nodes[6].call(&["CLUSTER", "MYID"]);
     assert_eq!(cluster.nodes[0].call(&["CLUSTER", "FORGET", &id]), "OK");
     wait_for_members(&cluster.nodes[0], 2);
+}
+
+#[test]
+fn replicas_that_become_spares_leave_the_members_and_form_a_new_shard() {
+    let (cluster, key) = (cluster(3), key_of(0, 3, 0));
+    for (replica, left) in [(3, 2), (6, 1)] {
+        assert_eq!(insist(&cluster.nodes[0], &["INCR", &key]), (3 - left).to_string());
+        assert_eq!(cluster.nodes[replica].call(&["CLUSTER", "REPLICATE", "NO", "ONE"]), "OK");
+        wait_for_members(&cluster.nodes[0], left);
+        wait_for_members(&cluster.nodes[replica], 1);
+        assert!(!cluster.nodes[replica].log().contains("given up"));
+    }
+    replicate(&cluster, 6, 3);
+    wait_for_members(&cluster.nodes[3], 2);
+    move_slots(&cluster, 0, 3, &share(0, 3));
+    assert_eq!(insist(&cluster.nodes[3], &["INCR", &key]), "3");
+    replicate(&cluster, 0, 3);
+    wait_for_members(&cluster.nodes[3], 3);
+}
+
+#[test]
+fn a_primary_without_slots_loses_its_members_and_takes_slots_again() {
+    let (cluster, key) = (cluster(3), key_of(0, 3, 0));
+    assert_eq!(insist(&cluster.nodes[0], &["INCR", &key]), "1");
+    move_slots(&cluster, 0, 1, &share(0, 3));
+    replicate(&cluster, 3, 1);
+    wait_for_members(&cluster.nodes[1], 4);
+    wait_for_members(&cluster.nodes[0], 2);
+    assert_eq!(cluster.nodes[6].call(&["CLUSTER", "REPLICATE", "NO", "ONE"]), "OK");
+    wait_for_members(&cluster.nodes[0], 1);
+    move_slots(&cluster, 1, 0, &share(0, 3));
+    assert_eq!(insist(&cluster.nodes[0], &["INCR", &key]), "2");
+}
+
+/// Repeats the command until the node knows that the other one is a primary.
+fn replicate(cluster: &Cluster, replica: usize, primary: usize) {
+    let words = ["CLUSTER", "REPLICATE", &cluster.id(primary)];
+    wait_for("a replica", LATER, || cluster.nodes[replica].call(&words) == "OK");
+}
+
+fn move_slots(cluster: &Cluster, from: usize, to: usize, (first, last): &(String, String)) {
+    let words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", first, last, "NODE", &cluster.id(to)];
+    wait_for("a migration", LATER, || cluster.nodes[from].call(&words) == "OK");
+    wait_for("the end of the migration", LATER, || {
+        cluster.nodes[from].call(&["CLUSTER", "GETSLOTMIGRATIONS"]).contains("success")
+            && cluster.nodes[from].call(&["GET", &key_of(0, 3, 0)]).starts_with("MOVED")
+    });
 }
