@@ -158,7 +158,6 @@ fn act(
     action: Action,
 ) -> Result<(), String> {
     let database_is_empty = below.dataset.keys().is_empty() && !below.dataset.is_loading();
-    let leaves_shard = action == Action::LeaveShard;
     let command = match action {
         Action::Replicate(primary) => {
             ClusterCommand::Replicate { node: primary.as_bytes()[..].into(), database_is_empty }
@@ -171,9 +170,6 @@ fn act(
         Action::MoveSlots { target, slots } => return move_slots(below, cluster, replication, target, slots),
     };
     cluster.run_command(below, persistence, replication, command)?;
-    if leaves_shard {
-        replication.quorum.start_again(below.now.monotonic);
-    }
     Ok(())
 }
 

@@ -69,6 +69,10 @@ impl ClusterMachine {
             }
             ClusterCommand::ResumeMoves { moves } => key_moves::resume(&mut self.state, &moves),
             ClusterCommand::LeaveShard => {
+                // The other nodes know a replica with the epoch of its primary.
+                if self.state.me().is_replica() {
+                    epochs::bump_config_epoch(&mut self.state);
+                }
                 self.leave_shard();
                 self.state.health_changed();
                 self.state.when_safe(Action::BroadcastPong);
