@@ -31,6 +31,8 @@ pub struct Progress {
     pub busy_for_ms: Option<u64>,
     /// The node is a durable primary, and a lost member may have writes that it lacks.
     pub needs_lost_members: bool,
+    /// The node is a durable primary, and takes no writes without its only other member.
+    pub lacks_partner: bool,
     /// The node must not become a primary without a command, as with `replica-priority 0`.
     pub stays_replica: bool,
 }

@@ -4,7 +4,8 @@
 //! order in which they are tried:
 //!
 //! 1. Nothing happens without a majority of the primaries, or while a running node is silent.
-//! 2. A lost node is forgotten after its grace time, if all shards are whole without it.
+//! 2. A lost node is forgotten after its grace time, if all shards are whole without it. A durable pair
+//!    does not wait that long.
 //! 3. A step waits for the end of the previous one. Only a repair overtakes work that lasts long.
 //! 4. A shard gets its new member before the old one leaves.
 //! 5. A new shard gets its replicas before its slots. The first one takes all slots, and so founds the cluster.
@@ -68,6 +69,7 @@ pub enum Cause {
     Leaving,
     LostPrimary,
     LostForLong,
+    Replaced,
     CrowdedMembers,
     CrowdedPrimaries,
 }
@@ -101,6 +103,9 @@ pub fn next<'a>(goal: &Goal, layout: &'a Layout) -> Next<'a> {
     let shards = Shards::new(goal, layout);
     if let Some(node) = node_to_forget(&shards) {
         return Next::Step(Step::Forget(node), Cause::LostForLong);
+    }
+    if let Some(node) = replaced_partner(&shards) {
+        return Next::Step(Step::Forget(node), Cause::Replaced);
     }
     if let Some(busy) = shards.busy_nodes().next() {
         let are_stuck = shards.busy_nodes().all(|node| node.progress.busy_for_ms >= Some(STUCK_AFTER_MS));
@@ -165,6 +170,15 @@ fn node_to_forget<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {
             >= Some(if shards.stays(node) { goal.forget_after_ms } else { goal.replace_after_ms })
     };
     layout.nodes.iter().filter(is_due).find(|node| layout.replicas(node).all(Node::is_lost))
+}
+
+/// Returns the lost member of a durable pair, as soon as its successor has the data.
+fn replaced_partner<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {
+    let has_successor = |shard: &&shards::Shard<'a>| {
+        shard.primary.progress.lacks_partner && shard.is_at_rest() && shard.running().count() > 1
+    };
+    let mut replicas = shards.all().filter(has_successor).flat_map(|shard| &shard.replicas).copied();
+    replicas.find(|node| !shards.has_place(node))
 }
 
 fn spread_primaries<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {

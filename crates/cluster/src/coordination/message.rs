@@ -21,8 +21,20 @@ pub struct Work {
     pub has_keys: bool,
     /// The node loads, catches up, moves slots, fails over or shuts down.
     pub is_busy: bool,
-    /// The node is a durable primary, and a lost member may have writes that it lacks.
-    pub needs_lost_members: bool,
+    pub quorum: Standing,
+}
+
+/// The place of a node among the members of a durable shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    #[default]
+    Settled,
+    /// The node is not in step, or the members change.
+    Changing,
+    /// The node is a primary, and lacks its only other member. It has all confirmed writes, but takes no more.
+    LacksPartner,
+    /// The node is a primary, and absent members may have writes that it lacks.
+    NeedsMembers,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +109,19 @@ pub(super) enum FoundingMessage {
     Over(u64),
 }
 
+impl Standing {
+    const ALL: [Self; 4] = [Self::Settled, Self::Changing, Self::LacksPartner, Self::NeedsMembers];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Settled => "settled",
+            Self::Changing => "changing",
+            Self::LacksPartner => "lacks-partner",
+            Self::NeedsMembers => "needs-members",
+        }
+    }
+}
+
 impl State {
     pub fn word(self) -> &'static str {
         match self {
@@ -167,7 +192,7 @@ impl Report {
             work: Work {
                 has_keys: fields.value("keys")?,
                 is_busy: fields.value("busy")?,
-                needs_lost_members: fields.value("needs-lost-members")?,
+                quorum: Standing::ALL.into_iter().find(|known| known.word() == fields.text("quorum"))?,
             },
             line: fields.value("line")?,
             is_line_new: fields.value("new-line")?,
@@ -190,7 +215,7 @@ impl fmt::Display for Report {
                 ("slots", &self.slot_count),
                 ("keys", &self.work.has_keys),
                 ("busy", &self.work.is_busy),
-                ("needs-lost-members", &self.work.needs_lost_members),
+                ("quorum", &self.work.quorum.word()),
                 ("line", &self.line),
                 ("new-line", &self.is_line_new),
                 ("gap", &self.gap),

@@ -25,7 +25,7 @@ mod tests;
 
 pub use charter::{Change, Charter, LEAVING_MAX, REPLICAS_MAX, Size};
 pub use discovery::Seed;
-pub use message::{Event, State, Work};
+pub use message::{Event, Standing, State, Work};
 
 use crate::view::{NodeFacts, ViewRole};
 use crate::{ClusterView, Contact, LogLevel, NodeFlags, NodeId, SlotRanges};

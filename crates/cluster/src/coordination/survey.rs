@@ -2,7 +2,7 @@
 
 use super::charter::Charter;
 use super::losses::Losses;
-use super::message::Report;
+use super::message::{Report, Standing};
 use super::{Turn, address_of, known_nodes};
 use crate::view::NodeFacts;
 use crate::{ClusterView, NodeFlags, NodeId};
@@ -28,7 +28,8 @@ struct Entry {
 impl Survey {
     pub fn record(&mut self, from: NodeId, at: Monotonic, report: Report) {
         let earlier = self.entries.get(&from).and_then(|entry| entry.busy_since);
-        let busy_since = report.work.is_busy.then(|| earlier.unwrap_or(at));
+        let is_busy = report.work.is_busy || report.work.quorum != Standing::Settled;
+        let busy_since = is_busy.then(|| earlier.unwrap_or(at));
         self.entries.insert(from, Entry { report, received_at: at, busy_since });
     }
 
@@ -75,7 +76,23 @@ impl Survey {
         let mut nodes: Vec<Node> = known_nodes(turn.view).map(describe).collect();
         // The next coordinator then makes the same choices.
         nodes.sort_by(|one, other| (&one.address, &one.id).cmp(&(&other.address, &other.id)));
+        self.excuse_stopped_shards(&mut nodes);
         Layout { nodes }
+    }
+
+    /// The members of a shard cannot change while its primary lacks a lost partner. That wait is not work.
+    fn excuse_stopped_shards(&self, nodes: &mut [Node]) {
+        let has_lost_replica =
+            |primary: &&Node| nodes.iter().any(|node| node.is_lost() && node.primary() == Some(&primary.id));
+        let stopped = nodes.iter().filter(|node| node.progress.lacks_partner).filter(has_lost_replica);
+        let stopped: Vec<String> = stopped.map(|primary| primary.id.clone()).collect();
+        for node in nodes {
+            let report = NodeId::parse(node.id.as_bytes()).and_then(|id| self.report(id));
+            let is_stopped = stopped.iter().any(|id| id == node.primary().unwrap_or(&node.id));
+            if is_stopped && report.is_some_and(|report| !report.work.is_busy) {
+                node.progress.busy_for_ms = None;
+            }
+        }
     }
 }
 
@@ -85,7 +102,8 @@ fn progress(now: Monotonic, node: &NodeFacts, entry: Option<&Entry>) -> Progress
         is_silent: entry.is_none(),
         has_keys: work.has_keys,
         busy_for_ms: entry.and_then(|entry| entry.busy_since).map(|since| now.ms_since(since)),
-        needs_lost_members: work.needs_lost_members,
+        needs_lost_members: work.quorum == Standing::NeedsMembers,
+        lacks_partner: work.quorum == Standing::LacksPartner,
         stays_replica: node.flags.has(NodeFlags::NO_FAILOVER),
     }
 }

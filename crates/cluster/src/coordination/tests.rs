@@ -1,7 +1,7 @@
 //! The formats. The simulator of healing tests the behaviour of whole clusters.
 
 use super::charter::{Change, Charter, Size};
-use super::message::{Event, FoundingMessage, Message, Order, Report, State, Status, Task, Work};
+use super::message::{Event, FoundingMessage, Message, Order, Report, Standing, State, Status, Task, Work};
 use super::record::Record;
 use crate::NodeId;
 
@@ -25,7 +25,7 @@ fn every_message_survives_a_round_trip() {
         stamp_ms: 9,
         primary: Some(id(b'c')),
         slot_count: 100,
-        work: Work { has_keys: true, is_busy: false, needs_lost_members: true },
+        work: Work { has_keys: true, is_busy: false, quorum: Standing::LacksPartner },
         line: SIZE,
         is_line_new: true,
         gap: "finds no address for a.".to_owned(),

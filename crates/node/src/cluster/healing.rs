@@ -101,7 +101,7 @@ pub(crate) fn heal(
     let work = Work {
         has_keys: !below.dataset.keys().is_empty() || below.dataset.is_loading(),
         is_busy: is_stopping || is_busy(below, cluster, replication, &view),
-        needs_lost_members: replication.quorum.needs_absent_members(),
+        quorum: replication.quorum.standing(&below.core.config),
     };
     let Some(healing) = &mut cluster.healing else { return };
     healing.review_empty_shard(below, replication, &view);
@@ -147,7 +147,7 @@ fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication,
         || has_open_slots
         || cluster.migrations.running_count() > 0
         || cluster.migrations.has_keys_to_drop()
-        || !replication.is_settled(&below.core.config)
+        || replication.upstream().is_some_and(|upstream| !upstream.is_up())
 }
 
 fn act(

@@ -34,6 +34,7 @@ use leading::Leading;
 use own::Own;
 use peers::Peers;
 use reads::Safe;
+use shoal_cluster::coordination::Standing;
 use shoal_config::{Config, Durability};
 use shoal_replication::quorum::{Facts, Leader, Members, Notice, Report, Rule, Seat};
 use shoal_server_core::{Handle, Identity, Session};
@@ -147,7 +148,7 @@ impl Quorum {
     }
 
     /// Whether this node is a member in step, or leads a majority whose members do not change.
-    pub fn is_settled(&self, config: &Config) -> bool {
+    pub(super) fn is_settled(&self, config: &Config) -> bool {
         let seat = self.own.as_ref().map(|own| &own.seat);
         match &self.role {
             _ if config.durability == Durability::Async => true,
@@ -163,9 +164,14 @@ impl Quorum {
         }
     }
 
-    /// Whether absent members may have confirmed writes that this primary lacks. One of two confirms none alone.
-    pub fn needs_absent_members(&self) -> bool {
-        self.is_candidate() || self.lacks_majority() && self.member_count() > 2
+    pub fn standing(&self, config: &Config) -> Standing {
+        // One of two members confirms no write alone.
+        match (self.lacks_majority(), self.is_candidate() || self.member_count() > 2) {
+            (true, true) => Standing::NeedsMembers,
+            (true, false) => Standing::LacksPartner,
+            _ if self.is_settled(config) => Standing::Settled,
+            _ => Standing::Changing,
+        }
     }
 
     pub(super) fn was_replaced(&self) -> bool {
