@@ -321,7 +321,9 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     if parsed.owner != Some(source.key) {
         return Err(error("Target node does not agree about current slot ownership"));
     }
-    if view.replicas_of(view.myself).any(|replica| !replica.takes_slots) {
+    // After a restart, this node knows nothing about the program of a failed replica.
+    let mut replicas = view.replicas_of(view.myself).filter(|replica| !replica.flags.has(NodeFlags::FAILED));
+    if replicas.any(|replica| !replica.takes_slots) {
         return Err(error("A replica of the target node does not know slot migrations"));
     }
     if !context.node.cluster.migrations.has_room(1) {

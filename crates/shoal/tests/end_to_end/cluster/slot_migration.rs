@@ -124,6 +124,18 @@ fn setup(lines: &str) -> crate::support::Setup {
 }
 
 #[test]
+fn a_restarted_target_takes_slots_while_its_replica_is_lost() {
+    let mut cluster = Cluster::of_six("");
+    cluster.nodes[4].kill();
+    cluster.wait_for_flag(1, 4, "fail");
+    cluster.nodes[1].stop();
+    cluster.nodes[1].start();
+    cluster.wait_until_ok();
+    cluster.wait_for_flag(1, 4, "fail");
+    migrate_until_done(&cluster, 0, 1, (0, LAST_SLOT));
+}
+
+#[test]
 fn idempotent_messages_and_returned_entries_move_with_their_slot() {
     let cluster = Cluster::start((0..3).map(|_| setup("")).collect());
     cluster.join(3);
