@@ -52,6 +52,8 @@ pub struct ClusterConfig {
     pub manual_failover_timeout_ms: u64,
     /// `cluster-blacklist-ttl`. For this time, gossip cannot add a node again after CLUSTER FORGET.
     pub forget_ms: u64,
+    /// Whether the node has `cluster-join`, and so meets others without an operator.
+    pub joins: bool,
     /// `cluster-ping-interval` in milliseconds. This is the interval of the regular ping to a random node.
     pub ping_interval_ms: u64,
     /// `cluster-replica-validity-factor`. With 0, a replica may start an election whatever the age of its data.
@@ -104,6 +106,7 @@ impl Default for ClusterConfig {
             node_timeout_ms: 15_000,
             manual_failover_timeout_ms: 5000,
             forget_ms: 60_000,
+            joins: false,
             ping_interval_ms: 1000,
             replica_validity_factor: 10,
             replication_ping_period_s: 10,

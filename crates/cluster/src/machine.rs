@@ -412,6 +412,13 @@ impl ClusterMachine {
                 self.mark.adopt(&mut self.state, mark);
             }
         }
+        // A forgotten node would join again and again, and be removed each time.
+        if self.state.config().joins
+            && matches!(body, Body::Meet(_) | Body::Pong(_))
+            && self.gossip.is_forgotten(&self.state, &header.sender)
+        {
+            return;
+        }
         let sender = self.links.identify(&mut self.state, link, header);
         if let Some(sender) = sender {
             self.learn_from_header(sender, header);

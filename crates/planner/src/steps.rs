@@ -82,6 +82,8 @@ pub enum Obstacle<'a> {
     Busy(&'a Node),
     /// This node is lost, and still has its place.
     Lost(&'a Node),
+    /// Absent members may have writes that this durable primary lacks.
+    NeedsMembers(&'a Node),
     /// This lost primary has slots.
     LostShard(&'a Node),
     /// This node has keys, but no shard.
@@ -110,7 +112,8 @@ pub fn next<'a>(goal: &Goal, layout: &'a Layout) -> Next<'a> {
     if let Some(busy) = shards.busy_nodes().next() {
         let are_stuck = shards.busy_nodes().all(|node| node.progress.busy_for_ms >= Some(STUCK_AFTER_MS));
         let repair = members::repair(&shards).filter(|_| are_stuck);
-        return repair.unwrap_or(Next::Wait(Obstacle::Busy(busy)));
+        let needy = shards.busy_nodes().find(|node| node.progress.needs_lost_members);
+        return repair.unwrap_or(Next::Wait(needy.map_or(Obstacle::Busy(busy), Obstacle::NeedsMembers)));
     }
     (members::repair(&shards))
         .or_else(|| owner_obstacle(layout).map(Next::Wait))

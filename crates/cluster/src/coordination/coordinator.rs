@@ -86,7 +86,8 @@ impl Coordinator {
         if let Next::Wait(obstacle @ (Obstacle::Silent(_) | Obstacle::NoMajority)) = &next {
             return (State::Waiting, obstacle.to_string());
         }
-        let may_disagree = record.charter().is_none() && !matches!(next, Next::Wait(Obstacle::Busy(_)));
+        let may_disagree = record.charter().is_none()
+            && !matches!(next, Next::Wait(Obstacle::Busy(_) | Obstacle::NeedsMembers(_)));
         if let Some(reason) = may_disagree.then(|| self.disagreement(turn, &next)).flatten() {
             return (State::Waiting, reason);
         }
@@ -109,6 +110,9 @@ impl Coordinator {
             Next::Step(step, cause) => self.order(turn, &step, cause),
             Next::Wait(obstacle @ Obstacle::Busy(_)) => (State::Working, obstacle.to_string()),
             Next::Wait(obstacle) => (State::Waiting, obstacle.to_string()),
+            Next::Reached if self.survey.reports().any(|(_, report)| report.work.is_down) => {
+                (State::Working, "Some nodes do not serve yet.".to_owned())
+            }
             Next::Reached => self.reach(turn, record.charter()),
         }
     }

@@ -12,6 +12,8 @@ pub(super) enum Message {
     Status(Status),
     Order(Order),
     Event(Event),
+    /// An operator has changed the goal.
+    Change(Charter),
     Founding(FoundingMessage),
 }
 
@@ -21,6 +23,8 @@ pub struct Work {
     pub has_keys: bool,
     /// The node loads, catches up, moves slots, fails over or shuts down.
     pub is_busy: bool,
+    /// The node answers CLUSTERDOWN.
+    pub is_down: bool,
     pub quorum: Standing,
 }
 
@@ -146,6 +150,7 @@ impl Message {
                 what: fields.text("what"),
                 why: fields.text("why"),
             }),
+            "change" => Self::Change(Charter::read(&fields)?),
             "ask" => Self::Founding(FoundingMessage::Ask(
                 attempt()?,
                 fields.value("size")?,
@@ -169,6 +174,7 @@ impl fmt::Display for Message {
                 writeln!(formatter, "event")?;
                 fields::write(formatter, &[("node", node), ("what", what), ("why", why)])
             }
+            Self::Change(charter) => write!(formatter, "change\n{charter}"),
             Self::Founding(FoundingMessage::Ask(attempt, size, shard)) => {
                 writeln!(formatter, "ask\nattempt {attempt}\nsize {size}\nshard {}", fields::list(shard))
             }
@@ -192,6 +198,7 @@ impl Report {
             work: Work {
                 has_keys: fields.value("keys")?,
                 is_busy: fields.value("busy")?,
+                is_down: fields.value("down")?,
                 quorum: Standing::ALL.into_iter().find(|known| known.word() == fields.text("quorum"))?,
             },
             line: fields.value("line")?,
@@ -215,6 +222,7 @@ impl fmt::Display for Report {
                 ("slots", &self.slot_count),
                 ("keys", &self.work.has_keys),
                 ("busy", &self.work.is_busy),
+                ("down", &self.work.is_down),
                 ("quorum", &self.work.quorum.word()),
                 ("line", &self.line),
                 ("new-line", &self.is_line_new),

@@ -183,14 +183,23 @@ impl Coordination {
     /// # Errors
     /// The text of the reply.
     pub fn change(&mut self, turn: &mut Turn<'_>, change: Change) -> Result<(), String> {
+        // The last change may have reached another node a moment ago.
+        for (_, _, message) in &self.inbox {
+            if let Message::Change(charter) = message {
+                self.record.learn(turn, Some(charter));
+            }
+        }
         let charter = self.charter().ok_or("ERR The cluster is not founded yet. CLUSTER GOAL says why")?;
         if self.current_status(turn.now).is_none() {
             return Err("TRYAGAIN This node does not reach the coordinator of the cluster".to_owned());
         }
         let changed = charter.changed(change);
         self.record
-            .save_charter(turn, changed)
-            .map_err(|reason| format!("ERR The goal was not saved: {reason}"))
+            .save_charter(turn, changed.clone())
+            .map_err(|reason| format!("ERR The goal was not saved: {reason}"))?;
+        let others = running_nodes(turn.view).map(|node| node.id).filter(|id| *id != turn.me.id);
+        turn.send(others.collect(), &Message::Change(changed));
+        Ok(())
     }
 
     /// Forgets the goal, because this node has left its cluster.
@@ -240,6 +249,7 @@ impl Coordination {
             Message::Status(status) if from == chosen => self.record_status(turn, status, at),
             Message::Order(order) if from == chosen => self.obey(turn, order),
             Message::Status(_) | Message::Order(_) => {}
+            Message::Change(charter) => self.record.learn(turn, Some(&charter)),
             Message::Event(event) => {
                 turn.log(
                     LogLevel::Notice,

@@ -196,7 +196,10 @@ impl Gossip {
         let (myself, shard) = (state.myself(), state.nodes().my_shard());
         let key = state.nodes().find(&id).filter(|&key| ![myself, shard].contains(&key))?;
         state.log(LogLevel::Notice, format!("Forgetting node {id}, as another node was told to."));
-        self.forgotten.insert(id, state.now().plus_ms(seconds.min(MAX_FORGET_S) * 1000));
+        // The seconds are rounded up, so a renewal could prolong the time without end.
+        if !self.is_forgotten(state, &id) {
+            self.forgotten.insert(id, state.now().plus_ms(seconds.min(MAX_FORGET_S) * 1000));
+        }
         Some(Effect::Remove(key))
     }
 

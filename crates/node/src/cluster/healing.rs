@@ -4,7 +4,7 @@ use super::ClusterState;
 use crate::base::Below;
 use crate::persistence::Persistence;
 use crate::replication::Replication;
-use shoal_cluster::coordination::{Action, Coordination, Output, Seed, Settings, Size, Turn, Work};
+use shoal_cluster::coordination::{Action, Change, Coordination, Output, Seed, Settings, Size, Turn, Work};
 use shoal_cluster::slot_migration::{JobName, Outcome};
 use shoal_cluster::view::{RestartStage, ViewRole};
 use shoal_cluster::{
@@ -12,6 +12,7 @@ use shoal_cluster::{
 };
 use shoal_config::Config;
 use shoal_protocol::slot::SLOT_COUNT;
+use shoal_protocol::{ErrorReply, errors};
 use shoal_state_machine::Monotonic;
 
 /// A durable primary without slots and keys waits this long for its members. Then it continues without them.
@@ -68,6 +69,18 @@ impl Healing {
         Some((input(&mut self.coordination, &mut turn), turn.outputs))
     }
 
+    /// Changes the goal, and sends it to the other nodes.
+    pub fn change(&mut self, below: &mut Below<'_>, change: Change) -> Result<(), ErrorReply> {
+        let turn = self.turn(below, Work::default(), |coordination, turn| coordination.change(turn, change));
+        let (result, outputs) = turn.ok_or(errors::CLUSTER_DOWN)?;
+        for output in outputs {
+            if let Output::Send { to, text } = output {
+                send(below, to, &text);
+            }
+        }
+        Ok(result?)
+    }
+
     /// The size of the goal. Before the cluster is founded, it is that of the directives.
     pub fn size(&self, config: &Config) -> Size {
         self.coordination.charter().map_or_else(|| line_size(config), |charter| charter.size)
@@ -101,6 +114,7 @@ pub(crate) fn heal(
     let work = Work {
         has_keys: !below.dataset.keys().is_empty() || below.dataset.is_loading(),
         is_busy: is_stopping || is_busy(below, cluster, replication, &view),
+        is_down: !view.is_ok,
         quorum: replication.quorum.standing(&below.core.config),
     };
     let Some(healing) = &mut cluster.healing else { return };
@@ -114,12 +128,7 @@ pub(crate) fn heal(
     let outputs = healing.turn(below, work, Coordination::tick).map(|((), outputs)| outputs);
     for output in outputs.into_iter().flatten() {
         match output {
-            Output::Send { to, text } => {
-                below
-                    .host
-                    .cluster_bus()
-                    .notify(NodeMessage::Coordination { to, bytes: text.as_bytes().into() });
-            }
+            Output::Send { to, text } => send(below, to, &text),
             Output::Meet(contact) => below.host.cluster_bus().notify(NodeMessage::Meet(contact)),
             Output::Mark(mark) => below.host.cluster_bus().notify(NodeMessage::Mark(mark)),
             Output::Event(event) => {
@@ -137,6 +146,10 @@ pub(crate) fn heal(
             }
         }
     }
+}
+
+fn send(below: &mut Below<'_>, to: Vec<NodeId>, text: &str) {
+    below.host.cluster_bus().notify(NodeMessage::Coordination { to, bytes: text.as_bytes().into() });
 }
 
 fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication, view: &ClusterView) -> bool {
@@ -183,9 +196,12 @@ fn move_slots(
     let view = below.view().cloned().ok_or("The node has no view of the cluster.")?;
     let is_primary =
         view.node_by_name(target.as_bytes()).is_some_and(|node| node.flags.has(NodeFlags::PRIMARY));
-    if !is_primary || !slots.iter().all(|slot| view.owns(slot)) || is_busy(below, cluster, replication, &view)
-    {
+    if !is_primary || !slots.iter().all(|slot| view.owns(slot)) {
         return Err("The roles or slots have changed.".to_owned());
+    }
+    // The coordinator repeats the order after the present work.
+    if is_busy(below, cluster, replication, &view) {
+        return Ok(());
     }
     let name = JobName::random(&mut below.rng);
     cluster.migrations.begin_export(below, &view, name, slots, target);

@@ -3,7 +3,7 @@
 use crate::context::NodeContext;
 use crate::node::Parts;
 use shoal_cluster::command::unknown_node;
-use shoal_cluster::coordination::{Change, LEAVING_MAX, REPLICAS_MAX, Work};
+use shoal_cluster::coordination::{Change, LEAVING_MAX, REPLICAS_MAX};
 use shoal_cluster::{ClusterView, NodeId};
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -24,9 +24,7 @@ pub(super) fn goal(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     };
     arguments.finish()?;
     let Parts { below, cluster, .. } = &mut context.parts();
-    let healing = cluster.healing.as_mut().ok_or(NO_GOAL)?;
-    let turn = healing.turn(below, Work::default(), |coordination, turn| coordination.change(turn, change));
-    turn.ok_or(errors::CLUSTER_DOWN)?.0?;
+    cluster.healing.as_mut().ok_or(NO_GOAL)?.change(below, change)?;
     below.notice("A client has changed the goal of the cluster.");
     context.reply().ok();
     Ok(())

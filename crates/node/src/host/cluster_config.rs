@@ -43,6 +43,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         node_timeout_ms: config.cluster_node_timeout_ms,
         manual_failover_timeout_ms: config.cluster_manual_failover_timeout_ms.into(),
         forget_ms: config.cluster_blacklist_ttl_seconds.min(u32::MAX.into()) * 1000,
+        joins: config.joins_cluster(),
         ping_interval_ms: config.cluster_ping_interval_ms,
         replica_validity_factor: u64::from(config.cluster_replica_validity_factor),
         replication_ping_period_s: u64::from(config.repl_ping_replica_period_seconds),

@@ -52,6 +52,13 @@ impl fmt::Display for Obstacle<'_> {
                 write!(formatter, "{} is loading, catching up or moving slots.", node.address)
             }
             Self::Lost(node) => write!(formatter, "{} is lost, and may still return.", node.address),
+            Self::NeedsMembers(primary) => {
+                write!(
+                    formatter,
+                    "{} waits for the members of its shard. Its INFO replication says why.",
+                    primary.address
+                )
+            }
             Self::LostShard(primary) => {
                 write!(formatter, "The primary {} is lost, and no replica has taken over.", primary.address)
             }

@@ -9,8 +9,7 @@ use std::collections::BTreeSet;
 
 pub(super) const ZONES: usize = 3;
 const COMMON_NAME: &str = "nodes.test";
-const DIRECTIVES: &str =
-    "cluster-secret a-secret-of-20-bytes\ncluster-replace-after 2\ncluster-forget-after 4\n";
+const DIRECTIVES: &str = "cluster-secret a-secret-of-20-bytes\ncluster-replace-after 2\ncluster-forget-after 4\ncluster-blacklist-ttl 5\n";
 
 pub(super) struct Fleet {
     seats: Vec<Seat>,

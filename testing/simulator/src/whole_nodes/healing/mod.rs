@@ -63,7 +63,11 @@ pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report
         plan,
     };
     let result = world.run_episodes();
-    let (journal, now_us) = (&mut world.cluster.journal, world.cluster.network.now_us());
+    if result.is_err() && keeps_log {
+        world.record_states();
+    }
+    let now_us = world.cluster.network.now_us();
+    let journal = &mut world.cluster.journal;
     journal.count("virtual ms", now_us / 1000);
     let result = journal.check().and(result);
     journal.take_report().conclude(seed, now_us, result)
@@ -128,6 +132,14 @@ impl World {
             return Err("a second cluster was founded".to_owned());
         }
         Ok(shards)
+    }
+
+    fn record_states(&mut self) {
+        for node in self.fleet.nodes() {
+            for line in ["CLUSTER NODES", "INFO replication"] {
+                let _ = self.operator.order(&mut self.cluster, node, line);
+            }
+        }
     }
 
     /// Lets the clients send many requests for a moment.

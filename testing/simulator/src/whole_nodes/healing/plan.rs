@@ -126,17 +126,19 @@ impl Dice<'_> {
         let mut deeds = vec![(0, Deed::Start)];
         deeds.extend((1..self.size.nodes() + spares).map(|_| (self.rng.below(STARTS_US), Deed::Start)));
         deeds.extend(self.rng.chance(1, 2).then_some((0, Deed::OmitAddresses)));
-        for _ in 0..self.rng.index(4) {
-            deeds.push((self.rng.below(4 * STARTS_US), self.disturbance()));
-        }
         if self.rng.chance(1, 2) {
             let victims = pick(self.rng, &[Victims::One, Victims::Leader]);
             deeds.push((self.rng.below(4 * STARTS_US), self.destruction(victims)));
+        }
+        let may_restart = self.may_restart(&deeds, self.size);
+        for _ in 0..self.rng.index(4) {
+            deeds.push((self.rng.below(4 * STARTS_US), self.disturbance(may_restart)));
         }
         Episode { deeds }
     }
 
     fn episode(&mut self) -> Episode {
+        let old_size = self.size;
         let mut deeds = Vec::new();
         match self.rng.index(12) {
             0 if let size = self.other_size()
@@ -165,8 +167,9 @@ impl Dice<'_> {
         if !deeds[0].1.is_fault() && self.rng.chance(1, 3) {
             deeds.push((1_000_000 + self.rng.below(4_000_000), self.destruction(Victims::One)));
         }
+        let may_restart = self.may_restart(&deeds, old_size);
         for _ in 0..self.rng.index(3) {
-            deeds.push((1_000_000 + self.rng.below(5_000_000), self.disturbance()));
+            deeds.push((1_000_000 + self.rng.below(5_000_000), self.disturbance(may_restart)));
         }
         Episode { deeds }
     }
@@ -186,11 +189,22 @@ impl Dice<'_> {
         Deed::Destroy { victims, return_kind, for_us: self.duration_us() }
     }
 
-    fn disturbance(&mut self) -> Deed {
+    /// Whether the promise of `durability` covers restarts beside these deeds.
+    fn may_restart(&self, deeds: &[(u64, Deed)], old_size: Size) -> bool {
+        let destroys = deeds.iter().any(|(_, deed)| matches!(deed, Deed::Destroy { .. }));
+        match self.durability {
+            Durability::Async => true,
+            // A restart can lose data, and so counts as a destruction.
+            Durability::Replicated => false,
+            // The only survivor of a pair cannot tell its files from an old copy.
+            Durability::Disk => !destroys || old_size.replicas.min(self.size.replicas) > 1,
+        }
+    }
+
+    fn disturbance(&mut self, may_restart: bool) -> Deed {
         let cut_off = Fault::CutOff { clients: self.rng.index(Clients::COUNT) };
         let mut faults = vec![cut_off, cut_off, cut_off, Fault::Pause, Fault::BreakConnections, Fault::Slow];
-        // With `durability replicated`, a restart can lose data, and so counts as a destruction.
-        if self.durability != Durability::Replicated {
+        if may_restart {
             faults.extend([Fault::Kill, Fault::PowerCut, Fault::PowerCut, Fault::Terminate]);
         }
         let fault = pick(self.rng, &faults);

@@ -260,7 +260,7 @@ impl Operator {
             let fields: Vec<&str> =
                 text.split("\\r\\n").filter_map(|line| line.strip_prefix("durability_")).collect();
             let wanted = match node == nodes[0] {
-                true => format!("holds:1 members:{count} members_in_step:{count}"),
+                true => format!("holds:{} members:{count} members_in_step:{count}", u8::from(count > 1)),
                 false => "is_member:1".to_owned(),
             };
             if !wanted.split(' ').all(|field| fields.contains(&field)) {
