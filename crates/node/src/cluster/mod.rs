@@ -22,7 +22,7 @@ pub(crate) use slot_migration::{EpochBounds, JobFacts, propagate_deletions};
 pub(crate) use slot_stats::{SlotCost, SlotStats};
 pub use targets::TARGETS_MAX;
 
-use crate::base::{Below, PauseKind, PauseReason, end_blocking};
+use crate::base::{Base, Below, PauseKind, PauseReason, end_blocking};
 use crate::host::{ClusterAnswer, NO_PACKET_FILTER, cluster_config};
 use crate::persistence::Persistence;
 use crate::replication::{Reason, Replication};
@@ -351,6 +351,12 @@ impl ClusterState {
                 NodeOrder::DropAllKeys => {
                     below.record_all_keys(None);
                     below.dataset.clear_keys();
+                    // A durable candidate has no stream of its own yet, so no stream records this change.
+                    let Base { changes, rng, .. } = &mut *below.base;
+                    if changes.stream.is_following() {
+                        changes.stream.begin_history(rng);
+                        changes.stream.lose_offset();
+                    }
                     // The files must not bring the keys back at the next start.
                     below.changes.add_own(0, ["FLUSHALL"]);
                     persistence.save_emptiness(below);

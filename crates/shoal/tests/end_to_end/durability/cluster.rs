@@ -125,6 +125,18 @@ fn a_forgotten_member_stops_counting_although_it_runs() {
 }
 
 #[test]
+fn a_replica_that_has_dropped_its_keys_copies_them_again() {
+    let (cluster, key) = (cluster(3), key_of(0, 3, 0));
+    assert_eq!(insist(&cluster.nodes[0], &["INCR", &key]), "1");
+    wait_for("a copy", LATER, || cluster.nodes[3].call(&["DBSIZE"]) == "1");
+    assert_eq!(cluster.nodes[3].call(&["CLUSTER", "REPLICATE", "NO", "ONE"]), "OK");
+    wait_for_members(&cluster.nodes[0], 2);
+    replicate(&cluster, 3, 0);
+    wait_for_members(&cluster.nodes[0], 3);
+    assert_eq!(cluster.nodes[3].call(&["DBSIZE"]), "1");
+}
+
+#[test]
 fn replicas_that_become_spares_leave_the_members_and_form_a_new_shard() {
     let (cluster, key) = (cluster(3), key_of(0, 3, 0));
     for (replica, left) in [(3, 2), (6, 1)] {
