@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     since: BTreeMap<NodeId, Monotonic>,
+    /// The nodes without slots that only this node suspects. Gossip does not repeat the failure of such a node.
+    suspected_since: BTreeMap<NodeId, Monotonic>,
     /// The last time at which a node was lost or has returned.
     changed_at: Monotonic,
 }
@@ -17,13 +19,17 @@ impl Losses {
     pub fn see(&mut self, turn: &Turn<'_>) {
         // Only the owners of slots agree on failures.
         let has_voters = is_founded(turn.view);
+        let is_suspected = |node: &&NodeFacts| node.flags.has(NodeFlags::SUSPECTED) && node.slots.is_empty();
+        self.suspected_since =
+            first_times(known_nodes(turn.view).filter(is_suspected), &self.suspected_since, turn.now);
+        let is_old = |since: &Monotonic| turn.now.ms_since(*since) >= turn.view.config.node_timeout_ms;
         let is_lost = |node: &&NodeFacts| {
-            let is_certain = !has_voters || node.flags.has(NodeFlags::NO_ADDRESS);
+            let is_certain = !has_voters
+                || node.flags.has(NodeFlags::NO_ADDRESS)
+                || self.suspected_since.get(&node.id).is_some_and(is_old);
             node.flags.has(NodeFlags::FAILED) || node.flags.has(NodeFlags::SUSPECTED) && is_certain
         };
-        let lost = known_nodes(turn.view).filter(is_lost);
-        let since: BTreeMap<_, _> =
-            lost.map(|node| (node.id, *self.since.get(&node.id).unwrap_or(&turn.now))).collect();
+        let since = first_times(known_nodes(turn.view).filter(is_lost), &self.since, turn.now);
         if since != self.since {
             self.changed_at = turn.now;
             self.since = since;
@@ -48,4 +54,13 @@ impl Losses {
             turn.outputs.push(Output::Act(Action::Forget(*id)));
         }
     }
+}
+
+/// Gives each node its earlier time, or the present one.
+fn first_times<'a>(
+    nodes: impl Iterator<Item = &'a NodeFacts>,
+    earlier: &BTreeMap<NodeId, Monotonic>,
+    now: Monotonic,
+) -> BTreeMap<NodeId, Monotonic> {
+    nodes.map(|node| (node.id, *earlier.get(&node.id).unwrap_or(&now))).collect()
 }

@@ -50,7 +50,7 @@ impl Survey {
         let is_founded = super::is_founded(turn.view);
         let describe = |node: &NodeFacts| {
             let lost_for_ms = losses.lost_for_ms(turn.now, node.id);
-            let primary = node.primary.and_then(|key| turn.view.node(key)).map(|primary| primary.id);
+            let primary = self.primary_of(turn.view, node);
             let agrees = |entry: &&Entry| {
                 let report = &entry.report;
                 report.primary == primary
@@ -78,6 +78,13 @@ impl Survey {
         nodes.sort_by(|one, other| (&one.address, &one.id).cmp(&(&other.address, &other.id)));
         self.excuse_stopped_shards(&mut nodes);
         Layout { nodes }
+    }
+
+    /// A node that has joined late may not know a lost primary. The report of its replica then names it.
+    fn primary_of(&self, view: &ClusterView, node: &NodeFacts) -> Option<NodeId> {
+        let is_unknown = |id: &NodeId| view.node_by_name(id.as_bytes()).is_none();
+        let reported = || self.report(node.id)?.primary.filter(is_unknown);
+        node.primary.and_then(|key| view.node(key)).map(|primary| primary.id).or_else(reported)
     }
 
     /// The members of a shard cannot change while its primary lacks a lost partner. That wait is not work.

@@ -165,8 +165,11 @@ impl Quorum {
     }
 
     pub fn standing(&self, config: &Config) -> Standing {
-        // One of two members confirms no write alone.
-        match (self.lacks_majority(), self.is_candidate() || self.member_count() > 2) {
+        // One of two members confirms no write alone, also while a third one joins.
+        let members = self.own.as_ref().and_then(|own| own.seat.members());
+        let is_pair =
+            members.is_some_and(|members| members.current.len() == 2 || members.previous.len() == 2);
+        match (self.lacks_majority(), self.is_candidate() || !is_pair) {
             (true, true) => Standing::NeedsMembers,
             (true, false) => Standing::LacksPartner,
             _ if self.is_settled(config) => Standing::Settled,

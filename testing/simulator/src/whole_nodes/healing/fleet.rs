@@ -91,14 +91,21 @@ impl Fleet {
         seats.iter().map(|seat| seat.node).collect()
     }
 
-    /// Replaces nodes by empty ones, unless no cluster can survive that.
-    pub fn destroy(&mut self, cluster: &mut Cluster, nodes: &[usize], return_kind: Return, for_us: u64) {
+    /// Replaces nodes by empty ones, unless no cluster can survive that. Returns whether it has done so.
+    pub fn destroy(
+        &mut self,
+        cluster: &mut Cluster,
+        nodes: &[usize],
+        return_kind: Return,
+        for_us: u64,
+    ) -> bool {
         let is_founded = cluster.journal.number("foundings") > self.destroyed_founders;
         let is_secret = is_founded && self.hides_founding(cluster, nodes);
         if is_founded && !is_secret && !self.survives(cluster, nodes)
             || self.line.replicas == 0 && !is_founded
         {
-            return cluster.record(|| format!("the cluster cannot lose {nodes:?} now"));
+            cluster.record(|| format!("the cluster cannot lose {nodes:?} now"));
+            return false;
         }
         self.destroyed_founders += u64::from(is_secret);
         cluster.journal.count("destroyed nodes", nodes.len() as u64);
@@ -113,6 +120,7 @@ impl Fleet {
                 self.add_seat(cluster, seat.zone, seat.name, for_us);
             }
         }
+        true
     }
 
     /// Lets each node see about half of the addresses, or only those of its half of the nodes.

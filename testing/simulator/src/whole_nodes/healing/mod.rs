@@ -160,7 +160,9 @@ impl World {
             }
             Deed::Destroy { victims, return_kind, for_us } => {
                 let nodes = fleet.choose(cluster, victims);
-                fleet.destroy(cluster, &nodes, return_kind, for_us);
+                if fleet.destroy(cluster, &nodes, return_kind, for_us) {
+                    self.leaving.retain(|node| !nodes.contains(node));
+                }
             }
             Deed::OmitAddresses => fleet.omit_addresses(cluster),
             Deed::Resize(size) => {

@@ -3,7 +3,7 @@
 use crate::whole_nodes::clients::Clients;
 use crate::whole_nodes::history::Promise;
 use crate::whole_nodes::plan::{self, Durability, Fault, Settings, Storage, Topology, Values, pick};
-use shoal_cluster::coordination::Size;
+use shoal_cluster::coordination::{REPLICAS_MAX, Size};
 use shoal_state_machine::Rng;
 
 /// The episodes after the founding.
@@ -93,6 +93,8 @@ impl Plan {
         };
         let settings = Settings {
             durability,
+            // WAIT promises nothing while the members change, so the clients ask for more than exist.
+            replicas: REPLICAS_MAX.into(),
             storage: Storage::Always,
             has_automatic_failover: true,
             values: pick(rng, &[Values::Small, Values::Uneven]),
@@ -164,7 +166,8 @@ impl Dice<'_> {
             }
         }
         // A change of the goal reaches the other nodes before a node can be destroyed with it.
-        if !deeds[0].1.is_fault() && self.rng.chance(1, 3) {
+        let has_copies = old_size.replicas.min(self.size.replicas) > 0;
+        if !deeds[0].1.is_fault() && has_copies && self.rng.chance(1, 3) {
             deeds.push((1_000_000 + self.rng.below(4_000_000), self.destruction(Victims::One)));
         }
         let may_restart = self.may_restart(&deeds, old_size);
