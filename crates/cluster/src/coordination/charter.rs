@@ -103,6 +103,11 @@ impl Charter {
         }
     }
 
+    pub(super) fn has(&self, change: &Change) -> bool {
+        let changed = self.changed(change.clone());
+        changed.size == self.size && changed.is_paused == self.is_paused && changed.leaving == self.leaving
+    }
+
     /// Returns `None` if the fields have no valid charter.
     pub(super) fn read(fields: &Fields<'_>) -> Option<Self> {
         Some(Self {

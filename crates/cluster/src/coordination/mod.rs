@@ -112,6 +112,8 @@ pub struct Coordination {
     last_order: (u64, String),
     /// The goal at the first contact with a coordinator. `Some(None)` after a command has changed it.
     first_size: Option<Option<Size>>,
+    /// The last change that a client has made here, its generation and its time.
+    own_change: Option<(Change, u64, Monotonic)>,
     /// The last state and detail in the log.
     logged: Option<(State, String)>,
     is_placed: bool,
@@ -131,6 +133,7 @@ impl Coordination {
             status: None,
             last_order: (0, String::new()),
             first_size: None,
+            own_change: None,
             logged: None,
             is_placed: false,
         }
@@ -193,13 +196,27 @@ impl Coordination {
         if self.current_status(turn.now).is_none() {
             return Err("TRYAGAIN This node does not reach the coordinator of the cluster".to_owned());
         }
-        let changed = charter.changed(change);
+        let changed = charter.changed(change.clone());
+        let generation = changed.generation;
         self.record
             .save_charter(turn, changed.clone())
             .map_err(|reason| format!("ERR The goal was not saved: {reason}"))?;
         let others = running_nodes(turn.view).map(|node| node.id).filter(|id| *id != turn.me.id);
         turn.send(others.collect(), &Message::Change(changed));
+        self.own_change = Some((change, generation, turn.now));
         Ok(())
+    }
+
+    /// Repeats the last change of this node if a simultaneous change of another node has replaced it.
+    fn defend_change(&mut self, turn: &mut Turn<'_>) {
+        self.own_change.take_if(|(_, _, at)| turn.now.ms_since(*at) > STATUS_VALID_MS);
+        let Some(charter) = self.record.charter() else { return };
+        let lost = self
+            .own_change
+            .take_if(|(change, generation, _)| charter.generation == *generation && !charter.has(change));
+        if let Some(Err(reason)) = lost.map(|(change, ..)| self.change(turn, change)) {
+            turn.log(LogLevel::Warning, format!("A change of the goal is lost: {reason}"));
+        }
     }
 
     /// Forgets the goal, because this node has left its cluster.
@@ -221,6 +238,7 @@ impl Coordination {
             has_order |= matches!(message, Message::Order(_));
             self.handle(turn, from, at, message, chosen);
         }
+        self.defend_change(turn);
         self.founding.tick(turn, &self.record);
         let status = self.current_status(turn.now).map(|status| (status.state, status.lacks_members));
         let lacks_nodes =
