@@ -1,13 +1,15 @@
 //! The addresses of `cluster-join`, and the defaults of a cluster that heals itself.
 
-use crate::{Config, LoadError, SecretRequired};
+use crate::{Config, SecretRequired};
 
 /// The difference between a client port and its bus port.
 const BUS_PORT_OFFSET: u16 = 10_000;
 const INVALID: &str = "argument must be a list of NAME[:PORT[@BUS-PORT]], separated by commas";
 
+type SetDefault = fn(&mut Config);
+
 /// The directives that have another default with `cluster-join`.
-const DEFAULTS: [(&str, fn(&mut Config)); 7] = [
+const DEFAULTS: [(&str, SetDefault); 7] = [
     ("cluster-enabled", |config| config.cluster_enabled = true),
     ("cluster-node-timeout", |config| config.cluster_node_timeout_ms = 2000),
     ("cluster-require-full-coverage", |config| config.cluster_require_full_coverage = false),
@@ -64,24 +66,12 @@ impl Config {
     }
 
     /// Completes a configuration that has `cluster-join`.
-    pub(crate) fn apply_join_defaults(&mut self) -> Result<(), LoadError> {
-        if !self.joins_cluster() {
-            return Ok(());
-        }
+    pub(crate) fn apply_join_defaults(&mut self) {
         for (name, set) in DEFAULTS {
-            if !self.file.given.contains(name) {
+            if self.joins_cluster() && !self.file.given.contains(name) {
                 set(self);
             }
         }
-        // A default for the numbers would reshape a cluster that adopts the directive.
-        let reason = if !self.cluster_enabled {
-            "cluster-join needs a cluster. Remove 'cluster-enabled no'"
-        } else if self.cluster_shards == 0 || !self.file.given.contains("cluster-replicas") {
-            "cluster-join needs cluster-shards and cluster-replicas, with the same numbers on all nodes"
-        } else {
-            return Ok(());
-        };
-        Err(LoadError::without_line(reason))
     }
 }
 
@@ -147,7 +137,8 @@ mod tests {
             "cluster-replicas 1",
             "cluster-shards 3\ncluster-replicas 1\ncluster-enabled no",
         ] {
-            assert!(load(&format!("cluster-join a\n{rest}")).unwrap_err().starts_with("cluster-join needs"));
+            let config = load(&format!("cluster-join a\ncluster-secret 0123456789abcdef\n{rest}")).unwrap();
+            assert!(config.check_supported().unwrap_err().message.contains("cluster-join"), "{rest}");
         }
         let without_secret = load(&format!("{SIZE}cluster-join a")).unwrap().check_supported();
         assert!(without_secret.unwrap_err().message.contains("SHOAL_CLUSTER_SECRET"));

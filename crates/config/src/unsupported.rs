@@ -16,6 +16,20 @@ pub(crate) const SECRET_MIN_BYTES: usize = 16;
 const UNSUPPORTED: &[Unsupported] = &[
     Unsupported {
         directive: "cluster-join",
+        is_set: |config| config.joins_cluster() && !config.cluster_enabled,
+        reason: "It needs a cluster. Remove 'cluster-enabled no'",
+    },
+    // A default for the numbers would reshape a cluster that adopts the directive.
+    Unsupported {
+        directive: "cluster-join",
+        is_set: |config| {
+            config.joins_cluster()
+                && (config.cluster_shards == 0 || !config.file.given.contains("cluster-replicas"))
+        },
+        reason: "It needs cluster-shards and cluster-replicas, with the same numbers on all nodes",
+    },
+    Unsupported {
+        directive: "cluster-join",
         is_set: |config| config.joins_cluster() && config.cluster_secret.len() < SECRET_MIN_BYTES,
         reason: "Each program that reaches the bus could join. Give all nodes the same random text of at least 16 \
             characters, in cluster-secret-file or in the variable SHOAL_CLUSTER_SECRET",

@@ -193,7 +193,7 @@ fn spread_primaries<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     Some(Next::Step(Step::Promote(replica), Cause::CrowdedPrimaries))
 }
 
-/// Explains a difference from the goal for which there is no step.
+/// Explains a difference from the goal that no step can remove.
 fn lack<'a>(shards: &Shards<'_, 'a>) -> Option<Obstacle<'a>> {
     let Shards { goal, layout, wanted, .. } = shards;
     let is_whole = |shard: &&shards::Shard<'_>| {

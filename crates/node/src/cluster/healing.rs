@@ -132,11 +132,11 @@ pub(crate) fn heal(
             Output::Meet(contact) => below.host.cluster_bus().notify(NodeMessage::Meet(contact)),
             Output::Mark(mark) => below.host.cluster_bus().notify(NodeMessage::Mark(mark)),
             Output::Event(event) => {
-                cluster.events.add(below.now, ("step", event.node, event.what, event.why))
+                cluster.events.add(below.now, ("step", event.node, event.what, event.why));
             }
             Output::Log(LogLevel::Warning, text) => below.warn(&text),
             Output::Log(LogLevel::Notice, text) => below.notice(&text),
-            Output::Log(_, text) => below.host.log(crate::LogLevel::Verbose, &text),
+            Output::Log(_, text) => below.host.log(shoal_config::LogLevel::Verbose, &text),
             Output::Act(action) => {
                 let result = act(below, cluster, persistence, replication, action);
                 if let Some((reason, healing)) = result.err().zip(cluster.healing.as_mut()) {

@@ -1,3 +1,5 @@
+//! Walks from layouts to goals, step by step.
+
 use super::*;
 use crate::layout::{Place, Role};
 use crate::spread::crowding;

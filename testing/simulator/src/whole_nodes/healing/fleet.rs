@@ -54,7 +54,7 @@ impl Fleet {
         old.node
     }
 
-    /// Stops nodes for good.
+    /// Stops nodes permanently.
     pub fn retire(&mut self, cluster: &mut Cluster, nodes: &[usize]) {
         nodes.iter().for_each(|&node| cluster.remove(node));
         self.seats.retain(|seat| !nodes.contains(&seat.node));
