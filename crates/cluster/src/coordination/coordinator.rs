@@ -86,7 +86,7 @@ impl Coordinator {
         if let Next::Wait(obstacle @ (Obstacle::Silent(_) | Obstacle::NoMajority)) = &next {
             return (State::Waiting, obstacle.to_string());
         }
-        let may_disagree = record.charter().is_none()
+        let may_disagree = (record.charter().is_none() || !is_founded(turn.view))
             && !matches!(next, Next::Wait(Obstacle::Busy(_) | Obstacle::NeedsMembers(_)));
         if let Some(reason) = may_disagree.then(|| self.disagreement(turn, &next)).flatten() {
             return (State::Waiting, reason);

@@ -152,7 +152,7 @@ impl Coordination {
     /// The state of the cluster, and a sentence about it.
     pub fn state(&self, now: Monotonic) -> (State, String) {
         match self.current_status(now) {
-            Some(status) if status.charter.as_ref() == self.charter() => {
+            Some(status) if status.state == State::Waiting || status.charter.as_ref() == self.charter() => {
                 (status.state, status.detail.clone())
             }
             Some(_) => (State::Working, "The new goal is on its way to all nodes.".to_owned()),

@@ -2,7 +2,7 @@
 
 use super::charter::Charter;
 use super::fields::{self, Fields};
-use super::{Turn, address_of, is_running};
+use super::{Turn, address_of, is_founded, is_running};
 use crate::{ClusterView, LogLevel, NodeFlags, NodeId};
 use shoal_state_machine::Monotonic;
 
@@ -61,9 +61,9 @@ impl Record {
 
     /// Takes the charter of another node if it is newer. A full disk does not keep this node on an old goal.
     pub fn learn(&mut self, turn: &mut Turn<'_>, charter: Option<&Charter>) {
-        if let Some(charter) =
-            charter.filter(|new| Some(*new) > self.charter() && !is_foreign(turn.view, new))
-        {
+        // A charter without a cluster stays on its node, so that CLUSTER RESET of that node removes it.
+        let charter = charter.filter(|new| is_founded(turn.view) && !is_foreign(turn.view, new));
+        if let Some(charter) = charter.filter(|new| Some(*new) > self.charter()) {
             *self = Self { charter: Some(charter.clone()), ..Self::default() };
             self.save_or_retry(turn);
         }

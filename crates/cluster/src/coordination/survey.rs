@@ -55,8 +55,7 @@ impl Survey {
                 let report = &entry.report;
                 report.primary == primary
                     && report.slot_count == node.slots.len()
-                    && report.charter.as_ref() == charter
-                    && (report.gap.is_empty() || !is_founded)
+                    && (!is_founded || report.charter.as_ref() == charter && report.gap.is_empty())
             };
             let entry = self.entries.get(&node.id).filter(agrees).filter(|_| super::is_running(node));
             let primary = primary.or_else(|| lost_for_ms.and_then(|_| successor(turn.view, node)));
