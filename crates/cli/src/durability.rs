@@ -1,6 +1,6 @@
 //! The fields of INFO about the directive `durability`, and the sentences that the tools print about them.
 
-use crate::modes::statistics::info_field;
+use shoal_protocol::info::{info_field, numbered_fields, property};
 
 /// The states in which a primary refuses data commands, or does not answer them.
 const REFUSING_STATES: [&str; 4] = ["no_majority", "stalled", "electing", "cannot_save"];
@@ -36,7 +36,9 @@ impl Durability {
             reason: field("durability_reason").map(str::to_owned),
             members: count("durability_members"),
             members_in_step: count("durability_members_in_step"),
-            lagging: info.lines().filter_map(lagging_member).collect(),
+            lagging: numbered_fields(info, "durability_member")
+                .filter_map(|(_, list)| lagging_member(list))
+                .collect(),
         })
     }
 
@@ -88,11 +90,9 @@ impl Durability {
     }
 }
 
-/// Reads a line such as `durability_member0:name=NAME,state=absent`.
-fn lagging_member(line: &str) -> Option<(String, String)> {
-    let (number, fields) = line.strip_prefix("durability_member")?.split_once(':')?;
-    number.parse::<u32>().ok()?;
-    let field = |name| fields.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+/// Reads a list such as `name=NAME,state=absent`.
+fn lagging_member(list: &str) -> Option<(String, String)> {
+    let field = |name| property(list, ',', name);
     Some((field("name")?.to_owned(), field("state").filter(|state| *state != "in_step")?.to_owned()))
 }
 

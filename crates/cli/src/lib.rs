@@ -38,7 +38,6 @@ pub use cluster::change::{Change, Plan};
 pub use cluster::control::Control;
 pub use cluster::shown_bytes;
 pub use durability::Durability;
-pub use modes::statistics::{info_field, info_number};
 pub use node_fault::{NodeFault, counted_memory_bytes};
 pub use text::command_of;
 

@@ -1,6 +1,6 @@
 //! The faults that a node shows in INFO. The manager, the launcher and the console share this judgement.
 
-use crate::modes::statistics::{info_field, info_number};
+use shoal_protocol::info::{info_field, info_number};
 
 const DISK_WORK: [(&str, &str); 3] = [
     ("aof_last_write_status", "write its append-only file"),

@@ -1,11 +1,12 @@
 //! Finds the primary of a group through its Sentinels.
 
 use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text, wait_for};
+use shoal_protocol::address::host_and_port;
 use std::time::Duration;
 
 /// The name of the group if none is given.
 const NAME_DEFAULT: &str = "mymaster";
-const PORT_DEFAULT: i64 = 26_379;
+const PORT_DEFAULT: u16 = 26_379;
 /// The time limit for a connection to a Sentinel and for its reply.
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for a failover.
@@ -29,11 +30,8 @@ impl Group {
     /// Reads the addresses of the Sentinels: `host:port`, separated by commas.
     pub fn set_sentinels(&mut self, text: &str) {
         let address = |text: &str| {
-            let (host, port) = match text.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) {
-                Some((host, Ok(port))) => (host.trim_matches(['[', ']']), i64::from(port)),
-                _ => (text, PORT_DEFAULT),
-            };
-            Address::Tcp { host: host.to_owned(), port }
+            let (host, port) = host_and_port(text).unwrap_or((text, PORT_DEFAULT));
+            Address::Tcp { host: host.to_owned(), port: port.into() }
         };
         self.sentinels = text.split(',').filter(|text| !text.is_empty()).map(address).collect();
     }

@@ -3,6 +3,7 @@
 use crate::address::{Address, Timeouts};
 use crate::error::ClientError;
 use crate::stream;
+use shoal_protocol::info::info_field;
 use shoal_protocol::value::{Decoder, Value, encode_request};
 use socket2::Socket;
 use std::io::{self, Read, Write};
@@ -83,8 +84,7 @@ impl Client {
     /// The connection failed, or the server refused INFO.
     pub fn info(&mut self, field: &str) -> Result<String, ClientError> {
         let text = self.text(&["INFO", "everything"])?;
-        let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-        Ok(value.unwrap_or_default().trim().to_owned())
+        Ok(info_field(&text, field).unwrap_or_default().trim().to_owned())
     }
 
     /// Queues a request. [`Client::flush`] sends it, and so does the next read of a reply.

@@ -94,11 +94,6 @@ pub(crate) fn count(reply: Option<&Value>) -> u64 {
     reply.and_then(Value::as_integer).and_then(|number| number.try_into().ok()).unwrap_or(0)
 }
 
-/// Finds a value in a list such as `a=1,b=2`.
-pub(crate) fn property<'a>(list: &'a str, separator: char, name: &str) -> Option<&'a str> {
-    list.split(separator).find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,8 +6,8 @@ use super::Failure;
 use super::plan::Plan;
 use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
-use super::survey::info_field;
 use shoal_client::{Client, ClientError};
+use shoal_protocol::info::info_field;
 
 /// The timeout until all nodes know each other.
 const MEET_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,9 +1,10 @@
 //! The group that `shoal up --sentinel` starts: a primary, its replicas, and the Sentinels that watch them.
 
 use super::plan::Plan;
-use super::survey::{Answer, NodeReport, Role, info_field, online_replicas};
+use super::survey::{Answer, NodeReport, Role, online_replicas};
 use shoal_cli::{Durability, NodeFault};
 use shoal_client::{Client, ClientError};
+use shoal_protocol::info::{info_field, property};
 
 /// The name of the group for clients of Sentinel.
 pub(super) const NAME: &str = "mymaster";
@@ -94,7 +95,7 @@ fn read_server(server: &str, replication: &str) -> Option<Answer> {
 fn read_sentinel(id: String, info: &str) -> Option<Answer> {
     // master0:name=mymaster,status=ok,address=127.0.0.1:30001,slaves=2,sentinels=3
     let line = info_field(info, "master0")?;
-    let field = |name| line.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+    let field = |name| property(line, ',', name);
     let watched = Watched {
         primary: field("address")?.into(),
         is_up: field("status")? == "ok",

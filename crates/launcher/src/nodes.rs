@@ -12,10 +12,10 @@ use super::directory::DataDirectory;
 use super::options::UpOptions;
 use super::plan::Plan;
 use super::progress::{Interrupt, Progress};
-use super::survey::info_field;
 use super::{Failure, connect, ports, settings};
 use rustix::process::Pid;
 use shoal_client::ClientError;
+use shoal_protocol::info::info_field;
 
 /// The description of a process that has ended with success.
 pub(super) const STOPPED: &str = "has stopped";

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 use super::plan::{Plan, SLOT_COUNT};
 use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
-use super::survey::info_field;
 use super::{Failure, connect};
 use shoal_cli::Durability;
 use shoal_client::ClientError;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
+use shoal_protocol::info::info_field;
 
 /// The time limit for each step of a repair.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -20,6 +20,7 @@ use super::repair::{self, View};
 use super::steps::{self, Member, Step};
 use super::{Failure, added, connect, manager, survey};
 use shoal_client::ClientError;
+use shoal_protocol::info::info_field;
 
 /// The number of attempts for one step. A failover can disturb an attempt.
 const ATTEMPTS_MAX: u32 = 3;
@@ -192,9 +193,9 @@ impl Change<'_, '_> {
             let mut info = String::new();
             let has_ended = repair::wait_at_most(SAVE_TIMEOUT, self.interrupt, || {
                 info = call(port, &["INFO", "persistence"]).unwrap_or_default();
-                survey::info_field(&info, "rdb_bgsave_in_progress") != Some("1")
+                info_field(&info, "rdb_bgsave_in_progress") != Some("1")
             })?;
-            if !has_ended || survey::info_field(&info, "rdb_last_bgsave_status") != Some("ok") {
+            if !has_ended || info_field(&info, "rdb_last_bgsave_status") != Some("ok") {
                 return Err(format!("127.0.0.1:{port} cannot write a snapshot"));
             }
         }

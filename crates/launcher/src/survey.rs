@@ -11,6 +11,7 @@ use super::{Failure, connect, promise, repair};
 use shoal_cli::{Durability, NodeFault};
 use shoal_client::{Client, ClientError};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
+use shoal_protocol::info::{info_field, numbered_fields, property};
 
 /// A problem that lasts this long will not pass by itself, unless replicas are copying data.
 const STUCK_LIMIT: Duration = Duration::from_secs(10);
@@ -241,11 +242,6 @@ pub(super) fn wait_until_healthy(
     }
 }
 
-/// The value of a `name:value` line of INFO or CLUSTER INFO.
-pub(super) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.trim_end().strip_prefix(name)?.strip_prefix(':'))
-}
-
 /// CLUSTER NODES of a node that has loaded its data.
 pub(super) fn nodes_when_loaded(client: &mut Client) -> Result<String, ClientError> {
     match client.run(&["PING"]) {
@@ -294,17 +290,9 @@ fn read(nodes: &str, cluster: &str, replication: &str) -> Option<Answer> {
 
 /// The ports of the replicas that are online, from INFO.
 pub(super) fn online_replicas(replication: &str) -> Vec<u16> {
-    replication.lines().filter_map(online_replica).collect()
-}
-
-/// The port of a replica that is online, from a line `slave0:ip=127.0.0.1,port=30004,state=online,…`.
-fn online_replica(line: &str) -> Option<u16> {
-    let (name, fields) = line.trim_end().split_once(':')?;
-    let number = name.strip_prefix("slave")?;
-    number.parse::<u32>().ok()?;
-    let field = |name: &str| fields.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
-    (field("state")? == "online").then_some(())?;
-    field("port")?.parse().ok()
+    let replicas = numbered_fields(replication, "slave").map(|(_, list)| list);
+    let online = replicas.filter(|list| property(list, ',', "state") == Some("online"));
+    online.filter_map(|list| property(list, ',', "port")?.parse().ok()).collect()
 }
 
 fn slots_of(range: &str) -> u32 {

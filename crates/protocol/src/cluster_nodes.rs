@@ -3,6 +3,7 @@
 //! A line of CLUSTER NODES is `id host:port@bus-port[,hostname] flags primary-id ping pong epoch link slot …`. A slot is
 //! `7`, `0-5460`, `[7->-id]` (migrating) or `[7-<-id]` (importing).
 
+use crate::address::split_address;
 use crate::number::leading_integer;
 use crate::slot::SLOT_COUNT;
 use std::collections::BTreeMap;
@@ -56,8 +57,7 @@ pub fn parse_address(text: &str) -> Option<(String, i64, i64)> {
         Some((address, bus_port)) => (address, leading_integer(bus_port.as_bytes())),
         None => (text, 0),
     };
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let (host, port) = split_address(address)?;
     Some((host.to_owned(), leading_integer(port.as_bytes()), bus_port))
 }
 

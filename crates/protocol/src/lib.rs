@@ -2,12 +2,14 @@
 //!
 //! All functions here are pure. Server, proxy, client and cluster manager share them.
 
+pub mod address;
 pub mod arguments;
 pub mod cluster_nodes;
 pub mod command;
 pub mod errors;
 pub mod fixed_point;
 pub mod glob;
+pub mod info;
 pub mod keys;
 mod library;
 pub mod modules;

@@ -1,6 +1,8 @@
 //! Reads the reply to INFO.
 
 use crate::interface::Address;
+use shoal_protocol::address::host_and_port;
+use shoal_protocol::info::{info_fields, property};
 use shoal_replication::{History, ReplicationId};
 
 /// The role that a server reports.
@@ -155,8 +157,7 @@ impl Report {
     pub fn read(text: &str) -> Self {
         let mut report = Self::default();
         let (mut host, mut port) = (None, None);
-        for line in text.lines() {
-            let Some((name, value)) = line.split_once(':') else { continue };
+        for (name, value) in info_fields(text) {
             match name {
                 "run_id" if is_id(value) => report.run_id = Some(value.to_owned()),
                 "role" => report.role = Some(if value == "master" { Role::Master } else { Role::Replica }),
@@ -197,13 +198,13 @@ fn is_replica_line(name: &str) -> bool {
 
 /// Reads `name=host:port,…`.
 fn member_address(value: &str) -> Option<Address> {
-    let (host, port) = value.strip_prefix("name=")?.split(',').next()?.rsplit_once(':')?;
-    Some(Address::new(host, port.parse().ok()?))
+    let (host, port) = host_and_port(property(value, ',', "name")?)?;
+    Some(Address::new(host, port))
 }
 
 /// Reads `ip=…,port=…,…`, or the old form `address,port,state`.
 fn replica_address(value: &str) -> Option<Address> {
-    let field = |name: &str| value.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
+    let field = |name| property(value, ',', name);
     let mut parts = value.split(',');
     let (host, port) = match field("ip") {
         Some(host) => (host, field("port")?),

@@ -1,15 +1,14 @@
 //! The connections of the manager to the nodes of a cluster.
 
-use super::databases::sizes_in;
 use super::hints::{Login, give_hint_on};
 use super::log::{hint, log};
 use super::node::{Node, parse_nodes};
 use super::timeouts::{Deadline, milliseconds, reply_limit, shown};
 use crate::exit::OrFail;
 use crate::exit::{Exit, Step, fail};
-use crate::modes::statistics::info_number;
 use crate::options::{ManagerStyle, Options};
 use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::value::Value;
 use std::time::Duration;
 
@@ -190,7 +189,7 @@ impl Member {
     }
 
     pub(super) fn size_in_info(&mut self) -> Step<i64> {
-        Ok(sizes_in(&self.text(&["INFO", "keyspace"])?).map(|(_, keys)| keys).sum())
+        Ok(database_sizes(&self.text(&["INFO", "keyspace"])?).map(|(_, keys)| keys).sum())
     }
 
     /// Whether this node of a cluster is known to have only database 0. Redis lacks the directive.
@@ -244,7 +243,7 @@ impl Member {
     }
 
     pub(super) fn has_keys(&mut self) -> Step<bool> {
-        Ok(sizes_in(&self.text(&["INFO", "keyspace"])?).next().is_some())
+        Ok(database_sizes(&self.text(&["INFO", "keyspace"])?).next().is_some())
     }
 
     /// Whether the node has no keys and knows no other node.

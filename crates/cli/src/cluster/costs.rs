@@ -9,7 +9,7 @@ use super::plan::slots::Transfer;
 use super::plan::step::shown_bytes;
 use super::{databases, value_types};
 use crate::exit::{Step, fail};
-use crate::modes::statistics::info_number;
+use shoal_protocol::info::info_number;
 
 /// COUNTKEYSINSLOT commands in flight.
 const PIPELINE_LENGTH: usize = 1024;

@@ -3,15 +3,7 @@
 use super::client::{CallError, Cluster, Member};
 use super::costs::count_selected;
 use crate::exit::Step;
-use crate::text::leading_integer;
-
-/// The databases with keys, and their numbers of keys, in a reply to INFO.
-pub(super) fn sizes_in(info: &str) -> impl Iterator<Item = (u64, i64)> {
-    info.lines().filter_map(|line| {
-        let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
-        Some((number.parse().ok()?, leading_integer(rest.as_bytes())))
-    })
-}
+use shoal_protocol::info::database_sizes;
 
 /// Database 0 of a cluster node, and the others that have keys.
 pub(super) fn used(member: &mut Member) -> Step<Vec<u64>> {
@@ -21,7 +13,7 @@ pub(super) fn used(member: &mut Member) -> Step<Vec<u64>> {
     let info = member.text(&["INFO", "keyspace"])?;
     Ok([0]
         .into_iter()
-        .chain(sizes_in(&info).map(|(number, _)| number).filter(|&number| number != 0))
+        .chain(database_sizes(&info).map(|(number, _)| number).filter(|&number| number != 0))
         .collect())
 }
 

@@ -10,10 +10,10 @@ use super::progress::Progress;
 use super::{check, databases, equipment, value_types};
 use crate::console::{self, out};
 use crate::exit::{Exit, Step, fail};
-use crate::modes::statistics::info_number;
 use crate::options::Options;
 use crate::repl::ask_password;
 use crate::text::lossy;
+use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
@@ -93,7 +93,7 @@ struct Databases {
 impl Databases {
     fn of(cluster: &mut Cluster, info: &str) -> Step<Self> {
         let mut found = Self { imported: [(0, 0)].into(), left_out: Vec::new() };
-        for (database, keys) in databases::sizes_in(info) {
+        for (database, keys) in database_sizes(info) {
             match databases::owner_without(cluster, database)? {
                 Some(_) => found.left_out.push(database.to_string()),
                 None => _ = found.imported.insert(database, keys),

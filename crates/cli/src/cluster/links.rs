@@ -4,8 +4,8 @@ use super::client::Member;
 use super::log::log;
 use super::timeouts::{Deadline, milliseconds};
 use crate::exit::{Exit, Step};
-use crate::modes::statistics::{info_field, info_number};
 use crate::options::Options;
+use shoal_protocol::info::{info_field, info_number};
 use std::time::Duration;
 
 /// A replica needs up to two seconds to connect. After this time, something is in its way.

@@ -12,10 +12,10 @@ use super::report;
 use super::timeouts::Deadline;
 use crate::console::out;
 use crate::exit::{Exit, Step, fail};
-use crate::modes::statistics::info_field;
 use crate::options::{ManagerStyle, Options};
 use crate::text::{leading_integer, lossy};
 use serde_json::json;
+use shoal_protocol::info::info_field;
 use shoal_protocol::value::Value;
 
 /// A shorter node timeout is refused.

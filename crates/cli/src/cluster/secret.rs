@@ -5,7 +5,7 @@ use super::equipment::pairs;
 use super::joining::meet_words;
 use super::log::log;
 use crate::exit::{Step, fail};
-use crate::modes::statistics::info_field;
+use shoal_protocol::info::info_field;
 
 const SECRET: &str = "cluster-secret";
 const PREVIOUS: &str = "cluster-secret-previous";

@@ -5,7 +5,7 @@ use super::databases;
 use super::import::scan;
 use super::log::log;
 use crate::exit::{Step, fail};
-use crate::modes::statistics::{info_field, info_number};
+use shoal_protocol::info::{info_field, info_number};
 use shoal_protocol::quoting::quote;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;

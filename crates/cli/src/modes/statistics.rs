@@ -4,7 +4,7 @@ use super::call_reconnecting;
 use crate::console::{self, out};
 use crate::exit::{Step, fail};
 use crate::session::Session;
-use crate::text::leading_integer;
+use shoal_protocol::info::{database_sizes, info_number};
 use std::time::Duration;
 
 /// Time between two lines.
@@ -36,24 +36,8 @@ pub(super) fn run(session: &mut Session) -> Step {
     }
 }
 
-/// An integer field of INFO. 0 if the field is missing.
-pub fn info_number(info: &str, name: &str) -> i64 {
-    info_field(info, name).map_or(0, |text| leading_integer(text.as_bytes()))
-}
-
-/// Returns the value of a line `name:value` of INFO.
-pub fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
-}
-
 fn line(info: &str, requests_before: i64) -> String {
-    let keys: i64 = info
-        .lines()
-        .filter_map(|line| {
-            let (database, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
-            database.bytes().all(|byte| byte.is_ascii_digit()).then(|| leading_integer(rest.as_bytes()))
-        })
-        .sum();
+    let keys: i64 = database_sizes(info).map(|(_, keys)| keys).sum();
     let requests = info_number(info, "total_commands_processed");
     let new_requests = if requests_before == 0 { 0 } else { requests - requests_before };
     let children =

@@ -2,9 +2,10 @@
 
 use super::greatest;
 use crate::nodes::{CLIENT_NAME, Peer, ask_all, cause};
-use crate::text::{property, shown};
+use crate::text::shown;
 use serde_json::{Value as Json, json};
 use shoal_cli::Access;
+use shoal_protocol::info::property;
 
 /// The number of clients in the result. Those with the most memory stay.
 const ROWS_MAX: usize = 1000;

@@ -1,8 +1,8 @@
 //! The facts that a node reports about itself in INFO and CLUSTER INFO.
 
 use super::topology::Form;
-use crate::text::property;
-use shoal_cli::{Durability, NodeFault, counted_memory_bytes, info_field, info_number};
+use shoal_cli::{Durability, NodeFault, counted_memory_bytes};
+use shoal_protocol::info::{database_sizes, info_count, info_field, info_number, numbered_fields, property};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Facts {
@@ -67,7 +67,7 @@ impl Facts {
     /// Reads the replies. `cluster` is empty outside a cluster.
     pub fn read(info: &str, cluster: &str) -> Self {
         let text = |name| info_field(info, name).unwrap_or_default();
-        let number = |name| u64::try_from(info_number(info, name)).unwrap_or(0);
+        let number = |name| info_count(info, name);
         let programs = [("Shoal", "shoal_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
         let software =
             programs.iter().find_map(|(name, field)| Some(format!("{name} {}", info_field(info, field)?)));
@@ -76,7 +76,8 @@ impl Facts {
             is_up: text("master_link_status") == "up",
             is_copying: number("master_sync_in_progress") == 1,
         });
-        let followers: Vec<Follower> = info.lines().filter_map(follower).collect();
+        let followers: Vec<Follower> =
+            numbered_fields(info, "slave").filter_map(|(_, list)| follower(list)).collect();
         let (form, state) = (Form::of(info), info_field(cluster, "cluster_state"));
         // A removed node knows no slots, and a node in a minority says `fail`. So neither hides the real cluster.
         let rank = match form {
@@ -98,7 +99,7 @@ impl Facts {
             offset: number(if link.is_some() { "slave_repl_offset" } else { "master_repl_offset" }),
             link,
             followers,
-            databases: info.lines().filter_map(database).collect(),
+            databases: database_sizes(info).map(|(number, keys)| (number, keys.unsigned_abs())).collect(),
             memory_bytes: number("used_memory"),
             counted_memory_bytes: counted_memory_bytes(info),
             memory_max_bytes: number("maxmemory"),
@@ -121,18 +122,11 @@ impl Facts {
     }
 }
 
-/// Reads a line such as `slave0:ip=127.0.0.1,port=30004,state=online,offset=14,lag=0`.
-fn follower(line: &str) -> Option<Follower> {
-    let (_, list) = line.strip_prefix("slave")?.split_once(':')?;
+/// Reads a list such as `ip=127.0.0.1,port=30004,state=online,offset=14,lag=0`.
+fn follower(list: &str) -> Option<Follower> {
     let value = |name| property(list, ',', name);
     Some(Follower {
         address: format!("{}:{}", value("ip")?, value("port")?),
         offset: value("offset")?.parse().ok()?,
     })
-}
-
-/// Reads a line such as `db0:keys=7,expires=0,avg_ttl=0`.
-fn database(line: &str) -> Option<(u64, u64)> {
-    let (number, list) = line.strip_prefix("db")?.split_once(':')?;
-    Some((number.parse().ok()?, property(list, ',', "keys")?.parse().ok()?))
 }

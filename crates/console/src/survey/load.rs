@@ -1,10 +1,10 @@
 //! The load of a node: its counters, and the rates between two readings.
 
-use crate::text::{bytes_of, count, elements, property};
+use crate::text::{bytes_of, count, elements};
 use serde_json::{Value as Json, json};
-use shoal_cli::{info_field, info_number};
 use shoal_protocol::Command;
 use shoal_protocol::command::{Categories, Flags};
+use shoal_protocol::info::{info_field, info_fields, info_number, property};
 use shoal_protocol::value::Value;
 
 /// The commands of consoles, Sentinels and replicas. They are not requests of applications.
@@ -35,7 +35,8 @@ impl Load {
         let number = |name| info_number(info, name) as f64;
         let mut load =
             Self { hits: number("keyspace_hits"), misses: number("keyspace_misses"), ..Self::default() };
-        let lines = commands.lines().filter_map(|line| line.strip_prefix("cmdstat_")?.split_once(':'));
+        let lines =
+            info_fields(commands).filter_map(|(name, list)| Some((name.strip_prefix("cmdstat_")?, list)));
         for (_, list) in lines.filter(|(name, _)| is_request(name.as_bytes(), is_replica)) {
             let number =
                 |name| property(list, ',', name).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);

@@ -28,6 +28,7 @@ use facts::{Facts, Link};
 use load::Load;
 use probe::Reading;
 use serde_json::{Value as Json, json};
+use shoal_protocol::address::split_address;
 use std::collections::{BTreeMap, VecDeque};
 use topology::{Member, Role, Topology};
 
@@ -247,10 +248,10 @@ impl Survey {
 
     /// Whether two addresses may lead to one process, as `localhost:6379` and `127.0.0.1:6379` do.
     fn is_alias(&self, known: &str, other: &str) -> bool {
+        let port = |address| split_address(address).map(|(_, port)| port);
         let run_id =
             |address| self.nodes.get(address)?.last.as_ref().map(|(reading, _)| &reading.facts.run_id);
-        known.rsplit(':').next() == other.rsplit(':').next()
-            && run_id(other).is_none_or(|id| Some(id) == run_id(known))
+        port(known) == port(other) && run_id(other).is_none_or(|id| Some(id) == run_id(known))
     }
 
     /// Adds the present totals to the charts. They begin when all nodes have been asked.

@@ -2,8 +2,8 @@
 
 use super::facts::Facts;
 use crate::text::{count, field_text};
-use shoal_cli::info_field;
 use shoal_protocol::cluster_nodes::{Node, ranges};
+use shoal_protocol::info::info_field;
 use shoal_protocol::value::Value;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -18,6 +18,7 @@ use crate::machine::Sentinel;
 use crate::settings::State;
 use commands::has_handler;
 use shoal_config::Config;
+use shoal_protocol::address::host_of;
 use shoal_protocol::value::{Decoder, encode_request};
 use shoal_protocol::{ErrorReply, Request as ClientRequest};
 use shoal_server_core::{
@@ -401,10 +402,7 @@ impl ClientService for SentinelServer {
         connection: ConnectionId,
         identity: Identity,
     ) -> Option<Handle> {
-        let ip = |address: &str| {
-            let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-            host.trim_matches(['[', ']']).to_owned()
-        };
+        let ip = |address: &str| host_of(address).to_owned();
         let (peer_ip, local_ip) = (ip(&identity.address), ip(&identity.local_address));
         let mut session = self.core.new_session(now, identity);
         session.kind = ClientKind::Server;
