@@ -17,6 +17,8 @@ pub struct Node {
     pub host: String,
     pub port: i64,
     pub bus_port: i64,
+    /// The value of `cluster-announce-hostname`. Empty if the node has none.
+    pub hostname: String,
     /// The flags as CLUSTER NODES writes them, and `disconnected` if the link is down.
     pub flags: Vec<String>,
     pub primary_id: Option<String>,
@@ -70,14 +72,16 @@ pub fn parse_nodes(text: &str) -> Option<Vec<Node>> {
 pub fn parse_node(line: &str) -> Option<Node> {
     let mut words = line.split(' ');
     let id = words.next()?.to_owned();
-    let (host, port, bus_port) = parse_address(words.next()?)?;
+    let address = words.next()?;
+    let (host, port, bus_port) = parse_address(address)?;
+    let hostname = address.split(',').nth(1).unwrap_or_default().to_owned();
     let mut flags: Vec<String> = words.next()?.split(',').map(str::to_owned).collect();
     let primary_id = words.next().filter(|id| *id != "-").map(str::to_owned);
     if words.clone().nth(3) == Some("disconnected") {
         flags.push("disconnected".to_owned());
     }
     let epoch = words.clone().nth(2).and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
-    let mut node = Node { id, host, port, bus_port, flags, primary_id, epoch, ..Node::default() };
+    let mut node = Node { id, host, port, bus_port, hostname, flags, primary_id, epoch, ..Node::default() };
     // A primary has no primary, even if the line says so.
     if !node.is_replica() {
         node.primary_id = None;

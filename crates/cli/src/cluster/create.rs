@@ -109,7 +109,7 @@ pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
 
 /// Assigns slots to primaries and replicas to primaries. Existing assignments stay.
 fn plan(members: &[Member], standing: Standing, options: &Options) -> Step<CreatePlan> {
-    let replicas = usize::try_from(options.cluster.replicas).unwrap_or(0);
+    let replicas = usize::try_from(options.cluster.replicas.unwrap_or(0)).unwrap_or(0);
     let hosts: Vec<_> = members.iter().map(|member| member.node.host.as_str()).collect();
     let mut plan = plan_create(&hosts, replicas, &mut fastrand::Rng::new())
         .or_else(|needed| abort!("{}", too_few_nodes(hosts.len(), replicas, needed)))?;

@@ -20,6 +20,7 @@ mod failover;
 mod fingerprint;
 mod fix;
 mod fix_ambiguous;
+pub(crate) mod goal;
 mod hints;
 mod import;
 mod info;
@@ -191,6 +192,22 @@ const COMMANDS: &[Row] = &[
         body: plan::run,
     },
     Row {
+        name: "goal",
+        summary: "Shows or changes the goal of a cluster whose nodes have cluster-join.",
+        arity: Arity::Exactly(1),
+        arguments: "host:port",
+        options: &[
+            "shards <arg>",
+            "replicas <arg>",
+            "leave <node1,...,nodeN>",
+            "keep <node1,...,nodeN>",
+            "pause",
+            "resume",
+            "wait",
+        ],
+        body: run_goal,
+    },
+    Row {
         name: "call",
         summary: "Runs a command on all nodes.",
         arity: Arity::AtLeast(2),
@@ -348,6 +365,11 @@ fn run_info(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 fn run_call(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut cluster = load(&arguments[..1], options)?;
     call::run(&mut cluster, &arguments[1..], options)
+}
+
+fn run_goal(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let change = goal::GoalChange { replicas: options.cluster.replicas, ..options.cluster.goal.clone() };
+    goal::run(&lossy(&arguments[0]), &change, options)
 }
 
 fn run_help(arguments: &[Vec<u8>], _options: &Options) -> Step<i32> {

@@ -66,7 +66,7 @@ impl Cluster {
     }
 }
 
-fn is_named(node: &Node, name: &str) -> bool {
+pub(super) fn is_named(node: &Node, name: &str) -> bool {
     match parse_address(name) {
         Some((host, port, _)) => {
             !host.is_empty() && node.host.eq_ignore_ascii_case(&host) && node.port == port

@@ -174,7 +174,7 @@ mod tests {
         let options = parsed("create --replicas 1 -a secret a:1 b:2").unwrap();
         assert_eq!(options.cluster.command.as_deref(), Some(b"create".as_slice()));
         assert_eq!(options.cluster.arguments, [b"a:1".to_vec(), b"b:2".to_vec()]);
-        assert_eq!(options.cluster.replicas, 1);
+        assert_eq!(options.cluster.replicas, Some(1));
         assert_eq!(options.server.password.as_deref(), Some(b"secret".as_slice()));
         let options =
             parsed("reshard --from all --to x --slots 10 --yes --pipeline 7 --timeout 9 a:1").unwrap();

@@ -5,6 +5,7 @@
 pub(crate) mod table;
 
 use crate::cluster::control::Control;
+use crate::cluster::goal::{GoalChange, Leaving};
 use crate::connection::{ConnectionOptions, Setting};
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
@@ -23,7 +24,7 @@ const HELP_COLUMN: usize = 21;
 /// Seconds without a reply after which `--pipe` gives up.
 const PIPE_TIMEOUT_S_DEFAULT: i64 = 30;
 /// The options that say what to work on. They can have only one value.
-const SINGLE: [&str; 10] = [
+const SINGLE: [&str; 13] = [
     "-X",
     "--eval",
     "--rdb",
@@ -31,9 +32,18 @@ const SINGLE: [&str; 10] = [
     "--cluster-to",
     "--cluster-slots",
     "--cluster-replicas",
+    "--cluster-shards",
+    "--cluster-leave",
+    "--cluster-keep",
     "--cluster-master-id",
     "--cluster-fix-owner",
     "--cluster-by",
+];
+/// The pairs of options that contradict each other, each with a name that no option has.
+const EXCLUSIVE: [(&str, &str, &str); 3] = [
+    ("input", "-x", "-X"),
+    ("pause", "--cluster-pause", "--cluster-resume"),
+    ("leaving", "--cluster-leave", "--cluster-keep"),
 ];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -111,7 +121,11 @@ pub(crate) struct ClusterOptions {
     pub command: Option<Vec<u8>>,
     pub style: ManagerStyle,
     pub arguments: Vec<Vec<u8>>,
-    pub replicas: i64,
+    pub replicas: Option<i64>,
+    /// For `goal`, the change. Its number of replicas is in `replicas`.
+    pub goal: GoalChange,
+    /// For `goal`, whether the command waits until the goal is reached.
+    pub wait: bool,
     /// Answer every question with yes.
     pub yes: bool,
     pub only_primaries: bool,
@@ -363,8 +377,10 @@ fn check_repetition<'a>(row: &Row, rest: &'a [Vec<u8>], given: &mut Given<'a>) -
         "--cluster-primaries-id" => "--cluster-master-id",
         name => name,
     };
-    if matches!(name, "-x" | "-X") && given.changes(b"-x", name.as_bytes()) {
-        fail!("Options -x and -X are mutually exclusive.");
+    for (pair_name, one, other) in EXCLUSIVE {
+        if (name == one || name == other) && given.changes(pair_name.as_bytes(), name.as_bytes()) {
+            fail!("Options {one} and {other} are mutually exclusive.");
+        }
     }
     match (name, rest.first().filter(|_| has_value)) {
         ("--raw" | "--no-raw" | "--csv" | "--json" | "--quoted-json", _) => {
@@ -518,6 +534,12 @@ fn set_rdb(options: &mut Options, value: &[u8], functions_only: bool) -> Step {
     Ok(())
 }
 
+/// Chooses the leaving nodes by a list with commas.
+fn set_leaving(cluster: &mut ClusterOptions, choice: fn(Vec<String>) -> Leaving, list: &str) {
+    let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
+    cluster.goal.leaving = Some(choice(names.map(str::to_owned).collect()));
+}
+
 fn set_tag(options: &mut Options, value: &[u8]) {
     options.standard_input = StandardInput::Tag(value.to_vec());
 }
@@ -560,7 +582,7 @@ mod tests {
             let (options, command) = parsed(line);
             assert_eq!(options.cluster.command.as_deref(), Some(b"create".as_slice()));
             assert_eq!(options.cluster.arguments, [b"a:1".to_vec(), b"b:2".to_vec()], "{line}");
-            assert_eq!((options.cluster.replicas, options.cluster.yes), (1, true));
+            assert_eq!((options.cluster.replicas, options.cluster.yes), (Some(1), true));
             assert!(command.is_empty());
         }
     }
@@ -579,6 +601,9 @@ mod tests {
             "--scan --pipe",
             "--scan --eval a",
             "--cluster-to a --cluster-to b",
+            "--cluster-pause --cluster-resume",
+            "--cluster-keep a --cluster-leave b",
+            "--cluster-keep a --cluster-keep b",
             "-n cache",
             "-i soon",
             "-u redis://h/cache",

@@ -1,6 +1,6 @@
 //! The table of options, with one row for each.
 
-use super::ClusterOptions;
+use super::{ClusterOptions, Leaving, set_leaving};
 use super::{Mode, Options, OutputFormat, ProtocolChoice};
 use super::{StandardInput, seconds, set_json, set_quoted_pattern, set_rdb, set_show_pushes, set_tag};
 use crate::connection::Setting;
@@ -315,7 +315,13 @@ pub(crate) const ROWS: &[Row] = &[
         "\nThe cluster manager, see --cluster help.",
         Action::ClusterCommand,
     ),
-    hidden("--cluster-replicas <n>", Integer(|options, number| options.cluster.replicas = number)),
+    hidden("--cluster-replicas <n>", Integer(|options, number| options.cluster.replicas = Some(number))),
+    hidden("--cluster-shards <n>", Integer(|options, number| options.cluster.goal.shards = Some(number))),
+    hidden("--cluster-pause", Flag(|options| options.cluster.goal.is_paused = Some(true))),
+    hidden("--cluster-resume", Flag(|options| options.cluster.goal.is_paused = Some(false))),
+    hidden("--cluster-leave <nodes>", Name(|cluster, list| set_leaving(cluster, Leaving::Only, &list))),
+    hidden("--cluster-keep <nodes>", Name(|cluster, list| set_leaving(cluster, Leaving::AllBut, &list))),
+    hidden("--cluster-wait", Flag(|options| options.cluster.wait = true)),
     hidden("--ldb", NO_DEBUGGER),
     hidden("--ldb-sync-mode", NO_DEBUGGER),
     hidden("--cluster-yes", Flag(|options| options.cluster.yes = true)),
