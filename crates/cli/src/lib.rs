@@ -36,7 +36,6 @@ mod uri;
 pub use access::Access;
 pub use cluster::change::{Change, Plan};
 pub use cluster::control::Control;
-pub use cluster::shown_bytes;
 pub use durability::Durability;
 pub use node_fault::{NodeFault, counted_memory_bytes};
 pub use text::command_of;

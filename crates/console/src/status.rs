@@ -3,8 +3,8 @@
 use crate::options::StatusOptions;
 use crate::survey::{Finding, Form, Level, Picture, Row, Watch};
 use crate::text::escape;
-use shoal_cli::shown_bytes;
 use shoal_client::{io_error_text, wait_for};
+use shoal_planner::plans::step::shown_bytes;
 use std::io::{Write, stdout};
 use std::sync::Arc;
 use std::time::Duration;

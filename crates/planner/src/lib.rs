@@ -4,6 +4,7 @@
 
 pub mod goal;
 pub mod layout;
+pub mod plans;
 pub mod spread;
 pub mod steps;
 

@@ -106,12 +106,23 @@ const LAYERS: &[Layer] = &[
             "tls",
         ],
     ),
-    shell("cli", &["protocol", "client", "formats", "tls"]),
-    shell("console", &["protocol", "formats", "tls", "client", "cli"]),
+    shell("cli", &["protocol", "planner", "client", "formats", "tls"]),
+    shell("console", &["protocol", "planner", "formats", "tls", "client", "cli"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
     shell(
         "launcher",
-        &["state-machine", "protocol", "formats", "cluster", "system", "tls", "client", "cli", "replication"],
+        &[
+            "state-machine",
+            "protocol",
+            "formats",
+            "planner",
+            "cluster",
+            "system",
+            "tls",
+            "client",
+            "cli",
+            "replication",
+        ],
     ),
     shell("model", &["state-machine", "protocol", "formats", "replication"]),
     shell(

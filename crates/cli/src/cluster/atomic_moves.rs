@@ -11,13 +11,13 @@ use super::costs;
 use super::log::abort;
 use super::moving::MoveOptions;
 use super::node::ranges;
-use super::plan::slots::Transfer;
-use super::plan::step;
 use super::progress::Progress;
 use super::timeouts::Deadline;
 use crate::console::out;
 use crate::exit::Step;
 use crate::options::Options;
+use shoal_planner::plans::slots::Transfer;
+use shoal_planner::plans::step;
 use shoal_protocol::value::Value;
 use std::time::{Duration, Instant};
 
@@ -27,19 +27,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const NO_ROOM: &str = "Too many slot migrations";
 /// The beginning of the error when the target refuses before any data is sent. The slots can then move one by one.
 const REFUSED: &str = "Received error during handshake to target";
-
-/// Groups single moves by source and target. The groups have the order of their first slots.
-pub(super) fn group(moves: impl IntoIterator<Item = (usize, usize, u16)>) -> Vec<Transfer> {
-    let mut transfers: Vec<Transfer> = Vec::new();
-    for (source, target, slot) in moves {
-        let same = |transfer: &&mut Transfer| transfer.source == source && transfer.target == target;
-        match transfers.iter_mut().find(same) {
-            Some(transfer) => transfer.slots.push(slot),
-            None => transfers.push(Transfer { source, target, slots: vec![slot] }),
-        }
-    }
-    transfers
-}
 
 fn sorted_ranges(slots: &[u16]) -> Vec<(u16, u16)> {
     let mut slots = slots.to_vec();
@@ -360,11 +347,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moves_are_grouped_by_their_nodes() {
-        let transfers = group([(0, 2, 5), (1, 2, 9), (0, 2, 7), (0, 2, 6), (0, 1, 1)]);
-        let transfer = |source, target, slots| Transfer { source, target, slots };
-        let expected = [transfer(0, 2, vec![5, 7, 6]), transfer(1, 2, vec![9]), transfer(0, 1, vec![1])];
-        assert_eq!(transfers, expected);
+    fn ranges_are_shown_as_nodes_show_them() {
         assert_eq!(shown(&sorted_ranges(&[5, 7, 6, 9])), "5-7 9-9");
     }
 }

@@ -4,8 +4,6 @@ use super::client::{Cluster, Member};
 use super::control::Control;
 use super::costs::{Measure, measure_at};
 use super::node::Node;
-use super::plan::slots::Transfer;
-use super::plan::step::{MOVE_SLOTS, PlannedStep};
 use super::{atomic_moves, check, drain, failover, membership, plan, report};
 use crate::access::Access;
 use crate::console;
@@ -13,6 +11,8 @@ use crate::exit::{Exit, Step, fail};
 use crate::options::Options;
 use serde_json::Value as Json;
 use shoal_client::Timeouts;
+use shoal_planner::plans::slots::Transfer;
+use shoal_planner::plans::step::{Action, PlannedStep};
 
 /// The number of lines of the manager's output that an error keeps. The reason is at the end.
 const ERROR_LINES_MAX: usize = 4;
@@ -99,7 +99,7 @@ impl Plan {
         let transfer = |step: &PlannedStep| {
             Ok(Transfer { source: find(&step.from)?, target: find(&step.to)?, slots: step.slots.clone() })
         };
-        self.steps.iter().filter(|step| step.action == MOVE_SLOTS).map(transfer).collect()
+        self.steps.iter().filter(|step| step.action == Action::MoveSlots).map(transfer).collect()
     }
 }
 

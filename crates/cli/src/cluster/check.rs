@@ -43,6 +43,10 @@ impl Findings {
             && self.multiple_owners.as_ref().is_none_or(Vec::is_empty)
     }
 
+    pub(super) fn open_slots(&self) -> BTreeSet<u16> {
+        self.migrating.iter().chain(&self.importing).flat_map(|(_, slots)| slots.iter().copied()).collect()
+    }
+
     /// How many things are wrong, as `redis-cli` counts them.
     pub(super) fn error_count(&self) -> usize {
         usize::from(!self.consistent)

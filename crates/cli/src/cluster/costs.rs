@@ -5,10 +5,10 @@
 
 use super::client::{Cluster, Member};
 use super::node::ranges;
-use super::plan::slots::Transfer;
-use super::plan::step::shown_bytes;
 use super::{databases, value_types};
 use crate::exit::{Step, fail};
+use shoal_planner::plans::slots::Transfer;
+use shoal_planner::plans::step::shown_bytes;
 use shoal_protocol::info::info_number;
 
 /// COUNTKEYSINSLOT commands in flight.

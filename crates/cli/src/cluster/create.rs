@@ -7,13 +7,13 @@ use super::joining::{meet_words, wait_for_join};
 use super::links;
 use super::log::{abort, log};
 use super::node::{Node, format_slots, parse_address};
-use super::plan::create::{Affinity, CreatePlan, PRIMARIES_MIN, PlannedPrimary, plan_create};
-use super::plan::step::{Cost, PlannedStep, Risk};
 use super::{report, serving};
 use crate::console::out;
 use crate::exit::{Step, fail};
 use crate::options::{ManagerStyle, Options};
 use serde_json::json;
+use shoal_planner::plans::create::{Affinity, CreatePlan, PRIMARIES_MIN, PlannedPrimary, plan_create};
+use shoal_planner::plans::step::{Action, Cost, PlannedStep, Risk};
 
 /// The state of the nodes before the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,12 +87,12 @@ pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
         let text = format!("give slots {first} to {last} to {}", node.address());
         let why = "they have no owner and no keys";
         let cost = Cost { slots: slots.len(), ..Cost::default() };
-        steps.push(PlannedStep::new("assign-slots", text, Risk::Low, why).to(node).with(slots, cost));
+        steps.push(PlannedStep::new(Action::AssignSlots, text, Risk::Low, why).to(node).with(slots, cost));
     }
     steps.retain(|step| !step.slots.is_empty());
     for member in members.iter().skip(1) {
         let text = format!("introduce {} to {}", member.node.address(), members[0].node.address());
-        steps.push(PlannedStep::new("meet", text, Risk::Low, "it is empty").to(&member.node));
+        steps.push(PlannedStep::new(Action::Meet, text, Risk::Low, "it is empty").to(&member.node));
     }
     for (replica, primary) in followers(&members, &plan) {
         let (replica, primary) = (&members[replica].node, &members[primary].node);
@@ -102,7 +102,7 @@ pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
         } else {
             (Risk::Low, "there is nothing to copy")
         };
-        steps.push(PlannedStep::new("replicate", text, risk, why).from(primary).to(replica));
+        steps.push(PlannedStep::new(Action::Replicate, text, risk, why).from(primary).to(replica));
     }
     Ok(steps)
 }

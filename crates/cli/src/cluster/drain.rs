@@ -8,12 +8,12 @@ use super::log::log;
 use super::membership;
 use super::names::ADVICE;
 use super::node::ranges;
-use super::plan::slots::{Transfer, level};
 use crate::console::out;
 use crate::exit::{Step, fail};
 use crate::options::Options;
 use crate::text::lossy;
 use serde_json::json;
+use shoal_planner::plans::slots::{Transfer, level};
 
 /// Loads, checks, plans, asks and carries the plan out.
 pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {

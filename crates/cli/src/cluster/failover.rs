@@ -2,12 +2,12 @@
 
 use super::client::Cluster;
 use super::node::{Node, parse_address};
-use super::plan::step::{PlannedStep, Risk};
 use super::timeouts::{Deadline, milliseconds};
 use crate::access::Access;
 use crate::exit::{Step, fail};
 use crate::options::Options;
 use shoal_client::{Address, Client, Timeouts};
+use shoal_planner::plans::step::{Action, PlannedStep, Risk};
 use shoal_protocol::value::Value;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
     };
     let replica = cluster.node(replica);
     let text = format!("let {} replace its primary {}", replica.address(), primary.address());
-    Ok(PlannedStep::new("failover", text, risk, why).from(primary).to(replica))
+    Ok(PlannedStep::new(Action::Failover, text, risk, why).from(primary).to(replica))
 }
 
 /// Starts the failover, and waits until the replica is a primary. Returns the exit code.
@@ -44,7 +44,7 @@ pub(super) fn plan_group(access: &Access, sentinel: &str, name: &str) -> Step<Pl
     let text = format!("let the Sentinels replace {primary}, the primary of {name}, with its best replica");
     let why =
         "Shoal's Sentinels wait until the replica has caught up; with others, the last writes can be lost";
-    Ok(PlannedStep { from: Some(primary), ..PlannedStep::new("failover", text, Risk::Medium, why) })
+    Ok(PlannedStep { from: Some(primary), ..PlannedStep::new(Action::Failover, text, Risk::Medium, why) })
 }
 
 /// Starts the planned failover of a group, and waits until the Sentinel names another primary. Returns the exit code.

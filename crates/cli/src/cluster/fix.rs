@@ -2,7 +2,7 @@
 //!
 //! If a repair needs a guess, the command asks the user or refuses.
 
-use super::check::{self, Findings};
+use super::check;
 use super::client::Cluster;
 use super::fix_ambiguous::{self, Verdict};
 use super::info::KeyCounts;
@@ -34,7 +34,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     check::print_agreement(&findings);
     check::print_open_slots(&findings);
     let mut are_open_fixed = true;
-    for slot in open_slots(&findings) {
+    for slot in findings.open_slots() {
         require_reachable(&cluster, "open slots", options)?;
         are_open_fixed = fix_open_slot(&mut cluster, slot, options)?;
         is_sound = are_open_fixed;
@@ -59,11 +59,6 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         is_sound = fix_multiple_owners(&mut cluster, options)? && is_sound;
     }
     Ok(i32::from(!is_sound))
-}
-
-fn open_slots(findings: &Findings) -> BTreeSet<u16> {
-    let nodes = findings.migrating.iter().chain(&findings.importing);
-    nodes.flat_map(|(_, slots)| slots.iter().copied()).collect()
 }
 
 /// Refuses a repair while primaries are unreachable, unless the options allow it. Their slots and keys would look lost.

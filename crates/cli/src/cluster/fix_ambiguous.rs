@@ -2,12 +2,13 @@
 //! `fix` only reports these slots, unless `--cluster-fix-owner` says how to choose.
 
 use super::client::Cluster;
+use super::costs::count_keys;
 use super::log::log;
 use super::names::ADVICE;
-use super::plan::fix::{SlotState, look_at};
 use crate::console::out;
 use crate::exit::{Step, fail};
 use crate::options::Options;
+use shoal_planner::plans::repair::{Party, SlotState};
 
 /// How the owner of such a slot is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,42 +35,56 @@ pub(super) enum Verdict {
 /// Decides about the owner of a slot. If the owner is ambiguous, prints the known facts and follows `--cluster-fix-owner`.
 pub(super) fn judge(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<Verdict> {
     let states = look_at(cluster, &[slot])?;
-    let Some(state) = states.first().filter(|state| is_guess(state)) else { return Ok(Verdict::Clear) };
-    show(slot, state);
+    let Some(state) = states.first().filter(|state| state.is_ambiguous()) else { return Ok(Verdict::Clear) };
+    show(state);
     let Some(rule) = rule(cluster, options)? else {
         log!(
             Error,
             "[ERR] Slot {slot} is left alone: several nodes have keys of it, and {} it.\n*** Say whose it is: \
              --cluster-fix-owner most-keys, highest-epoch, or the id of a node. The others' keys then move there.\n",
-            match state.owners.len() {
+            match state.owners().len() {
                 0 => "none owns".to_owned(),
                 count => format!("{count} own"),
             }
         );
         return Ok(Verdict::Refused);
     };
-    let epoch = |index: usize| cluster.members[index].node.epoch;
-    Ok(choice(&rule, &state.holders, &epoch).map_or(Verdict::Refused, Verdict::Told))
+    Ok(choice(&rule, &state.holders()).map_or(Verdict::Refused, Verdict::Told))
 }
 
-/// Whether the owner of the slot is ambiguous.
-fn is_guess(state: &SlotState) -> bool {
-    state.holders.len() > 1 && state.owners.len() != 1
+/// Asks all primaries about slots.
+pub(super) fn look_at(cluster: &mut Cluster, slots: &[u16]) -> Step<Vec<SlotState>> {
+    let mut states: Vec<_> = slots.iter().map(|&slot| SlotState { slot, parties: Vec::new() }).collect();
+    for index in cluster.primaries() {
+        let counts = count_keys(&mut cluster.members[index], slots)?;
+        let node = cluster.node(index);
+        for (state, keys) in states.iter_mut().zip(counts) {
+            let party = Party {
+                node: index,
+                id: node.id.clone(),
+                address: node.address(),
+                epoch: node.epoch,
+                is_owner: node.slots.binary_search(&state.slot).is_ok(),
+                keys,
+                migrating_to: node.migrating.get(&state.slot).cloned(),
+                importing_from: node.importing.get(&state.slot).cloned(),
+            };
+            state.parties.extend(party.is_involved().then_some(party));
+        }
+    }
+    Ok(states)
 }
 
-fn show(slot: u16, state: &SlotState) {
-    log!(Warning, "*** Who has what of slot {slot}:\n");
-    let nodes = state.evidence["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    for node in nodes {
-        let word = |name: &str| node[name].as_str().unwrap_or_default().to_owned();
-        let owns = if node["owner"] == true { "owner" } else { "-" };
-        let moves = match (node["migrating_to"].as_str(), node["importing_from"].as_str()) {
+fn show(state: &SlotState) {
+    log!(Warning, "*** Who has what of slot {}:\n", state.slot);
+    for party @ Party { id, address, epoch, keys, .. } in &state.parties {
+        let owns = if party.is_owner { "owner" } else { "-" };
+        let moves = match (&party.migrating_to, &party.importing_from) {
             (Some(id), _) => format!("migrating to {id}"),
             (None, Some(id)) => format!("importing from {id}"),
             (None, None) => String::new(),
         };
-        let (epoch, keys) = (&node["epoch"], &node["keys"]);
-        out!("    {} {} {owns:5} epoch {epoch} {keys} keys {moves}\n", word("node"), word("address"));
+        out!("    {id} {address} {owns:5} epoch {epoch} {keys} keys {moves}\n");
     }
 }
 
@@ -89,15 +104,13 @@ fn rule(cluster: &Cluster, options: &Options) -> Step<Option<Rule>> {
 }
 
 /// The member that a rule chooses. The first one wins a tie.
-fn choice(rule: &Rule, holders: &[(usize, u64)], epoch: &dyn Fn(usize) -> u64) -> Option<usize> {
-    let worth = |&(index, keys): &(usize, u64)| match rule {
-        Rule::MostKeys => keys,
-        _ => epoch(index),
+fn choice(rule: &Rule, holders: &[&Party]) -> Option<usize> {
+    let worth: fn(&Party) -> u64 = match rule {
+        Rule::MostKeys => |holder| holder.keys,
+        Rule::HighestEpoch => |holder| holder.epoch,
+        Rule::Node(index) => return Some(*index),
     };
-    match rule {
-        Rule::Node(index) => Some(*index),
-        _ => holders.iter().rev().max_by_key(|holder| worth(holder)).map(|(index, _)| *index),
-    }
+    holders.iter().rev().max_by_key(|holder| worth(holder)).map(|holder| holder.node)
 }
 
 #[cfg(test)]
@@ -105,28 +118,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ambiguous_owners_are_detected() {
-        for (owners, holders, expected) in [
-            (&[0][..], &[(0, 3), (1, 2)][..], false),
-            (&[], &[(1, 2)], false),
-            (&[0, 1], &[(1, 2)], false),
-            (&[0, 1], &[], false),
-            (&[0, 1], &[(0, 1), (1, 2)], true),
-            (&[], &[(0, 1), (2, 2)], true),
-            (&[3, 4], &[(0, 1), (2, 2)], true),
-        ] {
-            let (owners, holders) = (owners.to_vec(), holders.to_vec());
-            let state = SlotState { owners, holders, ..SlotState::default() };
-            assert_eq!(is_guess(&state), expected, "{:?} {:?}", state.owners, state.holders);
-        }
-    }
-
-    #[test]
     fn rules_choose() {
-        let holders = [(0, 5), (1, 9), (2, 9)];
-        let epochs = [7, 3, 4];
+        let holders = [(0, 5, 7), (1, 9, 3), (2, 9, 4)].map(|(node, keys, epoch)| Party {
+            node,
+            keys,
+            epoch,
+            ..Party::default()
+        });
         for (rule, expected) in [(Rule::MostKeys, 1), (Rule::HighestEpoch, 0), (Rule::Node(2), 2)] {
-            assert_eq!(choice(&rule, &holders, &|index| epochs[index]), Some(expected), "{rule:?}");
+            assert_eq!(choice(&rule, &holders.each_ref()), Some(expected), "{rule:?}");
         }
     }
 }

@@ -5,7 +5,6 @@ use super::hints::{Login, give_hint_on};
 use super::log::{abort, log};
 use super::moving::authentication;
 use super::node::{Node, parse_address};
-use super::plan::step::{self, PlannedStep};
 use super::progress::Progress;
 use super::{check, databases, equipment, value_types};
 use crate::console::{self, out};
@@ -13,6 +12,7 @@ use crate::exit::{Exit, Step, fail};
 use crate::options::Options;
 use crate::repl::ask_password;
 use crate::text::lossy;
+use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep};
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
@@ -148,8 +148,9 @@ pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
     let of_member = |(at, (keys, present)): (usize, (u64, u64))| {
         let node = &cluster.members[at].node;
         let text = format!("import keys of {host}:{port} to {}", node.address());
-        let figures = (keys, keys * bytes_per_key, present);
-        (keys > 0).then(|| step::arrival(step::IMPORT_KEYS, text, node, figures, &options.cluster))
+        let arrival = Arrival { keys, bytes: keys * bytes_per_key, present };
+        (keys > 0)
+            .then(|| step::arrival(Action::ImportKeys, text, node, arrival, options.cluster.arrival_rules()))
     };
     Ok(seen.into_iter().enumerate().filter_map(of_member).collect())
 }

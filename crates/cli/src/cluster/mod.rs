@@ -46,8 +46,6 @@ mod timeouts;
 pub(crate) mod trib;
 mod value_types;
 
-pub use plan::step::shown_bytes;
-
 use crate::console::{self, err, out};
 use crate::exit::{Step, fail};
 use crate::options::{ManagerStyle, Options, insert_standard_input};

@@ -2,12 +2,12 @@
 
 use super::client::{CallError, Cluster, Member};
 use super::log::{abort, log};
-use super::plan::slots::Transfer;
 use super::{databases, equipment, saved_keys, value_types};
 use crate::console::{self, out};
 use crate::exit::{Step, fail};
 use crate::options::Options;
 use crate::text::lossy;
+use shoal_planner::plans::slots::Transfer;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

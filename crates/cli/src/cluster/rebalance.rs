@@ -7,12 +7,12 @@ use super::costs::{self, Measure};
 use super::log::{abort, hint, log};
 use super::moving::MoveOptions;
 use super::names::ADVICE;
-use super::plan::costs::{CostShare, balance_costs};
-use super::plan::slots::{Balance, Share, Transfer, balance};
 use crate::console::{self, out};
 use crate::exit::{Exit, Step, fail};
 use crate::options::{ManagerStyle, Options};
 use serde_json::json;
+use shoal_planner::plans::costs::{CostShare, balance_costs};
+use shoal_planner::plans::slots::{Balance, Share, Transfer, balance};
 
 /// Loads, checks, plans and carries the plan out.
 pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {

@@ -5,12 +5,12 @@ use super::check;
 use super::client::Cluster;
 use super::log::{hint, log};
 use super::names::ADVICE;
-use super::plan::slots::{Move, Transfer, share_out};
 use crate::console::{self, out};
 use crate::exit::{Exit, Step, fail};
 use crate::options::Options;
 use crate::text::leading_integer;
 use serde_json::json;
+use shoal_planner::plans::slots::{Move, Transfer, group, share_out};
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// Loads, checks, asks what is not given as an option, shows the plan and carries it out.
@@ -34,7 +34,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         fail!("*** No source nodes given, operation aborted.");
     }
     let moves = moves_from(&cluster, &sources, count);
-    let transfers = atomic_moves::group(moves.iter().map(|one| (one.source, target, one.slot)));
+    let transfers = group(moves.iter().map(|one| (one.source, target, one.slot)));
     if super::wants_json(options) {
         if !options.cluster.yes {
             fail!("--json asks no questions: say --cluster-yes, too.");

@@ -8,7 +8,6 @@ use super::check;
 use super::client::Cluster;
 use super::databases;
 use super::log::log;
-use super::plan::step::{self, PlannedStep, Risk};
 use super::progress::Progress;
 use super::report;
 use super::restore_functions::restore_libraries;
@@ -22,6 +21,7 @@ use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{
     EntryNotes, RdbEvent, RdbReader, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
 };
+use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep, Risk};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
 use std::collections::BTreeSet;
@@ -83,12 +83,17 @@ pub(super) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options
         look.read_snapshot(cluster, &directory.join(name), options)?;
         for at in 0..cluster.members.len() {
             look.settle(cluster, at)?;
-            let Seen { keys, bytes, present } = std::mem::take(&mut look.seen[at]);
-            if keys > 0 {
+            let arrival = std::mem::take(&mut look.seen[at]);
+            if arrival.keys > 0 {
                 let node = &cluster.members[at].node;
                 let text = format!("restore keys of {name} at {}", node.address());
-                let figures = (keys, bytes, present);
-                steps.push(step::arrival(step::RESTORE_KEYS, text, node, figures, &options.cluster));
+                steps.push(step::arrival(
+                    Action::RestoreKeys,
+                    text,
+                    node,
+                    arrival,
+                    options.cluster.arrival_rules(),
+                ));
             }
         }
     }
@@ -98,7 +103,7 @@ pub(super) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options
             true => (Risk::Medium, "other libraries of the same names are replaced"),
             false => (Risk::Low, "another library of the same name ends it, and nothing is replaced"),
         };
-        steps.push(PlannedStep::new("load-libraries", text, risk, why));
+        steps.push(PlannedStep::new(Action::LoadLibraries, text, risk, why));
     }
     Ok(steps)
 }
@@ -195,22 +200,12 @@ struct Opened {
     payload: PayloadWriter,
 }
 
-/// The contents of a snapshot for one node.
-#[derive(Clone, Copy, Debug, Default)]
-struct Seen {
-    keys: u64,
-    /// The total size of the payloads.
-    bytes: u64,
-    /// The number of keys that the node already has.
-    present: u64,
-}
-
 #[derive(Default)]
 struct Restoration {
     /// Nothing is restored. `seen` counts the contents of the snapshots.
     only_looks: bool,
     /// The contents for each member.
-    seen: Vec<Seen>,
+    seen: Vec<Arrival>,
     /// The member that owns each slot.
     owners: Vec<usize>,
     in_flight: Vec<InFlight>,
@@ -237,7 +232,7 @@ impl Restoration {
         let now_ms = since.map_or(0, |since| since.as_millis() as u64);
         let in_flight = vec![InFlight::default(); cluster.members.len()];
         let (replaces, keeps) = (options.replace, options.if_needed && !options.replace);
-        let seen = vec![Seen::default(); cluster.members.len()];
+        let seen = vec![Arrival::default(); cluster.members.len()];
         Self { seen, owners, in_flight, replaces, keeps, now_ms, ..Self::default() }
     }
 

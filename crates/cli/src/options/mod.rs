@@ -14,6 +14,7 @@ use crate::repeated::Given;
 use crate::text::{lossy, option_integer, option_number, read_standard_input};
 use crate::version;
 use shoal_client::Timeouts;
+use shoal_planner::plans::step::ArrivalRules;
 use shoal_protocol::quoting::split_arguments;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -182,6 +183,10 @@ pub(crate) struct ClusterOptions {
 }
 
 impl ClusterOptions {
+    pub(crate) fn arrival_rules(&self) -> ArrivalRules {
+        ArrivalRules { replace: self.replace, if_needed: self.if_needed, copy: self.copy }
+    }
+
     fn new() -> Self {
         Self {
             threshold: 2.0,

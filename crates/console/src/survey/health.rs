@@ -159,7 +159,10 @@ fn replication(row: &Row<'_>, facts: &Facts) -> Option<Finding> {
         ),
         Some(_) => row.lag_bytes.filter(|lag| *lag > LAG_BYTES_MAX).and_then(|lag| {
             warning(
-                format!("The replica {address} is {} behind its primary.", shoal_cli::shown_bytes(lag)),
+                format!(
+                    "The replica {address} is {} behind its primary.",
+                    shoal_planner::plans::step::shown_bytes(lag)
+                ),
                 "Check its load and the network. A failover now can lose these writes.",
             )
         }),

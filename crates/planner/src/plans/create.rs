@@ -1,4 +1,4 @@
-//! Plans a new cluster. The inputs are the hosts and a seeded random generator. This module does no I/O.
+//! Plans a new cluster. The inputs are the hosts and a seeded random generator.
 //!
 //! Primaries are taken from the hosts in turn, and each gets an equal range of slots. A replica is on another host than its
 //! primary if possible. After a first simple assignment, badly placed replicas are swapped as long as that helps. The same
@@ -12,11 +12,11 @@ const SWAPS_PER_NODE: usize = 500;
 /// The penalty for a replica on the host of its primary. A replica on the host of a sibling has a penalty of 1.
 const SAME_HOST_AS_PRIMARY_SCORE: usize = 10_000;
 /// A cluster needs this many primaries to agree on a failure.
-pub(in crate::cluster) const PRIMARIES_MIN: usize = 3;
+pub const PRIMARIES_MIN: usize = 3;
 
 /// A primary and its slots, first and last.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cluster) struct PlannedPrimary {
+pub struct PlannedPrimary {
     pub node: usize,
     pub first_slot: u16,
     pub last_slot: u16,
@@ -24,7 +24,7 @@ pub(in crate::cluster) struct PlannedPrimary {
 
 /// The distribution of replicas over hosts, after swaps if they were necessary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cluster) enum Affinity {
+pub enum Affinity {
     /// The first assignment was perfect, so nothing was swapped.
     Unchanged,
     /// Swapping gave a perfect result.
@@ -36,7 +36,7 @@ pub(in crate::cluster) enum Affinity {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cluster) struct CreatePlan {
+pub struct CreatePlan {
     pub primaries: Vec<PlannedPrimary>,
     /// Replica and primary, as indexes of nodes, in the order in which they were assigned, before swapping.
     pub assigned: Vec<(usize, usize)>,
@@ -51,11 +51,7 @@ pub(in crate::cluster) struct CreatePlan {
 ///
 /// # Errors
 /// There are too few nodes. The error is the required number.
-pub(in crate::cluster) fn plan_create(
-    hosts: &[&str],
-    replicas: usize,
-    random: &mut fastrand::Rng,
-) -> Result<CreatePlan, usize> {
+pub fn plan_create(hosts: &[&str], replicas: usize, random: &mut fastrand::Rng) -> Result<CreatePlan, usize> {
     let primary_count = hosts.len() / (replicas + 1);
     if primary_count < PRIMARIES_MIN {
         return Err(PRIMARIES_MIN * (replicas + 1));

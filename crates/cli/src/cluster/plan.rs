@@ -1,27 +1,23 @@
 //! The command `--cluster plan KIND …`. It shows the steps of another command with their costs and risks, and changes
 //! nothing.
 
-pub(super) mod costs;
-pub(super) mod create;
-pub(super) mod fix;
-pub(super) mod slots;
-pub(super) mod step;
-
-use self::slots::Transfer;
-use self::step::{Cost, LARGE_BYTES, MOVE_SLOTS, PlannedStep, Risk, shown_bytes};
+use super::fix_ambiguous::look_at;
 use super::names::ADVICE;
 use crate::cluster::check;
 use crate::cluster::client::{Cluster, Member};
 use crate::cluster::costs::{Measure, measure};
 use crate::cluster::log::log;
 use crate::cluster::membership::Place;
-use crate::cluster::node::{Node, parse_address};
+use crate::cluster::node::{Node, parse_address, ranges};
 use crate::cluster::{drain, import, membership, rebalance, reshard, restore};
 use crate::console::{self, out};
 use crate::exit::{Step, fail};
 use crate::options::Options;
 use crate::text::lossy;
 use serde_json::{Value as Json, json};
+use shoal_planner::plans::repair::{Party, SlotState, repairs};
+use shoal_planner::plans::slots::Transfer;
+use shoal_planner::plans::step::{Action, Cost, LARGE_BYTES, PlannedStep, Risk, shown_bytes};
 use std::fmt::Write;
 
 /// Makes the plan that the first argument names, and shows it.
@@ -84,7 +80,13 @@ pub(super) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Clu
         }
         "restore" => restore::planned(&mut cluster, word(1)?, options)?,
         "import" => import::planned(&mut cluster, options)?,
-        "fix" => fix::repairs(&mut cluster, &findings.uncovered)?,
+        "fix" => {
+            let open = Vec::from_iter(findings.open_slots());
+            let mut closed = findings.uncovered;
+            closed.retain(|slot| open.binary_search(slot).is_err());
+            let lacks_primaries = cluster.unreachable_primaries > 0;
+            repairs(look_at(&mut cluster, &open)?, look_at(&mut cluster, &closed)?, lacks_primaries)
+        }
         _ => fail!("[ERR] Unknown plan '{kind}'."),
     };
     Ok((cluster, steps))
@@ -99,8 +101,37 @@ fn totals(steps: &[PlannedStep]) -> (Cost, Risk) {
 
 pub(super) fn to_json(kind: &str, steps: &[PlannedStep]) -> Json {
     let (cost, risk) = totals(steps);
-    let steps: Vec<Json> = steps.iter().map(PlannedStep::to_json).collect();
-    json!({"command": "plan", "ok": true, "plan": kind, "steps": steps, "cost": cost.to_json(), "risk": risk.name()})
+    let steps: Vec<Json> = steps.iter().map(step_json).collect();
+    json!({"command": "plan", "ok": true, "plan": kind, "steps": steps, "cost": cost_json(cost), "risk": risk.name()})
+}
+
+fn step_json(step: &PlannedStep) -> Json {
+    json!({
+        "action": step.action.name(),
+        "text": step.text,
+        "from": step.from,
+        "to": step.to,
+        "slots": ranges(&step.slots),
+        "cost": cost_json(step.cost),
+        "present": step.present,
+        "risk": step.risk.name(),
+        "why": step.why,
+        "evidence": step.evidence.as_ref().map(evidence_json),
+    })
+}
+
+fn cost_json(Cost { slots, keys, bytes }: Cost) -> Json {
+    json!({"slots": slots, "keys": keys, "bytes": bytes})
+}
+
+fn evidence_json(state: &SlotState) -> Json {
+    let party = |party: &Party| {
+        json!({
+            "node": party.id, "address": party.address, "owner": party.is_owner, "epoch": party.epoch,
+            "keys": party.keys, "migrating_to": party.migrating_to, "importing_from": party.importing_from,
+        })
+    };
+    json!({"slot": state.slot, "nodes": state.parties.iter().map(party).collect::<Json>()})
 }
 
 fn show(kind: &str, steps: &[PlannedStep], options: &Options) {
@@ -139,7 +170,7 @@ fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>
             (Risk::Low, "clients are redirected while slots move; it can be stopped between slots")
         };
         let text = format!("move slots from {} to {}", from.address(), to.address());
-        steps.push(PlannedStep::new(MOVE_SLOTS, text, risk, why).from(from).to(to).with(slots, cost));
+        steps.push(PlannedStep::new(Action::MoveSlots, text, risk, why).from(from).to(to).with(slots, cost));
     }
     Ok(steps)
 }
@@ -157,7 +188,7 @@ fn removal(cluster: &Cluster, node: &Node) -> Vec<PlannedStep> {
     for follower in followers {
         let text = format!("let {} follow the primary with the fewest replicas", follower.node.address());
         let why = "it copies the data of that primary again";
-        steps.push(PlannedStep::new("replicate", text, Risk::Medium, why).from(&follower.node));
+        steps.push(PlannedStep::new(Action::Replicate, text, Risk::Medium, why).from(&follower.node));
     }
     let why = if node.is_replica() {
         (Risk::Medium, "its primary has a replica less")
@@ -167,7 +198,7 @@ fn removal(cluster: &Cluster, node: &Node) -> Vec<PlannedStep> {
     let rest =
         if cluster.find_unreachable(&node.id).is_some() { "which cannot be reached" } else { "and reset it" };
     let text = format!("let all nodes forget {}, {rest}", node.address());
-    steps.push(PlannedStep::new("forget", text, why.0, why.1).from(node));
+    steps.push(PlannedStep::new(Action::Forget, text, why.0, why.1).from(node));
     steps
 }
 
@@ -183,8 +214,9 @@ fn addition(cluster: &mut Cluster, new: &str, options: &Options) -> Step<Vec<Pla
     let mut steps = Vec::new();
     if matches!(place, Place::Outside) {
         let text = format!("introduce {new} to the cluster");
-        steps
-            .push(PlannedStep::new("meet", text, Risk::Low, "it is empty and has no slots").to(&member.node));
+        steps.push(
+            PlannedStep::new(Action::Meet, text, Risk::Low, "it is empty and has no slots").to(&member.node),
+        );
     }
     if let Some(primary) = primary.filter(|_| !matches!(place, Place::Done)) {
         steps.push(following(cluster, &member.node, primary)?);
@@ -210,5 +242,5 @@ fn following(cluster: &mut Cluster, replica: &Node, primary: usize) -> Step<Plan
         (Risk::Low, "the primary sends a snapshot of its data")
     };
     let text = format!("let {} follow {}", replica.address(), node.address());
-    Ok(PlannedStep { cost, ..PlannedStep::new("replicate", text, risk, why).from(&node).to(replica) })
+    Ok(PlannedStep { cost, ..PlannedStep::new(Action::Replicate, text, risk, why).from(&node).to(replica) })
 }

@@ -1,21 +1,61 @@
 //! The steps that `--cluster plan` shows, with their effects, costs and risks.
 
-use crate::cluster::node::{Node, ranges};
-use crate::options::ClusterOptions;
-use serde_json::{Value as Json, json};
+use super::repair::SlotState;
+use shoal_protocol::cluster_nodes::Node;
 
 /// More bytes than this in one step take long.
-pub(in crate::cluster) const LARGE_BYTES: u64 = 1 << 30;
+pub const LARGE_BYTES: u64 = 1 << 30;
 
-/// The name of a step that moves slots between primaries.
-pub(in crate::cluster) const MOVE_SLOTS: &str = "move-slots";
-/// The names of the steps of `plan restore` and `plan import`.
-pub(in crate::cluster) const RESTORE_KEYS: &str = "restore-keys";
-pub(in crate::cluster) const IMPORT_KEYS: &str = "import-keys";
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Gives slots of a new cluster to a primary.
+    AssignSlots,
+    Meet,
+    Replicate,
+    Failover,
+    Forget,
+    MoveSlots,
+    RestoreKeys,
+    ImportKeys,
+    LoadLibraries,
+    /// Gives an owner to slots that have none.
+    Cover,
+    /// Covers a slot, and moves its keys from the other nodes to the new owner.
+    GatherKeys,
+    FinishMove,
+    /// Closes an open slot, which stays at its owner.
+    Close,
+    /// Moves the keys of an open slot back to its owner.
+    MoveKeys,
+    ChooseOwner,
+}
+
+impl Action {
+    /// The name in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::AssignSlots => "assign-slots",
+            Self::Meet => "meet",
+            Self::Replicate => "replicate",
+            Self::Failover => "failover",
+            Self::Forget => "forget",
+            Self::MoveSlots => "move-slots",
+            Self::RestoreKeys => "restore-keys",
+            Self::ImportKeys => "import-keys",
+            Self::LoadLibraries => "load-libraries",
+            Self::Cover => "cover",
+            Self::GatherKeys => "gather-keys",
+            Self::FinishMove => "finish-move",
+            Self::Close => "close",
+            Self::MoveKeys => "move-keys",
+            Self::ChooseOwner => "choose-owner",
+        }
+    }
+}
 
 /// How dangerous a step is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::cluster) enum Risk {
+pub enum Risk {
     /// The step has no effect except that clients may be redirected.
     #[default]
     Low,
@@ -26,7 +66,7 @@ pub(in crate::cluster) enum Risk {
 }
 
 impl Risk {
-    pub(in crate::cluster) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Low => "low",
             Self::Medium => "medium",
@@ -37,27 +77,23 @@ impl Risk {
 
 /// The amount of data that a step moves.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::cluster) struct Cost {
+pub struct Cost {
     pub slots: usize,
     pub keys: u64,
     pub bytes: u64,
 }
 
 impl Cost {
-    pub(in crate::cluster) fn add(&mut self, other: Self) {
+    pub fn add(&mut self, other: Self) {
         self.slots += other.slots;
         self.keys += other.keys;
         self.bytes += other.bytes;
     }
-
-    pub(in crate::cluster) fn to_json(self) -> Json {
-        json!({"slots": self.slots, "keys": self.keys, "bytes": self.bytes})
-    }
 }
 
-#[derive(Debug, Default)]
-pub(in crate::cluster) struct PlannedStep {
-    pub action: &'static str,
+#[derive(Debug)]
+pub struct PlannedStep {
+    pub action: Action,
     pub text: String,
     pub from: Option<String>,
     pub to: Option<String>,
@@ -68,62 +104,76 @@ pub(in crate::cluster) struct PlannedStep {
     pub risk: Risk,
     pub why: &'static str,
     /// The known facts about the slot, for `fix`.
-    pub evidence: Json,
+    pub evidence: Option<SlotState>,
 }
 
 impl PlannedStep {
     /// Creates a step without slots and costs.
-    pub(in crate::cluster) fn new(action: &'static str, text: String, risk: Risk, why: &'static str) -> Self {
-        Self { action, text, risk, why, ..Self::default() }
+    pub fn new(action: Action, text: String, risk: Risk, why: &'static str) -> Self {
+        Self {
+            action,
+            text,
+            from: None,
+            to: None,
+            slots: Vec::new(),
+            cost: Cost::default(),
+            present: None,
+            risk,
+            why,
+            evidence: None,
+        }
     }
 
-    pub(in crate::cluster) fn from(self, node: &Node) -> Self {
+    pub fn from(self, node: &Node) -> Self {
         Self { from: Some(node.id.clone()), ..self }
     }
 
-    pub(in crate::cluster) fn to(self, node: &Node) -> Self {
+    pub fn to(self, node: &Node) -> Self {
         Self { to: Some(node.id.clone()), ..self }
     }
 
-    pub(in crate::cluster) fn with(self, slots: Vec<u16>, cost: Cost) -> Self {
+    pub fn with(self, slots: Vec<u16>, cost: Cost) -> Self {
         Self { slots, cost, ..self }
-    }
-
-    pub(in crate::cluster) fn to_json(&self) -> Json {
-        json!({
-            "action": self.action,
-            "text": self.text,
-            "from": self.from,
-            "to": self.to,
-            "slots": ranges(&self.slots),
-            "cost": self.cost.to_json(),
-            "present": self.present,
-            "risk": self.risk.name(),
-            "why": self.why,
-            "evidence": self.evidence,
-        })
     }
 }
 
+/// The keys that arrive at one primary from outside.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Arrival {
+    pub keys: u64,
+    pub bytes: u64,
+    /// The number of these keys that the primary already has.
+    pub present: u64,
+}
+
+/// The options of `restore` and `import` that decide their risk.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ArrivalRules {
+    pub replace: bool,
+    pub if_needed: bool,
+    pub copy: bool,
+}
+
 /// The step that adds keys from outside to one primary.
-pub(in crate::cluster) fn arrival(
-    action: &'static str,
+pub fn arrival(
+    action: Action,
     text: String,
     to: &Node,
-    (keys, bytes, present): (u64, u64, u64),
-    options: &ClusterOptions,
+    arrival: Arrival,
+    options: ArrivalRules,
 ) -> PlannedStep {
+    let Arrival { keys, bytes, present } = arrival;
     let (risk, why) = if present > 0 && options.replace {
         (Risk::High, "keys that are there already lose the values they have now")
-    } else if present > 0 && !(options.if_needed && action == RESTORE_KEYS) {
-        let why = match action == RESTORE_KEYS {
+    } else if present > 0 && !(options.if_needed && action == Action::RestoreKeys) {
+        let why = match action == Action::RestoreKeys {
             true => {
                 "an existing key ends it: --cluster-replace overwrites such keys, --cluster-if-needed keeps them"
             }
             false => "an existing key ends it: --cluster-replace overwrites such keys",
         };
         (Risk::Medium, why)
-    } else if action == IMPORT_KEYS && !options.copy {
+    } else if action == Action::ImportKeys && !options.copy {
         (Risk::Medium, "keys leave the server they come from as they go: --cluster-copy lets them stay there")
     } else if bytes > LARGE_BYTES {
         (Risk::Medium, "it takes long, and the target needs the memory")

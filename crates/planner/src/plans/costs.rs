@@ -1,11 +1,10 @@
-//! Plans moves that spread the cost of slots (keys, bytes or load) evenly. This module does no I/O.
+//! Plans moves that spread the cost of slots (keys, bytes or load) evenly.
 
-use super::slots::Transfer;
-use crate::cluster::atomic_moves::group;
+use super::slots::{Transfer, group};
 
 /// A primary and what each of its slots costs.
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::cluster) struct CostShare {
+pub struct CostShare {
     /// The index of the member.
     pub node: usize,
     pub slots: Vec<(u16, u64)>,
@@ -16,7 +15,7 @@ pub(in crate::cluster) struct CostShare {
 /// Plans moves after which the cost of each node is close to its share. The node with the largest surplus gives slots to the
 /// node with the largest deficit. The most expensive slots that fit go first. A slot moves only if both nodes come closer to
 /// their shares, so the loop ends. If all nodes are within `threshold` percent of their shares, nothing moves.
-pub(in crate::cluster) fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
+pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
     let total: u64 = shares.iter().flat_map(|share| &share.slots).map(|(_, cost)| cost).sum();
     let weights: f64 = shares.iter().map(|share| share.weight).sum();
     if total == 0 || weights <= 0.0 {

@@ -1,18 +1,18 @@
 //! Plans which slots move where, from the slots and weights of the nodes. The calculation uses single precision like
-//! `redis-cli`. This module does no I/O.
+//! `redis-cli`.
 
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// A slot that moves away from a source. `source` is an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cluster) struct Move {
+pub struct Move {
     pub source: usize,
     pub slot: u16,
 }
 
 /// Takes `count` slots from the sources, in proportion to their numbers of slots. The largest source comes first. A source
 /// is an index and its sorted slots.
-pub(in crate::cluster) fn share_out(sources: &[(usize, &[u16])], count: usize) -> Vec<Move> {
+pub fn share_out(sources: &[(usize, &[u16])], count: usize) -> Vec<Move> {
     let total: usize = sources.iter().map(|(_, slots)| slots.len()).sum();
     let mut sorted = sources.to_vec();
     sorted.sort_by_key(|(_, slots)| std::cmp::Reverse(slots.len()));
@@ -28,7 +28,7 @@ pub(in crate::cluster) fn share_out(sources: &[(usize, &[u16])], count: usize) -
 
 /// A primary that takes part in a rebalancing.
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::cluster) struct Share {
+pub struct Share {
     /// The index of the member.
     pub node: usize,
     /// The slots of this primary, sorted.
@@ -39,14 +39,27 @@ pub(in crate::cluster) struct Share {
 
 /// The slots that move from one node to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cluster) struct Transfer {
+pub struct Transfer {
     pub source: usize,
     pub target: usize,
     pub slots: Vec<u16>,
 }
 
+/// Groups single moves by source and target. The groups have the order of their first slots.
+pub fn group(moves: impl IntoIterator<Item = (usize, usize, u16)>) -> Vec<Transfer> {
+    let mut transfers: Vec<Transfer> = Vec::new();
+    for (source, target, slot) in moves {
+        let same = |transfer: &&mut Transfer| transfer.source == source && transfer.target == target;
+        match transfers.iter_mut().find(same) {
+            Some(transfer) => transfer.slots.push(slot),
+            None => transfers.push(Transfer { source, target, slots: vec![slot] }),
+        }
+    }
+    transfers
+}
+
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::cluster) struct Balance {
+pub struct Balance {
     /// The surplus of slots for each node, sorted. A negative value is a deficit.
     pub balances: Vec<(usize, i32)>,
     pub transfers: Vec<Transfer>,
@@ -54,7 +67,7 @@ pub(in crate::cluster) struct Balance {
 
 /// Plans moves after which every node has its share of the slots. Returns `None` if all nodes are within `threshold` percent
 /// of their shares.
-pub(in crate::cluster) fn balance(mut shares: Vec<Share>, threshold: f32) -> Option<Balance> {
+pub fn balance(mut shares: Vec<Share>, threshold: f32) -> Option<Balance> {
     let total_weight: f32 = shares.iter().map(|share| share.weight).sum();
     let mut is_needed = false;
     let mut balances = Vec::new();
@@ -119,7 +132,7 @@ fn transfers(shares: &mut [Share], mut balances: Vec<(usize, i32)>) -> Vec<Trans
 
 /// Distributes all slots of a node so that the others have nearly equal numbers of slots. `others` has the index and the
 /// number of slots of each other node. Each node gets consecutive entries of `slots`.
-pub(in crate::cluster) fn level(source: usize, slots: &[u16], others: &[(usize, usize)]) -> Vec<Transfer> {
+pub fn level(source: usize, slots: &[u16], others: &[(usize, usize)]) -> Vec<Transfer> {
     let mut wanted: Vec<(usize, usize, usize)> = others.iter().map(|&(node, have)| (node, have, 0)).collect();
     for _ in slots {
         let Some(poorest) = wanted.iter_mut().min_by_key(|(_, have, taken)| have + taken) else { break };
@@ -155,6 +168,14 @@ mod tests {
         assert_eq!(plan(&[(1, 0), (2, 40), (3, 200)]), [(1, 70), (2, 30)]);
         assert_eq!(plan(&[(4, 9)]), [(4, 100)]);
         assert_eq!(plan(&[]), []);
+    }
+
+    #[test]
+    fn moves_are_grouped_by_their_nodes() {
+        let transfers = group([(0, 2, 5), (1, 2, 9), (0, 2, 7), (0, 2, 6), (0, 1, 1)]);
+        let transfer = |source, target, slots| Transfer { source, target, slots };
+        let expected = [transfer(0, 2, vec![5, 7, 6]), transfer(1, 2, vec![9]), transfer(0, 1, vec![1])];
+        assert_eq!(transfers, expected);
     }
 
     fn counts(moves: &[Move], nodes: usize) -> Vec<usize> {
