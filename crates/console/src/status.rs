@@ -1,9 +1,11 @@
 //! The command `shoal status ADDRESS`. It prints one picture of the survey.
 
 use crate::options::StatusOptions;
-use crate::survey::{Finding, Form, Level, Picture, Row, Watch};
+use crate::survey::{Finding, Form, Level, Picture, Row, Watch, state};
 use crate::text::escape;
 use shoal_client::{io_error_text, wait_for};
+use shoal_planner::Layout;
+use shoal_planner::findings::domains;
 use shoal_planner::plans::step::shown_bytes;
 use std::io::{Write, stdout};
 use std::sync::Arc;
@@ -21,23 +23,28 @@ const CLUSTER_COLUMNS: [usize; 2] = [3, 8];
 /// The columns with numbers, which are aligned to the right.
 const NUMBER_COLUMNS: std::ops::Range<usize> = 3..8;
 
-/// Returns 0 if all is well, and otherwise 1.
+/// Returns 1 after a fault, and otherwise 0.
 pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
     let watch = Watch::start(Arc::new(options.target.access), options.target.address, INTERVAL);
     let watch = watch.map_err(|error| io_error_text(&error))?;
     let _ = wait_for("all nodes", SURVEY_TIMEOUT, || watch.survey().is_complete());
     let survey = watch.survey();
     let picture = survey.picture();
-    let findings = picture.findings();
+    let layout = picture.layout();
+    let findings = picture.findings(&layout);
     let text = match (options.json, findings.first()) {
         (true, _) => format!("{:#}\n", picture.to_json()),
         (false, Some(Finding { text, advice, .. })) if picture.rows.is_empty() => {
             return Err(printable(&format!("{text} {advice}")));
         }
-        (false, _) => format!("{}\n{}", table(&picture), verdict(&findings)),
+        (false, _) => format!("{}\n{}{}", table(&picture), outlook(&layout), verdict(&findings)),
     };
     let _ = stdout().write_all(text.as_bytes());
-    Ok(i32::from(Level::of(&findings) != Level::Well))
+    Ok(i32::from(has_fault(&findings)))
+}
+
+fn has_fault(findings: &[Finding]) -> bool {
+    state(findings.iter().filter(|finding| !finding.is_about_places)) != Level::Well
 }
 
 /// Keeps the texts of servers from controlling the terminal.
@@ -89,9 +96,19 @@ fn cells(row: &Row<'_>) -> [String; 9] {
     .map(|cell| printable(cell.as_deref().unwrap_or("-")))
 }
 
+/// The lines about the goal, and about the machines and zones that the cluster can lose.
+fn outlook(layout: &Layout) -> String {
+    let lines = layout.goal().map(ToString::to_string).into_iter().chain(domains::answers(layout));
+    lines.map(|line| printable(&line) + "\n").collect()
+}
+
 fn verdict(findings: &[Finding]) -> String {
-    let headline = if Level::of(findings) == Level::Well { "All is well.\n" } else { "Not all is well.\n" };
-    let describe = |Finding { level, text, advice }: &Finding| {
+    let headline = match state(findings) {
+        Level::Well => "All is well.\n",
+        _ if has_fault(findings) => "Not all is well.\n",
+        _ => "All nodes work, but they are not spread well.\n",
+    };
+    let describe = |Finding { level, text, advice, .. }: &Finding| {
         format!("{}: {}\n  {}\n", level.name(), printable(text), printable(advice))
     };
     headline.to_owned() + &findings.iter().map(describe).collect::<String>()

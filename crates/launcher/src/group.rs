@@ -1,9 +1,9 @@
 //! The group that `shoal up --sentinel` starts: a primary, its replicas, and the Sentinels that watch them.
 
 use super::plan::Plan;
-use super::survey::{Answer, NodeReport, Role, online_replicas};
-use shoal_cli::{Durability, NodeFault};
+use super::survey::{Answer, NodeReport, Role};
 use shoal_client::{Client, ClientError};
+use shoal_planner::facts::Facts;
 use shoal_protocol::info::{info_field, property};
 
 /// The name of the group for clients of Sentinel.
@@ -70,24 +70,18 @@ pub(super) fn ask(mut client: Client, is_sentinel: bool) -> Result<Answer, Clien
     let answer = if is_sentinel {
         read_sentinel(client.text(&["SENTINEL", "MYID"])?, &client.text(&["INFO", "sentinel"])?)
     } else {
-        read_server(&client.text(&["INFO", "server"])?, &client.text(&["INFO"])?)
+        read_server(&client.text(&["INFO"])?)
     };
     answer.ok_or(ClientError::UnexpectedReply)
 }
 
-fn read_server(server: &str, replication: &str) -> Option<Answer> {
-    let field = |name| info_field(replication, name);
-    let is_primary = field("role")? == "master";
-    let address = || Some(format!("{}:{}", field("master_host")?, field("master_port")?));
+fn read_server(info: &str) -> Option<Answer> {
+    let facts = Facts::read(info, "");
     Some(Answer {
-        id: info_field(server, "run_id")?.into(),
-        role: if is_primary { Role::Primary } else { Role::Replica },
-        replica_of: address().filter(|_| !is_primary),
-        is_link_up: is_primary || field("master_link_status") == Some("up"),
-        is_copying: field("master_sync_in_progress") == Some("1"),
-        online_replicas: online_replicas(replication),
-        durability: Durability::read(replication),
-        faults: NodeFault::find_all(replication),
+        id: info_field(info, "run_id")?.into(),
+        role: if info_field(info, "role")? == "master" { Role::Primary } else { Role::Replica },
+        replica_of: facts.link.as_ref().map(|link| link.primary.clone()),
+        facts,
         ..Answer::default()
     })
 }
@@ -102,22 +96,18 @@ fn read_sentinel(id: String, info: &str) -> Option<Answer> {
         replicas: field("slaves")?.parse().ok()?,
         sentinels: field("sentinels")?.parse().ok()?,
     };
-    Some(Answer { id, role: Role::Sentinel, is_link_up: true, watched: Some(watched), ..Answer::default() })
+    Some(Answer { id, role: Role::Sentinel, watched: Some(watched), ..Answer::default() })
 }
 
-/// Checks the health of the group. The error is the first problem found.
+/// Checks that the group has one primary, and that all Sentinels know the plan. The error is the first problem found.
 pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
-    let mut primary = None;
-    for report in reports {
-        let answer = report.checked()?;
-        match answer.role {
-            Role::Primary if primary.is_some() => return Err("there are two primaries".into()),
-            Role::Primary => primary = Some(report.address()),
-            Role::Replica => report.check_replica(reports)?,
-            Role::Sentinel => {}
-        }
-    }
-    let primary = primary.ok_or("none of them is a primary")?;
+    let is_primary =
+        |report: &&NodeReport| report.answer.as_ref().is_ok_and(|answer| answer.role == Role::Primary);
+    let primary = match reports.iter().filter(is_primary).collect::<Vec<_>>()[..] {
+        [] => return Err("none of them is a primary".into()),
+        [primary] => primary.address(),
+        _ => return Err("there are two primaries".into()),
+    };
     for report in reports {
         let Some(watched) = report.answer.as_ref().ok().and_then(|answer| answer.watched.as_ref()) else {
             continue;
@@ -136,6 +126,7 @@ pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::health::readiness;
 
     fn plan() -> Plan {
         Plan::with_sentinels(30001).unwrap()
@@ -146,7 +137,7 @@ mod tests {
     }
 
     fn server(port: u16, replication: &str) -> NodeReport {
-        report(port, read_server("run_id:aa\r\n", replication).unwrap())
+        report(port, read_server(&format!("run_id:aa\r\n{replication}")).unwrap())
     }
 
     fn sentinel(port: u16, line: &str) -> NodeReport {
@@ -184,7 +175,7 @@ mod tests {
             sentinel(30005, view),
             sentinel(30006, view),
         ];
-        assert_eq!(health(&plan(), &well), Ok(()));
+        assert_eq!(readiness(&plan(), &well), Ok(()));
         assert_eq!(well[1].answer.as_ref().unwrap().replica_of.as_deref(), Some("127.0.0.1:30001"));
         let cases = [
             (0, server(30001, replica), "127.0.0.1:30001 is not fed by its primary yet"),
@@ -208,7 +199,7 @@ mod tests {
         for (index, changed, expected) in cases {
             let mut reports = well.to_vec();
             reports[index] = changed;
-            assert_eq!(health(&plan(), &reports), Err(expected.into()));
+            assert_eq!(readiness(&plan(), &reports), Err(expected.into()));
         }
     }
 }

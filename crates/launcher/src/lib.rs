@@ -18,6 +18,7 @@ mod create_cluster;
 mod directory;
 mod form;
 mod group;
+mod health;
 mod identity;
 mod manager;
 mod nodes;
@@ -97,10 +98,11 @@ fn say(text: &str) {
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// Prints the table of the nodes, and the promise of durable nodes.
+/// Prints the table of the nodes, the promise of durable nodes, and the places that the cluster can lose.
 fn show(plan: &Plan, reports: &[survey::NodeReport]) {
     say(&report::table(reports));
     say(&promise::line(plan, reports));
+    say(&health::outlook(&health::layout(plan, reports)));
 }
 
 fn up(options: &UpOptions) -> Result<i32, Failure> {
@@ -331,7 +333,7 @@ fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) 
         show(plan, &reports);
         say(&report::services(directory, plan));
         say(&format!("The cluster in {} was running already.\n", directory.shown()));
-        let health = survey::verdict(plan, &reports);
+        let health = health::verdict(plan, &reports);
         if health.is_err() {
             say(&report::summary(directory, &reports, &health));
         }
@@ -428,7 +430,7 @@ fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     if !state.is_formed && reports.iter().all(|report| report.process.is_none()) {
         return Err(half_made(&directory));
     }
-    let health = survey::verdict(&plan, &reports);
+    let health = health::verdict(&plan, &reports);
     if options.json {
         say(&report::json(&directory, &plan, &reports, &health));
     } else {

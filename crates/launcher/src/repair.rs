@@ -13,8 +13,8 @@ use super::plan::{Plan, SLOT_COUNT};
 use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
 use super::{Failure, connect};
-use shoal_cli::Durability;
 use shoal_client::ClientError;
+use shoal_planner::Durability;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
 use shoal_protocol::info::info_field;
 

@@ -9,6 +9,8 @@ use super::directory::DataDirectory;
 use super::group::NAME;
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport};
+use shoal_cli::{domains_json, goal_json};
+use shoal_protocol::cluster_nodes::range_texts;
 
 /// The columns that only a cluster has: the slots and the id.
 const CLUSTER_COLUMNS: [usize; 2] = [2, 5];
@@ -88,7 +90,7 @@ pub(super) fn summary(
 ) -> String {
     let running = reports.iter().filter(|report| report.process.is_some()).count();
     let option = directory.option();
-    let is_apart = |answer: &Answer| !answer.cluster_state.is_empty() && answer.known_nodes < running;
+    let is_apart = |answer: &Answer| !answer.cluster_state.is_empty() && answer.facts.known_nodes < running;
     match health {
         Ok(()) if reports.iter().any(NodeReport::is_sentinel) => {
             "All is well: every replica is connected, and every Sentinel knows the primary.\n".into()
@@ -123,11 +125,14 @@ pub(super) fn json(
         Err(_) => "degraded",
     };
     let nodes: Vec<Value> = reports.iter().map(node).collect();
+    let layout = super::health::layout(plan, reports);
     let status = json!({
         "directory": directory.shown().to_string(),
         "state": state,
         "reason": health.as_ref().err(),
         "nodes": nodes,
+        "domains": domains_json(&layout),
+        "goal": layout.goal().map(goal_json),
         "wanted_nodes": plan.wanted_nodes,
         "console": console::address(directory),
     });
@@ -141,10 +146,10 @@ fn node(report: &NodeReport) -> Value {
         Ok(answer) => {
             node["id"] = json!(answer.id);
             node["role"] = json!(answer.role.name());
-            node["slots"] = json!(answer.slots);
+            node["slots"] = json!(range_texts(&answer.slots));
             node["replica_of"] = json!(answer.replica_of);
             node["cluster_state"] = json!(answer.cluster_state);
-            node["link_up"] = json!(answer.is_link_up);
+            node["link_up"] = json!(answer.is_link_up());
             if let Some(watched) = &answer.watched {
                 node["watches"] = json!(watched.primary);
             }
@@ -158,7 +163,8 @@ fn row(report: &NodeReport) -> [String; 6] {
     let process = report.process.map_or_else(|| "-".into(), |process| process.to_string());
     match &report.answer {
         Ok(answer) => {
-            let slots = if answer.slots.is_empty() { "-".into() } else { answer.slots.join(" ") };
+            let slots =
+                if answer.slots.is_empty() { "-".into() } else { range_texts(&answer.slots).join(" ") };
             let watched = answer.watched.as_ref().map(|watched| watched.primary.clone());
             let primary = watched.or_else(|| answer.replica_of.clone()).or_else(|| answer.primary_id.clone());
             let replica_of = primary.unwrap_or_else(|| "-".into());
@@ -186,7 +192,7 @@ mod tests {
         let primary = Answer {
             id: "a1".repeat(20),
             role: Role::Primary,
-            slots: vec!["0-5460".into()],
+            slots: (0..=5460).collect(),
             ..Answer::default()
         };
         let replica =

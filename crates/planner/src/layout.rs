@@ -1,12 +1,17 @@
 //! The nodes of a cluster, with their roles, slots and places.
 
+use crate::durability::Durability;
+use crate::facts::{Facts, Form, GoalReport};
 use crate::goal::Progress;
+use shoal_protocol::address::host_of;
 
-/// A cluster as one observer sees it.
+/// A cluster as one observer sees it. Findings also accept a server with its replicas, and the groups of Sentinels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
     /// Among equal choices, the planner prefers the earlier node.
     pub nodes: Vec<Node>,
+    pub form: Form,
+    pub sentinels: Vec<Node>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,12 +20,36 @@ pub struct Node {
     /// The name in messages, as `host:port`.
     pub address: String,
     pub place: Place,
+    pub observed: Observation,
     pub role: Role,
     /// The own slots in ascending order, as ranges from the first slot to the last.
     pub slots: Vec<(u16, u16)>,
     /// The time for which the node has been failing. `None` while it works.
     pub lost_for_ms: Option<u64>,
     pub progress: Progress,
+}
+
+/// What a tool has learned about a node by asking. Only findings use it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Observation {
+    /// The node's facts, or the reason why it gave none. `None` if it was not asked.
+    pub answer: Option<Result<Box<Facts>, String>>,
+    pub standing: Standing,
+    /// The part of the replication stream that a linked replica lacks.
+    pub lag_bytes: Option<u64>,
+    /// The name and the quorum of the group of a primary that Sentinels watch.
+    pub group: Option<(String, u64)>,
+}
+
+/// The opinion of the other nodes about a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    #[default]
+    Trusted,
+    /// The node that was asked cannot reach it.
+    Suspected,
+    /// Enough nodes agree that it is down.
+    Failed,
 }
 
 /// The parts of the world that fail together with a node.
@@ -38,6 +67,36 @@ pub enum Role {
     Primary,
     /// A replica of the node with this ID. The layout may lack that node.
     Replica(String),
+}
+
+impl Observation {
+    pub fn of(answer: Result<Facts, String>) -> Self {
+        Self { answer: Some(answer.map(Box::new)), ..Self::default() }
+    }
+}
+
+impl Place {
+    pub fn new(zone: &str, host: &str) -> Self {
+        let machine = if matches!(host, "localhost" | "::1") { "127.0.0.1" } else { host };
+        Self { zone: zone.to_owned(), machine: machine.to_owned() }
+    }
+}
+
+impl Role {
+    /// The role of a node that replicates the node with this ID, or none.
+    pub fn following(primary: Option<&str>) -> Self {
+        primary.map_or(Self::Primary, |id| Self::Replica(id.to_owned()))
+    }
+}
+
+impl Standing {
+    pub fn of(is_suspected: bool, has_failed: bool) -> Self {
+        match (is_suspected, has_failed) {
+            (_, true) => Self::Failed,
+            (true, false) => Self::Suspected,
+            (false, false) => Self::Trusted,
+        }
+    }
 }
 
 impl Layout {
@@ -59,9 +118,56 @@ impl Layout {
     pub fn shard<'a>(&'a self, primary: &'a Node) -> impl Iterator<Item = &'a Node> + Clone {
         std::iter::once(primary).chain(self.replicas(primary))
     }
+
+    pub fn has_replicas(&self) -> bool {
+        self.nodes.iter().any(|node| node.primary().is_some())
+    }
+
+    /// Whether clients need this node for their keys.
+    pub fn serves(&self, node: &Node) -> bool {
+        match self.form {
+            Form::Cluster => node.has_slots(),
+            Form::Server | Form::Sentinel => node.role == Role::Primary && self.node(&node.id).is_some(),
+        }
+    }
+
+    /// The goal that the nodes report, preferably a primary with slots.
+    pub fn goal(&self) -> Option<&GoalReport> {
+        self.owners().chain(&self.nodes).find_map(|node| node.facts()?.goal.as_ref())
+    }
 }
 
 impl Node {
+    /// Creates a primary without slots. Its place follows from its address and its facts.
+    pub fn observe(id: &str, address: &str, observed: Observation) -> Self {
+        let mut node = Self { id: id.to_owned(), address: address.to_owned(), observed, ..Self::default() };
+        node.place = Place::new(node.facts().map_or("", |facts| &facts.zone), host_of(address));
+        let is_lost = node.is_unreachable() || node.observed.standing != Standing::Trusted;
+        Self { lost_for_ms: is_lost.then_some(0), ..node }
+    }
+
+    pub fn facts(&self) -> Option<&Facts> {
+        self.observed.answer.as_ref()?.as_deref().ok()
+    }
+
+    /// The reason why the node does not answer the observer.
+    pub fn silence(&self) -> Option<&str> {
+        self.observed.answer.as_ref()?.as_ref().err().map(String::as_str)
+    }
+
+    pub fn is_unreachable(&self) -> bool {
+        self.silence().is_some()
+    }
+
+    pub fn durability(&self) -> Option<&Durability> {
+        self.facts()?.durability.as_ref()
+    }
+
+    /// Whether it is a primary without slots.
+    pub fn is_empty(&self) -> bool {
+        self.role == Role::Primary && !self.has_slots()
+    }
+
     /// The ID of the node that this one replicates.
     pub fn primary(&self) -> Option<&str> {
         match &self.role {

@@ -2,12 +2,19 @@
 //!
 //! The manager, the launcher, the console and the nodes each describe what they see as a [`Layout`].
 
+mod durability;
+pub mod facts;
+pub mod findings;
 pub mod goal;
 pub mod layout;
+mod node_fault;
 pub mod plans;
 pub mod spread;
 pub mod steps;
 
+pub use durability::Durability;
+pub use findings::findings;
 pub use goal::{Goal, Progress};
-pub use layout::{Layout, Node, Place, Role};
+pub use layout::{Layout, Node, Observation, Place, Role, Standing};
+pub use node_fault::NodeFault;
 pub use steps::{Cause, Next, Obstacle, Step, next};

@@ -4,13 +4,15 @@ use super::client::{Cluster, Member};
 use super::costs::count_keys;
 use super::log::log;
 use super::node::{Node, OpenSlots, describe, ranges, signature};
-use super::{equipment, links};
+use super::{equipment, layout, links};
 use crate::console;
 use crate::console::out;
 use crate::exit::Step;
 use crate::exit::fail;
 use crate::options::Options;
 use serde_json::{Value as Json, json};
+use shoal_planner::Layout;
+use shoal_planner::findings::{Finding, Problem, findings as judge, unfolded};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::BTreeSet;
 
@@ -31,6 +33,7 @@ pub(super) struct Findings {
     pub replica_faults: Vec<String>,
     /// Users and function libraries that only some nodes have, and those and directives that differ.
     pub gaps: Vec<String>,
+    pub layout: Layout,
 }
 
 impl Findings {
@@ -110,9 +113,15 @@ pub(super) fn diagnose(nodes: &[Node], views: &[Option<Vec<Node>>]) -> Findings 
 }
 
 /// What keeps replicas from the data of their primaries.
-fn replica_faults(cluster: &mut Cluster) -> Vec<String> {
-    let replicas = cluster.members.iter_mut().filter(|member| member.node.is_replica());
-    replicas.filter_map(links::fault).collect()
+fn replica_faults<'a>(cluster: &mut Cluster, findings: impl Iterator<Item = &'a Finding<'a>>) -> Vec<String> {
+    let fault = |finding: &Finding<'_>| {
+        let (Problem::Unlinked(replica, link) | Problem::Copying(replica, link)) = finding.problem else {
+            return None;
+        };
+        let member = cluster.members.iter_mut().find(|member| member.node.id == replica.id)?;
+        (link.copied_bytes == 0).then(|| links::fault(member))
+    };
+    findings.filter_map(fault).collect()
 }
 
 /// Whether all views give the slots to the same nodes. One view alone agrees with itself.
@@ -165,7 +174,8 @@ fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> S
     print_agreement(&findings);
     print_open_slots(&findings);
     print_coverage(&findings);
-    findings.replica_faults = replica_faults(cluster);
+    findings.layout = layout::collect(cluster);
+    findings.replica_faults = replica_faults(cluster, judge(&findings.layout).iter());
     findings.gaps = equipment::gaps(&mut cluster.members);
     for fault in findings.replica_faults.iter().chain(&findings.gaps) {
         log!(Warning, "[WARNING] {fault}\n");
@@ -182,7 +192,8 @@ fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> S
 pub(super) fn check_quietly(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
     let views = views(&mut cluster.members);
     let mut findings = diagnose(&cluster.nodes(), &views);
-    findings.replica_faults = replica_faults(cluster);
+    findings.layout = layout::collect(cluster);
+    findings.replica_faults = replica_faults(cluster, unfolded(&judge(&findings.layout)));
     findings.gaps = equipment::gaps(&mut cluster.members);
     if search_multiple_owners {
         findings.multiple_owners = Some(find_multiple_owners(cluster)?);

@@ -19,6 +19,8 @@ const SUSPECT_REPLY_LIMIT: Duration = Duration::from_secs(1);
 pub(super) struct Member {
     pub node: Node,
     pub connection: Client,
+    /// The host by which the other nodes know this one. Empty until it has met one.
+    pub announced_host: String,
     /// The time limits for replies. The first one is for all commands except MIGRATE, and the second one is for MIGRATE.
     limits: (Duration, Duration),
     /// A reply did not arrive in time. The connection is not used again, because the late reply would be taken for the reply to
@@ -78,8 +80,16 @@ impl Member {
         let connection = Client::connect(&address, timeouts)
             .or_fail(format_args!("Could not connect to Redis at {address}"))?;
         let limits = (reply_limit(None, options), reply_limit(Some(b"MIGRATE"), options));
-        let mut member =
-            Self { node, connection, limits, is_late: false, login, database: 0, has_one_database: None };
+        let mut member = Self {
+            node,
+            connection,
+            announced_host: String::new(),
+            limits,
+            is_late: false,
+            login,
+            database: 0,
+            has_one_database: None,
+        };
         member.limit_waiting(limits.0);
         if let Some(words) = options.server.login().request() {
             member.call_or_complain(&words)?;
@@ -278,6 +288,7 @@ impl Member {
         if let Some(loaded) = myself.pop() {
             // Keep the address of the connection, because a node may not know its own address.
             let (host, port) = (std::mem::take(&mut self.node.host), self.node.port);
+            self.announced_host.clone_from(&loaded.host);
             self.node = Node { host, port, ..loaded };
         }
         Ok(others)

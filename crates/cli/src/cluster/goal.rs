@@ -2,6 +2,7 @@
 //!
 //! The nodes carry out the steps themselves. This command only asks one of them, and asks another after a failure.
 
+use super::health::goal_json;
 use super::names::{ADVICE, is_named};
 use super::node::{Node, parse_address, parse_nodes};
 use super::report;
@@ -11,6 +12,7 @@ use crate::exit::{Step, fail};
 use crate::options::Options;
 use serde_json::json;
 use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_planner::facts::GoalReport;
 use shoal_protocol::value::Value;
 use std::time::Duration;
 
@@ -41,10 +43,7 @@ pub enum Leaving {
 /// The reply to CLUSTER GOAL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Status {
-    shards: i64,
-    replicas: i64,
-    state: String,
-    detail: String,
+    goal: GoalReport,
     leaving: Vec<String>,
 }
 
@@ -72,7 +71,7 @@ pub(super) fn run(entry: &str, change: &GoalChange, options: &Options) -> Step<i
                 if !waits || status.fulfils(change) {
                     return Ok(0);
                 }
-                status.detail
+                status.goal.detail
             }
             Err(Setback::Passing(cause)) if waits => cause,
             Err(Setback::Passing(cause) | Setback::Lasting(cause)) => fail!("[ERR] {cause}"),
@@ -237,33 +236,33 @@ impl Leaving {
 impl Status {
     fn read(reply: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_text().map(String::from);
-        Some(Self {
+        let goal = GoalReport {
             shards: reply.field("shards")?.as_integer()?,
             replicas: reply.field("replicas")?.as_integer()?,
             state: text(reply.field("state")?)?,
             detail: text(reply.field("detail")?)?,
-            leaving: reply.field("leaving")?.as_elements()?.iter().filter_map(text).collect(),
-        })
+        };
+        Some(Self { goal, leaving: reply.field("leaving")?.as_elements()?.iter().filter_map(text).collect() })
     }
 
     /// A node that has not received the change yet reports that the earlier goal is reached.
     fn fulfils(&self, change: &GoalChange) -> bool {
-        self.state == "reached"
-            && change.shards.is_none_or(|shards| shards == self.shards)
-            && change.replicas.is_none_or(|replicas| replicas == self.replicas)
+        self.goal.state == "reached"
+            && change.shards.is_none_or(|shards| shards == self.goal.shards)
+            && change.replicas.is_none_or(|replicas| replicas == self.goal.replicas)
     }
 
     fn to_json(&self) -> serde_json::Value {
-        let Self { shards, replicas, state, detail, leaving } = self;
-        json!({"shards": shards, "replicas": replicas, "state": state, "detail": detail, "leaving": leaving})
+        let mut goal = goal_json(&self.goal);
+        goal["leaving"] = json!(self.leaving);
+        goal
     }
 }
 
 impl std::fmt::Display for Status {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { shards, replicas, state, detail, leaving } = self;
-        write!(formatter, "Goal: shards {shards}, replicas {replicas}, {state}. {detail}")?;
-        leaving.iter().try_for_each(|id| write!(formatter, "\n  leaving: {id}"))
+        self.goal.fmt(formatter)?;
+        self.leaving.iter().try_for_each(|id| write!(formatter, "\n  leaving: {id}"))
     }
 }
 
@@ -336,7 +335,10 @@ cccccccc 10.0.0.2:8@18 master - 0 0 3 connected
 
     #[test]
     fn an_earlier_goal_does_not_end_the_wait() {
-        let status = Status { shards: 3, state: "reached".into(), ..Status::default() };
+        let status = Status {
+            goal: GoalReport { shards: 3, state: "reached".into(), ..GoalReport::default() },
+            leaving: Vec::new(),
+        };
         let fulfils = |shards| status.fulfils(&GoalChange { shards, ..GoalChange::default() });
         assert!(fulfils(None) && fulfils(Some(3)) && !fulfils(Some(4)));
     }

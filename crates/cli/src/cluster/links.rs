@@ -5,42 +5,26 @@ use super::log::log;
 use super::timeouts::{Deadline, milliseconds};
 use crate::exit::{Exit, Step};
 use crate::options::Options;
-use shoal_protocol::info::{info_field, info_number};
+use shoal_planner::facts::Facts;
 use std::time::Duration;
 
 /// A replica needs up to two seconds to connect. After this time, something is in its way.
 const LINK_WAIT: Duration = Duration::from_secs(10);
 
-/// Why a replica receives nothing. `None` if it does, or if it is a primary.
-pub(super) fn fault(replica: &mut Member) -> Option<String> {
-    (link(replica) == Link::Down).then(|| {
-        let address = replica.node.address();
-        let cause = if lacks_password(replica) {
-            "It has no masterauth: CONFIG SET masterauth gives it the password of its master, and its configuration file needs it, too."
-        } else {
-            "Its log names the reason."
-        };
-        format!("Node {address} gets no data, because the link to its master is down. {cause}")
-    })
+/// Says why a replica receives nothing.
+pub(super) fn fault(replica: &mut Member) -> String {
+    let cause = if lacks_password(replica) {
+        "It has no masterauth: CONFIG SET masterauth gives it the password of its master, and its configuration file needs it, too."
+    } else {
+        "Its log names the reason."
+    };
+    format!("Node {} gets no data, because the link to its master is down. {cause}", replica.node.address())
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Link {
-    /// The replica receives data.
-    Up,
-    Down,
-    /// The node is a primary, or will become a replica in a moment.
-    Missing,
-}
-
-fn link(node: &mut Member) -> Link {
-    let Ok(info) = node.call(&["INFO", "replication"]) else { return Link::Missing };
-    let info = info.as_text().unwrap_or_default();
-    match info_field(&info, "master_link_status") {
-        None => Link::Missing,
-        Some("down") if info_number(&info, "master_sync_read_bytes") <= 0 => Link::Down,
-        Some(_) => Link::Up,
-    }
+/// Whether a replica receives data. `None` if the node is a primary, or will become a replica in a moment.
+fn receives(node: &mut Member) -> Option<bool> {
+    let info = node.call(&["INFO", "replication"]).ok()?;
+    Facts::read(&info.as_text()?, "").link.map(|link| link.is_up || link.copied_bytes > 0)
 }
 
 /// Whether a replica has no password for its primary. All nodes of a cluster have the same password.
@@ -60,16 +44,19 @@ pub(super) fn wait<'a>(replicas: impl Iterator<Item = &'a mut Member>, options: 
     let mut are_linked = true;
     for replica in replicas {
         loop {
-            let state = link(replica);
-            if state == Link::Up {
+            let state = receives(replica);
+            if state == Some(true) {
                 break;
             }
-            let is_hopeless = state == Link::Down && lacks_password(replica);
+            let is_hopeless = state == Some(false) && lacks_password(replica);
             if !is_hopeless && deadline.allows_another_look() {
                 continue;
             }
             let address = replica.node.address();
-            let fault = fault(replica).unwrap_or_else(|| format!("Node {address} has not become a replica."));
+            let fault = match state {
+                Some(_) => fault(replica),
+                None => format!("Node {address} has not become a replica."),
+            };
             log!(Error, "[ERR] {fault}\n");
             are_linked = false;
             break;

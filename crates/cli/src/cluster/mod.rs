@@ -9,7 +9,6 @@ mod call;
 pub(crate) mod change;
 mod check;
 mod client;
-mod condition;
 pub(crate) mod control;
 mod costs;
 mod create;
@@ -21,10 +20,12 @@ mod fingerprint;
 mod fix;
 mod fix_ambiguous;
 pub(crate) mod goal;
+pub(crate) mod health;
 mod hints;
 mod import;
 mod info;
 mod joining;
+mod layout;
 mod links;
 mod log;
 mod membership;
@@ -33,7 +34,6 @@ mod names;
 pub(crate) mod node;
 mod plan;
 mod progress;
-mod promise;
 mod rebalance;
 mod report;
 mod reshard;
@@ -51,9 +51,8 @@ use crate::exit::{Step, fail};
 use crate::options::{ManagerStyle, Options, insert_standard_input};
 use crate::text::{leading_integer, lossy};
 use client::Cluster;
-use condition::Condition;
+use health::Health;
 use info::KeyCounts;
-use promise::Promise;
 
 /// How many arguments a command takes.
 #[derive(Clone, Copy)]
@@ -323,30 +322,26 @@ fn run_check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut cluster = load(arguments, options)?;
     let keys = KeyCounts::collect(&mut cluster)?;
     let multiple_owners = options.cluster.search_multiple_owners;
-    let promise = Promise::collect(&mut cluster);
-    let condition = Condition::collect(&mut cluster);
-    let is_refusing = condition.has_error() || promise.as_ref().is_some_and(Promise::has_error);
     let findings = if wants_json(options) {
-        let findings = check::check_quietly(&mut cluster, multiple_owners)?;
-        let mut report = findings.to_json(&cluster.nodes());
-        report["keys"] = keys.to_json(&cluster)["keys"].clone();
-        report["ok"] = (findings.is_clean() && !is_refusing).into();
-        report["node_faults"] = condition.to_json();
-        if let Some(promise) = &promise {
-            report["durability"] = promise.to_json();
-        }
-        out!("{report}\n");
-        findings
+        check::check_quietly(&mut cluster, multiple_owners)?
     } else {
         if options.cluster.style == ManagerStyle::Cli {
             keys.print(&cluster);
         }
-        let findings = check::check(&mut cluster, multiple_owners)?;
-        condition.print();
-        promise.iter().for_each(Promise::print);
-        findings
+        check::check(&mut cluster, multiple_owners)?
     };
-    Ok(i32::from(!findings.is_clean() || is_refusing))
+    let health = Health::new(&findings.layout, &cluster.unreachable);
+    let is_well = findings.is_clean() && !health.has_error();
+    if wants_json(options) {
+        let mut report = findings.to_json(&cluster.nodes());
+        report["keys"] = keys.to_json(&cluster)["keys"].clone();
+        report["ok"] = is_well.into();
+        health.add_json(&mut report);
+        out!("{report}\n");
+    } else {
+        health.print();
+    }
+    Ok(i32::from(!is_well))
 }
 
 fn run_info(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {

@@ -70,13 +70,14 @@ impl Survey {
                 slots: node.slots.ranges().as_slice().to_vec(),
                 lost_for_ms,
                 progress: progress(turn.now, node, entry),
+                ..Node::default()
             }
         };
         let mut nodes: Vec<Node> = known_nodes(turn.view).map(describe).collect();
         // The next coordinator then makes the same choices.
         nodes.sort_by(|one, other| (&one.address, &one.id).cmp(&(&other.address, &other.id)));
         self.excuse_stopped_shards(&mut nodes);
-        Layout { nodes }
+        Layout { nodes, ..Layout::default() }
     }
 
     /// A node that has joined late may not know a lost primary. The report of its replica then names it.

@@ -3,10 +3,12 @@
 //! Shoal cluster nodes report events in CLUSTER EVENTS. For all other servers, the events are the differences between two
 //! topologies. The console adds what it sees itself, such as a node that stops answering.
 
-use super::health::Level;
-use super::topology::{Form, Member, Role, Standing, Topology};
+use super::topology::{Member, Role, Topology};
 use crate::text::{count, field_text};
 use serde_json::{Value as Json, json};
+use shoal_planner::Standing;
+use shoal_planner::facts::Form;
+use shoal_planner::findings::Level;
 use shoal_protocol::value::Value;
 use std::collections::VecDeque;
 

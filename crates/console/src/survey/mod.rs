@@ -1,13 +1,12 @@
 //! Follows a cluster, the groups of a Sentinel, or a server with its replicas.
 //!
 //! ```text
-//!   watch: one thread per node ──▶ probe ──▶ Reading ──▶ Survey ──▶ Picture ──▶ health
+//!   watch: one thread per node ──▶ probe ──▶ Reading ──▶ Survey ──▶ Picture ──▶ findings
 //! ```
 //! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the answering node with
-//! the greatest [rank](facts::Facts::rank). So it needs the first address only until that node has answered once.
+//! the greatest [rank](Facts::rank). So it needs the first address only until that node has answered once.
 
 mod events;
-mod facts;
 mod health;
 mod load;
 mod picture;
@@ -17,17 +16,18 @@ mod tests;
 mod topology;
 mod watch;
 
-pub(crate) use health::{Finding, Level};
+pub(crate) use health::{Finding, state};
 pub(crate) use load::is_request;
 pub(crate) use picture::{Picture, Row};
-pub(crate) use topology::Form;
+pub(crate) use shoal_planner::facts::Form;
+pub(crate) use shoal_planner::findings::Level;
 pub(crate) use watch::{Watch, now_ms};
 
 use events::{Events, Logged, SAME_EVENT_MS};
-use facts::{Facts, Link};
 use load::Load;
 use probe::Reading;
 use serde_json::{Value as Json, json};
+use shoal_planner::facts::{Facts, Link};
 use shoal_protocol::address::split_address;
 use std::collections::{BTreeMap, VecDeque};
 use topology::{Member, Role, Topology};

@@ -1,12 +1,15 @@
 //! The state of all members at one moment. The page and `shoal status` both show it.
 
-use super::facts::Facts;
-use super::health::{self, Finding, Level};
+use super::health::{self, Finding};
 use super::load::Load;
-use super::topology::{Form, Member, Role, Standing};
+use super::topology::{Member, Role};
 use super::{Observed, Survey};
 use crate::nodes::Peer;
 use serde_json::{Value as Json, json};
+use shoal_cli::{domains_json, goal_json};
+use shoal_planner::facts::{Facts, Form};
+use shoal_planner::findings::domains;
+use shoal_planner::{Layout, Node, Observation, Standing};
 
 pub(crate) struct Picture<'a> {
     /// The address that the user gave.
@@ -26,6 +29,8 @@ pub(crate) struct Row<'a> {
     /// `None` if the member has a problem, or has not been asked yet.
     pub facts: Option<&'a Facts>,
     pub rates: Option<&'a Load>,
+    /// The zone from its last answer, or else from gossip.
+    pub zone: &'a str,
     /// Why it does not answer.
     pub problem: Option<&'a str>,
     /// The part of the replication stream that a linked replica lacks.
@@ -55,9 +60,21 @@ impl<'a> Picture<'a> {
         }
     }
 
-    /// The problems and remarks, the worst first.
-    pub fn findings(&self) -> Vec<Finding> {
-        health::findings(self)
+    pub fn layout(&self) -> Layout {
+        let sentinels = self.rows.iter().filter(|row| row.member.role == Role::Sentinel);
+        Layout {
+            nodes: self.servers().map(Row::to_node).collect(),
+            form: self.form,
+            sentinels: sentinels.map(Row::to_node).collect(),
+        }
+    }
+
+    /// The problems and remarks about the [layout](Self::layout), the worst first.
+    pub fn findings(&self, layout: &Layout) -> Vec<Finding> {
+        match self.rows.is_empty() {
+            true => vec![health::of_seed(self.seed, self.seed_problem)],
+            false => health::of_layout(layout),
+        }
     }
 
     /// The servers that hold data.
@@ -75,10 +92,6 @@ impl<'a> Picture<'a> {
         self.rows.iter().filter(|row| row.member.role != Role::Sentinel)
     }
 
-    pub fn replicas_of(&self, primary: &Row<'_>) -> impl Iterator<Item = &Row<'a>> {
-        self.rows.iter().filter(move |row| row.member.primary.as_ref() == Some(&primary.member.id))
-    }
-
     /// The sums over all servers that answer. Keys count at their primaries.
     pub fn totals(&self) -> Json {
         let sum = |figure: fn(&Facts) -> u64| {
@@ -94,12 +107,16 @@ impl<'a> Picture<'a> {
     }
 
     pub fn to_json(&self) -> Json {
-        let findings = self.findings();
+        let layout = self.layout();
+        let findings = self.findings(&layout);
         json!({
             "address": self.seed,
             "form": (!self.rows.is_empty()).then(|| self.form.name()),
-            "state": Level::of(&findings).name(),
+            "state": health::state(&findings).name(),
             "findings": findings.iter().map(Finding::to_json).collect::<Json>(),
+            "domains": domains_json(&layout),
+            "losses": domains::answers(&layout),
+            "goal": layout.goal().map(goal_json),
             "totals": self.totals(),
             "nodes": self.rows.iter().map(Row::to_json).collect::<Json>(),
         })
@@ -109,7 +126,9 @@ impl<'a> Picture<'a> {
 impl<'a> Row<'a> {
     fn new(member: &'a Member, shard: &'a str, observed: Option<&'a Observed>) -> Self {
         let facts = observed.and_then(Observed::facts);
-        let mut row = Self { member, shard, facts: None, rates: None, problem: None, lag_bytes: None };
+        let last = observed.and_then(|observed| observed.last.as_ref());
+        let zone = last.map_or(&member.zone, |(reading, _)| &reading.facts.zone);
+        let mut row = Self { member, shard, zone, facts: None, rates: None, problem: None, lag_bytes: None };
         if facts.and_then(|facts| facts.id.as_ref()).is_some_and(|id| *id != member.id) {
             row.problem = Some("A node with another id answers at its address");
         } else if let Some(observed) = observed {
@@ -120,6 +139,19 @@ impl<'a> Row<'a> {
 
     pub fn has_slots(&self) -> bool {
         !self.member.slots.is_empty()
+    }
+
+    fn to_node(&self) -> Node {
+        let Self { member, facts, problem, lag_bytes, .. } = *self;
+        let answer =
+            facts.map(|facts| Ok(Box::new(facts.clone()))).or(problem.map(|cause| Err(cause.into())));
+        let observed =
+            Observation { answer, standing: member.standing, lag_bytes, group: member.group.clone() };
+        let mut node = Node::observe(&member.id, &member.address, observed);
+        node.role = shoal_planner::Role::following(member.primary.as_deref());
+        node.slots.clone_from(&member.slots);
+        node.place.zone = self.zone.to_owned();
+        node
     }
 
     /// One word about the node.
@@ -156,6 +188,7 @@ impl<'a> Row<'a> {
             "id": member.id, "address": member.address, "role": member.role.name(), "shard": self.shard,
             "slots": member.slots, "group": member.group.as_ref().map(|(name, _)| name),
             "state": self.state(), "problem": self.problem, "lag_bytes": self.lag_bytes,
+            "zone": Some(self.zone).filter(|zone| !zone.is_empty()),
         }));
         if let Some(facts) = facts {
             add(json!({"software": facts.software, "uptime_s": facts.uptime_s, "clients": facts.clients}));

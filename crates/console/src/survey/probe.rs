@@ -1,11 +1,11 @@
 //! Takes readings of one node, over one connection.
 
 use super::events::Logged;
-use super::facts::Facts;
 use super::load::Load;
-use super::topology::{Form, Member, Role, Topology};
+use super::topology::{Member, Role, Topology};
 use crate::text::{bytes_of, count, elements};
 use shoal_client::{Client, ClientError};
+use shoal_planner::facts::{Facts, Form, zones_in};
 use shoal_protocol::cluster_nodes::parse_nodes;
 
 /// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings. That reply grows
@@ -86,7 +86,10 @@ impl Probe {
                 nodes.iter().find(|node| node.has_flag("myself")).ok_or(ClientError::UnexpectedReply)?;
             self.myself = Some((myself.id.clone(), myself.migrating.len() + myself.importing.len()));
             (self.summary, self.view_age) = (summary, 0);
-            reading.view = Some(Topology::of_cluster(&self.address, &nodes));
+            let has_zone = !reading.facts.zone.is_empty();
+            let shards = has_zone.then(|| self.client.call(&["CLUSTER", "SHARDS"])).transpose()?;
+            let zones = shards.as_ref().map(zones_in).unwrap_or_default();
+            reading.view = Some(Topology::of_cluster(&self.address, &nodes, &zones));
         }
         if let Some((id, open_slots)) = self.myself.clone() {
             (reading.facts.id, reading.facts.open_slots) = (Some(id), open_slots);

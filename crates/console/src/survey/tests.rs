@@ -16,7 +16,7 @@ fn of_cluster(info: &str, cluster: &str, nodes: &str) -> Reading {
     let facts = Facts::read(&format!("redis_mode:cluster\n{info}"), cluster);
     Reading {
         facts,
-        view: Some(Topology::of_cluster("", &parse_nodes(nodes).unwrap())),
+        view: Some(Topology::of_cluster("", &parse_nodes(nodes).unwrap(), &BTreeMap::new())),
         ..Reading::default()
     }
 }

@@ -1,19 +1,11 @@
 //! The members of a cluster, of Sentinel groups or of a replicated server, in the view of one node.
 
-use super::facts::Facts;
 use crate::text::{count, field_text};
+use shoal_planner::Standing;
+use shoal_planner::facts::{Facts, Form};
 use shoal_protocol::cluster_nodes::{Node, ranges};
-use shoal_protocol::info::info_field;
 use shoal_protocol::value::Value;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Form {
-    /// One server, perhaps with replicas.
-    #[default]
-    Server,
-    Cluster,
-    Sentinel,
-}
+use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
@@ -21,17 +13,6 @@ pub(crate) enum Role {
     Primary,
     Replica,
     Sentinel,
-}
-
-/// The opinion of the other nodes about a member.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Standing {
-    #[default]
-    Trusted,
-    /// The node that was asked cannot reach it.
-    Suspected,
-    /// Enough nodes agree that it is down.
-    Failed,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,32 +26,16 @@ pub(crate) struct Member {
     /// The ranges of its slots, as first and last.
     pub slots: Vec<(u16, u16)>,
     pub standing: Standing,
+    /// The zone that gossip reports. Empty if it is unknown.
+    pub zone: String,
     /// The name and the quorum of the group of a primary that Sentinels watch.
     pub group: Option<(String, u64)>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Topology {
     pub form: Form,
     pub members: Vec<Member>,
-}
-
-impl Form {
-    pub fn of(info: &str) -> Self {
-        match info_field(info, "redis_mode").or_else(|| info_field(info, "server_mode")) {
-            Some("sentinel") => Self::Sentinel,
-            Some("cluster") => Self::Cluster,
-            _ => Self::Server,
-        }
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Server => "server",
-            Self::Cluster => "cluster",
-            Self::Sentinel => "sentinel",
-        }
-    }
 }
 
 impl Role {
@@ -95,9 +60,15 @@ impl Member {
     }
 }
 
+impl Default for Topology {
+    fn default() -> Self {
+        Self { form: Form::Server, members: Vec::new() }
+    }
+}
+
 impl Topology {
     /// Converts the reply to CLUSTER NODES from the node at `asked`.
-    pub fn of_cluster(asked: &str, nodes: &[Node]) -> Self {
+    pub fn of_cluster(asked: &str, nodes: &[Node], zones: &BTreeMap<String, String>) -> Self {
         let member = |node: &Node| Member {
             id: node.id.clone(),
             // A node that has met no other does not know its address.
@@ -109,7 +80,8 @@ impl Topology {
             role: if node.is_replica() { Role::Replica } else { Role::Primary },
             primary: node.primary_id.clone(),
             slots: ranges(&node.slots),
-            standing: standing(node.has_flag("fail?"), node.has_flag("fail")),
+            standing: Standing::of(node.has_flag("fail?"), node.has_flag("fail")),
+            zone: zones.get(&node.id).cloned().unwrap_or_default(),
             group: None,
         };
         let members = nodes.iter().filter(|node| !node.has_flag("handshake")).map(member).collect();
@@ -133,7 +105,7 @@ impl Topology {
         let member = |entry: &Value, role, primary| {
             let address = format!("{}:{}", field_text(entry, "ip"), field_text(entry, "port"));
             let flags = field_text(entry, "flags");
-            let standing = standing(flags.contains("s_down"), flags.contains("o_down"));
+            let standing = Standing::of(flags.contains("s_down"), flags.contains("o_down"));
             Member { standing, ..Member::at(&address, role, primary) }
         };
         let primary = member(group, Role::Primary, None);
@@ -160,13 +132,5 @@ impl Topology {
     /// The address of a member, or else its id.
     pub fn address_of<'a>(&'a self, id: &'a str) -> &'a str {
         self.find(id).map_or(id, |member| &member.address)
-    }
-}
-
-fn standing(is_suspected: bool, has_failed: bool) -> Standing {
-    match (is_suspected, has_failed) {
-        (_, true) => Standing::Failed,
-        (true, false) => Standing::Suspected,
-        (false, false) => Standing::Trusted,
     }
 }

@@ -4,10 +4,10 @@
 use super::state;
 use crate::server::startup::load;
 use rustix::fs::Access;
-use shoal_cli::Durability;
 use shoal_client::{Client, ClientError, Timeouts};
 use shoal_config::Config;
 use shoal_event_loop::error_text;
+use shoal_planner::Durability;
 use shoal_sentinel::{Address, CHANNEL, GroupState, Hello, Report, Role, Settings, State};
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -1,15 +1,30 @@
 //! The facts that a node reports about itself in INFO and CLUSTER INFO.
 
-use super::topology::Form;
-use shoal_cli::{Durability, NodeFault, counted_memory_bytes};
+use crate::durability::Durability;
+use crate::node_fault::{NodeFault, counted_memory_bytes};
+use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::{database_sizes, info_count, info_field, info_number, numbered_fields, property};
+use shoal_protocol::value::Value;
+use std::collections::BTreeMap;
+use std::fmt;
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Facts {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Form {
+    /// One server, perhaps with replicas.
+    Server,
+    #[default]
+    Cluster,
+    Sentinel,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
     pub form: Form,
     /// The name and the version of the program.
     pub software: String,
     pub is_shoal: bool,
+    /// The value of `availability-zone`.
+    pub zone: String,
     /// Changes with each start of the process.
     pub run_id: String,
     /// The node's own clock, in milliseconds since 1970.
@@ -38,6 +53,11 @@ pub(crate) struct Facts {
     pub is_cluster_down: bool,
     /// The digest of the shared settings, if the node has any.
     pub settings_digest: Option<String>,
+    /// The number of nodes that a cluster node knows, with itself.
+    pub known_nodes: usize,
+    pub goal: Option<GoalReport>,
+    /// The IDs of the nodes that this one cannot reach on the bus. INFO does not have them.
+    pub suspects: Vec<String>,
     /// The id of a cluster node. INFO does not have it.
     pub id: Option<String>,
     /// The number of slots that the node migrates or imports. INFO does not have it.
@@ -46,21 +66,72 @@ pub(crate) struct Facts {
     pub rank: (bool, bool, u64),
 }
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Link {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Link {
     /// The address of the primary.
     pub primary: String,
     pub is_up: bool,
     /// Whether the replica receives a snapshot.
     pub is_copying: bool,
+    /// The part of that snapshot that has arrived.
+    pub copied_bytes: u64,
 }
 
 /// A replica, as its primary sees it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Follower {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Follower {
     pub address: String,
     /// The last offset that the replica has confirmed.
     pub offset: u64,
+    /// Whether the replica receives changes.
+    pub is_online: bool,
+}
+
+/// The goal of a cluster whose nodes have `cluster-join`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GoalReport {
+    pub shards: i64,
+    pub replicas: i64,
+    /// `waiting`, `working`, `paused` or `reached`.
+    pub state: String,
+    /// The node's explanation of the state.
+    pub detail: String,
+}
+
+impl GoalReport {
+    fn read(info: &str) -> Option<Self> {
+        Some(Self {
+            shards: info_number(info, "cluster_goal_shards"),
+            replicas: info_number(info, "cluster_goal_replicas"),
+            state: info_field(info, "cluster_goal_state")?.to_owned(),
+            detail: info_field(info, "cluster_goal_detail").unwrap_or_default().to_owned(),
+        })
+    }
+}
+
+impl fmt::Display for GoalReport {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { shards, replicas, state, detail } = self;
+        write!(formatter, "Goal: shards {shards}, replicas {replicas}, {state}. {detail}")
+    }
+}
+
+impl Form {
+    pub fn of(info: &str) -> Self {
+        match info_field(info, "redis_mode").or_else(|| info_field(info, "server_mode")) {
+            Some("sentinel") => Self::Sentinel,
+            Some("cluster") => Self::Cluster,
+            _ => Self::Server,
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Server => "server",
+            Self::Cluster => "cluster",
+            Self::Sentinel => "sentinel",
+        }
+    }
 }
 
 impl Facts {
@@ -75,6 +146,7 @@ impl Facts {
             primary: format!("{}:{}", text("master_host"), text("master_port")),
             is_up: text("master_link_status") == "up",
             is_copying: number("master_sync_in_progress") == 1,
+            copied_bytes: number("master_sync_read_bytes"),
         });
         let followers: Vec<Follower> =
             numbered_fields(info, "slave").filter_map(|(_, list)| follower(list)).collect();
@@ -92,6 +164,7 @@ impl Facts {
             form,
             software: software.unwrap_or_default(),
             is_shoal: !text("shoal_version").is_empty(),
+            zone: text("availability_zone").to_owned(),
             run_id: text("run_id").to_owned(),
             clock_ms: number("server_time_usec") / 1000,
             uptime_s: number("uptime_in_seconds"),
@@ -111,10 +184,22 @@ impl Facts {
             faults: NodeFault::find_all(info),
             is_cluster_down: state == Some("fail"),
             settings_digest: info_field(info, "shared_settings_digest").map(str::to_owned),
+            known_nodes: usize::try_from(info_number(cluster, "cluster_known_nodes")).unwrap_or(0),
+            goal: GoalReport::read(info),
+            suspects: Vec::new(),
             id: None,
             open_slots: 0,
             rank,
         }
+    }
+
+    /// Adds the facts from the node's reply to CLUSTER NODES.
+    pub fn add_view(&mut self, nodes: &[Node]) {
+        let myself = nodes.iter().find(|node| node.has_flag("myself"));
+        self.id = myself.map(|myself| myself.id.clone());
+        self.open_slots = myself.map_or(0, |myself| myself.migrating.len() + myself.importing.len());
+        let suspects = nodes.iter().filter(|node| node.has_flag("fail") || node.has_flag("fail?"));
+        self.suspects = suspects.map(|node| node.id.clone()).collect();
     }
 
     pub fn keys(&self) -> u64 {
@@ -128,5 +213,17 @@ fn follower(list: &str) -> Option<Follower> {
     Some(Follower {
         address: format!("{}:{}", value("ip")?, value("port")?),
         offset: value("offset")?.parse().ok()?,
+        is_online: value("state") == Some("online"),
     })
+}
+
+/// The zone of each node ID, from the reply to CLUSTER SHARDS. It also has the nodes that do not answer.
+pub fn zones_in(shards: &Value) -> BTreeMap<String, String> {
+    let lists = shards
+        .as_elements()
+        .unwrap_or_default()
+        .iter()
+        .filter_map(|shard| shard.field("nodes")?.as_elements());
+    let text = |node: &Value, name| Some(node.field(name)?.as_text()?.into_owned());
+    lists.flatten().filter_map(|node| Some((text(node, "id")?, text(node, "availability-zone")?))).collect()
 }

@@ -1,4 +1,4 @@
-//! The faults that a node shows in INFO. The manager, the launcher and the console share this judgement.
+//! The faults that a node shows in INFO.
 
 use shoal_protocol::info::{info_field, info_number};
 

@@ -1,0 +1,345 @@
+//! Puts the planner's findings into the words of `--cluster check`.
+//!
+//! These findings do not stop other commands, because a repair often needs `add-node`, `del-node` or `rebalance`.
+
+use super::log::log;
+use crate::console::out;
+use serde_json::{Value as Json, json};
+use shoal_planner::facts::GoalReport;
+use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_name, unfolded};
+use shoal_planner::{Durability, Layout, Node};
+use shoal_protocol::cluster_nodes;
+use std::collections::BTreeSet;
+
+pub(super) struct Health<'a> {
+    layout: &'a Layout,
+    findings: Vec<Finding<'a>>,
+    unreachable: &'a [cluster_nodes::Node],
+}
+
+impl<'a> Health<'a> {
+    pub(super) fn new(layout: &'a Layout, unreachable: &'a [cluster_nodes::Node]) -> Self {
+        Self { layout, findings: shoal_planner::findings(layout), unreachable }
+    }
+
+    /// Whether a primary with slots refuses writes.
+    pub(super) fn has_error(&self) -> bool {
+        unfolded(&self.findings).any(is_error)
+    }
+
+    pub(super) fn print(&self) {
+        for finding in &self.findings {
+            let text = match &finding.problem {
+                Problem::LostDomain(domain, _) => Some(format!("{}.", domain.loss())),
+                problem => self.node_fault(problem).map(|(_, text)| text),
+            };
+            match text {
+                Some(text) if is_error(finding) => log!(Error, "[ERR] {text}\n"),
+                Some(text) => log!(Warning, "[WARNING] {text}\n"),
+                None => {}
+            }
+        }
+        if self.is_durable() {
+            self.print_durability();
+        }
+        self.print_domains();
+        if let Some(goal) = self.layout.goal() {
+            out!("{goal}\n");
+        }
+    }
+
+    pub(super) fn add_json(&self, report: &mut Json) {
+        let fault = |finding: &Finding<'_>| {
+            let (node, text) = self.node_fault(&finding.problem)?;
+            Some(json!({"node": node, "text": text, "error": is_error(finding)}))
+        };
+        report["node_faults"] = unfolded(&self.findings).filter_map(fault).collect();
+        report["domains"] = domains_json(self.layout);
+        if self.is_durable() {
+            report["durability"] = self.durability_json();
+        }
+        if let Some(goal) = self.layout.goal() {
+            report["goal"] = goal_json(goal);
+        }
+    }
+
+    /// The address of the node, and the text.
+    fn node_fault<'b>(&self, problem: &Problem<'b>) -> Option<(&'b str, String)> {
+        match problem {
+            Problem::Absent(node) => Some((&node.address, self.absence(node))),
+            Problem::Fault(Node { address, .. }, fault) => {
+                Some((address, format!("Node {address} {fault}. {}", fault.advice())))
+            }
+            _ => None,
+        }
+    }
+
+    fn absence(&self, Node { id, address, .. }: &Node) -> String {
+        match self.unreachable.iter().find(|node| node.id == *id) {
+            Some(node) if node.port == 0 || node.has_flag("noaddr") => {
+                format!(
+                    "Node {id} has lost its address. Remove it with `--cluster del-node`, and add its successor."
+                )
+            }
+            Some(node) if node.has_flag("fail") => {
+                format!(
+                    "Node {address} has failed: other nodes cannot reach it. Start it, or check its bus port."
+                )
+            }
+            _ => format!("Node {address} does not answer. Start it, or remove it with `--cluster del-node`."),
+        }
+    }
+
+    fn print_domains(&self) {
+        let answers = domains::answers(self.layout);
+        if !answers.is_empty() {
+            log!(Information, ">>> Check machines and zones...\n");
+        }
+        for finding in &self.findings {
+            if let Problem::WeakDomain(domain, harm) = &finding.problem {
+                log!(Warning, "[WARNING] {}. {}\n", domain.risk(*harm), harm.advice());
+            }
+        }
+        answers.iter().for_each(|answer| out!("{answer}\n"));
+    }
+
+    fn is_durable(&self) -> bool {
+        self.layout.nodes.iter().any(|node| node.durability().is_some())
+    }
+
+    /// The primaries with slots that have answered, in the order of their slots.
+    fn shards(&self) -> Vec<&'a Node> {
+        let mut shards: Vec<&Node> = self.layout.owners().filter(|owner| owner.facts().is_some()).collect();
+        shards.sort_by_key(|primary| &primary.slots);
+        shards
+    }
+
+    fn print_durability(&self) {
+        log!(Information, ">>> Check durability...\n");
+        for primary in self.shards() {
+            let shard = format!("Master {}", primary.address);
+            let Some(report) = primary.durability() else {
+                log!(Warning, "[WARNING] {shard}: durability async can lose confirmed writes.\n");
+                continue;
+            };
+            match self.promise_level(primary) {
+                Level::Critical => log!(Error, "[ERR] {shard}: {}\n", report.verdict()),
+                Level::Well => log!(Success, "[OK] {shard}: {}\n", report.verdict()),
+                _ => log!(Warning, "[WARNING] {shard}: {}\n", report.verdict()),
+            }
+        }
+        for warning in self.durability_warnings(self.findings.iter().collect()) {
+            log!(Warning, "[WARNING] {warning}\n");
+        }
+        self.explanations().iter().for_each(|text| out!("{text}\n"));
+    }
+
+    fn durability_json(&self) -> Json {
+        let shard = |primary: &Node| {
+            let report = primary.durability();
+            json!({
+                "primary": primary.id,
+                "address": primary.address,
+                "level": level_name(primary),
+                "holds": report.is_some_and(|report| report.holds),
+                "state": report.map(|report| &report.state),
+                "reason": report.and_then(|report| report.reason.as_ref()),
+                "members": report.map(|report| report.members),
+                "members_in_step": report.map(|report| report.members_in_step),
+            })
+        };
+        json!({
+            "ok": self.shards().iter().all(|primary| self.promise_level(primary) < Level::Critical),
+            "shards": self.shards().into_iter().map(shard).collect::<Json>(),
+            "warnings": self.durability_warnings(unfolded(&self.findings).collect()),
+            "explanations": self.explanations(),
+        })
+    }
+
+    /// The weight of the primary's own report.
+    fn promise_level(&self, primary: &Node) -> Level {
+        let is_report = |finding: &&Finding<'_>| matches!(finding.problem, Problem::Promise(own, Weakness::Reported { .. }) if own.id == primary.id);
+        unfolded(&self.findings).find(is_report).map_or(Level::Well, |finding| finding.level)
+    }
+
+    fn durability_warnings(&self, findings: Vec<&Finding<'_>>) -> Vec<String> {
+        // The whole comes first, then the silent primaries, and then the shards in the order of their slots.
+        let warning = |finding: &Finding<'_>| match &finding.problem {
+            Problem::MixedLevels(levels) => {
+                let list = |(level, nodes): (&&str, &Vec<&Node>)| {
+                    let addresses: Vec<&str> = nodes.iter().map(|node| &*node.address).collect();
+                    format!("{level} at {}", addresses.join(", "))
+                };
+                let lists = levels.iter().map(list).collect::<Vec<_>>().join("; ");
+                Some((
+                    0,
+                    format!("The nodes differ in durability: {lists}. Set the same level on all nodes."),
+                ))
+            }
+            Problem::Absent(node) if node.has_slots() => {
+                Some((1, format!("Master {} does not answer, so its durability is unknown.", node.address)))
+            }
+            Problem::Promise(primary, weakness) => {
+                Some((2 + primary.slots.first()?.0, self.weakness(primary, weakness)?))
+            }
+            _ => None,
+        };
+        let mut warnings: Vec<(u16, String)> = findings.into_iter().filter_map(warning).collect();
+        warnings.sort_by_key(|(place, _)| *place);
+        warnings.into_iter().map(|(_, text)| text).collect()
+    }
+
+    fn weakness(&self, primary: &Node, weakness: &Weakness<'_>) -> Option<String> {
+        let master = &primary.address;
+        Some(match weakness {
+            Weakness::Uncounted(Node { address, .. }, cause) => {
+                format!("Replica {address} of {master} does not count, because {cause}.")
+            }
+            Weakness::OtherLevel(replica) => format!(
+                "Replica {} has durability {}, but its master {master} has {}.",
+                replica.address,
+                level_name(replica)?,
+                level_name(primary)?
+            ),
+            Weakness::Lagging { name, state } => {
+                let known = self.layout.node(name).filter(|node| !node.address.ends_with(":0"));
+                let member = known.map_or(*name, |node| &node.address);
+                format!("Member {member} of the shard of {master} is {state}.")
+            }
+            Weakness::Reported { .. } | Weakness::FewInStep { .. } | Weakness::AsyncPrimary(_) => {
+                return None;
+            }
+        })
+    }
+
+    /// One sentence for each size of a shard. A cluster with smaller shards also gets the sentence for three members.
+    fn explanations(&self) -> Vec<String> {
+        let reports = self.layout.owners().filter_map(Node::durability);
+        let mut sizes: BTreeSet<usize> = reports.map(|report| report.members.max(1)).collect();
+        if sizes.first().is_some_and(|smallest| *smallest < 3) {
+            sizes.insert(3);
+        }
+        sizes.into_iter().map(Durability::explain_size).collect()
+    }
+}
+
+/// Whether clients get errors from a primary that answers. The check of the coverage finds the other primaries.
+fn is_error(finding: &Finding<'_>) -> bool {
+    match &finding.problem {
+        Problem::Fault(node, fault) => fault.stops_writes() && node.has_slots(),
+        Problem::Promise(primary, _) => finding.level == Level::Critical && primary.has_slots(),
+        Problem::LostDomain(_, effects) => effects.iter().any(is_error),
+        _ => false,
+    }
+}
+
+/// The zones and machines, as the manager, the launcher and the console print them.
+pub fn domains_json(layout: &Layout) -> Json {
+    let lost =
+        domains::domains(layout).into_iter().filter(domains::Domain::is_lost).map(|domain| (domain, None));
+    let describe = |(domain, harm): (domains::Domain<'_>, Option<domains::Harm<'_>>)| {
+        json!({
+            "kind": domain.kind.name(),
+            "name": domain.name,
+            "nodes": domain.nodes.iter().map(|node| &*node.address).collect::<Json>(),
+            "lost": domain.is_lost(),
+            "can_be_lost": !domain.is_lost() && harm.is_none(),
+            "reason": harm.map(|harm| harm.to_string()),
+        })
+    };
+    domains::losses(layout).into_iter().chain(lost).map(describe).collect()
+}
+
+pub fn goal_json(GoalReport { shards, replicas, state, detail }: &GoalReport) -> Json {
+    json!({"shards": shards, "replicas": replicas, "state": state, "detail": detail})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::layout::convert;
+    use crate::cluster::node::parse_nodes;
+    use crate::console;
+    use shoal_planner::facts::Facts;
+
+    /// A node with the id `nPORT`. The ports 1 and 2 are primaries with slots, 3 has no slots, and the others follow 1.
+    fn node(port: u16) -> cluster_nodes::Node {
+        let role = match port {
+            1 | 2 => format!("master - 0 0 1 connected {port}"),
+            3 => "master - 0 0 1 connected".to_owned(),
+            _ => "slave n1 0 0 1 connected".to_owned(),
+        };
+        parse_nodes(&format!("n{port} h:{port}@1 {role}\n")).unwrap().remove(0)
+    }
+
+    fn answer(port: u16, level: &str, state: &str, more: &str) -> Node {
+        let holds = u8::from(state == "ok");
+        let info = format!("durability:{level}\ndurability_holds:{holds}\ndurability_state:{state}\n{more}");
+        let link = if port > 3 { "role:slave\n" } else { "" };
+        convert(&node(port), Ok(Facts::read(&format!("{link}{info}"), "")))
+    }
+
+    fn layout(answers: &[Node], silent: &[u16]) -> Layout {
+        let silent = silent.iter().map(|port| convert(&node(*port), Err(String::new())));
+        Layout { nodes: answers.iter().cloned().chain(silent).collect(), ..Layout::default() }
+    }
+
+    fn printed(health: &Health<'_>) -> String {
+        console::capture();
+        health.print();
+        console::end_capture()
+    }
+
+    #[test]
+    fn a_cluster_without_durable_nodes_has_no_findings() {
+        assert_eq!(printed(&Health::new(&layout(&[answer(1, "async", "", "")], &[]), &[])), "");
+    }
+
+    #[test]
+    fn a_sound_shard_has_no_warnings() {
+        let counts = "durability_members:3\ndurability_members_in_step:3\n";
+        let answers = [1, 4, 5].map(|port| answer(port, "disk", "ok", counts));
+        let layout = layout(&answers, &[]);
+        let promise = Health::new(&layout, &[]);
+        let text = printed(&promise);
+        assert!(text.contains("[OK] Master h:1: durability disk holds, with 3 of 3 members in step.\n"));
+        assert!(text.ends_with("stays writable when 1 fails.\n") && !text.contains("WARNING"), "{text}");
+        assert_eq!(promise.durability_json()["shards"][0]["members_in_step"], 3);
+    }
+
+    #[test]
+    fn only_a_refusing_primary_with_slots_is_an_error() {
+        let has_error =
+            |port, state| Health::new(&layout(&[answer(port, "disk", state, "")], &[]), &[]).has_error();
+        for state in ["no_majority", "electing", "cannot_save"] {
+            assert!(has_error(1, state) && !has_error(3, state) && !has_error(4, state), "{state}");
+        }
+        assert!(!["ok", "alone", "not_on_disk"].into_iter().any(|state| has_error(1, state)));
+    }
+
+    #[test]
+    fn every_weakness_is_named_once() {
+        let members = "durability_members:2\ndurability_member0:name=n5,state=behind\n\
+                       durability_member1:name=n7,state=absent\n";
+        let answers = [
+            answer(1, "replicated", "ok", members),
+            answer(4, "async", "", ""),
+            answer(5, "replicated", "no_link", "durability_reason:Look at the log.\n"),
+            answer(6, "disk", "ok", ""),
+        ];
+        let layout = layout(&answers, &[2, 7]);
+        let promise = Health::new(&layout, &[]);
+        let expected = [
+            "The nodes differ in durability: async at h:4; disk at h:6; replicated at h:1, h:5. \
+             Set the same level on all nodes.",
+            "Master h:2 does not answer, so its durability is unknown.",
+            "Replica h:4 of h:1 does not count, because it has durability async, or does not run Shoal.",
+            "Replica h:5 of h:1 does not count, because its state is no_link. Look at the log.",
+            "Replica h:6 has durability disk, but its master h:1 has replicated.",
+            "Member h:7 of the shard of h:1 is absent.",
+        ];
+        assert_eq!(promise.durability_json()["warnings"], json!(expected));
+        assert_eq!(promise.explanations(), [2, 3].map(Durability::explain_size));
+        assert!(!promise.has_error());
+    }
+}

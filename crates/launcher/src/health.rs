@@ -1,0 +1,269 @@
+//! Describes the nodes for the planner, and puts the first of its findings into the words of the launcher.
+
+use super::group;
+use super::plan::Plan;
+use super::survey::{Answer, NodeReport, Role};
+use shoal_planner::facts::Form;
+use shoal_planner::findings::{Problem, Weakness, domains, unfolded};
+use shoal_planner::{Layout, Node, NodeFault, Observation, Place};
+use shoal_protocol::cluster_nodes::{self, ranges};
+use shoal_protocol::slot::SLOT_COUNT;
+
+/// The kinds of problems, in the order in which the launcher names them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Domain,
+    /// A problem of the node with this index. The second number orders the problems of one node.
+    Node(usize, u8),
+    Whole,
+    Disk,
+    Promise,
+    /// Clients notice the problem. A start or a change of size does not wait for its end, because it can be the remedy.
+    Refusal,
+    OpenSlots,
+}
+
+/// Checks whether a start or a change of size can continue. The error is the first problem.
+pub(super) fn readiness(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
+    first_problem(plan, reports)
+        .filter(|(stage, _)| *stage < Stage::Refusal)
+        .map_or(Ok(()), |(_, text)| Err(text))
+}
+
+/// Checks whether all is well. The error is the first problem.
+pub(super) fn verdict(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
+    first_problem(plan, reports).map_or(Ok(()), |(_, text)| Err(text))
+}
+
+/// The lines about the goal, and about the machines and zones. A cluster on one machine has none of the latter.
+pub(super) fn outlook(layout: &Layout) -> String {
+    let warning = |finding: shoal_planner::findings::Finding<'_>| match finding.problem {
+        Problem::WeakDomain(domain, harm) => {
+            Some(format!("Warning:  {}. {}", domain.risk(harm), harm.advice()))
+        }
+        _ => None,
+    };
+    let warnings = shoal_planner::findings(layout).into_iter().filter_map(warning);
+    let lines = layout.goal().map(ToString::to_string).into_iter().chain(domains::answers(layout));
+    lines.chain(warnings).map(|line| line + "\n").collect()
+}
+
+/// The reported nodes in their order, and then the working nodes that only they know.
+pub(super) fn layout(plan: &Plan, reports: &[NodeReport]) -> Layout {
+    let answers = || reports.iter().flat_map(|report| &report.answer);
+    let group_primary = answers().find(|answer| answer.role == Role::Primary).map_or("", |answer| &answer.id);
+    let first = answers().next();
+    let node = |report: &NodeReport| match &report.answer {
+        Ok(answer) => answering(&report.address(), answer, group_primary),
+        Err(reason) => absent(&report.address(), reason, first),
+    };
+    let mut nodes: Vec<Node> = reports.iter().map(node).collect();
+    // The own nodes share this machine, whichever addresses they announce.
+    let myself = first.iter().flat_map(|first| &first.view).find(|known| known.has_flag("myself"));
+    let is_own =
+        reports.iter().find(|report| report.answer.is_ok()).is_some_and(|report| report.added_host.is_none());
+    if let Some(myself) = myself.filter(|myself| is_own && !myself.host.is_empty()) {
+        for (node, _) in nodes.iter_mut().zip(reports).filter(|(_, report)| report.added_host.is_none()) {
+            node.place = Place::new(&node.place.zone, &myself.host);
+        }
+    }
+    let is_working = |known: &&cluster_nodes::Node| {
+        !known.flags.iter().any(|flag| matches!(&**flag, "disconnected" | "fail" | "fail?" | "handshake"))
+    };
+    for known in first.iter().flat_map(|first| &first.view).filter(is_working) {
+        if nodes.iter().all(|node| node.id != known.id) {
+            nodes.push(from_view(known, Observation::default()));
+        }
+    }
+    for node in nodes.iter_mut().filter(|node| node.facts().is_none()) {
+        node.place.zone = first.and_then(|first| first.zones.get(&node.id)).cloned().unwrap_or_default();
+    }
+    Layout {
+        nodes,
+        form: if plan.is_cluster() { Form::Cluster } else { Form::Sentinel },
+        ..Layout::default()
+    }
+}
+
+fn answering(address: &str, answer: &Answer, group_primary: &str) -> Node {
+    let mut node = Node::observe(&answer.id, address, Observation::of(Ok(answer.facts.clone())));
+    node.slots = ranges(&answer.slots);
+    if answer.role == Role::Replica {
+        node.role =
+            shoal_planner::Role::Replica(answer.primary_id.as_deref().unwrap_or(group_primary).into());
+    }
+    node
+}
+
+/// A node without an answer has the role and the slots that another node knows.
+fn absent(address: &str, reason: &str, witness: Option<&Answer>) -> Node {
+    let observed = Observation::of(Err(reason.to_owned()));
+    match witness.iter().flat_map(|answer| &answer.view).find(|known| known.address() == address) {
+        Some(known) => from_view(known, observed),
+        None => Node::observe(address, address, observed),
+    }
+}
+
+fn from_view(known: &cluster_nodes::Node, observed: Observation) -> Node {
+    Node {
+        role: shoal_planner::Role::following(known.primary_id.as_deref()),
+        slots: ranges(&known.slots),
+        ..Node::observe(&known.id, &known.address(), observed)
+    }
+}
+
+fn first_problem(plan: &Plan, reports: &[NodeReport]) -> Option<(Stage, String)> {
+    let layout = layout(plan, reports);
+    let findings = shoal_planner::findings(&layout);
+    let found =
+        findings.iter().chain(unfolded(&findings)).filter_map(|finding| words(&layout, &finding.problem));
+    let of_group = (!plan.is_cluster()).then(|| group::health(plan, reports).err()).flatten();
+    let own = unfinished(plan, reports).chain(of_group.map(|text| (Stage::Whole, text)));
+    found.chain(own).min_by_key(|(stage, _)| *stage)
+}
+
+/// The differences from the plan, which the planner does not know.
+fn unfinished<'a>(plan: &'a Plan, reports: &'a [NodeReport]) -> impl Iterator<Item = (Stage, String)> + 'a {
+    reports.iter().enumerate().filter(|_| plan.is_cluster()).filter_map(|(index, report)| {
+        let known = report.answer.as_ref().ok()?.facts.known_nodes;
+        let text = format!("{} knows {known} of {} nodes", report.address(), reports.len());
+        (known < reports.len()).then_some((Stage::Node(index, 0), text))
+    })
+}
+
+fn words(layout: &Layout, problem: &Problem<'_>) -> Option<(Stage, String)> {
+    let of_node = |node: &Node, order, text: &str| {
+        let index = layout.nodes.iter().position(|other| other.address == node.address)?;
+        Some((Stage::Node(index, order), format!("{}{text}", node.address)))
+    };
+    match problem {
+        Problem::LostDomain(domain, _) => Some((Stage::Domain, domain.loss().replacen('T', "t", 1))),
+        Problem::Absent(node) => of_node(node, 0, &format!(": {}", node.silence()?)),
+        Problem::Down(nodes) => of_node(nodes.first()?, 1, " says cluster_state:fail"),
+        Problem::Copying(node, _) | Problem::Unlinked(node, _) => {
+            of_node(node, 2, " is not connected to its primary")
+        }
+        Problem::Loading(node) => of_node(node, 2, " is loading its data"),
+        Problem::Unfed(node) => of_node(node, 2, " is not fed by its primary yet"),
+        Problem::NoBusLink(node, other) => {
+            of_node(node, 3, &format!(" cannot reach {} on the bus", other.address))
+        }
+        Problem::Unowned(count) => Some((
+            Stage::Whole,
+            format!("{} of {SLOT_COUNT} slots have an owner", usize::from(SLOT_COUNT) - count),
+        )),
+        Problem::Fault(node, fault @ NodeFault::Disk { .. }) => {
+            Some((Stage::Disk, format!("{} {fault}", node.address)))
+        }
+        Problem::Fault(node, fault) if layout.form != Form::Cluster || node.has_slots() => {
+            Some((Stage::Refusal, format!("{} {fault}", node.address)))
+        }
+        Problem::Promise(primary, weakness) if layout.serves(primary) => {
+            Some((Stage::Promise, format!("{} {}", primary.address, promise(weakness)?)))
+        }
+        Problem::OpenSlots(nodes) => {
+            let advice = "If no move is running, `shoal cli --cluster fix` closes them";
+            Some((Stage::OpenSlots, format!("{} has open slots. {advice}", nodes.first()?.address)))
+        }
+        _ => None,
+    }
+}
+
+fn promise(weakness: &Weakness<'_>) -> Option<String> {
+    match weakness {
+        Weakness::Reported { report, has_replicas }
+            if !report.holds && (*has_replicas || report.state != "alone") =>
+        {
+            Some(format!("is not durable, because {}", report.cause()))
+        }
+        Weakness::FewInStep { in_step, expected } => {
+            Some(format!("has {in_step} of {expected} members in step"))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::survey::read;
+    use super::*;
+
+    const WELL: &str = "cluster_state:ok\ncluster_known_nodes:99\n";
+    const LINKED: &str = "role:slave\nmaster_link_status:up\n";
+
+    /// `role` is `master - … SLOTS` or `slave ID …`, and may be followed by the lines of other nodes.
+    fn report(port: u16, role: &str, cluster: &str, info: &str) -> NodeReport {
+        let answer = read(&format!("n{port} 127.0.0.1:{port}@1 myself,{role}"), cluster, info).unwrap();
+        NodeReport { port, added_host: None, process: Some(1), answer: Ok(answer) }
+    }
+
+    fn primary(slots: &str) -> String {
+        format!("master - 0 0 1 connected {slots}")
+    }
+
+    fn check(reports: &[NodeReport]) -> Result<(), String> {
+        readiness(&Plan::default(), reports)
+    }
+
+    #[test]
+    fn the_first_problem_is_reported() {
+        let first = report(1, &primary("0-16382"), WELL, "");
+        let second = |role: &str, cluster, info| report(2, role, cluster, info);
+        let last = primary("16383");
+        assert_eq!(check(&[first.clone(), second(&last, WELL, "")]), Ok(()));
+        let with_added = format!("{}\nadded h:9@1 {last}", primary("0-16382"));
+        assert_eq!(check(&[report(1, &with_added, WELL, "")]), Ok(()));
+        let suspicious = format!("{last}\nn1 127.0.0.1:1@1 master,fail? - 0 0 1 connected");
+        let replica = "slave n1 0 0 1 connected";
+        for (second, expected) in [
+            (second(&suspicious, WELL, ""), "127.0.0.1:2 cannot reach 127.0.0.1:1 on the bus"),
+            (
+                NodeReport { port: 2, answer: Err("not running".into()), ..first.clone() },
+                "127.0.0.1:2: not running",
+            ),
+            (second(&primary(""), WELL, ""), "16383 of 16384 slots have an owner"),
+            (
+                second(&last, "cluster_state:fail\ncluster_known_nodes:2", ""),
+                "127.0.0.1:2 says cluster_state:fail",
+            ),
+            (second(&last, "cluster_state:ok\ncluster_known_nodes:1", ""), "127.0.0.1:2 knows 1 of 2 nodes"),
+            (second(replica, WELL, "role:slave"), "127.0.0.1:2 is not connected to its primary"),
+            (second(replica, WELL, LINKED), "127.0.0.1:2 is not fed by its primary yet"),
+        ] {
+            assert_eq!(check(&[first.clone(), second]), Err(expected.into()));
+        }
+    }
+
+    /// A primary of all slots with this state and this number of members in step, and its replicas.
+    fn shard(state: &str, in_step: usize, replicas: u16) -> Vec<NodeReport> {
+        let holds = u8::from(state == "ok");
+        let durable = format!("durability:disk\ndurability_holds:{holds}\ndurability_state:{state}\n");
+        let ports = 2..2 + replicas;
+        let fed: String = ports
+            .clone()
+            .map(|port| format!("slave{port}:ip=h,port={port},state=online,offset=0\n"))
+            .collect();
+        let info = format!("{durable}{fed}durability_members_in_step:{in_step}\n");
+        let replica = |port| report(port, "slave n1 0 0 1 connected", WELL, &format!("{LINKED}{durable}"));
+        [report(1, &primary("0-16383"), WELL, &info)].into_iter().chain(ports.map(replica)).collect()
+    }
+
+    #[test]
+    fn a_shard_is_ready_with_all_its_members() {
+        for ready in [shard("ok", 3, 2), shard("ok", 2, 1), shard("alone", 1, 0), shard("ok", 9, 11)] {
+            assert_eq!(check(&ready), Ok(()));
+        }
+        assert_eq!(check(&shard("ok", 2, 2)).unwrap_err(), "127.0.0.1:1 has 2 of 3 members in step");
+        for state in ["alone", "electing"] {
+            assert!(check(&shard(state, 3, 2)).unwrap_err().ends_with(state));
+        }
+    }
+
+    #[test]
+    fn empty_primaries_and_async_replicas_are_not_awaited() {
+        let mut reports = shard("ok", 2, 2);
+        reports[2].answer.as_mut().unwrap().facts.durability = None;
+        reports.push(report(9, &primary(""), WELL, "durability:disk\ndurability_state:electing"));
+        assert_eq!(check(&reports), Ok(()));
+    }
+}

@@ -1,0 +1,268 @@
+//! The judge of health. It turns a [`Layout`] into findings.
+//!
+//! The manager, the launcher and the console collect the facts, and choose the findings and the words for their users.
+
+pub mod domains;
+mod promise;
+#[cfg(test)]
+mod tests;
+
+pub use promise::{Weakness, level_name};
+
+use crate::facts::{Facts, Form, Link};
+use crate::layout::{Layout, Node};
+use crate::node_fault::NodeFault;
+use domains::{Domain, Harm};
+use shoal_protocol::address::split_address;
+use shoal_protocol::slot::SLOT_COUNT;
+use std::collections::BTreeMap;
+
+/// A limit of memory or clients is near when this share of it is used, in percent.
+const NEAR_PERCENT: u64 = 90;
+/// A replica that lacks more bytes of the replication stream gets a warning.
+const LAG_BYTES_MAX: u64 = 16 << 20;
+
+/// The weight of a finding or an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    Well,
+    /// Worth knowing, but not a fault.
+    Note,
+    /// All keys are served, but something has failed or soon will.
+    Warning,
+    /// Requests fail.
+    Critical,
+}
+
+#[derive(Clone, Debug)]
+pub struct Finding<'a> {
+    pub level: Level,
+    pub problem: Problem<'a>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Problem<'a> {
+    /// All nodes of a machine or zone are absent. The findings that follow from this appear only here.
+    LostDomain(Domain<'a>, Vec<Finding<'a>>),
+    /// The cluster would not survive the loss of a machine or zone.
+    WeakDomain(Domain<'a>, Harm<'a>),
+    /// The observer or the other nodes cannot reach the node.
+    Absent(&'a Node),
+    /// The replica receives a snapshot.
+    Copying(&'a Node, &'a Link),
+    Loading(&'a Node),
+    Unlinked(&'a Node, &'a Link),
+    /// The replica has loaded its snapshot, but its primary does not send it changes yet.
+    Unfed(&'a Node),
+    /// The replica lacks this number of bytes.
+    Behind(&'a Node, u64),
+    Fault(&'a Node, NodeFault),
+    /// The node uses this percentage of `maxmemory`, and evicts no keys.
+    MemoryNear(&'a Node, u64),
+    /// The node uses this percentage of `maxclients`.
+    ClientsNear(&'a Node, u64),
+    /// The promise of `durability` is weakened in the shard of this primary.
+    Promise(&'a Node, Weakness<'a>),
+    /// The nodes of each level of `durability`.
+    MixedLevels(BTreeMap<&'a str, Vec<&'a Node>>),
+    /// This number of slots has no owner.
+    Unowned(usize),
+    /// The first node cannot reach the second on the bus, although both answer the observer.
+    NoBusLink(&'a Node, &'a Node),
+    /// These nodes say `cluster_state:fail`.
+    Down(Vec<&'a Node>),
+    OpenSlots(Vec<&'a Node>),
+    /// These nodes have other shared settings than most nodes.
+    OtherSettings(Vec<&'a Node>),
+    /// No replica can take over from these primaries.
+    NoReplica(Vec<&'a Node>),
+    /// These primaries have no slots, and are not spares.
+    Empty(Vec<&'a Node>),
+    /// The running Sentinels could not replace the primary of this group.
+    NoQuorum {
+        group: &'a str,
+        needed: u64,
+        running: u64,
+    },
+}
+
+impl Level {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Well => "ok",
+            Self::Note => "note",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+
+    fn critical_if(is_critical: bool) -> Self {
+        if is_critical { Self::Critical } else { Self::Warning }
+    }
+}
+
+impl<'a> Problem<'a> {
+    fn at(self, level: Level) -> Finding<'a> {
+        Finding { level, problem: self }
+    }
+
+    /// Whether the absence of these nodes explains the problem.
+    fn follows_from(&self, lost: &[&Node]) -> bool {
+        let is_lost = |name: &str| lost.iter().any(|node| node.id == name || node.address == name);
+        // After a failover, the old primary has no slots and belongs to no shard.
+        let has_lost_member = |primary: &Node| {
+            lost.iter().any(|node| node.primary().map_or(!node.has_slots(), |id| id == primary.id))
+        };
+        match self {
+            Self::Absent(node) => is_lost(&node.id),
+            Self::Unlinked(replica, _) | Self::Unfed(replica) => replica.primary().is_some_and(is_lost),
+            Self::Promise(_, Weakness::Lagging { name, .. }) => is_lost(name),
+            Self::Promise(_, Weakness::Reported { report, .. }) => {
+                report.lagging.iter().any(|(name, _)| is_lost(name))
+            }
+            Self::Fault(primary, NodeFault::TooFewReplicas) => has_lost_member(primary),
+            Self::NoReplica(primaries) => primaries.iter().all(|primary| has_lost_member(primary)),
+            Self::Down(_) => lost.iter().any(|node| node.has_slots()),
+            _ => false,
+        }
+    }
+}
+
+/// Returns all findings: those of lost machines and zones, those of each node, and those of the whole.
+pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
+    let mut found = Vec::new();
+    for node in layout.nodes.iter().chain(&layout.sentinels) {
+        if node.is_lost() {
+            found.push(Problem::Absent(node).at(Level::critical_if(layout.serves(node))));
+        }
+        if let Some(facts) = node.facts() {
+            found.extend(replication(layout, node, facts).map(|problem| problem.at(Level::Warning)));
+            found.extend(promise::of_shard(layout, node, facts));
+            found.extend(resources(node, facts));
+        }
+    }
+    found.extend(promise::mixed_levels(layout));
+    found.extend(layout.nodes.iter().filter_map(|primary| quorum(layout, primary)));
+    if layout.form == Form::Cluster {
+        found.extend(cluster(layout));
+        found.extend(bus_links(layout));
+        found.extend(weak_domains(layout));
+        gather_lost_domains(layout, &mut found);
+    }
+    found
+}
+
+/// The findings, with the effects of each lost machine or zone in its place.
+pub fn unfolded<'a, 'b>(findings: &'b [Finding<'a>]) -> impl Iterator<Item = &'b Finding<'a>> {
+    findings.iter().flat_map(|finding| match &finding.problem {
+        Problem::LostDomain(_, effects) => effects,
+        _ => std::slice::from_ref(finding),
+    })
+}
+
+fn replication<'a>(layout: &Layout, node: &'a Node, facts: &'a Facts) -> Option<Problem<'a>> {
+    let lag_bytes = node.observed.lag_bytes.filter(|lag| *lag > LAG_BYTES_MAX);
+    match &facts.link {
+        Some(link) if link.is_copying => Some(Problem::Copying(node, link)),
+        _ if facts.is_loading => Some(Problem::Loading(node)),
+        Some(link) if !link.is_up => Some(Problem::Unlinked(node, link)),
+        Some(_) => (lag_bytes.map(|bytes| Problem::Behind(node, bytes)))
+            .or_else(|| is_unfed(layout, node).then_some(Problem::Unfed(node))),
+        None => None,
+    }
+}
+
+/// A primary can know its replica by another host than the observer does, so only the port counts.
+fn is_unfed(layout: &Layout, replica: &Node) -> bool {
+    let port = |address| split_address(address).map(|(_, port)| port);
+    let primary = replica.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
+    primary.is_some_and(|primary| {
+        !(primary.followers.iter())
+            .any(|other| other.is_online && port(&other.address) == port(&replica.address))
+    })
+}
+
+fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Finding<'a>> {
+    let percent = |used: u64, limit: u64| {
+        used.saturating_mul(100).checked_div(limit).filter(|share| *share >= NEAR_PERCENT)
+    };
+    let faults = facts.faults.iter().map(move |fault| Problem::Fault(node, *fault).at(Level::Critical));
+    let can_fill_up = !facts.evicts && !facts.faults.contains(&NodeFault::Full);
+    let memory = percent(facts.counted_memory_bytes, facts.memory_max_bytes).filter(|_| can_fill_up);
+    let memory = memory.map(|share| Problem::MemoryNear(node, share).at(Level::critical_if(share >= 100)));
+    let clients = percent(facts.clients, facts.clients_max);
+    faults.chain(memory).chain(clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning)))
+}
+
+fn quorum<'a>(layout: &Layout, primary: &'a Node) -> Option<Finding<'a>> {
+    let (group, quorum) = primary.observed.group.as_ref()?;
+    let running = layout.sentinels.iter().filter(|sentinel| !sentinel.is_unreachable()).count() as u64;
+    let needed = (layout.sentinels.len() as u64 / 2 + 1).max(*quorum);
+    (running < needed).then(|| Problem::NoQuorum { group, needed, running }.at(Level::Warning))
+}
+
+fn cluster<'a>(layout: &'a Layout) -> Vec<Finding<'a>> {
+    let mut found = Vec::new();
+    let owned: usize = layout.nodes.iter().map(Node::slot_count).sum();
+    if let unowned @ 1.. = usize::from(SLOT_COUNT).saturating_sub(owned) {
+        found.push(Problem::Unowned(unowned).at(Level::Critical));
+    }
+    let mut add = |level, problem: fn(Vec<&'a Node>) -> Problem<'a>, has_it: &dyn Fn(&Node) -> bool| {
+        let nodes: Vec<&Node> = layout.nodes.iter().filter(|node| has_it(node)).collect();
+        found.extend((!nodes.is_empty()).then(|| problem(nodes).at(level)));
+    };
+    add(Level::Critical, Problem::Down, &|node| node.facts().is_some_and(|facts| facts.is_cluster_down));
+    add(Level::Warning, Problem::OpenSlots, &|node| node.facts().is_some_and(|facts| facts.open_slots > 0));
+    let usual = usual_digest(layout);
+    add(Level::Warning, Problem::OtherSettings, &|node| digest(node).is_some_and(|own| Some(own) != usual));
+    add(if layout.has_replicas() { Level::Warning } else { Level::Note }, Problem::NoReplica, &|node| {
+        node.has_slots() && !node.is_unreachable() && layout.replicas(node).all(Node::is_unreachable)
+    });
+    let has_spares = layout.goal().is_some();
+    add(Level::Note, Problem::Empty, &|node| !has_spares && node.is_empty() && node.facts().is_some());
+    found
+}
+
+fn digest(node: &Node) -> Option<&str> {
+    node.facts()?.settings_digest.as_deref()
+}
+
+/// The digest of the shared settings that most nodes have.
+fn usual_digest(layout: &Layout) -> Option<&str> {
+    let mut digests: Vec<&str> = layout.nodes.iter().filter_map(digest).collect();
+    digests.sort_unstable();
+    digests.chunk_by(|one, next| one == next).max_by_key(|equal| equal.len()).map(|equal| equal[0])
+}
+
+fn bus_links(layout: &Layout) -> impl Iterator<Item = Finding<'_>> {
+    layout.nodes.iter().filter_map(|node| {
+        let mut suspects = node.facts()?.suspects.iter().filter_map(|id| layout.node(id));
+        let other = suspects.find(|other| other.facts().is_some())?;
+        Some(Problem::NoBusLink(node, other).at(Level::Warning))
+    })
+}
+
+/// While a node is absent, or without any replica, other findings name the risk.
+fn weak_domains(layout: &Layout) -> Vec<Finding<'_>> {
+    if !layout.has_replicas() || layout.nodes.iter().any(Node::is_lost) {
+        return Vec::new();
+    }
+    let losses = domains::losses(layout).into_iter().filter(|(domain, _)| !domain.is_whole_zone);
+    losses.filter_map(|(domain, harm)| Some(Problem::WeakDomain(domain, harm?).at(Level::Warning))).collect()
+}
+
+/// Replaces the findings about each lost zone or machine by one. A single node is one problem already.
+fn gather_lost_domains<'a>(layout: &'a Layout, found: &mut Vec<Finding<'a>>) {
+    let lost =
+        domains::domains(layout).into_iter().filter(|domain| domain.nodes.len() > 1 && domain.is_lost());
+    let mut gathered = Vec::new();
+    for domain in lost {
+        let effects: Vec<_> =
+            found.extract_if(.., |finding| finding.problem.follows_from(&domain.nodes)).collect();
+        // No effects are left for a machine in a lost zone.
+        if let Some(level) = effects.iter().map(|effect| effect.level).max() {
+            gathered.push(Problem::LostDomain(domain, effects).at(level));
+        }
+    }
+    found.splice(..0, gathered);
+}

@@ -1,0 +1,216 @@
+//! Answers which machine or zone a cluster can lose. All programs use the same words for this.
+
+use crate::facts::Form;
+use crate::layout::{Layout, Node};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// A list in a sentence has at most this many names.
+const NAMED_MAX: usize = 6;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Zone,
+    Machine,
+}
+
+/// A zone or a machine, with the nodes that fail together with it.
+#[derive(Clone, Debug)]
+pub struct Domain<'a> {
+    pub kind: Kind,
+    pub name: &'a str,
+    pub nodes: Vec<&'a Node>,
+    /// Whether this is the only machine of a zone, so that findings about the zone say all.
+    pub is_whole_zone: bool,
+}
+
+/// The reason why clients would get errors after a loss, until the nodes return.
+#[derive(Clone, Copy, Debug)]
+pub enum Harm<'a> {
+    /// No member of the shard of this primary would be left.
+    WholeShard(&'a Node),
+    /// The durable shard of this primary would have no majority of its members.
+    ShardMajority(&'a Node),
+    /// The other primaries would have no majority. Only durable shards serve without one.
+    Primaries { left: usize, all: usize },
+}
+
+impl Kind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Zone => "zone",
+            Self::Machine => "machine",
+        }
+    }
+
+    fn name_of(self, node: &Node) -> &str {
+        match self {
+            Self::Zone => &node.place.zone,
+            Self::Machine => &node.place.machine,
+        }
+    }
+}
+
+impl Domain<'_> {
+    pub fn is_lost(&self) -> bool {
+        self.nodes.iter().all(|node| node.is_lost())
+    }
+
+    /// Says that the domain is lost.
+    pub fn loss(&self) -> String {
+        let addresses: Vec<&str> = self.nodes.iter().map(|node| &*node.address).collect();
+        let owners: Vec<&str> =
+            self.nodes.iter().filter(|node| node.has_slots()).map(|node| &*node.address).collect();
+        let text = format!("The {self} is lost, with the nodes {}", listed(&addresses));
+        if owners.is_empty() {
+            return text;
+        }
+        format!("{text}. No replica has taken over from {}", listed(&owners))
+    }
+
+    /// Says that the cluster cannot lose the domain.
+    pub fn risk(&self, harm: Harm<'_>) -> String {
+        format!("The cluster cannot lose the {self}, because {harm}")
+    }
+
+    fn has(&self, node: &Node) -> bool {
+        self.kind.name_of(node) == self.name
+    }
+}
+
+impl fmt::Display for Domain<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {}", self.kind.name(), self.name)
+    }
+}
+
+impl Harm<'_> {
+    pub fn advice(self) -> &'static str {
+        match self {
+            Self::WholeShard(_) => "Give that shard a replica elsewhere.",
+            Self::ShardMajority(_) => "A durable shard needs three members, each in another place.",
+            Self::Primaries { .. } => {
+                "`shoal cli --cluster rebalance` spreads the primaries. That needs replicas in three places."
+            }
+        }
+    }
+}
+
+impl fmt::Display for Harm<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::WholeShard(primary) => {
+                write!(formatter, "no member of the shard of {} would be left", primary.address)
+            }
+            Self::ShardMajority(primary) => {
+                write!(formatter, "the durable shard of {} would have no majority", primary.address)
+            }
+            Self::Primaries { left, all } => {
+                write!(formatter, "only {left} of {all} primaries would be left")
+            }
+        }
+    }
+}
+
+/// The zones, and then the machines. A kind is left out unless the cluster has several of it.
+pub fn domains(layout: &Layout) -> Vec<Domain<'_>> {
+    let mut domains: Vec<Domain<'_>> = Vec::new();
+    for kind in [Kind::Zone, Kind::Machine] {
+        let mut groups: BTreeMap<&str, Vec<&Node>> = BTreeMap::new();
+        for node in layout.nodes.iter().filter(|node| !kind.name_of(node).is_empty()) {
+            groups.entry(kind.name_of(node)).or_default().push(node);
+        }
+        if groups.len() < 2 || layout.form != Form::Cluster {
+            continue;
+        }
+        for (name, nodes) in groups {
+            let is_equal = |zone: &Domain<'_>| {
+                zone.kind != kind
+                    && zone.nodes.len() == nodes.len()
+                    && nodes.iter().all(|node| zone.has(node))
+            };
+            let is_whole_zone = domains.iter().any(is_equal);
+            domains.push(Domain { kind, name, nodes, is_whole_zone });
+        }
+    }
+    domains
+}
+
+/// Each zone and machine that still works, with the harm that its loss would do now. Empty before any node has slots.
+pub fn losses(layout: &Layout) -> Vec<(Domain<'_>, Option<Harm<'_>>)> {
+    let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
+    let working = domains(layout).into_iter().filter(|domain| !domain.is_lost() && !shards.is_empty());
+    let with_harm = |domain| {
+        let harm = harm(&shards, &domain);
+        (domain, harm)
+    };
+    working.map(with_harm).collect()
+}
+
+/// One sentence about the zones and one about the machines, if the cluster has several.
+pub fn answers(layout: &Layout) -> Vec<String> {
+    let answer = |losses: &[(Domain<'_>, Option<Harm<'_>>)]| {
+        let kind = losses.first()?.0.kind.name();
+        let names = |is_harmless| -> Vec<&str> {
+            let chosen = losses.iter().filter(|(_, harm)| harm.is_none() == is_harmless);
+            chosen.map(|(domain, _)| domain.name).collect()
+        };
+        Some(match (&names(true)[..], &names(false)[..]) {
+            (_, []) => format!("The cluster can lose any one {kind}."),
+            ([], _) => format!("The cluster can lose no {kind}."),
+            (_, needed) => format!("The cluster can lose any one {kind} except {}.", listed(needed)),
+        })
+    };
+    losses(layout).chunk_by(|one, next| one.0.kind == next.0.kind).filter_map(answer).collect()
+}
+
+/// A primary with slots and its replicas.
+struct Shard<'a> {
+    primary: &'a Node,
+    working: Vec<&'a Node>,
+    /// The number of members that vote, if the shard is durable.
+    voters: Option<usize>,
+}
+
+impl<'a> Shard<'a> {
+    fn new(layout: &'a Layout, primary: &'a Node) -> Self {
+        let voters = layout.shard(primary).find_map(Node::facts).and_then(|facts| facts.durability.as_ref());
+        let working = layout.shard(primary).filter(|node| !node.is_lost()).collect();
+        Self { primary, working, voters: voters.map(|report| report.members) }
+    }
+
+    fn harm(&self, domain: &Domain<'_>) -> Option<Harm<'a>> {
+        self.working.iter().find(|node| domain.has(node))?;
+        let left = self.working.iter().filter(|node| !domain.has(node));
+        if left.clone().next().is_none() {
+            return Some(Harm::WholeShard(self.primary));
+        }
+        let votes = left.filter(|node| node.durability().is_some()).count();
+        (2 * votes <= self.voters?).then_some(Harm::ShardMajority(self.primary))
+    }
+
+    /// Whether the shard fails over and serves without most primaries.
+    fn is_independent(&self) -> bool {
+        self.voters.is_some() && self.working.iter().all(|node| node.durability().is_some())
+    }
+}
+
+fn harm<'a>(shards: &[Shard<'a>], domain: &Domain<'_>) -> Option<Harm<'a>> {
+    shards.iter().find_map(|shard| shard.harm(domain)).or_else(|| {
+        let all = shards.len();
+        let left =
+            shards.iter().filter(|shard| !shard.primary.is_lost() && !domain.has(shard.primary)).count();
+        (2 * left <= all && !shards.iter().all(Shard::is_independent))
+            .then_some(Harm::Primaries { left, all })
+    })
+}
+
+fn listed(names: &[&str]) -> String {
+    match names {
+        _ if names.len() > NAMED_MAX => {
+            format!("{} and {} others", names[..NAMED_MAX - 1].join(", "), names.len() - (NAMED_MAX - 1))
+        }
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => names.concat(),
+    }
+}
