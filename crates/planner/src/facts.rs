@@ -75,6 +75,8 @@ pub struct Link {
     pub is_copying: bool,
     /// The part of that snapshot that has arrived.
     pub copied_bytes: u64,
+    /// False with `replica-priority 0`.
+    pub may_take_over: bool,
 }
 
 /// A replica, as its primary sees it.
@@ -147,6 +149,7 @@ impl Facts {
             is_up: text("master_link_status") == "up",
             is_copying: number("master_sync_in_progress") == 1,
             copied_bytes: number("master_sync_read_bytes"),
+            may_take_over: text("slave_priority") != "0",
         });
         let followers: Vec<Follower> =
             numbered_fields(info, "slave").filter_map(|(_, list)| follower(list)).collect();

@@ -5,7 +5,7 @@
 pub mod domains;
 mod promise;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use promise::{Weakness, level_name};
 

@@ -2,6 +2,7 @@
 
 pub mod costs;
 pub mod create;
+pub mod failovers;
 pub mod repair;
 pub mod slots;
 pub mod step;

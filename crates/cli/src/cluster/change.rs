@@ -184,6 +184,10 @@ impl Access {
                 console::capture();
                 let transfers = plan.transfers(&cluster)?;
                 atomic_moves::move_all(&mut cluster, &transfers, false, options)?;
+                for step in plan.steps.iter().filter(|step| step.action == Action::Failover) {
+                    let replica = member(&cluster, step.to.as_deref().unwrap_or_default())?;
+                    failover::run(&mut cluster, replica, options)?;
+                }
                 let Change::Drain { node, delete: true } = &plan.change else { return Ok(0) };
                 drain::delete(&cluster, member(&cluster, node)?, &transfers, options)
             }

@@ -4,14 +4,15 @@
 use super::check;
 use super::client::{Cluster, Member};
 use super::joining::{meet_words, wait_for_join};
-use super::links;
 use super::log::{abort, log};
 use super::node::{Node, format_slots, parse_address};
+use super::{layout, links};
 use super::{report, serving};
 use crate::console::out;
 use crate::exit::{Step, fail};
 use crate::options::{ManagerStyle, Options};
 use serde_json::json;
+use shoal_planner::Place;
 use shoal_planner::plans::create::{Affinity, CreatePlan, PRIMARIES_MIN, PlannedPrimary, plan_create};
 use shoal_planner::plans::step::{Action, Cost, PlannedStep, Risk};
 
@@ -33,7 +34,7 @@ pub(super) fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
     }
     let (mut members, standing) = gather(addresses, options)?;
     report::record("nodes", json!(members.iter().map(|member| &member.node.id).collect::<Vec<_>>()));
-    let plan = plan(&members, standing, options)?;
+    let plan = plan(&mut members, standing, options)?;
     if standing == Standing::Whole {
         log!(Success, "[OK] These nodes are a cluster already.\n");
         return Ok(0);
@@ -74,8 +75,8 @@ pub(super) fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
 
 /// The steps that would create a cluster of these nodes.
 pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<PlannedStep>> {
-    let (members, standing) = gather(addresses, options)?;
-    let plan = plan(&members, standing, options)?;
+    let (mut members, standing) = gather(addresses, options)?;
+    let plan = plan(&mut members, standing, options)?;
     if standing == Standing::Whole {
         return Ok(Vec::new());
     }
@@ -108,11 +109,13 @@ pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
 }
 
 /// Assigns slots to primaries and replicas to primaries. Existing assignments stay.
-fn plan(members: &[Member], standing: Standing, options: &Options) -> Step<CreatePlan> {
+fn plan(members: &mut [Member], standing: Standing, options: &Options) -> Step<CreatePlan> {
     let replicas = usize::try_from(options.cluster.replicas.unwrap_or(0)).unwrap_or(0);
-    let hosts: Vec<_> = members.iter().map(|member| member.node.host.as_str()).collect();
-    let mut plan = plan_create(&hosts, replicas, &mut fastrand::Rng::new())
-        .or_else(|needed| abort!("{}", too_few_nodes(hosts.len(), replicas, needed)))?;
+    // The announced hosts change when the nodes meet, but a second run must make the same plan.
+    let place = |member: &mut Member| Place::new(&layout::observe(member).place.zone, &member.node.host);
+    let places: Vec<Place> = members.iter_mut().map(place).collect();
+    let mut plan = plan_create(&places, replicas, &mut fastrand::Rng::new())
+        .or_else(|needed| abort!("{}", too_few_nodes(places.len(), replicas, needed)))?;
     let nodes: Vec<&Node> = members.iter().map(|member| &member.node).collect();
     match standing {
         Standing::Fresh => {}
@@ -267,6 +270,7 @@ fn print_plan(members: &[Member], plan: &CreatePlan, style: ManagerStyle) {
         Affinity::WithPrimary => {
             log!(Warning, "[WARNING] Some slaves are in the same host as their master\n");
         }
+        Affinity::InOneZone => log!(Warning, "[WARNING] Some nodes of the same shard are in the same zone\n"),
         Affinity::WithSibling => {
             log!(Warning, "[WARNING] Some slaves of the same master are in the same host\n");
         }
@@ -325,7 +329,7 @@ mod tests {
 
     #[test]
     fn results_of_an_earlier_run_are_kept() {
-        let hosts = ["h"; 4];
+        let hosts = vec![Place::new("", "h"); 4];
         let plan = plan_create(&hosts, 0, &mut fastrand::Rng::with_seed(1)).unwrap();
         assert_eq!(plan.primaries.len(), 4, "without replicas every node is a primary");
         let three = |nodes: &[Node]| {

@@ -1,5 +1,6 @@
 //! Plans and runs a failover, in a cluster or through a Sentinel.
 
+use super::check;
 use super::client::Cluster;
 use super::node::{Node, parse_address};
 use super::timeouts::{Deadline, milliseconds};
@@ -13,6 +14,8 @@ use std::time::Duration;
 
 /// The time limit for a failover. A replica of a cluster gives up after 5 seconds.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time for which the other nodes get to learn about a failover.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The step in which a member replaces its primary.
 pub(super) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
@@ -26,16 +29,18 @@ pub(super) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
     Ok(PlannedStep::new(Action::Failover, text, risk, why).from(primary).to(replica))
 }
 
-/// Starts the failover, and waits until the replica is a primary. Returns the exit code.
+/// Starts the failover, and waits until all members know the new primary. Returns the exit code.
 pub(super) fn run(cluster: &mut Cluster, replica: usize, options: &Options) -> Step<i32> {
     let (_, is_reached) = primary_of(cluster, replica)?;
     let words: &[&str] =
         if is_reached { &["CLUSTER", "FAILOVER"] } else { &["CLUSTER", "FAILOVER", "FORCE"] };
     let member = &mut cluster.members[replica];
     member.call_or_complain(words)?;
-    wait("The replica needs the votes of most primaries. Its log names the reason.", options, || {
-        member.load().map(|_| !member.node.is_replica())
-    })
+    let advice = "The replica needs the votes of most primaries, or of most members of a durable shard. Its log names the reason.";
+    wait(advice, options, || member.load().map(|_| !member.node.is_replica()))?;
+    // The next command needs a consistent cluster. If that takes longer, its check says so.
+    Deadline::of_answer(AGREEMENT_TIMEOUT).wait(|| Ok(check::agree(&check::views(&mut cluster.members))))?;
+    Ok(0)
 }
 
 /// The step in which the Sentinels replace the primary of a group.
@@ -77,7 +82,7 @@ fn wait(advice: &str, options: &Options, mut is_done: impl FnMut() -> Step<bool>
 }
 
 /// The primary of a member, and whether it can be reached.
-fn primary_of(cluster: &Cluster, replica: usize) -> Step<(&Node, bool)> {
+pub(super) fn primary_of(cluster: &Cluster, replica: usize) -> Step<(&Node, bool)> {
     let id = cluster.node(replica).primary_id.as_deref().unwrap_or_default();
     let reached =
         cluster.members.iter().find(|member| member.node.id == id).map(|member| (&member.node, true));

@@ -3,7 +3,7 @@
 use super::client::{Cluster, Member};
 use super::node::{Node, ranges};
 use shoal_planner::facts::{Facts, zones_in};
-use shoal_planner::{Layout, Observation, Place, Role};
+use shoal_planner::{Layout, Observation, Place, Progress, Role};
 use std::collections::BTreeMap;
 
 /// Asks all members. They come first in the layout, with their indexes.
@@ -32,6 +32,7 @@ pub(super) fn observe(member: &mut Member) -> shoal_planner::Node {
 
 pub(super) fn convert(node: &Node, answer: Result<Facts, String>) -> shoal_planner::Node {
     shoal_planner::Node {
+        progress: Progress { stays_replica: node.has_flag("nofailover"), ..Progress::default() },
         role: Role::following(node.primary_id.as_deref()),
         slots: ranges(&node.slots),
         ..shoal_planner::Node::observe(&node.id, &node.address(), Observation::of(answer))

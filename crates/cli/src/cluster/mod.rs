@@ -133,7 +133,7 @@ const COMMANDS: &[Row] = &[
     },
     Row {
         name: "rebalance",
-        summary: "Gives each master its share of the slots. New masters need --cluster-use-empty-masters.",
+        summary: "Gives each master its share of the slots, and spreads crowded masters. New masters need --cluster-use-empty-masters.",
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &[
@@ -145,6 +145,7 @@ const COMMANDS: &[Row] = &[
             "threshold <arg>",
             "replace",
             "by slots|keys|bytes|load",
+            "no-failover",
         ],
         body: rebalance::run,
     },

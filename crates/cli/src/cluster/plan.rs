@@ -9,7 +9,7 @@ use crate::cluster::costs::{Measure, measure};
 use crate::cluster::log::log;
 use crate::cluster::membership::Place;
 use crate::cluster::node::{Node, parse_address, ranges};
-use crate::cluster::{drain, import, membership, rebalance, reshard, restore};
+use crate::cluster::{drain, failover, import, membership, rebalance, reshard, restore};
 use crate::console::{self, out};
 use crate::exit::{Step, fail};
 use crate::options::Options;
@@ -51,7 +51,11 @@ pub(super) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Clu
         }
         "rebalance" => {
             let transfers = rebalance::transfers(&mut cluster, options)?;
-            moves(&mut cluster, &transfers)?
+            let mut steps = moves(&mut cluster, &transfers)?;
+            for replica in rebalance::failovers(&mut cluster, &transfers, options) {
+                steps.push(failover::plan(&cluster, replica)?);
+            }
+            steps
         }
         "drain" => {
             let (source, transfers) = drain::transfers(&cluster, &argument(1)?)?;

@@ -1,17 +1,18 @@
-//! The command `--cluster rebalance`. It gives every primary its share of the slots.
+//! The command `--cluster rebalance`. It gives every primary its share of the slots, and spreads crowded primaries.
 
 use super::atomic_moves;
-use super::check;
 use super::client::{Cluster, Member};
 use super::costs::{self, Measure};
 use super::log::{abort, hint, log};
 use super::moving::MoveOptions;
 use super::names::ADVICE;
+use super::{check, failover, layout};
 use crate::console::{self, out};
 use crate::exit::{Exit, Step, fail};
 use crate::options::{ManagerStyle, Options};
 use serde_json::json;
 use shoal_planner::plans::costs::{CostShare, balance_costs};
+use shoal_planner::plans::failovers::spreading;
 use shoal_planner::plans::slots::{Balance, Share, Transfer, balance};
 
 /// Loads, checks, plans and carries the plan out.
@@ -27,21 +28,38 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     if !findings.is_clean() {
         abort!("*** Please fix your cluster problems before rebalancing\n");
     }
-    let (count, total_weight) = (shares.len(), shares.iter().map(|share| share.weight).sum::<f32>());
+    let weights: Vec<f32> = shares.iter().map(|share| share.weight).collect();
     let plan = planned(&mut cluster, shares, options)?;
+    let failovers = failovers(&mut cluster, plan.as_ref().map_or(&[], |plan| &plan.transfers), options);
     if is_json {
-        return carry_out_quietly(&mut cluster, plan, options);
+        return carry_out_quietly(&mut cluster, plan, &failovers, options);
     }
+    move_slots(&mut cluster, plan, &weights, options)?;
+    if !failovers.is_empty() {
+        log!(Information, ">>> Spreading the masters over machines and zones\n");
+    }
+    for replica in failovers {
+        let (primary, _) = failover::primary_of(&cluster, replica)?;
+        out!("Failing over from {} to {}\n", primary.address(), cluster.address(replica));
+        console::flush();
+        if !options.cluster.simulate {
+            failover::run(&mut cluster, replica, options)?;
+        }
+    }
+    Ok(0)
+}
+
+fn move_slots(cluster: &mut Cluster, plan: Option<Balance>, weights: &[f32], options: &Options) -> Step<i32> {
     let Some(plan) = plan else {
         let threshold = options.cluster.threshold;
         let threshold = shown(threshold, threshold.fract() == 0.0, options);
         log!(Warning, "*** No rebalancing needed! All nodes are within the {threshold}% threshold.\n");
-        name_empty_primaries(&cluster, options);
+        name_empty_primaries(cluster, options);
         return Ok(0);
     };
-    let total_weight = shown(total_weight, options.cluster.weights.is_empty(), options);
-    log!(Information, ">>> Rebalancing across {count} nodes. Total weight = {total_weight}\n");
-    name_empty_primaries(&cluster, options);
+    let total_weight = shown(weights.iter().sum(), options.cluster.weights.is_empty(), options);
+    log!(Information, ">>> Rebalancing across {} nodes. Total weight = {total_weight}\n", weights.len());
+    name_empty_primaries(cluster, options);
     if options.verbose {
         for (node, balance) in &plan.balances {
             out!("{} balance is {balance} slots\n", cluster.address(*node));
@@ -54,11 +72,11 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         console::flush();
     };
     if options.cluster.simulate {
-        plan.transfers.iter().for_each(|transfer| show(&cluster, transfer));
+        plan.transfers.iter().for_each(|transfer| show(cluster, transfer));
         return Ok(0);
     }
     let moving = MoveOptions::default();
-    atomic_moves::carry_out(&mut cluster, &plan.transfers, moving, options, &mut |cluster, transfer, _| {
+    atomic_moves::carry_out(cluster, &plan.transfers, moving, options, &mut |cluster, transfer, _| {
         show(cluster, transfer);
     })?;
     Ok(0)
@@ -68,6 +86,18 @@ pub(super) fn transfers(cluster: &mut Cluster, options: &Options) -> Step<Vec<Tr
     let shares = shares(cluster, options)?;
     name_empty_primaries(cluster, options);
     Ok(planned(cluster, shares, options)?.map_or_else(Vec::new, |plan| plan.transfers))
+}
+
+/// The replicas that take over after the transfers. A cluster that works towards a goal spreads its primaries itself.
+pub(super) fn failovers(cluster: &mut Cluster, transfers: &[Transfer], options: &Options) -> Vec<usize> {
+    if options.cluster.no_failover || options.cluster.style == ManagerStyle::Trib {
+        return Vec::new();
+    }
+    let layout = layout::collect(cluster);
+    if layout.goal().is_some_and(|goal| goal.state != "paused") {
+        return Vec::new();
+    }
+    spreading(&layout, transfers)
 }
 
 /// Prints a hint for each primary that takes no part, because it has no slots.
@@ -156,14 +186,26 @@ fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
     Ok(weights.into_iter().map(|weight| weight.unwrap_or(1.0)).collect())
 }
 
-fn carry_out_quietly(cluster: &mut Cluster, plan: Option<Balance>, options: &Options) -> Step<i32> {
+fn carry_out_quietly(
+    cluster: &mut Cluster,
+    plan: Option<Balance>,
+    failovers: &[usize],
+    options: &Options,
+) -> Step<i32> {
     let transfers = plan.map_or_else(Vec::new, |plan| plan.transfers);
+    let pair =
+        |replica: &usize| json!({"from": cluster.node(*replica).primary_id, "to": cluster.node(*replica).id});
+    let pairs: Vec<_> = failovers.iter().map(pair).collect();
     if !options.cluster.simulate {
         atomic_moves::move_all(cluster, &transfers, false, options)?;
+        failovers.iter().try_for_each(|replica| failover::run(cluster, *replica, options).map(drop))?;
     }
     let id = |index: usize| &cluster.node(index).id;
     let describe = |one: &Transfer| json!({"from": id(one.source), "to": id(one.target), "slots": one.slots});
     let shown: Vec<_> = transfers.iter().map(describe).collect();
-    out!("{}\n", json!({"ok": true, "simulated": options.cluster.simulate, "transfers": shown}));
+    out!(
+        "{}\n",
+        json!({"ok": true, "simulated": options.cluster.simulate, "transfers": shown, "failovers": pairs})
+    );
     Ok(0)
 }

@@ -147,6 +147,8 @@ pub(crate) struct ClusterOptions {
     /// For `rebalance`, the accepted difference from the share of a node, in percent.
     pub threshold: f32,
     pub use_empty_primaries: bool,
+    /// For `rebalance`, whether crowded primaries stay where they are.
+    pub no_failover: bool,
     pub simulate: bool,
     /// Milliseconds for one MIGRATE.
     pub timeout_ms: i64,

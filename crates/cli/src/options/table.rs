@@ -371,6 +371,7 @@ pub(crate) const ROWS: &[Row] = &[
         "--cluster-threshold <percent>",
         Number(|options, number| options.cluster.threshold = number as f32),
     ),
+    hidden("--cluster-no-failover", Flag(|options| options.cluster.no_failover = true)),
     hidden("--cluster-simulate", Flag(|options| options.cluster.simulate = true)),
     hidden("--cluster-if-needed", Flag(|options| options.cluster.if_needed = true)),
     hidden("--cluster-by <slots|keys|bytes|load>", Name(|cluster, cost| cluster.by = Some(cost))),

@@ -6,7 +6,7 @@ const DURABLE: &str = "durability:disk\ndurability_holds:1\ndurability_state:ok\
 
 /// One word per shard, and in it one letter per node: its machine. The first node is the primary. The nodes of a
 /// capital letter do not answer. A word that begins with `-` is an empty primary. Each node reports `info`.
-fn layout(text: &str, info: &str) -> Layout {
+pub(crate) fn layout(text: &str, info: &str) -> Layout {
     let owners = text.split(' ').filter(|word| !word.starts_with('-')).count() as u16;
     let mut nodes = Vec::new();
     for (word, shard) in text.split(' ').zip(0..) {

@@ -1,11 +1,13 @@
-//! Plans a new cluster. The inputs are the hosts and a seeded random generator.
+//! Plans a new cluster. The inputs are the places of the nodes and a seeded random generator.
 //!
-//! Primaries are taken from the hosts in turn, and each gets an equal range of slots. A replica is on another host than its
-//! primary if possible. After a first simple assignment, badly placed replicas are swapped as long as that helps. The same
-//! input gives the same primaries, slots and first assignment as `redis-cli` 7.0.
+//! Primaries are taken from the zones and their hosts in turn, and each gets an equal range of slots. A replica is in
+//! another zone and on another host than its primary if possible. After a first simple assignment, badly placed replicas are
+//! swapped as long as that helps. Without zones, the same input gives the same primaries, slots and first assignment as
+//! `redis-cli` 7.0.
 
+use crate::layout::Place;
 use shoal_protocol::slot::SLOT_COUNT;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Rounds of swapping per node.
 const SWAPS_PER_NODE: usize = 500;
@@ -33,6 +35,8 @@ pub enum Affinity {
     WithPrimary,
     /// Replicas of one primary share a host.
     WithSibling,
+    /// Members of one shard share a zone, but no host.
+    InOneZone,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,16 +51,20 @@ pub struct CreatePlan {
     pub affinity: Affinity,
 }
 
-/// Plans a cluster over nodes on these hosts, `replicas` for each primary.
+/// Plans a cluster over nodes in these places, `replicas` for each primary.
 ///
 /// # Errors
 /// There are too few nodes. The error is the required number.
-pub fn plan_create(hosts: &[&str], replicas: usize, random: &mut fastrand::Rng) -> Result<CreatePlan, usize> {
-    let primary_count = hosts.len() / (replicas + 1);
+pub fn plan_create(
+    places: &[Place],
+    replicas: usize,
+    random: &mut fastrand::Rng,
+) -> Result<CreatePlan, usize> {
+    let primary_count = places.len() / (replicas + 1);
     if primary_count < PRIMARIES_MIN {
         return Err(PRIMARIES_MIN * (replicas + 1));
     }
-    let order = interleave(hosts);
+    let order = interleave(places);
     let (primary_nodes, rest) = order.split_at(primary_count);
     let primaries = allocate_slots(primary_nodes);
     let mut free: Vec<_> = rest.iter().map(|node| Some(*node)).collect();
@@ -67,37 +75,43 @@ pub fn plan_create(hosts: &[&str], replicas: usize, random: &mut fastrand::Rng) 
     let mut assigned = Vec::new();
     for &primary in primary_nodes {
         for _ in 0..replicas {
-            assigned.extend(take_replica(hosts, primary, &mut free).map(|replica| (replica, primary)));
+            assigned.extend(take_replica(places, primary, &mut free).map(|replica| (replica, primary)));
         }
     }
     let regular_count = assigned.len();
     for &primary in primary_nodes {
-        assigned.extend(take_replica(hosts, primary, &mut free).map(|replica| (replica, primary)));
+        assigned.extend(take_replica(places, primary, &mut free).map(|replica| (replica, primary)));
     }
-    let mut primary_of = vec![None; hosts.len()];
+    let mut primary_of = vec![None; places.len()];
     assigned.iter().for_each(|(replica, primary)| primary_of[*replica] = Some(*primary));
-    let affinity = spread(hosts, &mut primary_of, random);
+    let affinity = spread(places, &mut primary_of, random);
     Ok(CreatePlan { primaries, assigned, regular_count, primary_of, affinity })
 }
 
-/// Sorts the nodes so that the hosts alternate. The hosts have the order in which they first occur.
-fn interleave(hosts: &[&str]) -> Vec<usize> {
-    let mut by_host: Vec<(&str, std::collections::VecDeque<usize>)> = Vec::new();
-    for (node, host) in hosts.iter().enumerate() {
-        match by_host.iter_mut().find(|(other, _)| other == host) {
+/// Sorts the nodes so that the zones alternate, and in each zone the hosts.
+fn interleave(places: &[Place]) -> Vec<usize> {
+    let by_host = alternate(0..places.len(), |node| &places[node].machine);
+    alternate(by_host, |node| &places[node].zone)
+}
+
+/// Takes one node of each group in turn. The groups have the order in which they first occur.
+fn alternate<'a>(nodes: impl IntoIterator<Item = usize>, group_of: impl Fn(usize) -> &'a str) -> Vec<usize> {
+    let mut groups: Vec<(&str, VecDeque<usize>)> = Vec::new();
+    for node in nodes {
+        match groups.iter_mut().find(|(name, _)| *name == group_of(node)) {
             Some((_, nodes)) => nodes.push_back(node),
-            None => by_host.push((host, [node].into())),
+            None => groups.push((group_of(node), [node].into())),
         }
     }
-    let mut order = Vec::with_capacity(hosts.len());
-    while order.len() < hosts.len() {
-        order.extend(by_host.iter_mut().filter_map(|(_, nodes)| nodes.pop_front()));
+    let mut order = Vec::new();
+    while groups.iter().any(|(_, nodes)| !nodes.is_empty()) {
+        order.extend(groups.iter_mut().filter_map(|(_, nodes)| nodes.pop_front()));
     }
     order
 }
 
 /// Gives each node an equal range. The arithmetic is that of `redis-cli`, in single precision.
-fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
+pub fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
     let slots_per_node = f32::from(SLOT_COUNT) / nodes.len() as f32;
     let mut primaries = Vec::with_capacity(nodes.len());
     let (mut first_slot, mut cursor) = (0, 0f32);
@@ -114,73 +128,102 @@ fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
     primaries
 }
 
-/// Takes the first free node that is on another host than `primary`, or else the first free node.
-fn take_replica(hosts: &[&str], primary: usize, free: &mut [Option<usize>]) -> Option<usize> {
-    let place = free
-        .iter()
-        .position(|node| node.is_some_and(|node| hosts[node] != hosts[primary]))
-        .or_else(|| free.iter().position(Option::is_some))?;
-    free[place].take()
+/// Takes the first of the free nodes that are farthest from `primary`.
+fn take_replica(places: &[Place], primary: usize, free: &mut [Option<usize>]) -> Option<usize> {
+    let own = &places[primary];
+    let closeness = |node: usize| (places[node].machine == own.machine, places[node].zone == own.zone);
+    free.iter_mut().filter(|node| node.is_some()).min_by_key(|node| node.map(closeness))?.take()
 }
 
 /// Swaps the primaries of badly placed replicas at random as long as it does no harm.
-fn spread(hosts: &[&str], primary_of: &mut [Option<usize>], random: &mut fastrand::Rng) -> Affinity {
-    if rate(hosts, primary_of).0 == 0 {
+fn spread(places: &[Place], primary_of: &mut [Option<usize>], random: &mut fastrand::Rng) -> Affinity {
+    if rate(places, primary_of).0 == Score::PERFECT {
         return Affinity::Unchanged;
     }
-    for _ in 0..SWAPS_PER_NODE * hosts.len() {
-        let (score, offenders) = rate(hosts, primary_of);
-        if score == 0 || offenders.is_empty() {
+    for _ in 0..SWAPS_PER_NODE * places.len() {
+        let (score, offenders) = rate(places, primary_of);
+        if score == Score::PERFECT || offenders.is_empty() {
             break;
         }
         let first = offenders[random.usize(..offenders.len())];
         let others: Vec<_> =
-            (0..hosts.len()).filter(|node| *node != first && primary_of[*node].is_some()).collect();
+            (0..places.len()).filter(|node| *node != first && primary_of[*node].is_some()).collect();
         if others.is_empty() {
             break;
         }
         let second = others[random.usize(..others.len())];
         primary_of.swap(first, second);
         // Keep a swap that does not change the score, because it may allow a better one later.
-        if rate(hosts, primary_of).0 > score {
+        if rate(places, primary_of).0 > score {
             primary_of.swap(first, second);
         }
     }
-    match rate(hosts, primary_of).0 {
-        0 => Affinity::Perfect,
-        score if score >= SAME_HOST_AS_PRIMARY_SCORE => Affinity::WithPrimary,
+    match rate(places, primary_of).0 {
+        Score::PERFECT => Affinity::Perfect,
+        Score { hosts: 0, .. } => Affinity::InOneZone,
+        Score { hosts, .. } if hosts >= SAME_HOST_AS_PRIMARY_SCORE => Affinity::WithPrimary,
         _ => Affinity::WithSibling,
     }
 }
 
-/// Rates the placement of replicas, where 0 is perfect. Also returns one badly placed replica of each bad group.
-fn rate(hosts: &[&str], primary_of: &[Option<usize>]) -> (usize, Vec<usize>) {
-    // For each host and shard, this has whether the primary is there, and the replicas that are there.
+/// The rating of a placement. Lower is better, and zones count first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Score {
+    /// The number of pairs of members of one shard in one zone.
+    zones: usize,
+    hosts: usize,
+}
+
+impl Score {
+    const PERFECT: Self = Self { zones: 0, hosts: 0 };
+}
+
+/// Rates the placement of replicas. Also returns badly placed replicas.
+fn rate(places: &[Place], primary_of: &[Option<usize>]) -> (Score, Vec<usize>) {
+    let mut score = Score::PERFECT;
+    let mut offenders = Vec::new();
+    for (has_primary, replicas) in crowds(places.iter().map(|place| &*place.machine), primary_of) {
+        score.hosts += if has_primary { SAME_HOST_AS_PRIMARY_SCORE * replicas.len() } else { replicas.len() };
+        offenders.extend(replicas.first());
+    }
+    if places.iter().any(|place| place.zone != places[0].zone) {
+        for (has_primary, replicas) in crowds(places.iter().map(|place| &*place.zone), primary_of) {
+            let members = replicas.len() + usize::from(has_primary);
+            score.zones += members * (members - 1) / 2;
+            offenders.extend(replicas);
+        }
+    }
+    (score, offenders)
+}
+
+/// Finds the members of one shard that have the same name, unless it is empty. Each crowd says whether it has the
+/// primary, and lists its replicas.
+fn crowds<'a>(names: impl Iterator<Item = &'a str>, primary_of: &[Option<usize>]) -> Vec<(bool, Vec<usize>)> {
     let mut groups: BTreeMap<(&str, usize), (bool, Vec<usize>)> = BTreeMap::new();
-    for (node, host) in hosts.iter().enumerate() {
-        let group = groups.entry((host, primary_of[node].unwrap_or(node))).or_default();
+    for (node, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
+        let group = groups.entry((name, primary_of[node].unwrap_or(node))).or_default();
         match primary_of[node] {
             None => group.0 = true,
             Some(_) => group.1.push(node),
         }
     }
-    let (mut score, mut offenders) = (0, Vec::new());
-    for (has_primary, replicas) in groups.values() {
-        if replicas.len() + usize::from(*has_primary) < 2 {
-            continue;
-        }
-        score += if *has_primary { SAME_HOST_AS_PRIMARY_SCORE * replicas.len() } else { replicas.len() };
-        offenders.extend(replicas.first());
-    }
-    (score, offenders)
+    groups
+        .into_values()
+        .filter(|(has_primary, replicas)| replicas.len() + usize::from(*has_primary) > 1)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// A name is a host. The part before a dot is its zone.
+    fn places(hosts: &[&str]) -> Vec<Place> {
+        hosts.iter().map(|host| Place::new(host.split_once('.').map_or("", |(zone, _)| zone), host)).collect()
+    }
+
     fn plan(hosts: &[&str], replicas: usize) -> CreatePlan {
-        plan_create(hosts, replicas, &mut fastrand::Rng::with_seed(1)).unwrap()
+        plan_create(&places(hosts), replicas, &mut fastrand::Rng::with_seed(1)).unwrap()
     }
 
     #[test]
@@ -224,9 +267,28 @@ mod tests {
         let hosts = ["a", "b", "c", "a", "b", "c", "a", "b", "c"];
         let mut primary_of: Vec<Option<usize>> =
             [None, None, None, Some(0), Some(1), Some(2), Some(0), Some(1), Some(2)].into();
-        let affinity = spread(&hosts, &mut primary_of, &mut fastrand::Rng::with_seed(7));
+        let affinity = spread(&places(&hosts), &mut primary_of, &mut fastrand::Rng::with_seed(7));
         assert_eq!(affinity, Affinity::Perfect);
-        assert_eq!(rate(&hosts, &primary_of).0, 0);
+        assert_eq!(rate(&places(&hosts), &primary_of).0, Score::PERFECT);
+    }
+
+    #[test]
+    fn primaries_and_members_are_spread_over_zones() {
+        let hosts = ["x.a", "x.b", "x.c", "y.a", "y.b", "y.c", "z.a", "z.b", "z.c"];
+        for seed in 0..50 {
+            let plan = plan_create(&places(&hosts), 2, &mut fastrand::Rng::with_seed(seed)).unwrap();
+            assert_eq!(plan.primaries.iter().map(|primary| primary.node).collect::<Vec<_>>(), [0, 3, 6]);
+            let zone_and_shard = |node: usize| (node / 3, plan.primary_of[node].unwrap_or(node));
+            assert_eq!(std::collections::BTreeSet::from_iter((0..9).map(zone_and_shard)).len(), 9, "{seed}");
+        }
+    }
+
+    #[test]
+    fn too_few_zones_still_separate_the_hosts() {
+        let hosts = ["x.a", "x.a", "x.a", "x.b", "x.b", "x.b", "y.a", "y.a", "y.a"];
+        assert_eq!(plan(&hosts, 2).affinity, Affinity::InOneZone);
+        let one_zone = plan(&["x.a", "x.b", "x.c", "x.d", "x.e", "x.f"], 1);
+        assert_eq!(one_zone, plan(&["a", "b", "c", "d", "e", "f"], 1));
     }
 
     #[test]
@@ -240,7 +302,7 @@ mod tests {
 
     #[test]
     fn too_few_nodes_are_refused() {
-        assert_eq!(plan_create(&["a"; 5], 1, &mut fastrand::Rng::with_seed(1)), Err(6));
-        assert_eq!(plan_create(&["a"; 2], 0, &mut fastrand::Rng::with_seed(1)), Err(3));
+        assert_eq!(plan_create(&places(&["a"; 5]), 1, &mut fastrand::Rng::with_seed(1)), Err(6));
+        assert_eq!(plan_create(&places(&["a"; 2]), 0, &mut fastrand::Rng::with_seed(1)), Err(3));
     }
 }

@@ -1,0 +1,89 @@
+//! Plans the failovers with which `rebalance` spreads the primaries over zones and machines.
+
+use super::slots::Transfer;
+use crate::layout::{Layout, Node, Role};
+use crate::spread::next_promotion;
+use shoal_protocol::cluster_nodes::ranges;
+use std::collections::BTreeSet;
+
+/// Returns the indexes of the replicas that replace their primaries after these transfers. A shard gets at most one
+/// failover, and only between two nodes that run Shoal.
+pub fn spreading(layout: &Layout, transfers: &[Transfer]) -> Vec<usize> {
+    let mut future = layout.clone();
+    for (index, node) in future.nodes.iter_mut().enumerate() {
+        node.progress.stays_replica = node.primary().is_some() && !may_lead(layout, node);
+        node.slots = slots_after(node, index, transfers);
+    }
+    // Each failover lowers the crowding, so this ends.
+    while let Some(replica) = next_promotion(&future).map(|replica| replica.id.clone()) {
+        promote(&mut future, &replica);
+    }
+    let is_promoted =
+        |index: &usize| layout.nodes[*index].primary().is_some() && future.nodes[*index].has_slots();
+    (0..layout.nodes.len()).filter(is_promoted).collect()
+}
+
+fn may_lead(layout: &Layout, replica: &Node) -> bool {
+    let primary = replica.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
+    let is_ready = replica.facts().is_some_and(|facts| {
+        facts.is_shoal && facts.link.as_ref().is_some_and(|link| link.is_up && link.may_take_over)
+    });
+    is_ready && !replica.progress.stays_replica && primary.is_some_and(|facts| facts.is_shoal)
+}
+
+fn slots_after(node: &Node, index: usize, transfers: &[Transfer]) -> Vec<(u16, u16)> {
+    let mut slots: BTreeSet<u16> = node.slots.iter().flat_map(|&(first, last)| first..=last).collect();
+    for transfer in transfers {
+        if transfer.source == index {
+            transfer.slots.iter().for_each(|slot| _ = slots.remove(slot));
+        } else if transfer.target == index {
+            slots.extend(&transfer.slots);
+        }
+    }
+    ranges(&Vec::from_iter(slots))
+}
+
+fn promote(layout: &mut Layout, replica: &str) {
+    let Some(old) = layout.node(replica).and_then(|node| layout.node(node.primary()?)).cloned() else {
+        return;
+    };
+    for node in &mut layout.nodes {
+        if node.id == replica {
+            node.role = Role::Primary;
+            node.slots.clone_from(&old.slots);
+        } else if node.id == old.id || node.primary() == Some(&old.id) {
+            node.role = Role::Replica(replica.to_owned());
+            node.slots.clear();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::findings::tests::layout;
+
+    const SHOAL: &str = "shoal_version:1\n";
+
+    #[test]
+    fn crowded_primaries_hand_over() {
+        assert_eq!(spreading(&layout("ba bc ca", SHOAL), &[]), [1]);
+        assert_eq!(spreading(&layout("ab ab bc", SHOAL), &[]).len(), 2);
+        for spread in ["ab bc ca", "aa aa aa"] {
+            assert_eq!(spreading(&layout(spread, SHOAL), &[]), [0; 0], "{spread}");
+        }
+    }
+
+    #[test]
+    fn only_willing_replicas_of_shoal_take_over() {
+        assert_eq!(spreading(&layout("ba bc ca", ""), &[]), [0; 0]);
+        assert_eq!(spreading(&layout("ba bc ca", &format!("{SHOAL}slave_priority:0")), &[]), [0; 0]);
+        assert_eq!(spreading(&layout("bA bC cA", SHOAL), &[]), [0; 0]);
+    }
+
+    #[test]
+    fn the_owners_after_the_transfers_count() {
+        let transfer = Transfer { source: 0, target: 2, slots: vec![0] };
+        assert_eq!(spreading(&layout("ba bc ca", SHOAL), &[transfer]), [0; 0]);
+    }
+}
