@@ -4,6 +4,7 @@
 mod cases;
 pub mod data;
 pub mod driver;
+pub mod fleet;
 
 pub use shoal_harness::*;
 

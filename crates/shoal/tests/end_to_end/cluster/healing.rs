@@ -1,97 +1,8 @@
 //! Clusters that found and heal themselves. `docs/healing.md` describes them.
 
-use crate::support::{Cluster, Kind, LATER, Server, Setup, directory, wait_for};
+use crate::support::fleet::{Fleet, SECRET};
+use crate::support::{Cluster, Kind, Server};
 use std::fs;
-use tempfile::TempDir;
-
-const SECRET: &str = "a-secret-of-20-bytes";
-const KEYS: usize = 200;
-
-/// Nodes that all include one file with `cluster-join`.
-struct Fleet {
-    cluster: Cluster,
-    setup: Setup,
-    _common: TempDir,
-}
-
-impl Fleet {
-    /// Prepares nodes in three zones. `cluster-join` names the first two.
-    fn prepare(count: usize, lines: &str) -> Self {
-        let common = directory().unwrap();
-        let path = common.path().join("join.conf");
-        let setup = Setup::shoal()
-            .conf(&format!(
-                "cluster-replace-after 1\ncluster-forget-after 2\n{lines}\ninclude {}",
-                path.display()
-            ))
-            .environment("SHOAL_CLUSTER_SECRET", SECRET);
-        let mut fleet = Self { cluster: Cluster { nodes: Vec::new() }, setup, _common: common };
-        (0..count).for_each(|_| fleet.prepare_node());
-        let addresses: Vec<String> = fleet.cluster.nodes.iter().take(2).map(Server::address).collect();
-        fs::write(path, format!("cluster-join {}\n", addresses.join(","))).unwrap();
-        fleet
-    }
-
-    /// Starts the nodes, and writes keys when they have reached their goal.
-    fn start(count: usize, lines: &str) -> Self {
-        let mut fleet = Self::prepare(count, lines);
-        fleet.cluster.nodes.iter_mut().for_each(Server::start);
-        fleet.wait_for_goal();
-        fleet.write_keys();
-        fleet
-    }
-
-    fn prepare_node(&mut self) {
-        let zone = format!("availability-zone zone-{}", self.cluster.nodes.len() % 3);
-        self.cluster.nodes.push(self.setup.clone().conf(&zone).prepare());
-    }
-
-    fn add_node(&mut self) {
-        self.prepare_node();
-        self.cluster.nodes.last_mut().unwrap().start();
-    }
-
-    fn call(&self, index: usize, line: &str) -> String {
-        self.cluster.nodes[index].call(&line.split(' ').collect::<Vec<_>>())
-    }
-
-    fn wait_for_detail(&self, index: usize, text: &str) {
-        let detail = || self.cluster.nodes[index].info("cluster", "cluster_goal_detail").unwrap_or_default();
-        wait_for(text, LATER, || detail().contains(text));
-    }
-
-    /// Waits until all running nodes are at the goal, and know only each other.
-    fn wait_for_goal(&self) {
-        let cluster = &self.cluster;
-        wait_for("the goal", LATER, || {
-            cluster.running().all(|index| {
-                let table = cluster.table(index);
-                cluster.nodes[index].info("cluster", "cluster_goal_state").as_deref() == Some("reached")
-                    && cluster.cluster_info(index, "cluster_state").as_deref() == Some("ok")
-                    && table.len() == cluster.running().count()
-                    && !table.iter().any(|line| line.has("noaddr"))
-            })
-        });
-    }
-
-    /// The numbers of primaries with slots, and of replicas.
-    fn roles(&self) -> (usize, usize) {
-        let table = self.cluster.table(self.cluster.running().next().unwrap());
-        let owners = table.iter().filter(|line| !line.slots.is_empty()).count();
-        (owners, table.iter().filter(|line| line.has("slave")).count())
-    }
-
-    fn write_keys(&self) {
-        let request = |number: usize| vec!["SET".to_owned(), format!("key:{number}"), number.to_string()];
-        self.cluster.write(&(0..KEYS).map(request).collect::<Vec<_>>());
-    }
-
-    fn assert_keys(&self) {
-        let found = self.cluster.contents(&["GET"]);
-        assert_eq!(found.len(), KEYS);
-        assert!(found.iter().all(|(key, (value, _))| *key == format!("key:{value}")), "{found:?}");
-    }
-}
 
 #[test]
 fn nodes_say_what_they_wait_for_and_found_one_cluster() {
@@ -184,7 +95,8 @@ fn a_cluster_adopts_the_directives_without_a_change() {
         (0..6).map(|_| Cluster::setup(Kind::Shoal).conf(&format!("cluster-secret {SECRET}\nappendonly yes")));
     let cluster = Cluster::start(setups.collect());
     cluster.join(3);
-    let mut fleet = Fleet { cluster, ..Fleet::prepare(0, "") };
+    let mut fleet = Fleet::prepare(0, "");
+    fleet.cluster = cluster;
     fleet.write_keys();
     assert!(fleet.call(0, "CLUSTER GOAL").starts_with("ERR This node has no goal"));
     let lines =
