@@ -111,7 +111,7 @@ fn alternate<'a>(nodes: impl IntoIterator<Item = usize>, group_of: impl Fn(usize
 }
 
 /// Gives each node an equal range. The arithmetic is that of `redis-cli`, in single precision.
-pub fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
+fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
     let slots_per_node = f32::from(SLOT_COUNT) / nodes.len() as f32;
     let mut primaries = Vec::with_capacity(nodes.len());
     let (mut first_slot, mut cursor) = (0, 0f32);
