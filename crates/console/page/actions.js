@@ -10,7 +10,7 @@ const JOB_LEVELS = { running: 'note', cancelling: 'warning', cancelled: 'warning
 
 const task = new Task();
 /** The choices in the forms. */
-const chosen = { by: 'slots', address: '', primary: '', delete: false };
+const chosen = { by: 'slots', address: '', primary: '', delete: false, shards: null, replicas: null };
 /** The plan that waits for the user's decision. */
 let plan = null;
 
@@ -38,7 +38,7 @@ export function render(overview) {
     task.isBusy && h('div.notice.note', { role: 'status' }, 'Asking the nodes…'),
     plan ? planCard() : job && !task.isBusy && jobCard(job),
     forms
-      ? h('fieldset.actions', { disabled: !allowed || isRunning(job) }, forms)
+      ? h('fieldset.actions', { disabled: !allowed || isRunning(job) }, overview.goal && goalForms(overview.goal), forms)
       : h('div.card', empty('Actions need a cluster, or the address of a Sentinel.')),
   ];
 }
@@ -60,6 +60,20 @@ function nodeAction(name, title, text, nodes, describe, ...fields) {
   const choices = node ? nodes.map((other) => [other.id, describe(other)]) : [['', 'No such node']];
   const parameters = node && { action: name, node: node.id, address: node.address, delete: chosen.delete };
   return action(title, text, parameters, select('Node', choices, node?.id ?? '', (id) => { chosen[name] = id; }), fields);
+}
+
+function goalForms(goal) {
+  const numberOf = (name) => chosen[name] ?? String(goal[name]);
+  const field = (name, label, min) => h('label', label,
+    input(label, numberOf(name), (value) => { chosen[name] = value; }, { type: 'number', min, required: true }));
+  return [
+    action('Change the goal', 'The nodes add or drain shards and replicas themselves. They undo other actions that conflict with the goal.',
+      { action: 'goal', shards: Number(numberOf('shards')), replicas: Number(numberOf('replicas')) },
+      field('shards', 'Shards', 1), field('replicas', 'Replicas', 0)),
+    goal.state === 'paused'
+      ? action('Resume the steps', 'Lets the nodes continue towards the goal.', { action: 'resume' })
+      : action('Pause the steps', 'Stops the automatic steps, for example during maintenance. Failovers continue.', { action: 'pause' }),
+  ];
 }
 
 function clusterForms(nodes) {

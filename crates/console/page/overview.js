@@ -4,7 +4,7 @@ import { charts } from './chart.js';
 import { h } from './dom.js';
 import { count, plural, sentence, time } from './format.js';
 import { nodeCard } from './node.js';
-import { button, card, empty, figure, scroller } from './parts.js';
+import { badge, button, card, empty, figure, scroller } from './parts.js';
 import { shardsCard, shardsOf } from './shards.js';
 import * as slots from './slots.js';
 
@@ -12,6 +12,7 @@ import * as slots from './slots.js';
 const FINDINGS_SHOWN = 4;
 const FORMS = { cluster: 'Cluster', sentinel: 'Sentinel group', server: 'Server' };
 const SIGNS = { ok: '✓', warning: '!', critical: '✕' };
+const GOAL_LEVELS = { reached: 'ok', working: 'note', waiting: 'warning', paused: 'warning' };
 
 let showsAllFindings = false;
 
@@ -21,6 +22,8 @@ export function render(overview) {
   const shards = shardsOf(overview);
   return [
     health(overview),
+    overview.goal && goalCard(overview.goal),
+    overview.domains.length > 0 && domainsCard(overview),
     charts(overview.history),
     h('div.columns', shardsCard(overview, shards), overview.form === 'cluster' && slots.slotsCard(shards)),
     nodeCard(overview),
@@ -46,6 +49,20 @@ export function health({ state, findings, nodes, totals, form, address }) {
     findings.length > 0 && h('ul.findings.dotted',
       findings.slice(0, showsAllFindings ? undefined : FINDINGS_SHOWN).map(finding),
       hidden > 0 && h('li', button(`Show ${hidden} more`, () => { showsAllFindings = true; }, { class: 'link' }))));
+}
+
+function goalCard({ shards, replicas, state, detail }) {
+  return card('Goal', badge(GOAL_LEVELS[state], state),
+    h('div.padded', h('strong', `${plural(shards, 'shard')} with ${plural(replicas, 'replica')} each.`), ' ', h('span.muted', detail)));
+}
+
+/** Answers which machine or zone the cluster can lose. */
+function domainsCard({ domains, losses }) {
+  const domain = ({ kind, name, nodes, lost, reason }) => h('li', { class: lost ? 'critical' : reason ? 'warning' : 'ok' },
+    h('strong', `${kind} ${name}`), ' ',
+    h('span.muted', `with ${plural(nodes.length, 'node')} ${lost ? 'is lost' : reason ? `is needed: without it, ${reason}` : 'can be lost'}.`));
+  return card('Machines and zones', h('span.muted', losses.join(' ')),
+    scroller('List of machines and zones', h('ul.findings.dotted', domains.map(domain))));
 }
 
 function events(overview) {

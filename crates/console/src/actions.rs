@@ -165,6 +165,7 @@ fn read_change(parameters: &Json) -> Option<(Change, String)> {
     let text = |name: &str| parameters[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
     // The page sends the address beside an id, because people know nodes by their addresses.
     let title = |verb: &str| Some(format!("{verb} {}", text("address").or_else(|| text("node"))?));
+    let pausing = |is_paused| Change::Goal { shards: None, replicas: None, is_paused: Some(is_paused) };
     Some(match parameters["action"].as_str()? {
         "rebalance" => (Change::Rebalance { by: text("by")? }, format!("Rebalance by {}", text("by")?)),
         "drain" => {
@@ -174,6 +175,14 @@ fn read_change(parameters: &Json) -> Option<(Change, String)> {
         "remove" => (Change::Remove { node: text("node")? }, title("Remove")?),
         "failover" => (Change::Failover { replica: text("node")? }, title("Fail over to")?),
         "group-failover" => (Change::GroupFailover { name: text("node")? }, title("Fail over")?),
+        "goal" => {
+            let shards = parameters["shards"].as_i64().filter(|shards| *shards > 0)?;
+            let replicas = parameters["replicas"].as_i64().filter(|replicas| *replicas >= 0)?;
+            let change = Change::Goal { shards: Some(shards), replicas: Some(replicas), is_paused: None };
+            (change, "Change the goal".to_owned())
+        }
+        "pause" => (pausing(true), "Pause the steps".to_owned()),
+        "resume" => (pausing(false), "Resume the steps".to_owned()),
         _ => return None,
     })
 }

@@ -3,6 +3,7 @@
 use super::client::{Cluster, Member};
 use super::control::Control;
 use super::costs::{Measure, measure_at};
+use super::goal::{self, GoalChange};
 use super::node::Node;
 use super::{atomic_moves, check, drain, failover, membership, plan, report};
 use crate::access::Access;
@@ -32,6 +33,8 @@ pub enum Change {
     Failover { replica: String },
     /// Lets the Sentinels replace the primary of the group with this name.
     GroupFailover { name: String },
+    /// Changes the goal of a cluster whose nodes have `cluster-join`. `None` keeps a part as it is.
+    Goal { shards: Option<i64>, replicas: Option<i64>, is_paused: Option<bool> },
 }
 
 /// The steps of a change, and the state for which they were planned.
@@ -56,6 +59,7 @@ impl Change {
             Self::Add { .. } => "add-node",
             Self::Remove { .. } => "del-node",
             Self::Failover { .. } | Self::GroupFailover { .. } => "failover",
+            Self::Goal { .. } => "goal",
         }
     }
 
@@ -76,6 +80,10 @@ impl Change {
                 &[address, entry]
             }
             Self::Remove { node } => &[entry, node],
+            &Self::Goal { shards, replicas, is_paused } => {
+                cluster.goal = GoalChange { shards, replicas, is_paused, leaving: None };
+                &[entry]
+            }
             Self::Failover { .. } | Self::GroupFailover { .. } => &[entry],
         };
         words.iter().map(|word| Vec::from(*word)).collect()
@@ -115,6 +123,7 @@ impl Access {
             Change::GroupFailover { name } => {
                 Ok((Layout::new(), vec![failover::plan_group(self, entry, name)?]))
             }
+            Change::Goal { .. } => Ok((Layout::new(), goal::plan(entry, &options.cluster.goal, &options)?)),
             Change::Failover { replica } => {
                 let cluster = super::load(&arguments, &options)?;
                 Ok((layout(&cluster), vec![failover::plan(&cluster, member(&cluster, replica)?)?]))
@@ -174,6 +183,8 @@ impl Access {
                 let replica = member(&cluster, replica)?;
                 failover::run(&mut cluster, replica, options)
             }
+            // The nodes change the layout themselves, and a pause must work meanwhile.
+            Change::Goal { .. } => goal::run(&plan.entry, &options.cluster.goal, options),
             Change::Add { .. } => unchanged().and_then(|_| membership::add_node(arguments, options)),
             Change::Remove { .. } => unchanged().and_then(|_| membership::del_node(arguments, options)),
             Change::Rebalance { .. } | Change::Drain { .. } => {

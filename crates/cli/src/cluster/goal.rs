@@ -13,6 +13,7 @@ use crate::options::Options;
 use serde_json::json;
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::GoalReport;
+use shoal_planner::plans::step::{Action, PlannedStep, Risk};
 use shoal_protocol::value::Value;
 use std::time::Duration;
 
@@ -53,8 +54,7 @@ pub(super) fn run(entry: &str, change: &GoalChange, options: &Options) -> Step<i
     if waits && change.is_paused == Some(true) {
         fail!("[ERR] A paused cluster takes no steps. Leave out --cluster-pause or --cluster-wait.");
     }
-    let Some((host, port, _)) = parse_address(entry) else { fail!("Invalid address format: {entry}") };
-    let mut contact = Contact::new(Address::Tcp { host, port }, options);
+    let mut contact = Contact::new(entry, options)?;
     let deadline = Deadline::of_wait(options);
     let mut is_changed = false;
     let mut shown = String::new();
@@ -83,6 +83,39 @@ pub(super) fn run(entry: &str, change: &GoalChange, options: &Options) -> Step<i
     }
 }
 
+/// The differences between the present goal and the changed one, except for leaving nodes.
+pub(super) fn plan(entry: &str, change: &GoalChange, options: &Options) -> Step<Vec<PlannedStep>> {
+    let goal = match Contact::new(entry, options)?.status() {
+        Ok(status) => status.goal,
+        Err(Setback::Passing(cause) | Setback::Lasting(cause)) => fail!("[ERR] {cause}"),
+    };
+    let step = |text, risk, why| PlannedStep::new(Action::SetGoal, text, risk, why);
+    let mut steps = Vec::new();
+    if let Some(shards) = change.shards.filter(|shards| *shards != goal.shards) {
+        let text = format!("change the number of shards from {} to {shards}", goal.shards);
+        steps.push(match shards > goal.shards {
+            true => step(text, Risk::Low, "slots move as soon as there are enough spares"),
+            false => step(text, Risk::Medium, "the remaining shards need the memory for all keys"),
+        });
+    }
+    if let Some(replicas) = change.replicas.filter(|replicas| *replicas != goal.replicas) {
+        let text = format!("change the number of replicas per shard from {} to {replicas}", goal.replicas);
+        steps.push(match replicas > goal.replicas {
+            true => step(text, Risk::Low, "spares copy the data of the primaries"),
+            false => step(text, Risk::Medium, "each key has fewer copies"),
+        });
+    }
+    if let Some(is_paused) = change.is_paused.filter(|is_paused| *is_paused != (goal.state == "paused")) {
+        steps.push(match is_paused {
+            true => step("pause the automatic steps".into(), Risk::Medium, "no spare replaces a lost node"),
+            false => {
+                step("resume the automatic steps".into(), Risk::Low, "the nodes continue towards the goal")
+            }
+        });
+    }
+    Ok(steps)
+}
+
 /// The reason why a question got no answer.
 #[derive(Debug, PartialEq, Eq)]
 enum Setback {
@@ -103,8 +136,10 @@ struct Contact<'a> {
 }
 
 impl<'a> Contact<'a> {
-    fn new(entry: Address, options: &'a Options) -> Self {
-        Self { entry, others: Vec::new(), failures: 0, connection: None, options }
+    fn new(entry: &str, options: &'a Options) -> Step<Self> {
+        let Some((host, port, _)) = parse_address(entry) else { fail!("Invalid address format: {entry}") };
+        let entry = Address::Tcp { host, port };
+        Ok(Self { entry, others: Vec::new(), failures: 0, connection: None, options })
     }
 
     /// Sends the change unless it `is_changed` already. Returns the state of the goal.

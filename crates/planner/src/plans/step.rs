@@ -28,6 +28,8 @@ pub enum Action {
     /// Moves the keys of an open slot back to its owner.
     MoveKeys,
     ChooseOwner,
+    /// Changes the goal. The nodes choose the further steps.
+    SetGoal,
 }
 
 impl Action {
@@ -49,6 +51,7 @@ impl Action {
             Self::Close => "close",
             Self::MoveKeys => "move-keys",
             Self::ChooseOwner => "choose-owner",
+            Self::SetGoal => "set-goal",
         }
     }
 }

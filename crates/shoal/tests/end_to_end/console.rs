@@ -4,6 +4,7 @@ mod actions;
 mod browser;
 mod crowd;
 mod data;
+mod goal;
 mod page;
 mod program;
 mod server;

@@ -42,7 +42,7 @@ fn finished_job(console: &Console) -> Json {
 }
 
 #[track_caller]
-fn carry_out(console: &Console, action: &Json) -> Json {
+pub fn carry_out(console: &Console, action: &Json) -> Json {
     let plan = start(console, action);
     let job = finished_job(console);
     assert_eq!(job["state"], "done", "{job}");
