@@ -129,6 +129,11 @@ pub fn next<'a>(goal: &Goal, layout: &'a Layout) -> Next<'a> {
         .unwrap_or(Next::Reached)
 }
 
+/// The primaries of the shards that stay. They share the slots in the end.
+pub fn wanted_primaries<'a>(goal: &Goal, layout: &'a Layout) -> Vec<&'a Node> {
+    Shards::new(goal, layout).wanted.iter().map(|shard| shard.primary).collect()
+}
+
 /// Whether a primary with slots has fewer running members than the goal asks for.
 pub fn lacks_members(goal: &Goal, layout: &Layout) -> bool {
     Shards::new(goal, layout).owners().any(|shard| shard.running().count() < goal.members())
