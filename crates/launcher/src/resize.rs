@@ -117,7 +117,7 @@ impl Change<'_, '_> {
     /// Carries out the next step, and returns it.
     fn advance(&mut self, is_balanced: bool) -> Result<Option<Step>, Failure> {
         let views = self.settle()?;
-        let Some(step) = steps::next(&self.plan.goal(), &members(&views), is_balanced) else {
+        let Some(step) = steps::next(&self.plan.goal(), &members(&views), is_balanced)? else {
             return Ok(None);
         };
         match step {

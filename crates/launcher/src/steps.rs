@@ -1,11 +1,12 @@
-//! Chooses the next step towards another number of nodes. This module has no side effects.
+//! Translates the planner's next step into the work of `shoal up --nodes`. This module has no side effects.
 //!
 //! The nodes with the highest ports leave, whatever their roles are. A step depends only on the present roles and slots. So
 //! a change continues after an interruption or a failover.
 
-use std::cmp::Reverse;
-
 use super::plan::Plan;
+use shoal_planner::steps::wanted_primaries;
+use shoal_planner::{self as planner, Goal, Layout, Next, Node, Role};
+use shoal_protocol::slot::SLOT_COUNT;
 
 /// A node of the cluster. Its port is its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,83 +36,82 @@ pub(super) enum Step {
     Remove(u16),
 }
 
-/// Returns the next step, or `None` if the cluster matches `goal`. `members` are sorted by port. `is_balanced` tells whether
+/// Returns the next step, or `None` if the cluster matches `plan`. `members` are sorted by port. `is_balanced` tells whether
 /// a [`Step::Balance`] has succeeded.
-pub(super) fn next(goal: &Plan, members: &[Member], is_balanced: bool) -> Option<Step> {
-    let layout = Layout::new(goal, members);
-    layout
-        .find_primary()
-        .or_else(|| layout.place_replica())
-        .or_else(|| layout.balance(is_balanced))
-        .or_else(|| members.last().filter(|last| !goal.has(last.port)).map(|last| Step::Remove(last.port)))
+///
+/// # Errors
+/// The planner's reason why no step is possible.
+pub(super) fn next(plan: &Plan, members: &[Member], is_balanced: bool) -> Result<Option<Step>, String> {
+    let leaving = members.iter().map(|member| member.port).filter(|port| !plan.has(*port));
+    let goal = Goal {
+        shards: plan.primaries().into(),
+        replicas: plan.replicas.into(),
+        leaving: leaving.clone().map(|port| port.to_string()).collect(),
+        uses_all_nodes: true,
+        ..Goal::default()
+    };
+    let mut layout = layout(members);
+    // A released replica keeps its primary until it has its next task. That saves a reset.
+    while let Next::Step(planner::Step::Release(replica), _) = planner::next(&goal, &layout) {
+        let id = replica.id.clone();
+        layout.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.role = Role::Primary);
+    }
+    let owners: Vec<u16> = wanted_primaries(&goal, &layout).into_iter().map(port_of).collect();
+    let follower =
+        |port| members.iter().find(|member| member.primary == Some(port)).map(|member| member.port);
+    Ok(Some(match planner::next(&goal, &layout) {
+        Next::Step(planner::Step::Promote(replica), _) => Step::Promote(port_of(replica)),
+        Next::Step(planner::Step::Replicate { replica, primary }, _) => {
+            let replica = follower(port_of(replica)).unwrap_or(port_of(replica));
+            let primary = port_of(primary);
+            detach(members, &[primary]).unwrap_or(Step::Replicate { replica, primary })
+        }
+        Next::Step(planner::Step::MoveSlots { .. }, _) => balance(members, &owners),
+        Next::Step(step, _) => return Err(format!("`shoal up` cannot take this step: {step}")),
+        Next::Wait(obstacle) => return Err(obstacle.to_string().trim_end_matches('.').to_owned()),
+        Next::Reached if !is_balanced => balance(members, &owners),
+        Next::Reached => match leaving.max() {
+            Some(last) => (follower(last).zip(owners.first()))
+                .map_or(Step::Remove(last), |(replica, &primary)| Step::Replicate { replica, primary }),
+            None => return Ok(None),
+        },
+    }))
 }
 
-struct Layout<'a> {
-    goal: &'a Plan,
-    members: &'a [Member],
-    /// The primaries that own the slots in the end.
-    owners: Vec<Member>,
+/// The id of a node is its port. Each owner gets an equal share, so a move does not change the choice of shards.
+fn layout(members: &[Member]) -> Layout {
+    let owners = members.iter().filter(|member| member.has_slots).count();
+    let bound = |rank: usize| (rank * usize::from(SLOT_COUNT)).div_ceil(owners) as u16;
+    let mut shares = (0..owners).map(|rank| (bound(rank), bound(rank + 1) - 1));
+    let node = |member: &Member| Node {
+        id: member.port.to_string(),
+        address: format!("127.0.0.1:{}", member.port),
+        role: Role::following(member.primary.map(|port| port.to_string()).as_deref()),
+        slots: shares.by_ref().take(member.has_slots.into()).collect(),
+        ..Node::default()
+    };
+    Layout { nodes: members.iter().map(node).collect(), ..Layout::default() }
 }
 
-impl<'a> Layout<'a> {
-    fn new(goal: &'a Plan, members: &'a [Member]) -> Self {
-        let mut layout = Self { goal, members, owners: Vec::new() };
-        let mut owners: Vec<Member> = layout.staying().filter(|member| member.primary.is_none()).collect();
-        owners.sort_by_key(|owner| Reverse((owner.has_slots, layout.replicas(owner.port).count())));
-        owners.truncate(goal.primaries().into());
-        layout.owners = owners;
-        layout
-    }
+fn port_of(node: &Node) -> u16 {
+    node.id.parse().unwrap_or_default()
+}
 
-    /// Prefers a failover, because it moves no keys.
-    fn find_primary(&self) -> Option<Step> {
-        let wanted = usize::from(self.goal.primaries());
-        if self.owners.iter().filter(|owner| owner.has_slots).count() == wanted {
-            return None;
-        }
-        let leaving = self.members.iter().filter(|member| member.has_slots && !self.goal.has(member.port));
-        if let Some(heir) = leaving.flat_map(|primary| self.replicas(primary.port)).next() {
-            return Some(Step::Promote(heir));
-        }
-        let shards = self.members.iter().map(|member| self.replicas(member.port).collect::<Vec<_>>());
-        let spare = shards.max_by_key(Vec::len)?.pop()?;
-        (self.owners.len() < wanted).then_some(Step::Detach(spare))
-    }
+/// The step for the first of these future primaries that is still a replica.
+fn detach(members: &[Member], ports: &[u16]) -> Option<Step> {
+    let replica = members.iter().find(|member| ports.contains(&member.port) && member.primary.is_some())?;
+    Some(Step::Detach(replica.port))
+}
 
-    /// Gives a spare node to the owner with the fewest replicas. A primary with slots keeps the replicas that it needs.
-    fn place_replica(&self) -> Option<Step> {
-        let count = |port: &u16| self.replicas(*port).count();
-        let owners = || self.owners.iter().map(|owner| owner.port);
-        let (poorest, richest) = (owners().min_by_key(count)?, owners().max_by_key(count)?);
-        let idle = || self.others().filter(|other| !other.has_slots);
-        let follows_idle = |member: &&Member| idle().any(|idle| member.primary == Some(idle.port));
-        let has_surplus = count(&richest) > usize::from(self.goal.replicas).max(count(&poorest) + 1);
-        let replica = (self.members.iter().find(follows_idle).map(|member| member.port))
-            .or_else(|| idle().map(|idle| idle.port).find(|port| self.goal.has(*port)))
-            .or_else(|| self.replicas(richest).last().filter(|_| has_surplus))?;
-        Some(Step::Replicate { replica, primary: poorest })
-    }
-
-    fn balance(&self, is_balanced: bool) -> Option<Step> {
-        let has_empty_target = self.owners.iter().any(|owner| !owner.has_slots);
-        let is_needed = !is_balanced || has_empty_target || self.others().any(|other| other.has_slots);
-        let drained = self.others().map(|other| other.port).collect();
-        is_needed.then_some(Step::Balance { drained, has_empty_target })
-    }
-
-    fn staying(&self) -> impl Iterator<Item = Member> {
-        self.members.iter().copied().filter(|member| self.goal.has(member.port))
-    }
-
-    /// The replicas of a node that stay in the cluster.
-    fn replicas(&self, port: u16) -> impl Iterator<Item = u16> {
-        self.staying().filter(move |member| member.primary == Some(port)).map(|member| member.port)
-    }
-
-    /// The primaries that are not among the owners.
-    fn others(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(|member| member.primary.is_none() && !self.owners.contains(member))
-    }
+/// The manager makes all moves of the planner together.
+fn balance(members: &[Member], owners: &[u16]) -> Step {
+    let primaries = members.iter().filter(|member| member.primary.is_none());
+    let (targets, others): (Vec<&Member>, Vec<_>) =
+        primaries.partition(|member| owners.contains(&member.port));
+    detach(members, owners).unwrap_or_else(|| Step::Balance {
+        drained: others.iter().map(|other| other.port).collect(),
+        has_empty_target: targets.iter().any(|target| !target.has_slots),
+    })
 }
 
 #[cfg(test)]
@@ -171,6 +171,7 @@ mod tests {
         let mut steps = Vec::new();
         while let Some(step) =
             next(&goal, &members, steps.iter().any(|step| matches!(step, Step::Balance { .. })))
+                .unwrap_or_else(|error| panic!("{first:?} to {nodes}: {error}"))
         {
             apply(&step, &mut members);
             steps.push(step);
@@ -193,12 +194,12 @@ mod tests {
     fn a_new_primary_gets_its_replica_before_its_slots() {
         let expected = |replica, primary| [Step::Replicate { replica, primary }, balance(&[], true)];
         assert_eq!(walk(members("P P P 1 2 3 - -"), 8, 1), expected(8, 7));
-        assert_eq!(walk(members("P P P 1 2 3 1 -"), 8, 1), expected(7, 8));
+        assert_eq!(walk(members("P P P 1 2 3 1 -"), 8, 1), expected(4, 8));
     }
 
     #[test]
     fn a_shard_gets_its_new_replica_before_the_old_one_leaves() {
-        let replicate = Step::Replicate { replica: 5, primary: 3 };
+        let replicate = Step::Replicate { replica: 4, primary: 3 };
         let expected = [balance(&[4], false), replicate, Step::Remove(8), Step::Remove(7)];
         assert_eq!(walk(members("P P P P 1 2 3 4"), 6, 1), expected);
     }
