@@ -1,7 +1,6 @@
 //! Standard output and standard error.
 
-use std::cell::RefCell;
-use std::fmt::{Arguments, Write as _};
+use std::fmt::Arguments;
 use std::io::{IsTerminal, Write, stderr, stdin, stdout};
 
 /// Writes to standard output, formatted as by `format!`. Does not add a line end.
@@ -15,38 +14,13 @@ macro_rules! err {
 }
 pub(crate) use {err, out};
 
-thread_local! {
-    /// The captured output of this thread, one entry per active capture. The innermost capture is last.
-    static CAPTURED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
-}
-
-/// Keeps what this thread prints, on either stream, until [`end_capture`].
-pub(crate) fn capture() {
-    CAPTURED.with_borrow_mut(|captured| captured.push(String::new()));
-}
-
-/// Ends the innermost capture and returns its output.
-pub(crate) fn end_capture() -> String {
-    CAPTURED.with_borrow_mut(Vec::pop).unwrap_or_default()
-}
-
-fn is_captured(text: Arguments<'_>) -> bool {
-    CAPTURED.with_borrow_mut(|captured| captured.last_mut().is_some_and(|kept| kept.write_fmt(text).is_ok()))
-}
-
 /// Writes formatted text to standard output.
 pub(crate) fn write_out(text: Arguments<'_>) {
-    if is_captured(text) {
-        return;
-    }
     end_if_closed(stdout().lock().write_fmt(text));
 }
 
 /// Writes bytes to standard output.
 pub(crate) fn write_out_bytes(bytes: &[u8]) {
-    if is_captured(format_args!("{}", String::from_utf8_lossy(bytes))) {
-        return;
-    }
     end_if_closed(stdout().lock().write_all(bytes));
 }
 
@@ -57,9 +31,6 @@ pub(crate) fn flush() {
 
 /// Writes a line to standard error. A failure is ignored, because no other place could report it.
 pub(crate) fn write_error_line(text: Arguments<'_>) {
-    if is_captured(format_args!("{text}\n")) {
-        return;
-    }
     let mut stderr = stderr().lock();
     let _ = stderr.write_fmt(text).and_then(|()| stderr.write_all(b"\n"));
 }

@@ -1,4 +1,4 @@
-//! The client, the benchmark and the cluster manager.
+//! The client, the benchmark and the command line of the cluster manager.
 //!
 //! | module | concern |
 //! |---|---|
@@ -8,8 +8,8 @@
 //! | `repl` | the prompt: history, completion, hints, help |
 //! | `sentinel` | the primary of a group, from its Sentinels |
 //! | `modes` | what the client does instead of running commands, one file per mode |
-//! | `cluster` | the manager: check -> plan -> execute, of which the plan is pure |
-//! | `access` | connections and the manager for other programs, such as the console |
+//! | `cluster` | the command line and the terminal of `shoal-manager` |
+//! | `access` | the connection options for other programs, such as the console |
 //! | `benchmark` | the load generator |
 //!
 //! The options and the output are those of `redis-cli` and `redis-benchmark` 7.0, which scripts parse.
@@ -31,10 +31,7 @@ mod text;
 mod tls;
 mod uri;
 
-pub use access::Access;
-pub use cluster::change::{Change, Plan};
-pub use cluster::control::Control;
-pub use cluster::health::{domains_json, goal_json};
+pub use access::AccessOptions;
 pub use text::command_of;
 
 use crate::console::out;
@@ -82,7 +79,7 @@ fn version() -> String {
 fn run(arguments: &[Vec<u8>]) -> Step<i32> {
     let (mut options, command) = options::parse(arguments)?;
     ask_for_password(&mut options)?;
-    if options.cluster.command.is_some() {
+    if options.cluster_command.is_some() {
         return cluster::run(&options);
     }
     if let Some(mode) = options.mode() {

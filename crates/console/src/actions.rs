@@ -9,8 +9,8 @@ use crate::http::Refusal;
 use crate::survey::{Level, Watch, now_ms};
 use hyper::StatusCode;
 use serde_json::{Value as Json, json};
-use shoal_cli::{Access, Change, Control, Plan};
 use shoal_client::{io_error_text, wait_for};
+use shoal_manager::{Access, Change, Control, Plan};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ impl Actions {
         let (change, title) = read_change(parameters).ok_or_else(unknown)?;
         let entry =
             self.watch.survey().lead().map(str::to_owned).ok_or_else(|| "No node answers.".to_owned())?;
-        let plan = self.access.plan(&entry, change)?;
+        let plan = self.access.plan(&entry, change).map_err(|error| error.to_string())?;
         let mut shown = plan.to_json();
         let mut state = self.idle_state()?;
         state.number += 1;
@@ -98,7 +98,9 @@ impl Actions {
         };
         let job = Job { title, plan: Arc::new(plan), control: Control::default(), outcome: None };
         let (actions, plan, control) = (Arc::clone(self), Arc::clone(&job.plan), job.control.clone());
-        let work = move || actions.finish(actions.access.carry_out(&plan, &control));
+        let work = move || {
+            actions.finish(actions.access.carry_out(&plan, &control).map_err(|error| error.to_string()));
+        };
         std::thread::Builder::new()
             .name("action".to_owned())
             .spawn(work)

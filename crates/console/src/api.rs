@@ -7,7 +7,7 @@ use crate::survey::{Watch, now_ms};
 use crate::{diagnosis, keys};
 use hyper::StatusCode;
 use serde_json::{Value as Json, json};
-use shoal_cli::Access;
+use shoal_manager::Access;
 use std::sync::Arc;
 
 pub(crate) struct Api {

@@ -3,7 +3,7 @@
 //! ```text
 //!   page ──HTTP──▶ http ──▶ guard ──▶ api ──┬──▶ survey ◀── status        one thread asks each node every second
 //!                    │                      ├──▶ diagnosis, keys          ask the nodes when the page asks
-//!                    ▼                      └──▶ actions ──▶ the manager of `shoal-cli`
+//!                    ▼                      └──▶ actions ──▶ `shoal-manager`
 //!                  files
 //! ```
 //! The console is an ordinary client of the servers. It keeps its charts and events in memory, and writes no file.

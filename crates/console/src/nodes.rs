@@ -1,8 +1,8 @@
 //! The connections of the console to the nodes.
 
 use serde_json::{Value as Json, json};
-use shoal_cli::Access;
 use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_manager::Access;
 use shoal_protocol::cluster_nodes::parse_address;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;

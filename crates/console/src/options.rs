@@ -1,7 +1,8 @@
 //! The command lines of `shoal console` and `shoal status ADDRESS`.
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use shoal_cli::Access;
+use shoal_cli::AccessOptions;
+use shoal_manager::Access;
 use shoal_protocol::cluster_nodes::parse_address;
 use std::ffi::OsString;
 
@@ -52,20 +53,20 @@ fn flag(name: &'static str) -> Arg {
 }
 
 fn parse(command: Command, arguments: Vec<OsString>) -> Result<(ArgMatches, Target), i32> {
-    let (connection, others) = Access::split(arguments);
+    let (connection, others) = AccessOptions::split(arguments);
     let address = Arg::new("ADDRESS")
         .required(true)
         .value_parser(check_address)
         .help("Any node, Sentinel or server, as host:port or as a redis:// or rediss:// URL");
-    let command = command.arg(address).after_help(Access::HELP).no_binary_name(true);
+    let command = command.arg(address).after_help(AccessOptions::HELP).no_binary_name(true);
     let matches = command.try_get_matches_from(others).map_err(|error| {
         let _ = error.print();
         error.exit_code()
     })?;
     let address = matches.get_one::<String>("ADDRESS").cloned().unwrap_or_default();
     let url = Some(address.as_str()).filter(|address| is_url(address));
-    let access = Access::new(connection, url)?;
-    let address = if url.is_some() { access.address().to_string() } else { address };
+    let (access, of_url) = AccessOptions::apply(connection, url)?;
+    let address = if url.is_some() { of_url.to_string() } else { address };
     Ok((matches, Target { address, access }))
 }
 

@@ -9,7 +9,7 @@ use super::directory::DataDirectory;
 use super::group::NAME;
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport};
-use shoal_cli::{domains_json, goal_json};
+use shoal_manager::{domains_json, goal_json};
 use shoal_protocol::cluster_nodes::range_texts;
 
 /// The columns that only a cluster has: the slots and the id.

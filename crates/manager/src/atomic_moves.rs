@@ -6,16 +6,15 @@
 //!     └────── one cannot, or refuses ───────▶ slot by slot ────────▶ done
 //! ```
 
-use super::client::{CallError, Cluster};
-use super::costs;
-use super::log::abort;
-use super::moving::MoveOptions;
-use super::node::ranges;
-use super::progress::Progress;
-use super::timeouts::Deadline;
-use crate::console::out;
-use crate::exit::Step;
+use crate::client::{CallError, Cluster};
+use crate::costs;
+use crate::error::{Step, abort};
+use crate::moving::MoveOptions;
+use crate::node::ranges;
+use crate::operator::{self, Unit, out};
 use crate::options::Options;
+use crate::progress::Progress;
+use crate::timeouts::Deadline;
 use shoal_planner::plans::slots::Transfer;
 use shoal_planner::plans::step;
 use shoal_protocol::value::Value;
@@ -41,7 +40,7 @@ fn shown(ranges: &[(u16, u16)]) -> String {
 
 /// Called for each finished transfer. The flag is true if the slots moved at once. Slots that moved one by one have already
 /// been printed.
-pub(super) type Done<'a> = &'a mut dyn FnMut(&Cluster, &Transfer, bool);
+pub(crate) type Done<'a> = &'a mut dyn FnMut(&Cluster, &Transfer, bool);
 
 /// The state of a batch.
 enum Stage {
@@ -59,7 +58,7 @@ struct Reached {
 }
 
 /// Moves all batches. Calls `done` for each finished batch, in any order.
-pub(super) fn carry_out(
+pub(crate) fn carry_out(
     cluster: &mut Cluster,
     batches: &[Transfer],
     moving: MoveOptions,
@@ -67,31 +66,15 @@ pub(super) fn carry_out(
     done: Done<'_>,
 ) -> Step {
     cluster.prepare_moves(batches)?;
-    let register =
-        || signal_hook::flag::register(signal_hook::consts::SIGINT, options.cluster.control.flag());
-    let registered = (!options.cluster.is_embedded).then(register);
-    let outcome = run(cluster, batches, moving, options, done);
-    if let Some(Ok(id)) = registered {
-        signal_hook::low_level::unregister(id);
-    }
-    outcome
-}
-
-fn run(
-    cluster: &mut Cluster,
-    batches: &[Transfer],
-    moving: MoveOptions,
-    options: &Options,
-    done: Done<'_>,
-) -> Step {
+    let _caught = operator::current().and_then(|operator| operator.catch_interruptions(&options.control));
     let able: Vec<bool> = (0..cluster.members.len()).map(|index| can_move_at_once(cluster, index)).collect();
     let mut stages: Vec<Stage> = batches.iter().map(|_| Stage::Waiting).collect();
-    let all = batches.iter().map(|batch| batch.slots.len()).sum();
-    let progress = Progress::of_slots("Moving", all, options);
+    let all = batches.iter().map(|batch| batch.slots.len() as u64).sum();
+    let progress = Progress::new("Moving", Unit::Slots, Some(all), options);
     while stages.iter().any(|stage| !matches!(stage, Stage::Done)) {
-        if options.cluster.control.is_cancelled() {
+        if options.control.is_cancelled() {
             cancel(cluster, batches, &stages);
-            abort!("*** Interrupted: the running migrations were cancelled.\n");
+            abort!(Cancelled: "*** Interrupted: the running migrations were cancelled.");
         }
         for (index, batch) in batches.iter().enumerate() {
             if !matches!(stages[index], Stage::Waiting) {
@@ -231,7 +214,7 @@ fn look(
         *sign_of_life = sign;
         *since = Instant::now();
     }
-    let limit = Duration::from_millis(options.cluster.timeout_ms.try_into().unwrap_or(u64::MAX));
+    let limit = Duration::from_millis(options.timeout_ms.try_into().unwrap_or(u64::MAX));
     if since.elapsed() > limit {
         return complain(cluster, batch.source, "the migration makes no progress");
     }
@@ -247,8 +230,8 @@ fn one_by_one(
 ) -> Step {
     costs::require_room(cluster, batch)?;
     for &slot in &batch.slots {
-        if options.cluster.control.is_cancelled() {
-            abort!("*** Interrupted: slot {slot} and the remaining slots have not moved.\n");
+        if options.control.is_cancelled() {
+            abort!(Cancelled: "*** Interrupted: slot {slot} and the remaining slots have not moved.");
         }
         let mut move_one = || cluster.move_slot(slot, batch.source, batch.target, moving, options);
         // The line of a slot gets a dot for each key, so the bar must not interrupt it.
@@ -323,7 +306,7 @@ fn wait_for_agreement(cluster: &mut Cluster, batches: &[Transfer], options: &Opt
 }
 
 /// Moves all batches. If `verbose`, prints a line per slot, also for slots that move at once.
-pub(super) fn move_all(
+pub(crate) fn move_all(
     cluster: &mut Cluster,
     batches: &[Transfer],
     verbose: bool,
@@ -339,7 +322,7 @@ pub(super) fn move_all(
 }
 
 fn complain<T>(cluster: &Cluster, at: usize, reason: &str) -> Step<T> {
-    abort!("*** Slots cannot be moved. Node {}: {reason}\n", cluster.address(at))
+    abort!(Node: "*** Slots cannot be moved. Node {}: {reason}", cluster.address(at))
 }
 
 #[cfg(test)]

@@ -1,40 +1,40 @@
 //! The command `--cluster backup`. It saves a snapshot of every primary and a file that describes the cluster.
 
-use super::check::{self, Findings};
-use super::log::{abort, log};
-use super::node::{Node, ranges};
-use super::progress::Progress;
-use super::report;
-use crate::console;
-use crate::exit::Step;
-use crate::modes::rdb;
+use crate::check::{self, Findings};
+use crate::client;
+use crate::error::{Step, abort};
+use crate::node::{Node, ranges};
+use crate::operator::{self, Unit, log};
 use crate::options::Options;
-use crate::options::table::path;
+use crate::progress::Progress;
+use crate::snapshot;
 use serde_json::{Value as Json, json};
 use shoal_client::io_error_text;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 /// The file that describes the cluster.
-pub(super) const NODES_FILE: &str = "nodes.json";
-pub(super) const SNAPSHOT: &str = "rdb";
+pub(crate) const NODES_FILE: &str = "nodes.json";
+pub(crate) const SNAPSHOT: &str = "rdb";
 
 /// Writes the backup of the cluster of the first argument into the directory of the second.
-pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let directory = path(arguments.get(1).map_or(b".", |word| word));
-    if let Err(error) = std::fs::create_dir_all(&directory) {
-        abort!("[ERR] Cannot use directory '{}': {}\n", directory.display(), io_error_text(&error));
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let directory = Path::new(OsStr::from_bytes(arguments.get(1).map_or(b".", |word| word)));
+    if let Err(error) = std::fs::create_dir_all(directory) {
+        abort!(File: "[ERR] Cannot use directory '{}': {}", directory.display(), io_error_text(&error));
     }
-    let mut cluster = super::load(&arguments[..1], options)?;
+    let mut cluster = client::load(&arguments[..1], options)?;
     let findings = check::check(&mut cluster, false)?;
     let nodes = cluster.nodes();
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
         let address = member.node.address();
         log!(Information, ">>> Node {address} -> Saving RDB...\n");
-        console::flush();
         let mut progress = None;
-        rdb::fetch(&mut member.connection, &directory.join(file_name(&member.node)), &mut |done, all| {
+        snapshot::fetch(&mut member.connection, &directory.join(file_name(&member.node)), |piece, all| {
             progress
-                .get_or_insert_with(|| Progress::of_bytes("Saving", all, options))
-                .reach(done, String::new);
+                .get_or_insert_with(|| Progress::new("Saving", Unit::Bytes, all, options))
+                .advance(piece.len() as u64);
         })?;
     }
     let file = directory.join(NODES_FILE);
@@ -42,7 +42,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let described = nodes.iter().map(|node| describe(node, &findings)).collect();
     if let Err(error) = std::fs::write(&file, format!("{:#}\n", Json::Array(described))) {
         log!(Error, "Could not save nodes to: {}: {}\n", file.display(), io_error_text(&error));
-        abort!("[ERR] Failed to back cluster!\n");
+        abort!(File: "[ERR] Failed to back cluster!");
     }
     if !findings.is_clean() {
         log!(
@@ -50,9 +50,9 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             "*** Cluster seems to have some problems, please be aware of it if you're going to restore this backup.\n"
         );
     }
-    report::record("directory", json!(directory));
+    operator::record("directory", json!(directory));
     if let Some(node) = cluster.unreachable.iter().find(|node| !node.slots.is_empty()) {
-        abort!("[ERR] The backup lacks the keys of {}, which cannot be reached.\n", node.address());
+        abort!(Node: "[ERR] The backup lacks the keys of {}, which cannot be reached.", node.address());
     }
     log!(Success, "[OK] Backup created into: {}\n", directory.display());
     Ok(0)

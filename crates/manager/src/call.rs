@@ -1,50 +1,32 @@
 //! The command `--cluster call`. It sends one command to all nodes.
 
-use super::client::Cluster;
-use super::log::log;
-use crate::console::{self, out};
-use crate::exit::Step;
-use crate::format::format_reply;
-use crate::format::raw;
+use crate::client;
+use crate::error::Step;
+use crate::operator::{log, out};
 use crate::options::Options;
 use shoal_protocol::value::Value;
 
-/// Sends the command to every node, or to those of one role, and prints the replies. With `-e`, the exit code is 1
-/// unless all of these nodes have run the command.
-pub(super) fn run(cluster: &mut Cluster, words: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let is_json = options.format.is_json();
-    if !is_json {
+/// Sends the words after the address to every node, or to those of one role. `take` receives the address of each node
+/// with its reply, or with the reason why it gave none. Returns whether all of these nodes have run the command.
+pub fn run(
+    arguments: &[Vec<u8>],
+    options: &Options,
+    mut take: impl FnMut(String, Result<Value, String>),
+) -> Step<bool> {
+    let (address, words) = arguments.split_at(arguments.len().min(1));
+    let mut cluster = client::load(address, options)?;
+    if !options.is_json {
         log!(Information, ">>> Calling");
-        words.iter().for_each(|word| out!(" {}", crate::text::lossy(word)));
+        words.iter().for_each(|word| out!(" {}", String::from_utf8_lossy(word)));
         out!("\n");
     }
-    let chosen = |replica: bool| {
-        !(options.cluster.only_primaries && replica || options.cluster.only_replicas && !replica)
-    };
-    let mut has_failed = cluster.unreachable.iter().any(|node| chosen(node.is_replica()));
-    let mut pairs = Vec::new();
+    let chosen = |replica: bool| !(options.only_primaries && replica || options.only_replicas && !replica);
+    let mut have_run = !cluster.unreachable.iter().any(|node| chosen(node.is_replica()));
     for member in cluster.members.iter_mut().filter(|member| chosen(member.node.is_replica())) {
-        let address = member.node.address();
         member.connection.queue(words);
-        let reply = member.receive();
-        has_failed |= reply.as_ref().map_or(true, Value::is_error);
-        if is_json {
-            let key = Value::Bulk(address.into_bytes());
-            pairs.push((key, reply.unwrap_or_else(|error| Value::Error(error.to_string().into_bytes()))));
-            continue;
-        }
-        match reply {
-            Ok(reply) => {
-                let mut text = format!("{address}: ").into_bytes();
-                raw::write(&reply, &options.delimiters.element, &mut text);
-                text.push(b'\n');
-                console::write_out_bytes(&text);
-            }
-            Err(_) => out!("{address}: Failed!\n"),
-        }
+        let reply = member.receive().map_err(|error| error.to_string());
+        have_run &= reply.as_ref().is_ok_and(|reply| !reply.is_error());
+        take(member.node.address(), reply);
     }
-    if is_json {
-        console::write_out_bytes(&format_reply(&Value::Map(pairs), options.format, &options.delimiters));
-    }
-    Ok(i32::from(has_failed && options.error_code))
+    Ok(have_run)
 }

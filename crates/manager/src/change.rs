@@ -1,22 +1,18 @@
-//! The manager as a library. A program asks for the plan of a change, shows it, and has exactly this plan carried out.
+//! Changes for other programs. A program asks for the plan of a change, shows it, and has exactly this plan carried out.
 
-use super::client::{Cluster, Member};
-use super::control::Control;
-use super::costs::{Measure, measure_at};
-use super::goal::{self, GoalChange};
-use super::node::Node;
-use super::{atomic_moves, check, drain, failover, membership, plan, report};
 use crate::access::Access;
-use crate::console;
-use crate::exit::{Exit, Step, fail};
-use crate::options::Options;
+use crate::client::{self, Cluster, Member};
+use crate::control::Control;
+use crate::costs::{Measure, measure_at};
+use crate::error::{Error, Step, fail};
+use crate::goal;
+use crate::node::Node;
+use crate::options::{GoalChange, Options};
+use crate::{atomic_moves, check, drain, failover, membership, plan};
 use serde_json::Value as Json;
 use shoal_client::Timeouts;
 use shoal_planner::plans::slots::Transfer;
 use shoal_planner::plans::step::{Action, PlannedStep};
-
-/// The number of lines of the manager's output that an error keeps. The reason is at the end.
-const ERROR_LINES_MAX: usize = 4;
 
 /// A change of a cluster or of a Sentinel group. A node is named by its id or its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,23 +61,25 @@ impl Change {
 
     /// Sets the options of the manager's command, and returns its arguments.
     fn command(&self, entry: &str, options: &mut Options) -> Vec<Vec<u8>> {
-        let cluster = &mut options.cluster;
         let words: &[&str] = match self {
             Self::Rebalance { by } => {
-                (cluster.by, cluster.use_empty_primaries) = (Some(by.clone()), true);
+                options.by = Some(by.clone());
+                options.use_empty_primaries = true;
                 &[entry]
             }
             Self::Drain { node, delete } => {
-                cluster.delete = *delete;
+                options.delete = *delete;
                 &[entry, node]
             }
             Self::Add { address, primary } => {
-                (cluster.as_replica, cluster.primary_id) = (primary.is_some(), primary.clone());
+                options.as_replica = primary.is_some();
+                options.primary_id.clone_from(primary);
                 &[address, entry]
             }
             Self::Remove { node } => &[entry, node],
             &Self::Goal { shards, replicas, is_paused } => {
-                cluster.goal = GoalChange { shards, replicas, is_paused, leaving: None };
+                options.replicas = replicas;
+                options.goal = GoalChange { shards, replicas, is_paused, leaving: None };
                 &[entry]
             }
             Self::Failover { .. } | Self::GroupFailover { .. } => &[entry],
@@ -113,64 +111,59 @@ impl Plan {
 
 impl Access {
     /// Plans a change, and changes nothing. `entry` is `host:port` of a node, or of a Sentinel of the group.
-    ///
-    /// # Errors
-    /// The manager's message.
-    pub fn plan(&self, entry: &str, change: Change) -> Result<Plan, String> {
+    pub fn plan(&self, entry: &str, change: Change) -> Step<Plan> {
         let mut options = self.options.clone();
         let arguments = change.command(entry, &mut options);
-        let (layout, steps) = self.quietly(|| match &change {
+        let planned = || match &change {
             Change::GroupFailover { name } => {
                 Ok((Layout::new(), vec![failover::plan_group(self, entry, name)?]))
             }
-            Change::Goal { .. } => Ok((Layout::new(), goal::plan(entry, &options.cluster.goal, &options)?)),
+            Change::Goal { .. } => Ok((Layout::new(), goal::plan(entry, &options.goal, &options)?)),
             Change::Failover { replica } => {
-                let cluster = super::load(&arguments, &options)?;
+                let cluster = client::load(&arguments, &options)?;
                 Ok((layout(&cluster), vec![failover::plan(&cluster, member(&cluster, replica)?)?]))
             }
             _ => plan::make(change.kind(), &arguments, &options)
                 .map(|(cluster, steps)| (layout(&cluster), steps)),
-        })?;
+        };
+        let (layout, steps) = planned().map_err(|error| self.censor(error))?;
         Ok(Plan { entry: entry.to_owned(), change, steps, layout })
     }
 
     /// Carries out a plan. Refuses it if nodes, roles or slots have changed since it was made.
-    ///
-    /// # Errors
-    /// The manager's message, also after a cancellation.
-    pub fn carry_out(&self, plan: &Plan, control: &Control) -> Result<(), String> {
+    pub fn carry_out(&self, plan: &Plan, control: &Control) -> Step {
         let mut options = self.options.clone();
-        options.cluster.control = control.clone();
+        options.control = control.clone();
         let arguments = plan.change.command(&plan.entry, &mut options);
-        self.quietly(|| match self.run(plan, &arguments, &options)? {
+        match self.run(plan, &arguments, &options).map_err(|error| self.censor(error))? {
             0 => Ok(()),
-            code => Err(Exit(code)),
-        })
+            code => fail!("The manager has ended with the exit code {code}."),
+        }
     }
 
     /// Measures sorted slots at their owner. `by` is `keys`, `bytes` or `load`, as for `--cluster-by`.
-    ///
-    /// # Errors
-    /// The manager's message.
-    pub fn measure_slots(&self, owner: &Node, by: &str, timeouts: Timeouts) -> Result<Vec<u64>, String> {
-        let measure = Measure::parse(by).ok_or("Slots are measured by keys, bytes or load.")?;
+    pub fn measure_slots(&self, owner: &Node, by: &str, timeouts: Timeouts) -> Step<Vec<u64>> {
+        let Some(measure) = Measure::parse(by) else { fail!("Slots are measured by keys, bytes or load.") };
         let mut options = self.options.clone();
         let limit_ms =
             |limit: Option<std::time::Duration>| limit.map_or(i64::MAX, |limit| limit.as_millis() as i64);
-        options.cluster.connect_timeout_ms = limit_ms(timeouts.connect);
-        options.cluster.reply_timeout_ms = limit_ms(timeouts.reply);
-        self.quietly(|| measure_at(&mut Member::connect(owner.clone(), &options)?, &owner.slots, measure))
+        options.connect_timeout_ms = limit_ms(timeouts.connect);
+        options.reply_timeout_ms = limit_ms(timeouts.reply);
+        let member = Member::connect(owner.clone(), &options);
+        member
+            .and_then(|mut member| measure_at(&mut member, &owner.slots, measure))
+            .map_err(|error| self.censor(error))
     }
 
     /// Returns the exit code.
     fn run(&self, plan: &Plan, arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         let unchanged = || {
-            let cluster = super::load(&[plan.entry.clone().into()], options)?;
+            let cluster = client::load(&[plan.entry.clone().into()], options)?;
             if layout(&cluster) != plan.layout {
                 fail!("The cluster has changed since this plan was made. Nothing was done. Make a new plan.");
             }
-            if options.cluster.control.is_cancelled() {
-                fail!("Nothing was done.");
+            if options.control.is_cancelled() {
+                fail!(Cancelled: "Nothing was done.");
             }
             Ok(cluster)
         };
@@ -184,15 +177,12 @@ impl Access {
                 failover::run(&mut cluster, replica, options)
             }
             // The nodes change the layout themselves, and a pause must work meanwhile.
-            Change::Goal { .. } => goal::run(&plan.entry, &options.cluster.goal, options),
+            Change::Goal { .. } => goal::run(arguments, options),
             Change::Add { .. } => unchanged().and_then(|_| membership::add_node(arguments, options)),
             Change::Remove { .. } => unchanged().and_then(|_| membership::del_node(arguments, options)),
             Change::Rebalance { .. } | Change::Drain { .. } => {
                 let mut cluster = unchanged()?;
                 check::require_clean(&mut cluster, "moving slots", options)?;
-                // The output of a clean check would hide the reason of a later failure.
-                console::end_capture();
-                console::capture();
                 let transfers = plan.transfers(&cluster)?;
                 atomic_moves::move_all(&mut cluster, &transfers, false, options)?;
                 for step in plan.steps.iter().filter(|step| step.action == Action::Failover) {
@@ -205,16 +195,10 @@ impl Access {
         }
     }
 
-    /// Runs code of the manager without output. The end of its output becomes the error.
-    fn quietly<T>(&self, body: impl FnOnce() -> Step<T>) -> Result<T, String> {
-        console::capture();
-        let outcome = body();
-        let messages = report::messages(&console::end_capture());
-        let last = messages.iter().skip(messages.len().saturating_sub(ERROR_LINES_MAX));
-        let plain = |line: &String| {
-            self.without_password(line.trim_start_matches("[ERR]").trim_start_matches([' ', '*']))
-        };
-        outcome.map_err(|_| last.map(plain).collect::<Vec<_>>().join("\n"))
+    /// A server without AUTH repeats the password in its error.
+    fn censor(&self, mut error: Error) -> Error {
+        error.text = self.without_password(&error.text);
+        error
     }
 }
 

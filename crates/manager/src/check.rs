@@ -1,15 +1,12 @@
 //! Checks whether a cluster is complete and consistent. The findings are values, and text and JSON are made from them.
 
-use super::client::{Cluster, Member};
-use super::costs::count_keys;
-use super::log::log;
-use super::node::{Node, OpenSlots, describe, ranges, signature};
-use super::{equipment, layout, links};
-use crate::console;
-use crate::console::out;
-use crate::exit::Step;
-use crate::exit::fail;
+use crate::client::{Cluster, Member};
+use crate::costs::count_keys;
+use crate::error::{Error, ErrorKind, Step, fail};
+use crate::node::{Node, OpenSlots, describe, ranges, signature};
+use crate::operator::{log, out};
 use crate::options::Options;
+use crate::{equipment, layout, links};
 use serde_json::{Value as Json, json};
 use shoal_planner::Layout;
 use shoal_planner::findings::{Finding, Problem, findings as judge, unfolded};
@@ -18,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// The results of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     /// All nodes agree on the owner of every slot.
     pub consistent: bool,
     /// Nodes with slots that are leaving, and the slots.
@@ -38,7 +35,7 @@ pub(super) struct Findings {
 
 impl Findings {
     /// Whether the check found no problem.
-    pub(super) fn is_clean(&self) -> bool {
+    pub(crate) fn is_clean(&self) -> bool {
         self.consistent
             && self.migrating.is_empty()
             && self.importing.is_empty()
@@ -46,19 +43,19 @@ impl Findings {
             && self.multiple_owners.as_ref().is_none_or(Vec::is_empty)
     }
 
-    pub(super) fn open_slots(&self) -> BTreeSet<u16> {
+    pub(crate) fn open_slots(&self) -> BTreeSet<u16> {
         self.migrating.iter().chain(&self.importing).flat_map(|(_, slots)| slots.iter().copied()).collect()
     }
 
     /// How many things are wrong, as `redis-cli` counts them.
-    pub(super) fn error_count(&self) -> usize {
+    pub(crate) fn error_count(&self) -> usize {
         usize::from(!self.consistent)
             + self.migrating.len()
             + self.importing.len()
             + usize::from(!self.uncovered.is_empty())
     }
 
-    pub(super) fn to_json(&self, nodes: &[Node]) -> Json {
+    pub(crate) fn to_json(&self, nodes: &[Node]) -> Json {
         let open = |slots: &[(String, Vec<u16>)]| {
             slots.iter().map(|(node, slots)| json!({"node": node, "slots": slots})).collect::<Vec<_>>()
         };
@@ -79,7 +76,7 @@ impl Findings {
     }
 }
 
-pub(super) fn node_json(node: &Node) -> Json {
+pub(crate) fn node_json(node: &Node) -> Json {
     json!({
         "id": node.id,
         "host": node.host,
@@ -94,7 +91,7 @@ pub(super) fn node_json(node: &Node) -> Json {
 }
 
 /// Finds the problems of a cluster. `views` has the nodes that each member knows, or `None` if the member did not answer.
-pub(super) fn diagnose(nodes: &[Node], views: &[Option<Vec<Node>>]) -> Findings {
+pub(crate) fn diagnose(nodes: &[Node], views: &[Option<Vec<Node>>]) -> Findings {
     let open = |slots_of: fn(&Node) -> &OpenSlots| {
         nodes
             .iter()
@@ -125,42 +122,50 @@ fn replica_faults<'a>(cluster: &mut Cluster, findings: impl Iterator<Item = &'a 
 }
 
 /// Whether all views give the slots to the same nodes. One view alone agrees with itself.
-pub(super) fn agree(views: &[Option<Vec<Node>>]) -> bool {
+pub(crate) fn agree(views: &[Option<Vec<Node>>]) -> bool {
     let signatures: Option<Vec<_>> = views.iter().map(|view| view.as_deref().and_then(signature)).collect();
     views.len() <= 1
         || signatures.is_some_and(|signatures| signatures.windows(2).all(|pair| pair[0] == pair[1]))
 }
 
 /// The nodes that each member knows. `None` for a member that does not answer.
-pub(super) fn views(members: &mut [Member]) -> Vec<Option<Vec<Node>>> {
-    members.iter_mut().map(|member| member.known_nodes().ok()).collect()
+pub(crate) fn views(members: &mut [Member]) -> Vec<Option<Vec<Node>>> {
+    members.iter_mut().map(|member| member.known_nodes().inspect_err(Error::report).ok()).collect()
 }
 
 /// Checks a cluster and prints the results. Returns the findings.
-pub(super) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
+pub(crate) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
     print_headline(cluster);
     cluster.members.iter().for_each(|member| out!("{}\n", describe(&member.node, cluster.style)));
     check_configuration(cluster, search_multiple_owners)
 }
 
 /// Checks a cluster, without output for JSON. Ends the command if there is a problem. `doing` names the command.
-pub(super) fn require_clean(cluster: &mut Cluster, doing: &str, options: &Options) -> Step {
-    let check = if super::wants_json(options) { check_quietly } else { check };
+pub(crate) fn require_clean(cluster: &mut Cluster, doing: &str, options: &Options) -> Step {
+    let check = if options.is_json { check_quietly } else { check };
     if !check(cluster, false)?.is_clean() {
-        console::flush();
         fail!("*** Please fix your cluster problems before {doing}");
     }
     Ok(())
 }
 
+/// Like [`require_clean`], but always prints the check. The check is the only message about a problem.
+pub(crate) fn show_clean(cluster: &mut Cluster) -> Step {
+    let text = "The cluster has problems. `shoal cli --cluster check` shows them.";
+    check(cluster, false)?
+        .is_clean()
+        .then_some(())
+        .ok_or_else(|| Error::new(ErrorKind::Refused, text).at(None))
+}
+
 /// Like [`check`], but does not print the list of nodes.
-pub(super) fn check_without_nodes(cluster: &mut Cluster) -> Step<Findings> {
+pub(crate) fn check_without_nodes(cluster: &mut Cluster) -> Step<Findings> {
     print_headline(cluster);
     check_configuration(cluster, false)
 }
 
 /// The first line of a check.
-pub(super) fn print_headline(cluster: &Cluster) {
+pub(crate) fn print_headline(cluster: &Cluster) {
     if let Some(first) = cluster.members.first() {
         let address = first.node.address();
         log!(Information, ">>> Performing Cluster Check (using node {address})\n");
@@ -189,7 +194,7 @@ fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> S
 }
 
 /// Checks a cluster without any output.
-pub(super) fn check_quietly(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
+pub(crate) fn check_quietly(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
     let views = views(&mut cluster.members);
     let mut findings = diagnose(&cluster.nodes(), &views);
     findings.layout = layout::collect(cluster);
@@ -202,7 +207,7 @@ pub(super) fn check_quietly(cluster: &mut Cluster, search_multiple_owners: bool)
 }
 
 /// Prints whether all nodes agree.
-pub(super) fn print_agreement(findings: &Findings) {
+pub(crate) fn print_agreement(findings: &Findings) {
     if findings.consistent {
         log!(Success, "[OK] All nodes agree about slots configuration.\n");
     } else {
@@ -210,7 +215,7 @@ pub(super) fn print_agreement(findings: &Findings) {
     }
 }
 
-pub(super) fn print_open_slots(findings: &Findings) {
+pub(crate) fn print_open_slots(findings: &Findings) {
     log!(Information, ">>> Check for open slots...\n");
     let list = |slots: &[u16]| slots.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
     let mut open = BTreeSet::new();
@@ -227,7 +232,7 @@ pub(super) fn print_open_slots(findings: &Findings) {
 }
 
 /// Prints whether every slot has an owner.
-pub(super) fn print_coverage(findings: &Findings) {
+pub(crate) fn print_coverage(findings: &Findings) {
     log!(Information, ">>> Check slots coverage...\n");
     if findings.uncovered.is_empty() {
         log!(Success, "[OK] All {SLOT_COUNT} slots covered.\n");
@@ -248,7 +253,7 @@ fn print_multiple_owners(findings: &Findings) {
 }
 
 /// Slots that several primaries own or hold keys of.
-pub(super) fn find_multiple_owners(cluster: &mut Cluster) -> Step<Vec<(u16, Vec<String>)>> {
+pub(crate) fn find_multiple_owners(cluster: &mut Cluster) -> Step<Vec<(u16, Vec<String>)>> {
     let mut owners: Vec<Vec<String>> = vec![Vec::new(); usize::from(SLOT_COUNT)];
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
         let address = member.node.address();
@@ -266,7 +271,7 @@ pub(super) fn find_multiple_owners(cluster: &mut Cluster) -> Step<Vec<(u16, Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::node::parse_nodes;
+    use crate::node::parse_nodes;
 
     fn nodes(first: &str, second: &str) -> Vec<Node> {
         let line = |id: char, port: u16, slots: &str| {

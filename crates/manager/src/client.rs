@@ -1,14 +1,14 @@
 //! The connections of the manager to the nodes of a cluster.
 
-use super::hints::{Login, give_hint_on};
-use super::log::{hint, log};
-use super::node::{Node, parse_nodes};
-use super::timeouts::{Deadline, milliseconds, reply_limit, shown};
-use crate::exit::OrFail;
-use crate::exit::{Exit, Step, fail};
+use crate::error::{Error, ErrorKind, Step, fail};
+use crate::hints::{Login, hint_on};
+use crate::node::{Node, parse_address, parse_nodes};
+use crate::operator::{hint, log};
 use crate::options::{ManagerStyle, Options};
-use shoal_client::{Address, Client, ClientError, Timeouts};
+use crate::timeouts::{Deadline, milliseconds, reply_limit, shown};
+use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
 use shoal_protocol::info::{database_sizes, info_number};
+use shoal_protocol::number::leading_integer;
 use shoal_protocol::value::Value;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 const SUSPECT_REPLY_LIMIT: Duration = Duration::from_secs(1);
 
 /// A node and the connection to it.
-pub(super) struct Member {
+pub(crate) struct Member {
     pub node: Node,
     pub connection: Client,
     /// The host by which the other nodes know this one. Empty until it has met one.
@@ -34,7 +34,7 @@ pub(super) struct Member {
 }
 
 /// All reachable nodes of a cluster. The first one is the node that the user named.
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     pub members: Vec<Member>,
     pub style: ManagerStyle,
     /// The number of primaries with slots that could not be reached.
@@ -44,7 +44,7 @@ pub(super) struct Cluster {
 }
 
 /// The reason why a call to a member failed.
-pub(super) enum CallError {
+pub(crate) enum CallError {
     /// The node replied with an error.
     Refused(String),
     Connection(ClientError),
@@ -67,18 +67,18 @@ impl std::fmt::Display for CallError {
 }
 
 impl Member {
-    /// Connects to a node of the cluster and authenticates. Prints an error on failure.
-    pub(super) fn connect(node: Node, options: &Options) -> Step<Self> {
+    /// Connects to a node of the cluster and authenticates.
+    pub(crate) fn connect(node: Node, options: &Options) -> Step<Self> {
         Self::connect_as(Login::Cluster, node, options)
     }
 
     /// Connects with the user and password in the options, which belong to `login`.
-    pub(super) fn connect_as(login: Login, node: Node, options: &Options) -> Step<Self> {
+    pub(crate) fn connect_as(login: Login, node: Node, options: &Options) -> Step<Self> {
         let address = Address::Tcp { host: node.host.clone(), port: node.port };
-        let timeouts =
-            Timeouts { connect: Some(milliseconds(options.cluster.connect_timeout_ms)), reply: None };
-        let connection = Client::connect(&address, timeouts)
-            .or_fail(format_args!("Could not connect to Redis at {address}"))?;
+        let timeouts = Timeouts { connect: Some(milliseconds(options.connect_timeout_ms)), reply: None };
+        let connection = Client::connect(&address, timeouts).or_else(
+            |error| fail!(Node: "Could not connect to Redis at {address}: {}", io_error_text(&error)),
+        )?;
         let limits = (reply_limit(None, options), reply_limit(Some(b"MIGRATE"), options));
         let mut member = Self {
             node,
@@ -91,7 +91,7 @@ impl Member {
             has_one_database: None,
         };
         member.limit_waiting(limits.0);
-        if let Some(words) = options.server.login().request() {
+        if let Some(words) = options.login() {
             member.call_or_complain(&words)?;
         }
         Ok(member)
@@ -103,7 +103,7 @@ impl Member {
     }
 
     /// Sends a command. Returns an error reply as an error.
-    pub(super) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, CallError> {
+    pub(crate) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, CallError> {
         let (limit, of_migrate) = self.limits;
         if words.first().is_some_and(|name| name.as_ref().eq_ignore_ascii_case(b"MIGRATE")) {
             self.limit_waiting(of_migrate);
@@ -123,7 +123,7 @@ impl Member {
     }
 
     /// Returns the reply to the next queued command.
-    pub(super) fn receive(&mut self) -> Result<Value, CallError> {
+    pub(crate) fn receive(&mut self) -> Result<Value, CallError> {
         if self.is_late {
             return Err(CallError::Late(self.limits.0));
         }
@@ -140,9 +140,9 @@ impl Member {
         }
     }
 
-    /// Sends a command and prints errors. While the node loads its data, for example after a change of its primary, the command
+    /// Sends a command that must succeed. While the node loads its data, for example after a change of its primary, the command
     /// is retried until the reply timeout.
-    pub(super) fn call_or_complain(&mut self, words: &[impl AsRef<[u8]>]) -> Step<Value> {
+    pub(crate) fn call_or_complain(&mut self, words: &[impl AsRef<[u8]>]) -> Step<Value> {
         let deadline = Deadline::of_answer(self.limits.0);
         loop {
             match self.call(words) {
@@ -154,26 +154,24 @@ impl Member {
     }
 
     /// Sends a command about a key that the node holds, even if the node is still importing its slot.
-    pub(super) fn read_held(&mut self, command: &[u8], key: &[u8]) -> Step<Value> {
+    pub(crate) fn read_held(&mut self, command: &[u8], key: &[u8]) -> Step<Value> {
         self.call_or_complain(&["ASKING"])?;
         self.call_or_complain(&[command, key])
     }
 
-    pub(super) fn complain(&self, error: &CallError) -> Exit {
-        let text = error.to_string();
-        log!(Error, "Node {} replied with error:\n{text}\n", self.node.address());
-        give_hint_on(&text, self.login);
-        Exit(1)
+    pub(crate) fn complain(&self, error: &CallError) -> Error {
+        let text = format!("Node {} replied with error:\n{error}", self.node.address());
+        Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&error.to_string(), self.login))
     }
 
-    /// Sends a command and returns the reply as text. Prints errors.
-    pub(super) fn text(&mut self, words: &[&str]) -> Step<String> {
+    /// Sends a command and returns the reply as text.
+    pub(crate) fn text(&mut self, words: &[&str]) -> Step<String> {
         let reply = self.call_or_complain(words)?;
         Ok(reply.as_text().unwrap_or_default().into_owned())
     }
 
     /// Waits while the node loads its data. It then answers CLUSTER NODES, but no command that changes it.
-    pub(super) fn known_nodes(&mut self) -> Step<Vec<Node>> {
+    pub(crate) fn known_nodes(&mut self) -> Step<Vec<Node>> {
         match self.call(&["PING"]) {
             Err(CallError::Refused(text)) if text.starts_with("LOADING ") => {
                 drop(self.call_or_complain(&["PING"])?);
@@ -182,28 +180,28 @@ impl Member {
             Err(error) => return Err(self.complain(&error)),
         }
         let text = self.text(&["CLUSTER", "NODES"])?;
-        let Some(nodes) = parse_nodes(&text) else { fail!("Error: invalid CLUSTER NODES reply") };
+        let Some(nodes) = parse_nodes(&text) else { fail!(Node: "Error: invalid CLUSTER NODES reply") };
         Ok(nodes)
     }
 
     /// Whether the slot has an owner in the view of this node.
-    pub(super) fn knows_owner_of(&mut self, slot: u16) -> Step<bool> {
+    pub(crate) fn knows_owner_of(&mut self, slot: u16) -> Step<bool> {
         Ok(self.known_nodes()?.iter().any(|node| node.slots.binary_search(&slot).is_ok()))
     }
 
     /// The number of keys in all databases.
-    pub(super) fn size(&mut self) -> Step<i64> {
+    pub(crate) fn size(&mut self) -> Step<i64> {
         // INFO alone would not wait for the end of a load.
         self.call_or_complain(&["DBSIZE"])?;
         self.size_in_info()
     }
 
-    pub(super) fn size_in_info(&mut self) -> Step<i64> {
+    pub(crate) fn size_in_info(&mut self) -> Step<i64> {
         Ok(database_sizes(&self.text(&["INFO", "keyspace"])?).map(|(_, keys)| keys).sum())
     }
 
     /// Whether this node of a cluster is known to have only database 0. Redis lacks the directive.
-    pub(super) fn has_one_database(&mut self) -> bool {
+    pub(crate) fn has_one_database(&mut self) -> bool {
         let known = self.has_one_database.unwrap_or_else(|| {
             let reply = self.call(&["CONFIG", "GET", "cluster-databases"]);
             reply.is_ok_and(|reply| {
@@ -213,12 +211,12 @@ impl Member {
         *self.has_one_database.insert(known)
     }
 
-    pub(super) fn database(&self) -> u64 {
+    pub(crate) fn database(&self) -> u64 {
         self.database
     }
 
     /// Selects a database, unless it is selected. No queued command may be without its reply.
-    pub(super) fn try_select(&mut self, database: u64) -> Result<(), CallError> {
+    pub(crate) fn try_select(&mut self, database: u64) -> Result<(), CallError> {
         if self.database != database {
             self.call(&["SELECT", &database.to_string()])?;
             self.database = database;
@@ -226,20 +224,20 @@ impl Member {
         Ok(())
     }
 
-    /// Like [`Member::try_select`], but prints an error.
-    pub(super) fn select(&mut self, database: u64) -> Step {
+    /// Like [`Member::try_select`], for a database that must exist.
+    pub(crate) fn select(&mut self, database: u64) -> Step {
         self.try_select(database).map_err(|error| self.complain(&error))
     }
 
     /// Records that the node owns a slot.
-    pub(super) fn add_slot(&mut self, slot: u16) {
+    pub(crate) fn add_slot(&mut self, slot: u16) {
         if let Err(place) = self.node.slots.binary_search(&slot) {
             self.node.slots.insert(place, slot);
         }
     }
 
     /// Makes sure that the node is in cluster mode.
-    pub(super) fn require_cluster_mode(&mut self) -> Step {
+    pub(crate) fn require_cluster_mode(&mut self) -> Step {
         let complaint = match self.call(&["INFO"]) {
             Ok(info) if info_number(&info.as_text().unwrap_or_default(), "cluster_enabled") == 1 => {
                 return Ok(());
@@ -247,17 +245,16 @@ impl Member {
             Ok(_) => "is not configured as a cluster node.".to_owned(),
             Err(error) => error.to_string(),
         };
-        log!(Error, "[ERR] Node {} {complaint}\n", self.node.address());
-        give_hint_on(&complaint, self.login);
-        Err(Exit(1))
+        let text = format!("[ERR] Node {} {complaint}", self.node.address());
+        Err(Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&complaint, self.login)))
     }
 
-    pub(super) fn has_keys(&mut self) -> Step<bool> {
+    pub(crate) fn has_keys(&mut self) -> Step<bool> {
         Ok(database_sizes(&self.text(&["INFO", "keyspace"])?).next().is_some())
     }
 
     /// Whether the node has no keys and knows no other node.
-    pub(super) fn is_empty(&mut self) -> Step<bool> {
+    pub(crate) fn is_empty(&mut self) -> Step<bool> {
         if self.has_keys()? {
             return Ok(false);
         }
@@ -265,24 +262,23 @@ impl Member {
         Ok(info_number(&info, "cluster_known_nodes") == 1)
     }
 
-    /// Makes sure that the node has no keys and knows no other node. Otherwise prints an error and a hint that ends with
+    /// Makes sure that the node has no keys and knows no other node. The hint of the error ends with
     /// `remark`.
-    pub(super) fn require_empty(&mut self, remark: &str) -> Step {
+    pub(crate) fn require_empty(&mut self, remark: &str) -> Step {
         if self.is_empty()? {
             return Ok(());
         }
         let address = self.node.address();
-        log!(
-            Error,
+        let text = format!(
             "[ERR] Node {address} is not empty. Either the node already knows other nodes (check with CLUSTER NODES) or \
-                 contains some key in database 0.\n"
+                 contains some key in database 0."
         );
-        hint(&format!("FLUSHALL and CLUSTER RESET at {address} empty it. {remark}"));
-        Err(Exit(1))
+        let advice = format!("FLUSHALL and CLUSTER RESET at {address} empty it. {remark}");
+        Err(Error::in_output(ErrorKind::Refused, text).with_hint(&*advice))
     }
 
     /// Updates the description of this node from CLUSTER NODES. Returns the other nodes that it knows.
-    pub(super) fn load(&mut self) -> Step<Vec<Node>> {
+    pub(crate) fn load(&mut self) -> Step<Vec<Node>> {
         let (mut myself, others): (Vec<_>, Vec<_>) =
             self.known_nodes()?.into_iter().partition(|node| node.has_flag("myself"));
         if let Some(loaded) = myself.pop() {
@@ -299,11 +295,11 @@ impl Member {
         let mut options = options.clone();
         if self.sees_hang_of(node, &options) {
             hint(&format!("Node {} seems to hang, so it gets little more time.", node.address()));
-            let limit_ms = &mut options.cluster.reply_timeout_ms;
+            let limit_ms = &mut options.reply_timeout_ms;
             *limit_ms = (*limit_ms).min(SUSPECT_REPLY_LIMIT.as_millis() as i64);
         }
-        let mut member = Self::connect(node.clone(), &options).ok()?;
-        if member.load().is_err() {
+        let mut member = Self::connect(node.clone(), &options).inspect_err(Error::report).ok()?;
+        if member.load().inspect_err(Error::report).is_err() {
             log!(Error, "[ERR] Unable to load info for node {}\n", node.address());
             return None;
         }
@@ -332,27 +328,43 @@ impl Member {
     }
 }
 
+/// Loads the cluster of the node named by `host:port`, or by host and port in two words.
+pub(crate) fn load(arguments: &[Vec<u8>], options: &Options) -> Step<Cluster> {
+    let address = match arguments {
+        [address] => parse_address(&String::from_utf8_lossy(address)).map(|(host, port, _)| (host, port)),
+        [host, port, ..] => Some((String::from_utf8_lossy(host).into_owned(), leading_integer(port))),
+        [] => None,
+    };
+    match address {
+        Some((host, port)) if !host.is_empty() && port != 0 => Cluster::load(&host, port, options),
+        _ => fail!(
+            "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space \
+             separated IP and port (ie. 120.0.0.1 7000)"
+        ),
+    }
+}
+
 impl Cluster {
-    pub(super) fn node(&self, index: usize) -> &Node {
+    pub(crate) fn node(&self, index: usize) -> &Node {
         &self.members[index].node
     }
 
-    pub(super) fn address(&self, index: usize) -> String {
+    pub(crate) fn address(&self, index: usize) -> String {
         self.node(index).address()
     }
 
     /// The indexes of the primaries.
-    pub(super) fn primaries(&self) -> Vec<usize> {
+    pub(crate) fn primaries(&self) -> Vec<usize> {
         (0..self.members.len()).filter(|&index| !self.node(index).is_replica()).collect()
     }
 
     /// The indexes of all primaries but one.
-    pub(super) fn other_primaries(&self, but: usize) -> Vec<usize> {
+    pub(crate) fn other_primaries(&self, but: usize) -> Vec<usize> {
         self.primaries().into_iter().filter(|index| *index != but).collect()
     }
 
     /// The members whose index is chosen.
-    pub(super) fn members_at(
+    pub(crate) fn members_at(
         &mut self,
         is_chosen: impl Fn(usize) -> bool,
     ) -> impl Iterator<Item = &mut Member> {
@@ -363,9 +375,9 @@ impl Cluster {
     }
 
     /// Loads the cluster of the node at this address. Leaves out nodes that cannot be reached, and prints a message about each.
-    pub(super) fn load(host: &str, port: i64, options: &Options) -> Step<Self> {
-        let mut first = Member::connect(Node::at(host, port), options).inspect_err(|_| {
-            hint("Does a server run there, and can it be reached from here? Any other node of the cluster will do as well.");
+    pub(crate) fn load(host: &str, port: i64, options: &Options) -> Step<Self> {
+        let mut first = Member::connect(Node::at(host, port), options).map_err(|error| {
+            error.with_hint("Does a server run there, and can it be reached from here? Any other node of the cluster will do as well.")
         })?;
         first.require_cluster_mode()?;
         let others = first.load()?;
@@ -385,18 +397,18 @@ impl Cluster {
                 }
             }
         }
-        let mut cluster = Self { members, style: options.cluster.style, unreachable_primaries, unreachable };
+        let mut cluster = Self { members, style: options.style, unreachable_primaries, unreachable };
         cluster.count_replicas();
         Ok(cluster)
     }
 
     /// The node with this id, if it cannot be reached.
-    pub(super) fn find_unreachable(&self, id: &str) -> Option<&Node> {
+    pub(crate) fn find_unreachable(&self, id: &str) -> Option<&Node> {
         self.unreachable.iter().find(|node| node.id.eq_ignore_ascii_case(id))
     }
 
     /// Refuses the id of a node that cannot be reached.
-    pub(super) fn refuse_unreachable(&self, id: &str) -> Step {
+    pub(crate) fn refuse_unreachable(&self, id: &str) -> Step {
         let Some(node) = self.find_unreachable(id) else { return Ok(()) };
         fail!(
             "[ERR] Node {id} at {} cannot be reached. Start it again, or remove it with `--cluster del-node`.",
@@ -421,7 +433,7 @@ impl Cluster {
     }
 
     /// The nodes without their connections.
-    pub(super) fn nodes(&self) -> Vec<Node> {
+    pub(crate) fn nodes(&self) -> Vec<Node> {
         self.members.iter().map(|member| member.node.clone()).collect()
     }
 }

@@ -25,12 +25,12 @@ impl Control {
         self.done.load(Ordering::Relaxed)
     }
 
-    pub(super) fn report(&self, done: u64) {
+    pub(crate) fn report(&self, done: u64) {
         self.done.store(done, Ordering::Relaxed);
     }
 
     /// The flag that a signal handler sets to cancel the command.
-    pub(super) fn flag(&self) -> Arc<AtomicBool> {
+    pub fn flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_cancelled)
     }
 }

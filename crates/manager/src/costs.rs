@@ -3,20 +3,17 @@
 //! Keys are counted with CLUSTER COUNTKEYSINSLOT. Bytes and load come from CLUSTER SLOT-STATS. For a node without these
 //! statistics, the bytes are estimated from the size of its dataset.
 
-use super::client::{Cluster, Member};
-use super::node::ranges;
-use super::{databases, value_types};
-use crate::exit::{Step, fail};
+use crate::client::{Cluster, Member};
+use crate::error::{Step, fail};
+use crate::node::ranges;
+use crate::{databases, value_types};
 use shoal_planner::plans::slots::Transfer;
 use shoal_planner::plans::step::shown_bytes;
 use shoal_protocol::info::info_number;
 
-/// COUNTKEYSINSLOT commands in flight.
-const PIPELINE_LENGTH: usize = 1024;
-
 /// The kind of cost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Measure {
+pub(crate) enum Measure {
     Keys,
     Bytes,
     /// The CPU time in microseconds since the node began to measure it.
@@ -25,7 +22,7 @@ pub(super) enum Measure {
 
 impl Measure {
     /// Parses the value of `--cluster-by`. Returns `None` for `slots`, which has no cost of this kind.
-    pub(super) fn parse(word: &str) -> Option<Self> {
+    pub(crate) fn parse(word: &str) -> Option<Self> {
         match word {
             "keys" => Some(Self::Keys),
             "bytes" => Some(Self::Bytes),
@@ -46,13 +43,13 @@ impl Measure {
 /// Measures the cost of each of these slots. The member must own them, and they must be sorted.
 ///
 /// # Errors
-/// The node does not answer, or does not measure the load. The error has been printed.
-pub(super) fn measure(cluster: &mut Cluster, at: usize, slots: &[u16], measure: Measure) -> Step<Vec<u64>> {
+/// The node does not answer, or does not measure the load.
+pub(crate) fn measure(cluster: &mut Cluster, at: usize, slots: &[u16], measure: Measure) -> Step<Vec<u64>> {
     measure_at(&mut cluster.members[at], slots, measure)
 }
 
 /// Does the same as [`measure`] for a node alone.
-pub(super) fn measure_at(member: &mut Member, slots: &[u16], measure: Measure) -> Step<Vec<u64>> {
+pub(crate) fn measure_at(member: &mut Member, slots: &[u16], measure: Measure) -> Step<Vec<u64>> {
     if measure == Measure::Keys {
         return count_keys(member, slots);
     }
@@ -74,7 +71,7 @@ pub(super) fn measure_at(member: &mut Member, slots: &[u16], measure: Measure) -
 
 /// Ends the command if the slots seem too large for a Shoal target. MIGRATE would evict its keys, or stop in
 /// the middle of a slot. A server that refuses INFO is not checked.
-pub(super) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Step {
+pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Step {
     let reply = cluster.members[transfer.target].call(&["INFO", "memory"]).ok();
     let info = reply.as_ref().and_then(|reply| reply.as_text()).unwrap_or_default();
     let bytes = |name| u64::try_from(info_number(&info, name)).unwrap_or(0);
@@ -98,27 +95,15 @@ pub(super) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Step {
 }
 
 /// The number of keys that a member holds of each slot, in all databases.
-pub(super) fn count_keys(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
+pub(crate) fn count_keys(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
     let (mut counts, used) = (vec![0; slots.len()], databases::used(member)?);
     databases::in_each(member, &used, |member| {
-        counts.iter_mut().zip(count_selected(member, slots)?).for_each(|(sum, count)| *sum += count);
+        counts
+            .iter_mut()
+            .zip(databases::count_selected(member, slots)?)
+            .for_each(|(sum, count)| *sum += count);
         Ok(())
     })?;
-    Ok(counts)
-}
-
-/// Does the same as [`count_keys`] for the selected database.
-pub(super) fn count_selected(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
-    let mut counts = Vec::with_capacity(slots.len());
-    for slots in slots.chunks(PIPELINE_LENGTH) {
-        for slot in slots {
-            member.connection.queue(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
-        }
-        for _ in slots {
-            let reply = member.receive().or_else(|error| fail!("Node {}: {error}", member.node.address()))?;
-            counts.push(reply.as_integer().and_then(|keys| u64::try_from(keys).ok()).unwrap_or(0));
-        }
-    }
     Ok(counts)
 }
 

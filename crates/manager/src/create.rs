@@ -1,16 +1,15 @@
 //! The command `--cluster create`. It connects to the nodes, makes a plan, asks for confirmation, executes the plan and
 //! checks the cluster.
 
-use super::check;
-use super::client::{Cluster, Member};
-use super::joining::{meet_words, wait_for_join};
-use super::log::{abort, log};
-use super::node::{Node, format_slots, parse_address};
-use super::{layout, links};
-use super::{report, serving};
-use crate::console::out;
-use crate::exit::{Step, fail};
+use crate::check;
+use crate::client::{Cluster, Member};
+use crate::error::{Step, abort, fail};
+use crate::joining::{meet_words, wait_for_join};
+use crate::node::{Node, format_slots, parse_address};
+use crate::operator::{self, log, out};
 use crate::options::{ManagerStyle, Options};
+use crate::serving;
+use crate::{layout, links};
 use serde_json::json;
 use shoal_planner::Place;
 use shoal_planner::plans::create::{Affinity, CreatePlan, PRIMARIES_MIN, PlannedPrimary, plan_create};
@@ -28,12 +27,12 @@ enum Standing {
 }
 
 /// Creates a cluster of the nodes at these addresses.
-pub(super) fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
-    if options.cluster.style == ManagerStyle::Trib {
+pub fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
+    if options.style == ManagerStyle::Trib {
         log!(Information, ">>> Creating cluster\n");
     }
     let (mut members, standing) = gather(addresses, options)?;
-    report::record("nodes", json!(members.iter().map(|member| &member.node.id).collect::<Vec<_>>()));
+    operator::record("nodes", json!(members.iter().map(|member| &member.node.id).collect::<Vec<_>>()));
     let plan = plan(&mut members, standing, options)?;
     if standing == Standing::Whole {
         log!(Success, "[OK] These nodes are a cluster already.\n");
@@ -42,10 +41,10 @@ pub(super) fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
     if standing == Standing::Begun {
         log!(Warning, "*** These nodes have begun to become a cluster: going on where that stopped.\n");
     }
-    print_plan(&members, &plan, options.cluster.style);
-    if !super::confirm("Can I set the above configuration?", options) {
+    print_plan(&members, &plan, options.style);
+    if !operator::confirm("Can I set the above configuration?", options) {
         // If a person answers no, the exit code is 0. With JSON output, a missing `--cluster-yes` is an error.
-        return Ok(i32::from(super::wants_json(options)));
+        return Ok(i32::from(options.is_json));
     }
     assign_slots(&mut members, &plan)?;
     log!(Information, ">>> Nodes configuration updated\n");
@@ -74,7 +73,7 @@ pub(super) fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
 }
 
 /// The steps that would create a cluster of these nodes.
-pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<PlannedStep>> {
+pub(crate) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<PlannedStep>> {
     let (mut members, standing) = gather(addresses, options)?;
     let plan = plan(&mut members, standing, options)?;
     if standing == Standing::Whole {
@@ -110,7 +109,7 @@ pub(super) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
 
 /// Assigns slots to primaries and replicas to primaries. Existing assignments stay.
 fn plan(members: &mut [Member], standing: Standing, options: &Options) -> Step<CreatePlan> {
-    let replicas = usize::try_from(options.cluster.replicas.unwrap_or(0)).unwrap_or(0);
+    let replicas = usize::try_from(options.replicas.unwrap_or(0)).unwrap_or(0);
     // The announced hosts change when the nodes meet, but a second run must make the same plan.
     let place = |member: &mut Member| Place::new(&layout::observe(member).place.zone, &member.node.host);
     let places: Vec<Place> = members.iter_mut().map(place).collect();
@@ -139,7 +138,7 @@ fn keep_what_is_done(plan: &mut CreatePlan, nodes: &[&Node]) -> Step {
     let refused = |node: &Node, what: &str| {
         abort!(
             "[ERR] Node {} {what}, which does not fit the rest of what was asked for. CLUSTER RESET at each node undoes what \
-             was begun.\n",
+             was begun.",
             node.address()
         )
     };
@@ -180,7 +179,7 @@ fn too_few_nodes(nodes: usize, replicas: usize, needed: usize) -> String {
         "*** ERROR: Invalid configuration for cluster creation.\n\
          *** Redis Cluster requires at least {PRIMARIES_MIN} master nodes.\n\
          *** This is not possible with {nodes} nodes and {replicas} replicas per node.\n\
-         *** At least {needed} nodes are required.\n"
+         *** At least {needed} nodes are required."
     )
 }
 
@@ -201,7 +200,7 @@ fn gather(addresses: &[Vec<u8>], options: &Options) -> Step<(Vec<Member>, Standi
         if let Some(twin) = members.iter().find(|other| other.node.id == member.node.id) {
             fail!("{text} and {} are the same node. Name each node once.", twin.node.address());
         }
-        if options.cluster.if_needed {
+        if options.if_needed {
             taken = taken.or((!member.is_empty()?).then_some(members.len()));
         } else {
             member
@@ -306,7 +305,7 @@ fn meet(members: &mut [Member]) -> Step {
     let Some((first, others)) = members.split_first_mut() else { return Ok(()) };
     let words = meet_words(&first.node)?;
     for member in others {
-        super::secret::invite(first, member)?;
+        crate::secret::invite(first, member)?;
         member.call_or_complain(&words)?;
     }
     Ok(())
@@ -315,8 +314,7 @@ fn meet(members: &mut [Member]) -> Step {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::node::parse_nodes;
-    use crate::console;
+    use crate::node::parse_nodes;
 
     fn nodes(slots: [&str; 3], follows: char) -> Vec<Node> {
         let line = |id: char, flags: &str, primary: &str, slots: &str| {
@@ -339,7 +337,6 @@ mod tests {
             let outcome = keep_what_is_done(&mut plan, &nodes.iter().collect::<Vec<_>>());
             (plan, outcome)
         };
-        console::capture();
         let (plan, outcome) = three(&nodes(["0-5460", "5461-6000", ""], 'b'));
         assert_eq!((outcome, plan.primary_of[3]), (Ok(()), Some(1)), "it follows whom it follows");
         let own = nodes(["0-5460", "5461-6000", ""], 'b');
@@ -347,8 +344,7 @@ mod tests {
             plan.primaries.iter().map(|primary| missing_slots(&own[primary.node], primary).len()).collect();
         assert_eq!(missing, [0, 10_922 - 6000, 5461]);
         for wrong in [nodes(["0-5461", "", ""], 'a'), nodes(["", "", ""], 'e')] {
-            assert_eq!(three(&wrong).1, Err(crate::Exit(1)));
+            assert!(three(&wrong).1.unwrap_err().to_string().contains("CLUSTER RESET"));
         }
-        assert!(console::end_capture().contains("CLUSTER RESET"));
     }
 }

@@ -1,12 +1,17 @@
 //! The databases of a node (`cluster-databases`). Between the steps of a command, each connection has database 0 selected.
 
-use super::client::{CallError, Cluster, Member};
-use super::costs::count_selected;
-use crate::exit::Step;
+use crate::client::{CallError, Cluster, Member};
+use crate::error::{Step, fail};
 use shoal_protocol::info::database_sizes;
+use shoal_protocol::value::Value;
+
+/// Keys asked for with one SCAN.
+const SCAN_COUNT: &str = "1000";
+/// COUNTKEYSINSLOT commands in flight.
+const PIPELINE_LENGTH: usize = 1024;
 
 /// Database 0 of a cluster node, and the others that have keys.
-pub(super) fn used(member: &mut Member) -> Step<Vec<u64>> {
+pub(crate) fn used(member: &mut Member) -> Step<Vec<u64>> {
     if member.has_one_database() {
         return Ok(vec![0]);
     }
@@ -18,7 +23,7 @@ pub(super) fn used(member: &mut Member) -> Step<Vec<u64>> {
 }
 
 /// Lets `work` use each of these databases.
-pub(super) fn in_each(
+pub(crate) fn in_each(
     member: &mut Member,
     databases: &[u64],
     mut work: impl FnMut(&mut Member) -> Step,
@@ -29,7 +34,7 @@ pub(super) fn in_each(
 }
 
 /// Whether a node lets the manager use a database.
-pub(super) fn has(member: &mut Member, database: u64) -> Step<bool> {
+pub(crate) fn has(member: &mut Member, database: u64) -> Step<bool> {
     match member.try_select(database) {
         Ok(()) => member.select(0).map(|()| true),
         Err(CallError::Refused(_)) => Ok(false),
@@ -38,7 +43,7 @@ pub(super) fn has(member: &mut Member, database: u64) -> Step<bool> {
 }
 
 /// The address of an owner of slots that lacks a database.
-pub(super) fn owner_without(cluster: &mut Cluster, database: u64) -> Step<Option<String>> {
+pub(crate) fn owner_without(cluster: &mut Cluster, database: u64) -> Step<Option<String>> {
     for member in cluster.members.iter_mut().filter(|member| !member.node.slots.is_empty()) {
         if !has(member, database)? {
             return Ok(Some(member.node.address()));
@@ -48,7 +53,7 @@ pub(super) fn owner_without(cluster: &mut Cluster, database: u64) -> Step<Option
 }
 
 /// Describes keys of these slots that cannot move, because the target lacks their database. `None` if there are none.
-pub(super) fn find_missing(
+pub(crate) fn find_missing(
     cluster: &mut Cluster,
     (source, target): (usize, usize),
     slots: &[u16],
@@ -69,4 +74,46 @@ pub(super) fn find_missing(
         }
     }
     Ok(None)
+}
+
+/// The number of keys that a member holds of each slot, in the selected database.
+pub(crate) fn count_selected(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
+    let mut counts = Vec::with_capacity(slots.len());
+    for slots in slots.chunks(PIPELINE_LENGTH) {
+        for slot in slots {
+            member.connection.queue(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
+        }
+        for _ in slots {
+            let reply =
+                member.receive().or_else(|error| fail!(Node: "Node {}: {error}", member.node.address()))?;
+            counts.push(reply.as_integer().and_then(|keys| u64::try_from(keys).ok()).unwrap_or(0));
+        }
+    }
+    Ok(counts)
+}
+
+/// Lists all keys in these databases of the source, some at a time. Their database is selected meanwhile.
+pub(crate) fn scan(
+    source: &mut Member,
+    used: &[u64],
+    mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step,
+) -> Step {
+    in_each(source, used, |source| scan_selected(source, &mut take))
+}
+
+fn scan_selected(source: &mut Member, mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step) -> Step {
+    let mut cursor = b"0".to_vec();
+    loop {
+        let reply =
+            source.call_or_complain(&[b"SCAN".as_slice(), &cursor, b"COUNT", SCAN_COUNT.as_bytes()])?;
+        let Some([next, Value::Array(keys)]) = reply.as_elements() else {
+            fail!(Node: "Invalid reply to SCAN from {}", source.node.address());
+        };
+        let keys: Vec<&[u8]> = keys.iter().filter_map(Value::as_bytes).collect();
+        take(source, &keys)?;
+        cursor = next.as_bytes().unwrap_or_default().to_vec();
+        if cursor == b"0" || cursor.is_empty() {
+            return Ok(());
+        }
+    }
 }

@@ -1,57 +1,54 @@
 //! The command `--cluster drain`. It moves all slots of a primary to the other primaries. With `--cluster-delete`, the node
 //! then leaves the cluster.
 
-use super::atomic_moves;
-use super::check;
-use super::client::Cluster;
-use super::log::log;
-use super::membership;
-use super::names::ADVICE;
-use super::node::ranges;
-use crate::console::out;
-use crate::exit::{Step, fail};
+use crate::atomic_moves;
+use crate::check;
+use crate::client::{self, Cluster};
+use crate::error::{Step, fail};
+use crate::membership;
+use crate::names::ADVICE;
+use crate::node::ranges;
+use crate::operator::{self, log, out};
 use crate::options::Options;
-use crate::text::lossy;
 use serde_json::json;
 use shoal_planner::plans::slots::{Transfer, level};
 
 /// Loads, checks, plans, asks and carries the plan out.
-pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let [address, id] = arguments else { fail!("[ERR] Wrong number of arguments for drain") };
-    let id = lossy(id).into_owned();
-    let mut cluster = super::load(std::slice::from_ref(address), options)?;
-    let is_json = super::wants_json(options);
+    let id = String::from_utf8_lossy(id).into_owned();
+    let mut cluster = client::load(std::slice::from_ref(address), options)?;
+    let is_json = options.is_json;
     check::require_clean(&mut cluster, "draining a node", options)?;
     let (source, transfers) = transfers(&cluster, &id)?;
     let slots = cluster.members[source].node.slots.clone();
-    if options.cluster.simulate || !is_json {
+    if options.simulate || !is_json {
         show(&mut cluster, &transfers, source, options)?;
     }
-    if options.cluster.simulate {
+    if options.simulate {
         return Ok(0);
     }
-    if is_json && !options.cluster.yes {
+    if is_json && !options.yes {
         fail!("--json asks no questions: say --cluster-yes, too.");
     }
-    if !slots.is_empty() && !super::confirm("Do you want to move these slots?", options) {
+    if !slots.is_empty() && !operator::confirm("Do you want to move these slots?", options) {
         return Ok(1);
     }
     atomic_moves::move_all(&mut cluster, &transfers, !is_json, options)?;
-    let is_deleted = options.cluster.delete && delete(&cluster, source, &transfers, options)? == 0;
+    let is_deleted = options.delete && delete(&cluster, source, &transfers, options)? == 0;
     if is_json {
-        out!(
-            "{}\n",
-            json!({"ok": true, "simulated": false, "transfers": described(&cluster, &transfers), "deleted": is_deleted})
+        operator::answer(
+            json!({"ok": true, "simulated": false, "transfers": described(&cluster, &transfers), "deleted": is_deleted}),
         );
     } else {
         let address = cluster.address(source);
         log!(Success, "[OK] Node {address} has no slots any more.\n");
     }
-    Ok(i32::from(options.cluster.delete && !is_deleted))
+    Ok(i32::from(options.delete && !is_deleted))
 }
 
 /// Takes a drained node out of the cluster. Returns the exit code.
-pub(super) fn delete(
+pub(crate) fn delete(
     cluster: &Cluster,
     source: usize,
     transfers: &[Transfer],
@@ -62,11 +59,11 @@ pub(super) fn delete(
     let asked = cluster.node(transfers.first().map_or(other_than(source), |transfer| transfer.target));
     let mut cluster = Cluster::load(&asked.host, asked.port, options)?;
     let removed = cluster.members.iter().position(|member| member.node.id == *id);
-    removed.map_or(Ok(0), |removed| membership::remove(&mut cluster, removed, super::wants_json(options)))
+    removed.map_or(Ok(0), |removed| membership::remove(&mut cluster, removed, options.is_json))
 }
 
 /// Finds the primary with this address or id, and plans the transfer of its slots to the other primaries.
-pub(super) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfer>)> {
+pub(crate) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfer>)> {
     let found = cluster.find_member(id)?;
     let Some(source) = found.filter(|&index| !cluster.members[index].node.is_replica()) else {
         fail!("*** The specified node ({id}) is not known or not a master. {ADVICE}");
@@ -84,17 +81,16 @@ fn show(cluster: &mut Cluster, transfers: &[Transfer], source: usize, options: &
     let mut keys = Vec::new();
     for transfer in transfers {
         keys.push(
-            super::costs::count_keys(&mut cluster.members[source], &transfer.slots)?.iter().sum::<u64>(),
+            crate::costs::count_keys(&mut cluster.members[source], &transfer.slots)?.iter().sum::<u64>(),
         );
     }
-    if super::wants_json(options) {
+    if options.is_json {
         let mut shown = described(cluster, transfers);
         for (step, keys) in shown.iter_mut().zip(&keys) {
             step["keys"] = json!(keys);
         }
-        out!(
-            "{}\n",
-            json!({"ok": true, "simulated": true, "transfers": shown, "delete": options.cluster.delete})
+        operator::answer(
+            json!({"ok": true, "simulated": true, "transfers": shown, "delete": options.delete}),
         );
         return Ok(());
     }

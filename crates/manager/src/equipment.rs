@@ -1,8 +1,9 @@
 //! Users, function libraries and directives. Clients need them at each node, but nodes exchange them only with
 //! `cluster-shared-settings`.
 
-use super::client::{CallError, Member};
-use crate::console::err;
+use crate::client::{CallError, Member};
+use crate::operator::err;
+use shoal_protocol::info::info_field;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +28,16 @@ const IGNORED_RULES: [&str; 3] = ["sanitize-payload", "resetchannels", "alldbs"]
 /// The names and contents of one kind on a node.
 type Items = BTreeMap<String, Vec<u8>>;
 
-/// A name and its code.
-pub(super) type Library = (String, Vec<u8>);
+/// The value of `cluster-secret-required`, if the node has a secret. The secret itself does not cross the network for this.
+pub(crate) fn secret_rule(member: &mut Member) -> Option<String> {
+    let info = member.call(&["INFO", "cluster"]).ok()?;
+    info_field(&info.as_text()?, "cluster_secret_required").map(str::to_owned)
+}
 
-pub(super) fn libraries(member: &mut Member) -> Result<Vec<Library>, CallError> {
+/// A name and its code.
+pub(crate) type Library = (String, Vec<u8>);
+
+pub(crate) fn libraries(member: &mut Member) -> Result<Vec<Library>, CallError> {
     let listed = member.call(&["FUNCTION", "LIST", "WITHCODE"])?;
     let library = |fields: &Value| {
         let name = fields.field("library_name")?.as_text()?.into_owned();
@@ -40,7 +47,7 @@ pub(super) fn libraries(member: &mut Member) -> Result<Vec<Library>, CallError> 
 }
 
 /// Gives a node the libraries that it lacks, before it gets keys. Its own libraries stay. A failure is only a warning.
-pub(super) fn give_libraries(wanted: &[Library], target: &mut Member) {
+pub(crate) fn give_libraries(wanted: &[Library], target: &mut Member) {
     if wanted.is_empty() {
         return;
     }
@@ -56,7 +63,7 @@ pub(super) fn give_libraries(wanted: &[Library], target: &mut Member) {
 
 /// Names the users and libraries that only some nodes have, and all that differ. A node that refuses a question is left out.
 /// The texts show no values, because these can be secret.
-pub(super) fn gaps(members: &mut [Member]) -> Vec<String> {
+pub(crate) fn gaps(members: &mut [Member]) -> Vec<String> {
     let users = of_each(members, users);
     let libraries = of_each(members, |member| {
         Some((!member.node.is_replica()).then(|| libraries(member).ok())??.into_iter().collect())
@@ -93,7 +100,7 @@ fn users(member: &mut Member) -> Option<Items> {
     Some(member.call(&["ACL", "LIST"]).ok()?.as_elements()?.iter().filter_map(user).collect())
 }
 
-pub(super) fn pairs(member: &mut Member, question: &[&str]) -> Option<Items> {
+pub(crate) fn pairs(member: &mut Member, question: &[&str]) -> Option<Items> {
     let pair = |[name, value]: &[Value; 2]| Some((name.as_text()?.into_owned(), value.as_bytes()?.to_vec()));
     Some(member.call(question).ok()?.as_elements()?.as_chunks().0.iter().filter_map(pair).collect())
 }

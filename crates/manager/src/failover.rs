@@ -1,12 +1,12 @@
 //! Plans and runs a failover, in a cluster or through a Sentinel.
 
-use super::check;
-use super::client::Cluster;
-use super::node::{Node, parse_address};
-use super::timeouts::{Deadline, milliseconds};
 use crate::access::Access;
-use crate::exit::{Step, fail};
+use crate::check;
+use crate::client::Cluster;
+use crate::error::{Step, fail};
+use crate::node::{Node, parse_address};
 use crate::options::Options;
+use crate::timeouts::{Deadline, milliseconds};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_planner::plans::step::{Action, PlannedStep, Risk};
 use shoal_protocol::value::Value;
@@ -18,7 +18,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The step in which a member replaces its primary.
-pub(super) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
+pub(crate) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
     let (primary, is_reached) = primary_of(cluster, replica)?;
     let (risk, why) = match is_reached {
         true => (Risk::Low, "writes wait until the replica has caught up, and none is lost"),
@@ -30,7 +30,7 @@ pub(super) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
 }
 
 /// Starts the failover, and waits until all members know the new primary. Returns the exit code.
-pub(super) fn run(cluster: &mut Cluster, replica: usize, options: &Options) -> Step<i32> {
+pub(crate) fn run(cluster: &mut Cluster, replica: usize, options: &Options) -> Step<i32> {
     let (_, is_reached) = primary_of(cluster, replica)?;
     let words: &[&str] =
         if is_reached { &["CLUSTER", "FAILOVER"] } else { &["CLUSTER", "FAILOVER", "FORCE"] };
@@ -44,7 +44,7 @@ pub(super) fn run(cluster: &mut Cluster, replica: usize, options: &Options) -> S
 }
 
 /// The step in which the Sentinels replace the primary of a group.
-pub(super) fn plan_group(access: &Access, sentinel: &str, name: &str) -> Step<PlannedStep> {
+pub(crate) fn plan_group(access: &Access, sentinel: &str, name: &str) -> Step<PlannedStep> {
     let primary = primary_of_group(&mut connect(access, sentinel)?, name)?;
     let text = format!("let the Sentinels replace {primary}, the primary of {name}, with its best replica");
     let why =
@@ -53,7 +53,7 @@ pub(super) fn plan_group(access: &Access, sentinel: &str, name: &str) -> Step<Pl
 }
 
 /// Starts the planned failover of a group, and waits until the Sentinel names another primary. Returns the exit code.
-pub(super) fn run_group(
+pub(crate) fn run_group(
     access: &Access,
     sentinel: &str,
     name: &str,
@@ -65,24 +65,26 @@ pub(super) fn run_group(
     if steps.iter().any(|step| step.from.as_ref() != Some(&old)) {
         fail!("The group has another primary since this plan was made. Nothing was done.");
     }
-    client.run(&["SENTINEL", "FAILOVER", name]).or_else(|error| fail!("Sentinel {sentinel}: {error}"))?;
+    client
+        .run(&["SENTINEL", "FAILOVER", name])
+        .or_else(|error| fail!(Node: "Sentinel {sentinel}: {error}"))?;
     wait("The log of the Sentinel names the reason.", options, || {
         Ok(primary_of_group(&mut client, name)? != old)
     })
 }
 
 fn wait(advice: &str, options: &Options, mut is_done: impl FnMut() -> Step<bool>) -> Step<i32> {
-    let control = &options.cluster.control;
+    let control = &options.control;
     Deadline::of_answer(FAILOVER_TIMEOUT).wait(|| Ok(control.is_cancelled() || is_done()?))?;
     match (is_done()?, control.is_cancelled()) {
         (true, _) => Ok(0),
-        (false, true) => fail!("The failover has been requested, and can still happen."),
-        (false, false) => fail!("The failover has not happened. {advice}"),
+        (false, true) => fail!(Cancelled: "The failover has been requested, and can still happen."),
+        (false, false) => fail!(Timeout: "The failover has not happened. {advice}"),
     }
 }
 
 /// The primary of a member, and whether it can be reached.
-pub(super) fn primary_of(cluster: &Cluster, replica: usize) -> Step<(&Node, bool)> {
+pub(crate) fn primary_of(cluster: &Cluster, replica: usize) -> Step<(&Node, bool)> {
     let id = cluster.node(replica).primary_id.as_deref().unwrap_or_default();
     let reached =
         cluster.members.iter().find(|member| member.node.id == id).map(|member| (&member.node, true));
@@ -94,15 +96,15 @@ pub(super) fn primary_of(cluster: &Cluster, replica: usize) -> Step<(&Node, bool
 
 fn connect(access: &Access, sentinel: &str) -> Step<Client> {
     let Some((host, port, _)) = parse_address(sentinel) else { fail!("Invalid address format: {sentinel}") };
-    let timeouts = Timeouts::all(milliseconds(access.options.cluster.connect_timeout_ms));
+    let timeouts = Timeouts::all(milliseconds(access.options.connect_timeout_ms));
     access
         .connect(&Address::Tcp { host, port }, timeouts)
-        .or_else(|error| fail!("Sentinel {sentinel}: {error}"))
+        .or_else(|error| fail!(Node: "Sentinel {sentinel}: {error}"))
 }
 
 fn primary_of_group(sentinel: &mut Client, name: &str) -> Step<String> {
     let reply = sentinel.run(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]);
-    let reply = reply.or_else(|error| fail!("The Sentinel does not name the primary: {error}"))?;
+    let reply = reply.or_else(|error| fail!(Node: "The Sentinel does not name the primary: {error}"))?;
     let parts: Vec<_> = reply.as_elements().unwrap_or_default().iter().filter_map(Value::as_text).collect();
     if parts.is_empty() {
         fail!("The Sentinel does not watch a group {name}.");

@@ -6,7 +6,7 @@ use shoal_formats::rdb::{Element, ValueEvent, ValueLayout, ValueReader};
 const FOOTER_BYTES: usize = 10;
 
 /// Returns bytes that are equal only for equal values. Equal values in different encodings can have different bytes.
-pub(super) fn of_payload(payload: &[u8]) -> Vec<u8> {
+pub(crate) fn of_payload(payload: &[u8]) -> Vec<u8> {
     let Some((value, [low, high, ..])) = payload.split_last_chunk::<FOOTER_BYTES>() else {
         return payload.to_vec();
     };

@@ -2,18 +2,17 @@
 //!
 //! If a repair needs a guess, the command asks the user or refuses.
 
-use super::check;
-use super::client::Cluster;
-use super::fix_ambiguous::{self, Verdict};
-use super::info::KeyCounts;
-use super::log::{abort, log};
-use super::moving::MoveOptions;
-use super::node::{describe, format_slots};
-use super::serving;
-use super::value_types::able_owner;
-use crate::console::out;
-use crate::exit::{Exit, Step};
+use crate::check;
+use crate::client::{self, Cluster};
+use crate::error::{Error, ErrorKind, Step, abort};
+use crate::fix_ambiguous::{self, Verdict};
+use crate::info::KeyCounts;
+use crate::moving::MoveOptions;
+use crate::node::{describe, format_slots};
+use crate::operator::{self, Level, log, out};
 use crate::options::Options;
+use crate::serving;
+use crate::value_types::able_owner;
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +22,8 @@ const COLD: MoveOptions = MoveOptions { verbose: true, cold: true, fix: true };
 const WARM: MoveOptions = MoveOptions { verbose: true, cold: false, fix: true };
 
 /// Checks a cluster and repairs the problems.
-pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = super::load(arguments, options)?;
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let mut cluster = client::load(arguments, options)?;
     KeyCounts::collect(&mut cluster)?.print(&cluster);
     check::print_headline(&cluster);
     cluster.members.iter().for_each(|member| out!("{}\n", describe(&member.node, cluster.style)));
@@ -55,7 +54,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         }
         is_sound = are_covered && are_open_fixed;
     }
-    if options.cluster.search_multiple_owners {
+    if options.search_multiple_owners {
         is_sound = fix_multiple_owners(&mut cluster, options)? && is_sound;
     }
     Ok(i32::from(!is_sound))
@@ -64,17 +63,16 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 /// Refuses a repair while primaries are unreachable, unless the options allow it. Their slots and keys would look lost.
 fn require_reachable(cluster: &Cluster, what: &str, options: &Options) -> Step {
     let count = cluster.unreachable_primaries;
-    if count == 0 || options.cluster.fix_with_unreachable_primaries {
+    if count == 0 || options.fix_with_unreachable_primaries {
         return Ok(());
     }
-    log!(
-        Warning,
+    let text = format!(
         "*** Fixing {what} with {count} unreachable masters is dangerous: redis-cli will assume that slots about masters that \
          are not reachable are not covered, and will try to reassign them to the reachable nodes. This can cause data loss \
          and is rarely what you want to do. If you really want to proceed use the --cluster-fix-with-unreachable-masters \
-         option.\n"
+         option."
     );
-    Err(Exit(1))
+    Err(Error::new(ErrorKind::Refused, text).at(Some(Level::Warning)))
 }
 
 /// The nodes that are involved in an open slot.
@@ -409,7 +407,7 @@ fn set_owner(cluster: &mut Cluster, owner: usize, slot: u16, close: bool) -> Ste
     const ADDSLOTS_INDEX: usize = 1;
     let added = reply.as_elements().and_then(|replies| replies.get(ADDSLOTS_INDEX));
     if let Some(error) = added.and_then(|reply| reply.as_error()) {
-        abort!("Node {} replied with error:\n{error}\n", member.node.address());
+        abort!(Node: "Node {} replied with error:\n{error}", member.node.address());
     }
     member.add_slot(slot);
     Ok(())
@@ -421,7 +419,7 @@ fn delete_slot(cluster: &mut Cluster, at: usize, slot: u16) -> Step {
     if let Err(error) = member.call(&["CLUSTER", "DELSLOTS", &slot.to_string()])
         && member.knows_owner_of(slot)?
     {
-        abort!("Node {} replied with error:\n{error}\n", member.node.address());
+        abort!(Node: "Node {} replied with error:\n{error}", member.node.address());
     }
     member.node.slots.retain(|other| *other != slot);
     Ok(())
@@ -448,5 +446,5 @@ fn ask(cluster: &Cluster, headline: &str, slots: &[u16], question: &str, options
         return false;
     }
     out!("{headline}\n{}\n", format_slots(slots, cluster.style));
-    super::confirm_in_any_case(question, options)
+    operator::confirm_in_any_case(question, options)
 }

@@ -1,12 +1,11 @@
 //! Repairs slots with an ambiguous owner. Several nodes have keys of such a slot, and it has no owner or several owners.
 //! `fix` only reports these slots, unless `--cluster-fix-owner` says how to choose.
 
-use super::client::Cluster;
-use super::costs::count_keys;
-use super::log::log;
-use super::names::ADVICE;
-use crate::console::out;
-use crate::exit::{Step, fail};
+use crate::client::Cluster;
+use crate::costs::count_keys;
+use crate::error::{Step, fail};
+use crate::names::ADVICE;
+use crate::operator::{log, out};
 use crate::options::Options;
 use shoal_planner::plans::repair::{Party, SlotState};
 
@@ -23,7 +22,7 @@ enum Rule {
 
 /// The decision about a slot without a single owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     /// The owner is not ambiguous. At most one node has keys, or exactly one node owns the slot, so no choice loses data.
     Clear,
     /// The given rule chooses this member as the owner.
@@ -33,7 +32,7 @@ pub(super) enum Verdict {
 }
 
 /// Decides about the owner of a slot. If the owner is ambiguous, prints the known facts and follows `--cluster-fix-owner`.
-pub(super) fn judge(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<Verdict> {
+pub(crate) fn judge(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<Verdict> {
     let states = look_at(cluster, &[slot])?;
     let Some(state) = states.first().filter(|state| state.is_ambiguous()) else { return Ok(Verdict::Clear) };
     show(state);
@@ -53,7 +52,7 @@ pub(super) fn judge(cluster: &mut Cluster, slot: u16, options: &Options) -> Step
 }
 
 /// Asks all primaries about slots.
-pub(super) fn look_at(cluster: &mut Cluster, slots: &[u16]) -> Step<Vec<SlotState>> {
+pub(crate) fn look_at(cluster: &mut Cluster, slots: &[u16]) -> Step<Vec<SlotState>> {
     let mut states: Vec<_> = slots.iter().map(|&slot| SlotState { slot, parties: Vec::new() }).collect();
     for index in cluster.primaries() {
         let counts = count_keys(&mut cluster.members[index], slots)?;
@@ -89,7 +88,7 @@ fn show(state: &SlotState) {
 }
 
 fn rule(cluster: &Cluster, options: &Options) -> Step<Option<Rule>> {
-    let rule = match options.cluster.fix_owner.as_deref() {
+    let rule = match options.fix_owner.as_deref() {
         None => return Ok(None),
         Some("most-keys") => Rule::MostKeys,
         Some("highest-epoch") => Rule::HighestEpoch,

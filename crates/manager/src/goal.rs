@@ -2,14 +2,13 @@
 //!
 //! The nodes carry out the steps themselves. This command only asks one of them, and asks another after a failure.
 
-use super::health::goal_json;
-use super::names::{ADVICE, is_named};
-use super::node::{Node, parse_address, parse_nodes};
-use super::report;
-use super::timeouts::{Deadline, milliseconds, reply_limit};
-use crate::console::{self, out};
-use crate::exit::{Step, fail};
-use crate::options::Options;
+use crate::error::{Step, fail};
+use crate::health::goal_json;
+use crate::names::{ADVICE, is_named};
+use crate::node::{Node, parse_address, parse_nodes};
+use crate::operator::{self, out};
+use crate::options::{GoalChange, Leaving, Options};
+use crate::timeouts::{Deadline, milliseconds, reply_limit};
 use serde_json::json;
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::GoalReport;
@@ -24,23 +23,6 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The codes of errors that pass without help.
 const PASSING_ERRORS: [&str; 4] = ["LOADING", "CLUSTERDOWN", "TRYAGAIN", "BUSY"];
 
-/// A change of the goal. `None` keeps a part as it is.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GoalChange {
-    pub shards: Option<i64>,
-    pub replicas: Option<i64>,
-    pub is_paused: Option<bool>,
-    pub leaving: Option<Leaving>,
-}
-
-/// The nodes that must become spares. A name is an ID, an address, a host or an announced host name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Leaving {
-    Only(Vec<String>),
-    /// All other nodes leave. Names that no node has yet are ignored.
-    AllBut(Vec<String>),
-}
-
 /// The reply to CLUSTER GOAL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Status {
@@ -49,23 +31,24 @@ struct Status {
 }
 
 /// Changes the goal as the options say, shows it, and with `--cluster-wait` waits until it is reached.
-pub(super) fn run(entry: &str, change: &GoalChange, options: &Options) -> Step<i32> {
-    let waits = options.cluster.wait;
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let [entry] = arguments else { fail!("[ERR] Wrong number of arguments") };
+    let change = &GoalChange { replicas: options.replicas, ..options.goal.clone() };
+    let waits = options.wait;
     if waits && change.is_paused == Some(true) {
         fail!("[ERR] A paused cluster takes no steps. Leave out --cluster-pause or --cluster-wait.");
     }
-    let mut contact = Contact::new(entry, options)?;
+    let mut contact = Contact::new(&String::from_utf8_lossy(entry), options)?;
     let deadline = Deadline::of_wait(options);
     let mut is_changed = false;
     let mut shown = String::new();
     loop {
         let last = match contact.look(change, &mut is_changed) {
             Ok(status) => {
-                report::record("goal", status.to_json());
+                operator::record("goal", status.to_json());
                 let line = status.to_string();
                 if line != shown {
                     out!("{line}\n");
-                    console::flush();
                     shown = line;
                 }
                 if !waits || status.fulfils(change) {
@@ -74,7 +57,7 @@ pub(super) fn run(entry: &str, change: &GoalChange, options: &Options) -> Step<i
                 status.goal.detail
             }
             Err(Setback::Passing(cause)) if waits => cause,
-            Err(Setback::Passing(cause) | Setback::Lasting(cause)) => fail!("[ERR] {cause}"),
+            Err(Setback::Passing(cause) | Setback::Lasting(cause)) => fail!(Node: "[ERR] {cause}"),
         };
         if deadline.has_passed() {
             return Err(deadline.complain("the goal is not reached.", &last));
@@ -84,10 +67,10 @@ pub(super) fn run(entry: &str, change: &GoalChange, options: &Options) -> Step<i
 }
 
 /// The differences between the present goal and the changed one, except for leaving nodes.
-pub(super) fn plan(entry: &str, change: &GoalChange, options: &Options) -> Step<Vec<PlannedStep>> {
+pub(crate) fn plan(entry: &str, change: &GoalChange, options: &Options) -> Step<Vec<PlannedStep>> {
     let goal = match Contact::new(entry, options)?.status() {
         Ok(status) => status.goal,
-        Err(Setback::Passing(cause) | Setback::Lasting(cause)) => fail!("[ERR] {cause}"),
+        Err(Setback::Passing(cause) | Setback::Lasting(cause)) => fail!(Node: "[ERR] {cause}"),
     };
     let step = |text, risk, why| PlannedStep::new(Action::SetGoal, text, risk, why);
     let mut steps = Vec::new();
@@ -208,11 +191,11 @@ impl<'a> Contact<'a> {
         let options = self.options;
         let limit = reply_limit(None, options);
         let timeouts = Timeouts {
-            connect: Some(milliseconds(options.cluster.connect_timeout_ms)),
-            reply: Some(if options.cluster.wait { limit.min(POLL_TIMEOUT) } else { limit }),
+            connect: Some(milliseconds(options.connect_timeout_ms)),
+            reply: Some(if options.wait { limit.min(POLL_TIMEOUT) } else { limit }),
         };
         let mut client = Client::connect(address, timeouts)?;
-        if let Some(words) = options.server.login().request() {
+        if let Some(words) = options.login() {
             client.run(&words)?;
         }
         Ok(client)

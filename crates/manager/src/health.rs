@@ -2,8 +2,7 @@
 //!
 //! These findings do not stop other commands, because a repair often needs `add-node`, `del-node` or `rebalance`.
 
-use super::log::log;
-use crate::console::out;
+use crate::operator::{log, out};
 use serde_json::{Value as Json, json};
 use shoal_planner::facts::GoalReport;
 use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_name, unfolded};
@@ -11,23 +10,23 @@ use shoal_planner::{Durability, Layout, Node};
 use shoal_protocol::cluster_nodes;
 use std::collections::BTreeSet;
 
-pub(super) struct Health<'a> {
+pub(crate) struct Health<'a> {
     layout: &'a Layout,
     findings: Vec<Finding<'a>>,
     unreachable: &'a [cluster_nodes::Node],
 }
 
 impl<'a> Health<'a> {
-    pub(super) fn new(layout: &'a Layout, unreachable: &'a [cluster_nodes::Node]) -> Self {
+    pub(crate) fn new(layout: &'a Layout, unreachable: &'a [cluster_nodes::Node]) -> Self {
         Self { layout, findings: shoal_planner::findings(layout), unreachable }
     }
 
     /// Whether a primary with slots refuses writes.
-    pub(super) fn has_error(&self) -> bool {
+    pub(crate) fn has_error(&self) -> bool {
         unfolded(&self.findings).any(is_error)
     }
 
-    pub(super) fn print(&self) {
+    pub(crate) fn print(&self) {
         for finding in &self.findings {
             let text = match &finding.problem {
                 Problem::LostDomain(domain, _) => Some(format!("{}.", domain.loss())),
@@ -48,7 +47,7 @@ impl<'a> Health<'a> {
         }
     }
 
-    pub(super) fn add_json(&self, report: &mut Json) {
+    pub(crate) fn add_json(&self, report: &mut Json) {
         let fault = |finding: &Finding<'_>| {
             let (node, text) = self.node_fault(&finding.problem)?;
             Some(json!({"node": node, "text": text, "error": is_error(finding)}))
@@ -257,9 +256,9 @@ pub fn goal_json(GoalReport { shards, replicas, state, detail }: &GoalReport) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::layout::convert;
-    use crate::cluster::node::parse_nodes;
-    use crate::console;
+    use crate::layout::convert;
+    use crate::node::parse_nodes;
+    use crate::operator::Transcript;
     use shoal_planner::facts::Facts;
 
     /// A node with the id `nPORT`. The ports 1 and 2 are primaries with slots, 3 has no slots, and the others follow 1.
@@ -285,9 +284,7 @@ mod tests {
     }
 
     fn printed(health: &Health<'_>) -> String {
-        console::capture();
-        health.print();
-        console::end_capture()
+        Transcript::of(|| health.print()).1.text
     }
 
     #[test]

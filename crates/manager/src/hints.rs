@@ -1,10 +1,8 @@
 //! Advice for errors of nodes with a known solution.
 
-use super::log::hint;
-
 /// Whose user and password a connection has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Login {
+pub(crate) enum Login {
     /// Those of `-a` and `--user`, for all nodes of the cluster.
     Cluster,
     /// Those of `--cluster-from-pass` and `--cluster-from-user`, for the server that is imported.
@@ -26,8 +24,8 @@ const OF_SOURCE: [(&str, &str); 3] = [
     ),
 ];
 
-/// Prints a hint for errors with a known solution.
-pub(super) fn give_hint_on(error: &str, login: Login) {
+/// The hint for an error with a known solution.
+pub(crate) fn hint_on(error: &str, login: Login) -> Option<&'static str> {
     let hints = [
         (
             "is not configured as a cluster node",
@@ -58,7 +56,5 @@ pub(super) fn give_hint_on(error: &str, login: Login) {
         ("BUSYKEY", "The key is there already: --cluster-replace replaces it."),
     ];
     let own: &[(&str, &str)] = if login == Login::Source { &OF_SOURCE } else { &[] };
-    if let Some((_, text)) = own.iter().chain(&hints).find(|(beginning, _)| error.contains(beginning)) {
-        hint(text);
-    }
+    own.iter().chain(&hints).find(|(beginning, _)| error.contains(beginning)).map(|(_, text)| *text)
 }

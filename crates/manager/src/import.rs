@@ -1,39 +1,31 @@
 //! The command `--cluster import`. It moves the keys of a server that is not in cluster mode into a cluster.
 
-use super::client::{Cluster, Member};
-use super::hints::{Login, give_hint_on};
-use super::log::{abort, log};
-use super::moving::authentication;
-use super::node::{Node, parse_address};
-use super::progress::Progress;
-use super::{check, databases, equipment, value_types};
-use crate::console::{self, out};
-use crate::exit::{Exit, Step, fail};
+use crate::client::{self, Cluster, Member};
+use crate::error::{Error, ErrorKind, Step, abort, fail};
+use crate::hints::{Login, hint_on};
+use crate::moving::authentication;
+use crate::node::{Node, parse_address};
+use crate::operator::{self, Unit, log, out};
 use crate::options::Options;
-use crate::repl::ask_password;
-use crate::text::lossy;
+use crate::progress::Progress;
+use crate::{check, databases, equipment, value_types};
 use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep};
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
 
-/// Keys asked for with one SCAN.
-const SCAN_COUNT: &str = "1000";
-
 /// Imports the databases of the server that `--cluster-from` names, as far as the cluster has them.
-pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let (host, port) = source_address(options)?;
-    let address = arguments.first().map(|address| lossy(address).into_owned()).unwrap_or_default();
+    let address =
+        arguments.first().map(|address| String::from_utf8_lossy(address).into_owned()).unwrap_or_default();
     log!(Information, ">>> Importing data from {host}:{port} to cluster {address}\n");
-    let mut cluster = super::load(arguments, options)?;
-    if !check::check(&mut cluster, false)?.is_clean() {
-        return Ok(1);
-    }
+    let mut cluster = client::load(arguments, options)?;
+    check::show_clean(&mut cluster)?;
     let mut source = connect(&host, port, options)?;
     let info = info_of(&mut source)?;
     if info_number(&info, "cluster_enabled") != 0 {
-        abort!("[ERR] The source node should not be a cluster node.\n");
+        abort!("[ERR] The source node should not be a cluster node.");
     }
     let Databases { imported, left_out } = Databases::of(&mut cluster, &info)?;
     for (database, keys) in &imported {
@@ -46,13 +38,12 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     }
     let owners = owners(&cluster)?;
     prepare(&mut cluster, &mut source, &used)?;
-    let progress = Progress::of_keys("Importing", u64::try_from(size).unwrap_or(0), options);
-    scan(&mut source, &used, |source, keys| {
+    let progress = Progress::new("Importing", Unit::Keys, u64::try_from(size).ok(), options);
+    databases::scan(&mut source, &used, |source, keys| {
         for key in keys {
             let owner = &cluster.members[owners[usize::from(key_slot(key))]].node;
             progress.aside(|| {
-                out!("Migrating {} to {}: ", lossy(key), owner.address());
-                console::flush();
+                out!("Migrating {} to {}: ", String::from_utf8_lossy(key), owner.address());
                 migrate(source, owner, key, options)?;
                 log!(Success, "OK\n");
                 Ok(())
@@ -111,7 +102,7 @@ fn info_of(source: &mut Member) -> Step<String> {
 
 /// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of them exist
 /// already.
-pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<PlannedStep>> {
+pub(crate) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<PlannedStep>> {
     let (host, port) = source_address(options)?;
     let mut source = connect(&host, port, options)?;
     let info = info_of(&mut source)?;
@@ -124,7 +115,7 @@ pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
     let owners = owners(cluster)?;
     let mut seen = vec![(0, 0); cluster.members.len()];
     let used: Vec<u64> = Databases::of(cluster, &info)?.imported.into_keys().collect();
-    scan(&mut source, &used, |source, keys| {
+    databases::scan(&mut source, &used, |source, keys| {
         let mut asked = vec![0; cluster.members.len()];
         for key in keys {
             let at = owners[usize::from(key_slot(key))];
@@ -136,7 +127,7 @@ pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
             for _ in 0..count {
                 let found = cluster.members[at]
                     .receive()
-                    .or_else(|error| fail!("Node {}: {error}", cluster.address(at)))?;
+                    .or_else(|error| fail!(Node: "Node {}: {error}", cluster.address(at)))?;
                 let (keys, present) = &mut seen[at];
                 *keys += 1;
                 *present += u64::from(found.as_integer() == Some(1));
@@ -149,15 +140,14 @@ pub(super) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
         let node = &cluster.members[at].node;
         let text = format!("import keys of {host}:{port} to {}", node.address());
         let arrival = Arrival { keys, bytes: keys * bytes_per_key, present };
-        (keys > 0)
-            .then(|| step::arrival(Action::ImportKeys, text, node, arrival, options.cluster.arrival_rules()))
+        (keys > 0).then(|| step::arrival(Action::ImportKeys, text, node, arrival, options.arrival_rules()))
     };
     Ok(seen.into_iter().enumerate().filter_map(of_member).collect())
 }
 
 /// The server that `--cluster-from` names.
 fn source_address(options: &Options) -> Step<(String, i64)> {
-    let Some(from) = &options.cluster.from else {
+    let Some(from) = &options.from else {
         fail!("[ERR] Option '--cluster-from' is required for subcommand 'import'.");
     };
     match parse_address(from).filter(|(host, port, _)| !host.is_empty() && *port > 0) {
@@ -168,43 +158,16 @@ fn source_address(options: &Options) -> Step<(String, i64)> {
     }
 }
 
-/// Lists all keys in these databases of the source, some at a time. Their database is selected meanwhile.
-pub(super) fn scan(
-    source: &mut Member,
-    used: &[u64],
-    mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step,
-) -> Step {
-    databases::in_each(source, used, |source| scan_selected(source, &mut take))
-}
-
-fn scan_selected(source: &mut Member, mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step) -> Step {
-    let mut cursor = b"0".to_vec();
-    loop {
-        let reply =
-            source.call_or_complain(&[b"SCAN".as_slice(), &cursor, b"COUNT", SCAN_COUNT.as_bytes()])?;
-        let Some([next, Value::Array(keys)]) = reply.as_elements() else {
-            fail!("Invalid reply to SCAN from {}", source.node.address());
-        };
-        let keys: Vec<&[u8]> = keys.iter().filter_map(Value::as_bytes).collect();
-        take(source, &keys)?;
-        cursor = next.as_bytes().unwrap_or_default().to_vec();
-        if cursor == b"0" || cursor.is_empty() {
-            return Ok(());
-        }
-    }
-}
-
 /// The server that is read, with its own name and password.
 fn connect(host: &str, port: i64, options: &Options) -> Step<Member> {
-    let cluster = &options.cluster;
-    let password = if cluster.from_ask_password {
-        Some(ask_password("Please input import source node password: ")?)
+    let password = if options.from_ask_password {
+        let prompt = "Please input import source node password: ";
+        let typed = operator::current().and_then(|operator| operator.read_password(prompt));
+        Some(typed.ok_or_else(|| Error::new(ErrorKind::Cancelled, "No password was given."))?)
     } else {
-        cluster.from_password.clone()
+        options.from_password.clone()
     };
-    let mut own = options.clone();
-    own.server.user = cluster.from_user.clone();
-    own.server.password = password;
+    let own = Options { user: options.from_user.clone(), password, ..options.clone() };
     Member::connect_as(Login::Source, Node::at(host, port), &own)
 }
 
@@ -214,12 +177,15 @@ fn owners(cluster: &Cluster) -> Step<Vec<usize>> {
     for index in cluster.primaries() {
         cluster.node(index).slots.iter().for_each(|slot| owners[usize::from(*slot)] = Some(index));
     }
-    owners.into_iter().collect::<Option<Vec<_>>>().ok_or(Exit(1))
+    owners
+        .into_iter()
+        .collect::<Option<Vec<_>>>()
+        .ok_or_else(|| Error::new(ErrorKind::Refused, "A slot has no owner."))
 }
 
 fn migrate(source: &mut Member, owner: &Node, key: &[u8], options: &Options) -> Step {
     let database = source.database().to_string();
-    let (port, timeout) = (owner.port.to_string(), options.cluster.timeout_ms.to_string());
+    let (port, timeout) = (owner.port.to_string(), options.timeout_ms.to_string());
     let mut words: Vec<&[u8]> = vec![
         b"MIGRATE",
         owner.host.as_bytes(),
@@ -229,16 +195,14 @@ fn migrate(source: &mut Member, owner: &Node, key: &[u8], options: &Options) -> 
         timeout.as_bytes(),
     ];
     words.extend(authentication(options));
-    if options.cluster.copy {
+    if options.copy {
         words.push(b"COPY");
     }
-    if options.cluster.replace {
+    if options.replace {
         words.push(b"REPLACE");
     }
     source.call(&words).map(drop).map_err(|error| {
-        let address = source.node.address();
-        log!(Error, "Source {address} replied with error:\n{error}\n");
-        give_hint_on(&error.to_string(), Login::Cluster);
-        Exit(1)
+        let text = format!("Source {} replied with error:\n{error}", source.node.address());
+        Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&error.to_string(), Login::Cluster))
     })
 }

@@ -1,10 +1,9 @@
 //! The command `--cluster info`. It shows the keys, slots and replicas of each primary.
 
-use super::check::node_json;
-use super::client::{CallError, Cluster, Member};
-use super::log::log;
-use crate::console::out;
-use crate::exit::Step;
+use crate::check::node_json;
+use crate::client::{CallError, Cluster, Member};
+use crate::error::Step;
+use crate::operator::{log, out};
 use serde_json::{Value as Json, json};
 use shoal_protocol::slot::SLOT_COUNT;
 
@@ -12,11 +11,11 @@ use shoal_protocol::slot::SLOT_COUNT;
 const SHORT_ID_LENGTH: usize = 8;
 
 /// The number of keys of each primary, with the index of the primary.
-pub(super) struct KeyCounts(Vec<(usize, i64)>);
+pub(crate) struct KeyCounts(Vec<(usize, i64)>);
 
 impl KeyCounts {
     /// Asks every primary.
-    pub(super) fn collect(cluster: &mut Cluster) -> Step<Self> {
+    pub(crate) fn collect(cluster: &mut Cluster) -> Step<Self> {
         let counts =
             cluster.primaries().into_iter().map(|index| Ok((index, key_count(&mut cluster.members[index])?)));
         counts.collect::<Step<_>>().map(Self)
@@ -31,7 +30,7 @@ impl KeyCounts {
     }
 
     /// Prints a line per primary and a summary.
-    pub(super) fn print(&self, cluster: &Cluster) {
+    pub(crate) fn print(&self, cluster: &Cluster) {
         for (index, keys) in &self.0 {
             let node = &cluster.members[*index].node;
             out!(
@@ -47,7 +46,7 @@ impl KeyCounts {
     }
 
     /// The same figures as JSON.
-    pub(super) fn to_json(&self, cluster: &Cluster) -> Json {
+    pub(crate) fn to_json(&self, cluster: &Cluster) -> Json {
         let describe = |(index, keys): &(usize, i64)| {
             let mut primary = node_json(cluster.node(*index));
             primary["keys"] = json!(keys);

@@ -1,14 +1,12 @@
 //! Joins nodes to a cluster with CLUSTER MEET, and waits until all nodes know each other.
 
-use super::check;
-use super::client::Member;
-use super::log::log;
-use super::node::{Node, signature};
-use super::timeouts::Deadline;
-use crate::console::{self, out};
-use crate::exit::Step;
-use crate::exit::fail;
+use crate::check;
+use crate::client::Member;
+use crate::error::{Step, fail};
+use crate::node::{Node, signature};
+use crate::operator::{log, out};
 use crate::options::{ManagerStyle, Options};
+use crate::timeouts::Deadline;
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::time::{Duration, Instant};
@@ -26,7 +24,7 @@ const ADVICE: &str = "Let every node reach the bus port (port + 10000, or cluste
                       again with --cluster-if-needed: the manager continues where it stopped. CLUSTER RESET on each node undoes the changes.";
 
 /// CLUSTER MEET with the address of this node.
-pub(super) fn meet_words(node: &Node) -> Step<Vec<String>> {
+pub(crate) fn meet_words(node: &Node) -> Step<Vec<String>> {
     let Node { host, port, bus_port, .. } = node;
     // CLUSTER MEET needs an IP address, not a host name.
     let Some(address) = (host.as_str(), 0).to_socket_addrs().ok().and_then(|mut addresses| addresses.next())
@@ -44,11 +42,10 @@ pub(super) fn meet_words(node: &Node) -> Step<Vec<String>> {
 /// Waits until every node knows all other nodes, and all agree on the owners of the slots.
 ///
 /// # Errors
-/// The time limit has passed. The missing nodes have been printed.
-pub(super) fn wait_for_join(members: &mut [Member], options: &Options) -> Step {
-    let is_trib = options.cluster.style == ManagerStyle::Trib;
+/// The time limit has passed. The error names the missing nodes.
+pub(crate) fn wait_for_join(members: &mut [Member], options: &Options) -> Step {
+    let is_trib = options.style == ManagerStyle::Trib;
     out!("Waiting for the cluster to join{}", if is_trib { "" } else { "\n" });
-    console::flush();
     let deadline = Deadline::of_wait(options);
     let limit_s = JOIN_COMPLAINT_S + (members.len() as f64 * JOIN_COMPLAINT_PER_NODE_S) as u64;
     let limit = Duration::from_secs(limit_s);
@@ -60,7 +57,6 @@ pub(super) fn wait_for_join(members: &mut [Member], options: &Options) -> Step {
         }
         if last_dot.elapsed() >= DOT_INTERVAL {
             out!(".");
-            console::flush();
             last_dot = Instant::now();
         }
         let is_over = !deadline.allows_another_look();
@@ -79,7 +75,7 @@ pub(super) fn wait_for_join(members: &mut [Member], options: &Options) -> Step {
 }
 
 /// Like [`wait_for_join`], but prints only errors.
-pub(super) fn wait_quietly(members: &mut [Member], options: &Options) -> Step {
+pub(crate) fn wait_quietly(members: &mut [Member], options: &Options) -> Step {
     let deadline = Deadline::of_wait(options);
     loop {
         let views = check::views(members);
@@ -152,7 +148,7 @@ fn complain_of_links(addresses: &[String], views: &[Option<Vec<Node>>]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::node::parse_nodes;
+    use crate::node::parse_nodes;
 
     #[test]
     fn nodes_have_joined_when_all_know_each_other() {

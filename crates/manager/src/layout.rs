@@ -1,13 +1,13 @@
 //! Collects the facts of all nodes for the planner.
 
-use super::client::{Cluster, Member};
-use super::node::{Node, ranges};
+use crate::client::{Cluster, Member};
+use crate::node::{Node, ranges};
 use shoal_planner::facts::{Facts, zones_in};
 use shoal_planner::{Layout, Observation, Place, Progress, Role};
 use std::collections::BTreeMap;
 
 /// Asks all members. They come first in the layout, with their indexes.
-pub(super) fn collect(cluster: &mut Cluster) -> Layout {
+pub(crate) fn collect(cluster: &mut Cluster) -> Layout {
     let mut nodes: Vec<_> = cluster.members.iter_mut().map(observe).collect();
     let has_zones = nodes.iter().any(|node| !node.place.zone.is_empty());
     let zones = if has_zones && !cluster.unreachable.is_empty() { zones(cluster) } else { BTreeMap::new() };
@@ -19,7 +19,7 @@ pub(super) fn collect(cluster: &mut Cluster) -> Layout {
     Layout { nodes, ..Layout::default() }
 }
 
-pub(super) fn observe(member: &mut Member) -> shoal_planner::Node {
+pub(crate) fn observe(member: &mut Member) -> shoal_planner::Node {
     let info = member.call(&["INFO"]).map_err(|error| error.to_string());
     let mut node =
         convert(&member.node, info.map(|info| Facts::read(&info.as_text().unwrap_or_default(), "")));
@@ -30,7 +30,7 @@ pub(super) fn observe(member: &mut Member) -> shoal_planner::Node {
     node
 }
 
-pub(super) fn convert(node: &Node, answer: Result<Facts, String>) -> shoal_planner::Node {
+pub(crate) fn convert(node: &Node, answer: Result<Facts, String>) -> shoal_planner::Node {
     shoal_planner::Node {
         progress: Progress { stays_replica: node.has_flag("nofailover"), ..Progress::default() },
         role: Role::following(node.primary_id.as_deref()),

@@ -1,10 +1,9 @@
 //! Checks that replicas receive the data of their primaries.
 
-use super::client::Member;
-use super::log::log;
-use super::timeouts::{Deadline, milliseconds};
-use crate::exit::{Exit, Step};
+use crate::client::Member;
+use crate::error::{Error, Step, abort};
 use crate::options::Options;
+use crate::timeouts::{Deadline, milliseconds};
 use shoal_planner::facts::Facts;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use std::time::Duration;
 const LINK_WAIT: Duration = Duration::from_secs(10);
 
 /// Says why a replica receives nothing.
-pub(super) fn fault(replica: &mut Member) -> String {
+pub(crate) fn fault(replica: &mut Member) -> String {
     let cause = if lacks_password(replica) {
         "It has no masterauth: CONFIG SET masterauth gives it the password of its master, and its configuration file needs it, too."
     } else {
@@ -35,37 +34,35 @@ fn lacks_password(replica: &mut Member) -> bool {
     };
     is_set("masterauth") == Some(false)
         && is_set("requirepass") == Some(true)
-        && super::secret::rule_of(replica).is_none()
+        && crate::equipment::secret_rule(replica).is_none()
 }
 
 /// Waits until these replicas receive data. Prints what is in the way of the others, and returns false.
-pub(super) fn wait<'a>(replicas: impl Iterator<Item = &'a mut Member>, options: &Options) -> bool {
-    let deadline = Deadline::of_answer(LINK_WAIT.min(milliseconds(options.cluster.wait_timeout_ms)));
-    let mut are_linked = true;
-    for replica in replicas {
-        loop {
-            let state = receives(replica);
-            if state == Some(true) {
-                break;
-            }
-            let is_hopeless = state == Some(false) && lacks_password(replica);
-            if !is_hopeless && deadline.allows_another_look() {
-                continue;
-            }
-            let address = replica.node.address();
-            let fault = match state {
-                Some(_) => fault(replica),
-                None => format!("Node {address} has not become a replica."),
-            };
-            log!(Error, "[ERR] {fault}\n");
-            are_linked = false;
-            break;
-        }
-    }
-    are_linked
+pub(crate) fn wait<'a>(replicas: impl Iterator<Item = &'a mut Member>, options: &Options) -> bool {
+    let deadline = deadline(options);
+    replicas.filter_map(|replica| wait_for(replica, &deadline).err()).inspect(Error::report).count() == 0
 }
 
 /// Waits until a replica receives data, or ends the command.
-pub(super) fn require(replica: &mut Member, options: &Options) -> Step {
-    if wait(std::iter::once(replica), options) { Ok(()) } else { Err(Exit(1)) }
+pub(crate) fn require(replica: &mut Member, options: &Options) -> Step {
+    wait_for(replica, &deadline(options))
+}
+
+fn deadline(options: &Options) -> Deadline {
+    Deadline::of_answer(LINK_WAIT.min(milliseconds(options.wait_timeout_ms)))
+}
+
+fn wait_for(replica: &mut Member, deadline: &Deadline) -> Step {
+    loop {
+        match receives(replica) {
+            Some(true) => return Ok(()),
+            Some(false) if lacks_password(replica) || !deadline.allows_another_look() => {
+                abort!(Node: "[ERR] {}", fault(replica));
+            }
+            None if !deadline.allows_another_look() => {
+                abort!(Timeout: "[ERR] Node {} has not become a replica.", replica.node.address());
+            }
+            _ => {}
+        }
+    }
 }

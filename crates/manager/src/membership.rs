@@ -1,43 +1,39 @@
 //! The commands `--cluster add-node`, `replicate`, `del-node` and `set-timeout`. They change the members of a cluster, their
 //! roles and their node timeout.
 
-use super::check;
-use super::client::{CallError, Cluster, Member};
-use super::joining::{meet_words, wait_for_join, wait_quietly};
-use super::links;
-use super::log::{abort, hint, log};
-use super::names::ADVICE;
-use super::node::{Node, parse_address};
-use super::report;
-use super::timeouts::Deadline;
-use crate::console::out;
-use crate::exit::{Exit, Step, fail};
+use crate::check;
+use crate::client::{self, CallError, Cluster, Member};
+use crate::error::{Error, ErrorKind, Step, abort, fail};
+use crate::joining::{meet_words, wait_for_join, wait_quietly};
+use crate::links;
+use crate::names::{ADVICE, unknown_name};
+use crate::node::{Node, parse_address};
+use crate::operator::{self, hint, log, out};
 use crate::options::{ManagerStyle, Options};
-use crate::text::{leading_integer, lossy};
+use crate::timeouts::Deadline;
 use serde_json::json;
 use shoal_protocol::info::info_field;
+use shoal_protocol::number::leading_integer;
 use shoal_protocol::value::Value;
 
 /// A shorter node timeout is refused.
 const TIMEOUT_MIN_MS: i64 = 100;
 
 /// Adds the node at the first address to the cluster of the second.
-pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [new, existing] = arguments else { return Err(Exit(1)) };
-    let (new, existing) = (lossy(new), lossy(existing));
+pub fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let [new, existing] = arguments else { fail!("[ERR] Wrong number of arguments") };
+    let (new, existing) = (String::from_utf8_lossy(new), String::from_utf8_lossy(existing));
     let Some((host, port, _)) = parse_address(&new) else { fail!("Invalid address format: {new}") };
     log!(Information, ">>> Adding node {new} to cluster {existing}\n");
-    let mut cluster = super::load(&arguments[1..], options)?;
-    if !check::check(&mut cluster, false)?.is_clean() {
-        return Ok(1);
-    }
-    let primary = if options.cluster.as_replica { Some(primary_for(&cluster, options)?) } else { None };
-    let Ok(mut member) = Member::connect(Node::at(&host, port), options) else {
-        abort!("[ERR] Sorry, can't connect to node {host}:{port}\n");
+    let mut cluster = client::load(&arguments[1..], options)?;
+    check::show_clean(&mut cluster)?;
+    let primary = if options.as_replica { Some(primary_for(&cluster, options)?) } else { None };
+    let Ok(mut member) = Member::connect(Node::at(&host, port), options).inspect_err(Error::report) else {
+        abort!(Node: "[ERR] Sorry, can't connect to node {host}:{port}");
     };
     member.require_cluster_mode()?;
     let known = member.load()?;
-    report::record("node", json!(member.node.id));
+    operator::record("node", json!(member.node.id));
     require_own_id(&mut cluster, &mut member)?;
     let place = place_of(&cluster, &mut member, &known, primary, options)?;
     if place == Place::Done {
@@ -48,13 +44,13 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         return Ok(0);
     }
     if place == Place::Outside {
-        super::secret::give(&mut cluster.members[0], &mut member)?;
+        crate::secret::give(&mut cluster.members[0], &mut member)?;
         if primary.is_none() && cluster.style == ManagerStyle::Cli {
             copy_functions(&mut cluster.members[0], &mut member)?;
         }
         let address = member.node.address();
         log!(Information, ">>> Send CLUSTER MEET to node {address} to make it join the cluster.\n");
-        super::secret::invite(&mut cluster.members[0], &mut member)?;
+        crate::secret::invite(&mut cluster.members[0], &mut member)?;
         let words = meet_words(&cluster.members[0].node)?;
         member.call_or_complain(&words)?;
     }
@@ -76,7 +72,7 @@ pub(super) fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         cluster.members.push(member);
         wait_quietly(&mut cluster.members, options)?;
     }
-    for gap in super::equipment::gaps(&mut cluster.members) {
+    for gap in crate::equipment::gaps(&mut cluster.members) {
         log!(Warning, "[WARNING] {gap}\n");
     }
     log!(Success, "[OK] New node added correctly.\n");
@@ -105,7 +101,7 @@ fn require_own_id(cluster: &mut Cluster, new: &mut Member) -> Step {
 
 /// The progress of adding a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(crate) enum Place {
     /// The node does not belong to the cluster yet.
     Outside,
     /// The node belongs to the cluster as an empty primary. It must still become a replica.
@@ -118,21 +114,21 @@ pub(super) enum Place {
 /// earlier run may have added the node fully or partly.
 ///
 /// # Errors
-/// The node is not empty and cannot get the requested role. The error has been printed.
-pub(super) fn place_of(
+/// The node is not empty and cannot get the requested role.
+pub(crate) fn place_of(
     cluster: &Cluster,
     member: &mut Member,
     known: &[Node],
     primary: Option<usize>,
     options: &Options,
 ) -> Step<Place> {
-    if !options.cluster.if_needed {
+    if !options.if_needed {
         let remark = "With --cluster-if-needed, a node that already belongs to this cluster is not an error.";
         return member.require_empty(remark).map(|()| Place::Outside);
     }
     let node = &member.node;
     let is_member = cluster.members.iter().any(|member| member.node.id == node.id);
-    let is_named = options.cluster.primary_id.is_some();
+    let is_named = options.primary_id.is_some();
     let follows = |primary: usize| node.primary_id.as_ref() == Some(&cluster.members[primary].node.id);
     let is_done = match primary {
         None => !node.is_replica(),
@@ -155,16 +151,12 @@ pub(super) fn place_of(
 }
 
 /// The primary for a new replica. This is the one named by the options, or one with the fewest replicas.
-pub(super) fn primary_for(cluster: &Cluster, options: &Options) -> Step<usize> {
-    if let Some(id) = &options.cluster.primary_id {
+pub(crate) fn primary_for(cluster: &Cluster, options: &Options) -> Step<usize> {
+    if let Some(id) = &options.primary_id {
         let found = cluster.find_member(id)?.filter(|&index| !cluster.members[index].node.is_replica());
-        return found.ok_or_else(|| {
-            log!(Error, "[ERR] No such master ID {id}\n");
-            hint(ADVICE);
-            Exit(1)
-        });
+        return found.ok_or_else(|| unknown_name(format!("[ERR] No such master ID {id}")));
     }
-    let Some(index) = with_fewest_replicas(cluster, None) else { return Err(Exit(1)) };
+    let Some(index) = with_fewest_replicas(cluster, None) else { fail!("[ERR] The cluster has no master.") };
     out!("Automatically selected master {}\n", cluster.address(index));
     Ok(index)
 }
@@ -195,7 +187,7 @@ fn copy_functions(existing: &mut Member, new: &mut Member) -> Step {
     if listed.as_elements().is_some_and(|functions| !functions.is_empty()) {
         abort!(
             ">>> New node already contains functions and can not be added to the cluster. Use FUNCTION FLUSH and try \
-             again.\n"
+             again."
         );
     }
     log!(Information, ">>> Send FUNCTION RESTORE to {address}\n");
@@ -219,13 +211,14 @@ fn wait_until_known(member: &mut Member, primary: &Node, options: &Options) -> S
 }
 
 /// Makes a member the replica of another one. Waits until the first node sees this.
-pub(super) fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [_, replica, primary] = arguments else { return Err(Exit(1)) };
-    let mut cluster = super::load(&arguments[..1], options)?;
-    let (replica, primary) = pair(&cluster, &lossy(replica), &lossy(primary))?;
+pub fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let [_, replica, primary] = arguments else { fail!("[ERR] Wrong number of arguments") };
+    let mut cluster = client::load(&arguments[..1], options)?;
+    let (replica, primary) =
+        pair(&cluster, &String::from_utf8_lossy(replica), &String::from_utf8_lossy(primary))?;
     let (id, node) = (cluster.members[replica].node.id.clone(), cluster.members[primary].node.clone());
-    report::record("node", json!(id));
-    report::record("primary", json!(node.id));
+    operator::record("node", json!(id));
+    operator::record("primary", json!(node.id));
     if cluster.members[replica].node.primary_id.as_ref() == Some(&node.id) {
         links::require(&mut cluster.members[replica], options)?;
         log!(Success, "[OK] The node is a replica of that master already.\n");
@@ -249,7 +242,7 @@ pub(super) fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 }
 
 /// Finds a member and its new primary by their names, and checks that the member can become a replica.
-pub(super) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usize, usize)> {
+pub(crate) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usize, usize)> {
     let find = |name: &str| match cluster.find_member(name)? {
         Some(index) => Ok(index),
         None => fail!("[ERR] No such node ID {name}. {ADVICE}"),
@@ -266,30 +259,31 @@ pub(super) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usi
 }
 
 /// Takes a node without slots out of the cluster.
-pub(super) fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [address, id] = arguments else { return Err(Exit(1)) };
-    let id = lossy(id).into_owned();
-    log!(Information, ">>> Removing node {id} from cluster {}\n", lossy(address));
-    let mut cluster = super::load(&arguments[..1], options)?;
+pub fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let [address, id] = arguments else { fail!("[ERR] Wrong number of arguments") };
+    let id = String::from_utf8_lossy(id).into_owned();
+    log!(Information, ">>> Removing node {id} from cluster {}\n", String::from_utf8_lossy(address));
+    let mut cluster = client::load(&arguments[..1], options)?;
     let id = cluster.id_of(&id)?;
     let found = cluster.members.iter().position(|member| member.node.id == id);
-    report::record("node", json!(id));
+    operator::record("node", json!(id));
     let Some(removed) = found else {
         if let Some(node) = cluster.find_unreachable(&id).cloned() {
             return remove_unreachable(&mut cluster, &node);
         }
-        if options.cluster.if_needed {
+        if options.if_needed {
             cluster.refuse_near_name(&id)?;
             log!(Success, "[OK] The cluster does not know the node.\n");
             return Ok(0);
         }
-        log!(Error, "[ERR] No such node ID {id}\n");
-        hint(&format!("{ADVICE} With --cluster-if-needed, an unknown node is not an error."));
-        return Ok(1);
+        let advice = format!("{ADVICE} With --cluster-if-needed, an unknown node is not an error.");
+        return Err(
+            Error::in_output(ErrorKind::Refused, format!("[ERR] No such node ID {id}")).with_hint(&*advice)
+        );
     };
     let node = &cluster.members[removed].node;
     if !node.slots.is_empty() {
-        abort!("[ERR] Node {} is not empty! Reshard data away and try again.\n", node.address());
+        abort!("[ERR] Node {} is not empty! Reshard data away and try again.", node.address());
     }
     remove(&mut cluster, removed, false)
 }
@@ -299,13 +293,11 @@ fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Step<i32> {
     let address = node.address();
     log!(Warning, "*** Node {address} cannot be reached\n");
     if !node.slots.is_empty() {
-        let count = node.slots.len();
-        log!(Error, "[ERR] It has {count} slots. They need another master first.\n");
-        hint(
+        let text = format!("[ERR] It has {} slots. They need another master first.", node.slots.len());
+        return Err(Error::in_output(ErrorKind::Refused, text).with_hint(
             "CLUSTER FAILOVER TAKEOVER at one of its replicas takes them over. Without a replica, `--cluster fix` with \
               --cluster-fix-with-unreachable-masters gives them to others, and their keys are lost.",
-        );
-        return Ok(1);
+        ));
     }
     forget(cluster, &node.id, None, &|text| log!(Information, "{text}"))?;
     let who = if cluster.unreachable.len() > 1 { "No running node" } else { "No node" };
@@ -337,7 +329,7 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, say: &dyn Fn(&str
 }
 
 /// Makes all nodes forget a node without slots. Then resets the node or shuts it down. Returns the exit code.
-pub(super) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> Step<i32> {
+pub(crate) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> Step<i32> {
     let say = |text: &str| {
         if !is_quiet {
             log!(Information, "{text}");
@@ -354,8 +346,7 @@ pub(super) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> S
             say(">>> SHUTDOWN the node.\n");
             // A successful SHUTDOWN closes the connection without a reply. An error reply means that the node refused.
             if let Err(CallError::Refused(error)) = cluster.members[removed].call(&["SHUTDOWN"]) {
-                log!(Error, "[ERR] The node does not shut down: {error}\n");
-                return Ok(1);
+                abort!(Node: "[ERR] The node does not shut down: {error}");
             }
         }
     }
@@ -381,13 +372,13 @@ fn find_other_primary(
 }
 
 /// Sets the node timeout of all nodes and saves it in their configuration files.
-pub(super) fn set_timeout(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [_, timeout] = arguments else { return Err(Exit(1)) };
+pub fn set_timeout(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let [_, timeout] = arguments else { fail!("[ERR] Wrong number of arguments") };
     let timeout_ms = leading_integer(timeout);
     if timeout_ms < TIMEOUT_MIN_MS {
         fail!("Setting a node timeout of less than {TIMEOUT_MIN_MS} milliseconds is a bad idea.");
     }
-    let mut cluster = super::load(&arguments[..1], options)?;
+    let mut cluster = client::load(&arguments[..1], options)?;
     log!(Information, ">>> Reconfiguring node timeout in every cluster node...\n");
     let (mut done, mut failed) = (0, cluster.unreachable.len());
     for node in &cluster.unreachable {
@@ -408,8 +399,8 @@ pub(super) fn set_timeout(arguments: &[Vec<u8>], options: &Options) -> Step<i32>
             }
         }
     }
-    report::record("done", json!(done));
-    report::record("failed", json!(failed));
+    operator::record("done", json!(done));
+    operator::record("failed", json!(failed));
     log!(Information, ">>> New node timeout set. {done} OK, {failed} ERR.\n");
     Ok(i32::from(failed > 0))
 }

@@ -1,12 +1,10 @@
 //! Moves a slot from one primary to another. The steps are to open the slot, to MIGRATE its keys and to close it.
 
-use super::client::{CallError, Cluster, Member};
-use super::log::{abort, log};
-use super::{databases, equipment, saved_keys, value_types};
-use crate::console::{self, out};
-use crate::exit::{Step, fail};
+use crate::client::{CallError, Cluster, Member};
+use crate::error::{Error, Step, abort, fail};
+use crate::operator::{log, out};
 use crate::options::Options;
-use crate::text::lossy;
+use crate::{databases, equipment, saved_keys, value_types};
 use shoal_planner::plans::slots::Transfer;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +18,7 @@ type Fingerprint = Option<Vec<u8>>;
 
 /// How a slot is moved.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct MoveOptions {
+pub(crate) struct MoveOptions {
     /// Print a line per slot, with a dot for each key.
     pub verbose: bool,
     /// Moves only the keys. The slot is neither opened nor closed.
@@ -31,20 +29,20 @@ pub(super) struct MoveOptions {
 
 impl Cluster {
     /// Sets the state of a slot at a node. `state` is `importing`, `migrating` or `node`, and `node` is the other node.
-    pub(super) fn set_slot(&mut self, at: usize, slot: u16, state: &str, node: usize) -> Step {
+    pub(crate) fn set_slot(&mut self, at: usize, slot: u16, state: &str, node: usize) -> Step {
         let id = self.members[node].node.id.clone();
         self.members[at].call_or_complain(&["CLUSTER", "SETSLOT", &slot.to_string(), state, &id])?;
         Ok(())
     }
 
     /// Ends the migration or import of a slot at a node.
-    pub(super) fn set_stable(&mut self, at: usize, slot: u16) -> Step {
+    pub(crate) fn set_stable(&mut self, at: usize, slot: u16) -> Step {
         self.members[at].call_or_complain(&["CLUSTER", "SETSLOT", &slot.to_string(), "STABLE"])?;
         Ok(())
     }
 
     /// The number of keys that a node holds of a slot.
-    pub(super) fn count_keys(&mut self, at: usize, slot: u16) -> Step<i64> {
+    pub(crate) fn count_keys(&mut self, at: usize, slot: u16) -> Step<i64> {
         let (mut count, used) = (0, databases::used(&mut self.members[at])?);
         databases::in_each(&mut self.members[at], &used, |member| {
             let reply = member.call_or_complain(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
@@ -55,7 +53,7 @@ impl Cluster {
     }
 
     /// Makes sure that the targets can hold the values, and gives them the functions of their sources.
-    pub(super) fn prepare_moves(&mut self, transfers: &[Transfer]) -> Step {
+    pub(crate) fn prepare_moves(&mut self, transfers: &[Transfer]) -> Step {
         let mut to_shoal: BTreeMap<usize, BTreeSet<u16>> = BTreeMap::new();
         for transfer in transfers.iter().filter(|transfer| value_types::has_shoal(self, transfer.target)) {
             to_shoal.entry(transfer.source).or_default().extend(&transfer.slots);
@@ -103,7 +101,7 @@ impl Cluster {
     }
 
     /// Moves a slot with its keys. Also updates the known slots of both nodes.
-    pub(super) fn move_slot(
+    pub(crate) fn move_slot(
         &mut self,
         slot: u16,
         source: usize,
@@ -118,13 +116,12 @@ impl Cluster {
         if moving.verbose {
             let (from, to) = (self.address(source), self.address(target));
             out!("Moving slot {slot} from {from} to {to}: ");
-            console::flush();
         }
         if !moving.cold {
             self.set_slot(target, slot, "importing", source)?;
             self.set_slot(source, slot, "migrating", target)?;
         }
-        let moved = self.migrate_keys(slot, source, target, moving, options);
+        let moved = self.migrate_keys(slot, source, target, moving, options).map_err(Error::reported);
         if moving.verbose {
             out!("\n");
         }
@@ -150,7 +147,7 @@ impl Cluster {
         if let Err(error) = self.members[source].call(&words)
             && !error.to_string().starts_with(SOURCE_IS_A_REPLICA)
         {
-            abort!("Node {} replied with error:\n{error}\n", self.address(source));
+            abort!(Node: "Node {} replied with error:\n{error}", self.address(source));
         }
         for other in self.other_primaries(source).into_iter().filter(|other| *other != target) {
             self.set_slot(other, slot, "node", target)?;
@@ -184,7 +181,7 @@ impl Cluster {
         moving: MoveOptions,
         options: &Options,
     ) -> Step {
-        let (number, count) = (slot.to_string(), options.cluster.pipeline.to_string());
+        let (number, count) = (slot.to_string(), options.pipeline.to_string());
         loop {
             let reply =
                 self.members[source].call_or_complain(&["CLUSTER", "GETKEYSINSLOT", &number, &count])?;
@@ -201,7 +198,6 @@ impl Cluster {
             }
             if moving.verbose {
                 out!("{}", ".".repeat(keys.len()));
-                console::flush();
             }
         }
     }
@@ -228,7 +224,7 @@ impl Cluster {
         }
         if exists {
             log!(Warning, "\n*** Target key exists\n");
-            if !options.cluster.replace {
+            if !options.replace {
                 self.require_equal_values(source, target, keys)?;
             }
             saved_keys::save(self, target, slot, keys, options)?;
@@ -266,10 +262,10 @@ impl Cluster {
             different.len()
         );
         for (key, _) in different {
-            text += &format!("    - {}\n", lossy(key));
+            text += &format!("    - {}\n", String::from_utf8_lossy(key));
         }
         text += "Please fix the above key(s) manually and try again or relaunch the command \nwith --cluster-replace \
-                 option to force key overriding.\n";
+                 option to force key overriding.";
         abort!("{text}");
     }
 }
@@ -289,10 +285,9 @@ impl Member {
     /// The fingerprints of values from DUMP.
     fn dumps(&mut self, keys: &[Vec<u8>]) -> Step<Vec<Fingerprint>> {
         let dump = |key: &Vec<u8>| {
-            let reply = self.read_held(b"DUMP", key).inspect_err(|_| {
-                log!(Error, "*** Value check failed!\n");
-            })?;
-            Ok(reply.as_bytes().map(super::fingerprint::of_payload))
+            let reply = self.read_held(b"DUMP", key).inspect_err(Error::report);
+            let Ok(reply) = reply else { abort!(Node: "*** Value check failed!") };
+            Ok(reply.as_bytes().map(crate::fingerprint::of_payload))
         };
         keys.iter().map(dump).collect()
     }
@@ -301,7 +296,7 @@ impl Member {
 /// The request that moves keys into the selected database of the target.
 fn migrate_request(target: &Member, keys: &[Vec<u8>], replace: bool, options: &Options) -> Vec<Vec<u8>> {
     let (node, database) = (&target.node, target.database().to_string());
-    let (port, timeout) = (node.port.to_string(), options.cluster.timeout_ms.to_string());
+    let (port, timeout) = (node.port.to_string(), options.timeout_ms.to_string());
     let mut words: Vec<&[u8]> =
         vec![b"MIGRATE", node.host.as_bytes(), port.as_bytes(), b"", database.as_bytes(), timeout.as_bytes()];
     if replace {
@@ -314,8 +309,8 @@ fn migrate_request(target: &Member, keys: &[Vec<u8>], replace: bool, options: &O
 }
 
 /// The arguments that MIGRATE needs to authenticate at the target.
-pub(super) fn authentication(options: &Options) -> Vec<&[u8]> {
-    match (&options.server.user, &options.server.password) {
+pub(crate) fn authentication(options: &Options) -> Vec<&[u8]> {
+    match (&options.user, &options.password) {
         (_, None) => Vec::new(),
         (None, Some(password)) => vec![b"AUTH", password],
         (Some(user), Some(password)) => vec![b"AUTH2", user, password],

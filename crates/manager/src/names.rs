@@ -1,14 +1,14 @@
 //! The names of nodes on the command line. A name is an id, the beginning of an id, or an address.
 
-use super::client::Cluster;
-use super::node::{Node, parse_address};
-use crate::exit::{Step, fail};
+use crate::client::Cluster;
+use crate::error::{Error, ErrorKind, Step, fail};
+use crate::node::{Node, parse_address};
 use std::net::IpAddr;
 
 /// The shortest beginning of an id that names a node. A port is shorter.
 const SHORT_ID_MIN: usize = 6;
 /// The advice after a name that no node has.
-pub(super) const ADVICE: &str =
+pub(crate) const ADVICE: &str =
     "Name a node by its id, by at least 6 characters of it, or by host:port. `--cluster check` shows them.";
 
 impl Cluster {
@@ -16,7 +16,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Several nodes have this name.
-    pub(super) fn id_of(&self, name: &str) -> Step<String> {
+    pub(crate) fn id_of(&self, name: &str) -> Step<String> {
         let nodes = self.members.iter().map(|member| &member.node).chain(&self.unreachable);
         match nodes.filter(|node| is_named(node, name)).collect::<Vec<_>>()[..] {
             [] => Ok(name.to_owned()),
@@ -32,7 +32,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Several nodes have this name, or the node cannot be reached.
-    pub(super) fn find_member(&self, name: &str) -> Step<Option<usize>> {
+    pub(crate) fn find_member(&self, name: &str) -> Step<Option<usize>> {
         let id = self.id_of(name)?;
         self.refuse_unreachable(&id)?;
         Ok(self.members.iter().position(|member| member.node.id == id))
@@ -42,7 +42,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Several nodes have this name.
-    pub(super) fn find_primary(&self, name: &str) -> Step<Option<usize>> {
+    pub(crate) fn find_primary(&self, name: &str) -> Step<Option<usize>> {
         let id = self.id_of(name)?;
         Ok(self.members.iter().position(|member| member.node.id == id && !member.node.is_replica()))
     }
@@ -51,7 +51,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The name is too short for an id, or it has a host name where the cluster has an IP address.
-    pub(super) fn refuse_near_name(&self, name: &str) -> Step<()> {
+    pub(crate) fn refuse_near_name(&self, name: &str) -> Step<()> {
         let is_ip = |host: &str| host.parse::<IpAddr>().is_ok();
         let may_mean = |node: &&Node| match parse_address(name) {
             Some((host, port, _)) => node.port == port && !is_ip(&host) && is_ip(&node.host),
@@ -66,7 +66,12 @@ impl Cluster {
     }
 }
 
-pub(super) fn is_named(node: &Node, name: &str) -> bool {
+/// The error about a name that no node has.
+pub(crate) fn unknown_name(text: String) -> Error {
+    Error::in_output(ErrorKind::Refused, text).with_hint(ADVICE)
+}
+
+pub(crate) fn is_named(node: &Node, name: &str) -> bool {
     match parse_address(name) {
         Some((host, port, _)) => {
             !host.is_empty() && node.host.eq_ignore_ascii_case(&host) && node.port == port

@@ -6,7 +6,7 @@ use shoal_protocol::cluster_nodes::range_texts;
 pub(crate) use shoal_protocol::cluster_nodes::{Node, OpenSlots, parse_address, parse_nodes, ranges};
 
 /// Describes a node in two or three lines. These are `M: id host:port`, its slots, and its replicas or its primary.
-pub(super) fn describe(node: &Node, style: ManagerStyle) -> String {
+pub(crate) fn describe(node: &Node, style: ManagerStyle) -> String {
     let role = if node.is_replica() { 'S' } else { 'M' };
     let flags: Vec<_> = node.flags.iter().filter(|flag| *flag != "myself").map(String::as_str).collect();
     let mut text = format!(
@@ -26,13 +26,13 @@ pub(super) fn describe(node: &Node, style: ManagerStyle) -> String {
 }
 
 /// Formats sorted slots as ranges for people, such as `[0-5460],[7000]`. `redis-trib.rb` has no brackets.
-pub(super) fn format_slots(slots: &[u16], style: ManagerStyle) -> String {
+pub(crate) fn format_slots(slots: &[u16], style: ManagerStyle) -> String {
     let range = |text| if style == ManagerStyle::Trib { text } else { format!("[{text}]") };
     range_texts(slots).into_iter().map(range).collect::<Vec<_>>().join(",")
 }
 
 /// The slot owners in the view of a node, in a form that can be compared. `None` if the node knows no slots.
-pub(super) fn signature(nodes: &[Node]) -> Option<Vec<(&str, &[u16])>> {
+pub(crate) fn signature(nodes: &[Node]) -> Option<Vec<(&str, &[u16])>> {
     let mut signature: Vec<_> = nodes
         .iter()
         .filter(|node| !node.slots.is_empty())

@@ -1,19 +1,17 @@
 //! The command `--cluster plan KIND …`. It shows the steps of another command with their costs and risks, and changes
 //! nothing.
 
-use super::fix_ambiguous::look_at;
-use super::names::ADVICE;
-use crate::cluster::check;
-use crate::cluster::client::{Cluster, Member};
-use crate::cluster::costs::{Measure, measure};
-use crate::cluster::log::log;
-use crate::cluster::membership::Place;
-use crate::cluster::node::{Node, parse_address, ranges};
-use crate::cluster::{drain, failover, import, membership, rebalance, reshard, restore};
-use crate::console::{self, out};
-use crate::exit::{Step, fail};
+use crate::check;
+use crate::client::{self, Cluster, Member};
+use crate::costs::{Measure, measure};
+use crate::error::{Step, fail};
+use crate::fix_ambiguous::look_at;
+use crate::membership::Place;
+use crate::names::ADVICE;
+use crate::node::{Node, parse_address, ranges};
+use crate::operator::{self, log, out};
 use crate::options::Options;
-use crate::text::lossy;
+use crate::{drain, failover, import, membership, rebalance, reshard, restore};
 use serde_json::{Value as Json, json};
 use shoal_planner::plans::repair::{Party, SlotState, repairs};
 use shoal_planner::plans::slots::Transfer;
@@ -21,11 +19,11 @@ use shoal_planner::plans::step::{Action, Cost, LARGE_BYTES, PlannedStep, Risk, s
 use std::fmt::Write;
 
 /// Makes the plan that the first argument names, and shows it.
-pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let Some((kind, rest)) = arguments.split_first() else { fail!("[ERR] What is to be planned?") };
-    let kind = lossy(kind).into_owned();
+    let kind = String::from_utf8_lossy(kind).into_owned();
     if kind == "create" {
-        show(&kind, &crate::cluster::create::planned(rest, options)?, options);
+        show(&kind, &crate::create::planned(rest, options)?, options);
     } else {
         show(&kind, &make(&kind, rest, options)?.1, options);
     }
@@ -33,13 +31,13 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 }
 
 /// Plans a command with these arguments for an existing cluster. Also returns the cluster that the plan is for.
-pub(super) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Cluster, Vec<PlannedStep>)> {
+pub(crate) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Cluster, Vec<PlannedStep>)> {
     let word = |index: usize| match rest.get(index) {
         Some(word) => Ok(word),
         None => fail!("[ERR] Wrong number of arguments for plan {kind}"),
     };
-    let argument = |index: usize| word(index).map(|word| lossy(word));
-    let mut cluster = super::load(std::slice::from_ref(word(usize::from(kind == "add-node"))?), options)?;
+    let argument = |index: usize| word(index).map(|word| String::from_utf8_lossy(word));
+    let mut cluster = client::load(std::slice::from_ref(word(usize::from(kind == "add-node"))?), options)?;
     let findings = check::check_quietly(&mut cluster, false)?;
     if !matches!(kind, "fix" | "del-node" | "replicate") && !findings.is_clean() {
         fail!("*** Please fix your cluster problems first: `plan fix` shows what there is to do.");
@@ -60,7 +58,7 @@ pub(super) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Clu
         "drain" => {
             let (source, transfers) = drain::transfers(&cluster, &argument(1)?)?;
             let mut steps = moves(&mut cluster, &transfers)?;
-            if options.cluster.delete {
+            if options.delete {
                 steps.extend(removal(&cluster, &cluster.members[source].node));
             }
             steps
@@ -74,7 +72,7 @@ pub(super) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Clu
                     fail!("[ERR] The node has slots: plan drain shows how they would go.");
                 }
                 Some(removed) => removal(&cluster, removed),
-                None if options.cluster.if_needed => Vec::new(),
+                None if options.if_needed => Vec::new(),
                 None => fail!("[ERR] No such node ID {id}. {ADVICE}"),
             }
         }
@@ -103,7 +101,7 @@ fn totals(steps: &[PlannedStep]) -> (Cost, Risk) {
     (cost, steps.iter().map(|step| step.risk).max().unwrap_or(Risk::Low))
 }
 
-pub(super) fn to_json(kind: &str, steps: &[PlannedStep]) -> Json {
+pub(crate) fn to_json(kind: &str, steps: &[PlannedStep]) -> Json {
     let (cost, risk) = totals(steps);
     let steps: Vec<Json> = steps.iter().map(step_json).collect();
     json!({"command": "plan", "ok": true, "plan": kind, "steps": steps, "cost": cost_json(cost), "risk": risk.name()})
@@ -139,8 +137,8 @@ fn evidence_json(state: &SlotState) -> Json {
 }
 
 fn show(kind: &str, steps: &[PlannedStep], options: &Options) {
-    if super::wants_json(options) {
-        out!("{}\n", to_json(kind, steps));
+    if options.is_json {
+        operator::answer(to_json(kind, steps));
         return;
     }
     let (cost, risk) = totals(steps);
@@ -158,7 +156,6 @@ fn show(kind: &str, steps: &[PlannedStep], options: &Options) {
     }
     let bytes = shown_bytes(cost.bytes);
     out!("In all: {} slots, {} keys, about {bytes}; risk: {}.\n", cost.slots, cost.keys, risk.name());
-    console::flush();
 }
 
 fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>> {
@@ -212,8 +209,7 @@ fn addition(cluster: &mut Cluster, new: &str, options: &Options) -> Step<Vec<Pla
     let mut member = Member::connect(Node::at(&host, port), options)?;
     member.require_cluster_mode()?;
     let known = member.load()?;
-    let primary =
-        if options.cluster.as_replica { Some(membership::primary_for(cluster, options)?) } else { None };
+    let primary = if options.as_replica { Some(membership::primary_for(cluster, options)?) } else { None };
     let place = membership::place_of(cluster, &mut member, &known, primary, options)?;
     let mut steps = Vec::new();
     if matches!(place, Place::Outside) {

@@ -1,24 +1,23 @@
 //! The command `--cluster rebalance`. It gives every primary its share of the slots, and spreads crowded primaries.
 
-use super::atomic_moves;
-use super::client::{Cluster, Member};
-use super::costs::{self, Measure};
-use super::log::{abort, hint, log};
-use super::moving::MoveOptions;
-use super::names::ADVICE;
-use super::{check, failover, layout};
-use crate::console::{self, out};
-use crate::exit::{Exit, Step, fail};
+use crate::atomic_moves;
+use crate::client::{self, Cluster, Member};
+use crate::costs::{self, Measure};
+use crate::error::{Step, abort, fail};
+use crate::moving::MoveOptions;
+use crate::names::unknown_name;
+use crate::operator::{self, hint, log, out};
 use crate::options::{ManagerStyle, Options};
+use crate::{check, failover, layout};
 use serde_json::json;
 use shoal_planner::plans::costs::{CostShare, balance_costs};
 use shoal_planner::plans::failovers::spreading;
 use shoal_planner::plans::slots::{Balance, Share, Transfer, balance};
 
 /// Loads, checks, plans and carries the plan out.
-pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = super::load(arguments, options)?;
-    let is_json = super::wants_json(options);
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let mut cluster = client::load(arguments, options)?;
+    let is_json = options.is_json;
     let shares = shares(&cluster, options)?;
     let findings = if is_json {
         check::check_quietly(&mut cluster, false)?
@@ -26,7 +25,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         check::check_without_nodes(&mut cluster)?
     };
     if !findings.is_clean() {
-        abort!("*** Please fix your cluster problems before rebalancing\n");
+        abort!("*** Please fix your cluster problems before rebalancing");
     }
     let weights: Vec<f32> = shares.iter().map(|share| share.weight).collect();
     let plan = planned(&mut cluster, shares, options)?;
@@ -41,8 +40,7 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     for replica in failovers {
         let (primary, _) = failover::primary_of(&cluster, replica)?;
         out!("Failing over from {} to {}\n", primary.address(), cluster.address(replica));
-        console::flush();
-        if !options.cluster.simulate {
+        if !options.simulate {
             failover::run(&mut cluster, replica, options)?;
         }
     }
@@ -51,13 +49,13 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 
 fn move_slots(cluster: &mut Cluster, plan: Option<Balance>, weights: &[f32], options: &Options) -> Step<i32> {
     let Some(plan) = plan else {
-        let threshold = options.cluster.threshold;
+        let threshold = options.threshold;
         let threshold = shown(threshold, threshold.fract() == 0.0, options);
         log!(Warning, "*** No rebalancing needed! All nodes are within the {threshold}% threshold.\n");
         name_empty_primaries(cluster, options);
         return Ok(0);
     };
-    let total_weight = shown(weights.iter().sum(), options.cluster.weights.is_empty(), options);
+    let total_weight = shown(weights.iter().sum(), options.weights.is_empty(), options);
     log!(Information, ">>> Rebalancing across {} nodes. Total weight = {total_weight}\n", weights.len());
     name_empty_primaries(cluster, options);
     if options.verbose {
@@ -69,9 +67,8 @@ fn move_slots(cluster: &mut Cluster, plan: Option<Balance>, weights: &[f32], opt
         let (from, to) = (cluster.address(transfer.source), cluster.address(transfer.target));
         let count = transfer.slots.len();
         out!("Moving {count} slots from {from} to {to}\n{}\n", "#".repeat(count));
-        console::flush();
     };
-    if options.cluster.simulate {
+    if options.simulate {
         plan.transfers.iter().for_each(|transfer| show(cluster, transfer));
         return Ok(0);
     }
@@ -82,15 +79,15 @@ fn move_slots(cluster: &mut Cluster, plan: Option<Balance>, weights: &[f32], opt
     Ok(0)
 }
 
-pub(super) fn transfers(cluster: &mut Cluster, options: &Options) -> Step<Vec<Transfer>> {
+pub(crate) fn transfers(cluster: &mut Cluster, options: &Options) -> Step<Vec<Transfer>> {
     let shares = shares(cluster, options)?;
     name_empty_primaries(cluster, options);
     Ok(planned(cluster, shares, options)?.map_or_else(Vec::new, |plan| plan.transfers))
 }
 
 /// The replicas that take over after the transfers. A cluster that works towards a goal spreads its primaries itself.
-pub(super) fn failovers(cluster: &mut Cluster, transfers: &[Transfer], options: &Options) -> Vec<usize> {
-    if options.cluster.no_failover || options.cluster.style == ManagerStyle::Trib {
+pub(crate) fn failovers(cluster: &mut Cluster, transfers: &[Transfer], options: &Options) -> Vec<usize> {
+    if options.no_failover || options.style == ManagerStyle::Trib {
         return Vec::new();
     }
     let layout = layout::collect(cluster);
@@ -102,7 +99,7 @@ pub(super) fn failovers(cluster: &mut Cluster, transfers: &[Transfer], options: 
 
 /// Prints a hint for each primary that takes no part, because it has no slots.
 fn name_empty_primaries(cluster: &Cluster, options: &Options) {
-    if options.cluster.use_empty_primaries || super::wants_json(options) {
+    if options.use_empty_primaries || options.is_json {
         return;
     }
     for Member { node, .. } in &cluster.members {
@@ -117,9 +114,9 @@ fn name_empty_primaries(cluster: &Cluster, options: &Options) {
 
 /// The primaries that take part.
 fn shares(cluster: &Cluster, options: &Options) -> Step<Vec<Share>> {
-    let weights = weights(cluster, &options.cluster.weights)?;
+    let weights = weights(cluster, &options.weights)?;
     let share = |node| Share { node, slots: cluster.node(node).slots.clone(), weight: weights[node] };
-    let takes_part = |share: &Share| options.cluster.use_empty_primaries || !share.slots.is_empty();
+    let takes_part = |share: &Share| options.use_empty_primaries || !share.slots.is_empty();
     let shares: Vec<Share> = cluster.primaries().into_iter().map(share).filter(takes_part).collect();
     if !shares.is_empty() && shares.iter().all(|share| share.weight == 0.0) {
         fail!("*** At least one master needs a weight above 0.");
@@ -129,9 +126,9 @@ fn shares(cluster: &Cluster, options: &Options) -> Step<Vec<Share>> {
 
 /// Plans by the number of slots, or by the cost that `--cluster-by` names. Returns `None` if all nodes have their shares.
 fn planned(cluster: &mut Cluster, shares: Vec<Share>, options: &Options) -> Step<Option<Balance>> {
-    let by = options.cluster.by.as_deref().unwrap_or("slots");
+    let by = options.by.as_deref().unwrap_or("slots");
     if by == "slots" {
-        return Ok(balance(shares, options.cluster.threshold));
+        return Ok(balance(shares, options.threshold));
     }
     let Some(measure) = Measure::parse(by) else {
         fail!("[ERR] --cluster-by knows slots, keys, bytes and load, not '{by}'.");
@@ -142,13 +139,13 @@ fn planned(cluster: &mut Cluster, shares: Vec<Share>, options: &Options) -> Step
         let slots = slots.into_iter().zip(costs).collect();
         cost_shares.push(CostShare { node, slots, weight: f64::from(weight) });
     }
-    let transfers = balance_costs(&cost_shares, f64::from(options.cluster.threshold));
+    let transfers = balance_costs(&cost_shares, f64::from(options.threshold));
     Ok((!transfers.is_empty()).then(|| Balance { balances: Vec::new(), transfers }))
 }
 
 /// Formats a number for output. `redis-trib.rb` prints whole numbers without decimal places.
 fn shown(number: f32, is_whole: bool, options: &Options) -> String {
-    match options.cluster.style {
+    match options.style {
         ManagerStyle::Cli => format!("{number:.2}"),
         ManagerStyle::Trib if is_whole => format!("{number:.0}"),
         ManagerStyle::Trib => format!("{number:?}"),
@@ -160,16 +157,14 @@ fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
     let mut weights = vec![None; cluster.members.len()];
     for word in given {
         let Some((name, weight)) = word.split_once('=') else {
-            abort!("*** invalid input {word}\n");
+            abort!("*** invalid input {word}");
         };
         let name = if name.contains(':') { cluster.id_of(name)? } else { name.to_ascii_lowercase() };
         let is_named = |id: &str| id.to_ascii_lowercase().starts_with(&name);
         // A weight for a replica is accepted and has no effect. So scripts do not need to know the roles.
         let found = cluster.members.iter().position(|member| is_named(&member.node.id));
         let Some(index) = found else {
-            log!(Error, "*** No such master node {name}\n");
-            hint(ADVICE);
-            return Err(Exit(1));
+            return Err(unknown_name(format!("*** No such master node {name}")));
         };
         if cluster.members.iter().filter(|member| is_named(&member.node.id)).count() > 1 {
             fail!("*** The ids of several nodes begin with '{name}'. --cluster-weight needs more of the id.");
@@ -196,16 +191,15 @@ fn carry_out_quietly(
     let pair =
         |replica: &usize| json!({"from": cluster.node(*replica).primary_id, "to": cluster.node(*replica).id});
     let pairs: Vec<_> = failovers.iter().map(pair).collect();
-    if !options.cluster.simulate {
+    if !options.simulate {
         atomic_moves::move_all(cluster, &transfers, false, options)?;
         failovers.iter().try_for_each(|replica| failover::run(cluster, *replica, options).map(drop))?;
     }
     let id = |index: usize| &cluster.node(index).id;
     let describe = |one: &Transfer| json!({"from": id(one.source), "to": id(one.target), "slots": one.slots});
     let shown: Vec<_> = transfers.iter().map(describe).collect();
-    out!(
-        "{}\n",
-        json!({"ok": true, "simulated": options.cluster.simulate, "transfers": shown, "failovers": pairs})
+    operator::answer(
+        json!({"ok": true, "simulated": options.simulate, "transfers": shown, "failovers": pairs}),
     );
     Ok(0)
 }

@@ -1,32 +1,31 @@
 //! The command `--cluster reshard`. It moves slots from some primaries to another one.
 
-use super::atomic_moves;
-use super::check;
-use super::client::Cluster;
-use super::log::{hint, log};
-use super::names::ADVICE;
-use crate::console::{self, out};
-use crate::exit::{Exit, Step, fail};
+use crate::atomic_moves;
+use crate::check;
+use crate::client::{self, Cluster};
+use crate::error::{Step, fail};
+use crate::names::unknown_name;
+use crate::operator::{self, log, out};
 use crate::options::Options;
-use crate::text::leading_integer;
 use serde_json::json;
 use shoal_planner::plans::slots::{Move, Transfer, group, share_out};
+use shoal_protocol::number::leading_integer;
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// Loads, checks, asks what is not given as an option, shows the plan and carries it out.
-pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = super::load(arguments, options)?;
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let mut cluster = client::load(arguments, options)?;
     check::require_clean(&mut cluster, "resharding", options)?;
-    let count = match options.cluster.slots {
+    let count = match options.slots {
         0 => ask_count()?,
         count => usize::try_from(count).unwrap_or(0),
     };
-    let target_id = match &options.cluster.to {
+    let target_id = match &options.to {
         Some(id) => id.clone(),
         None => ask("What is the receiving node ID? ")?,
     };
     let target = primary_with_id(&cluster, &target_id)?;
-    let sources = match &options.cluster.from {
+    let sources = match &options.from {
         Some(ids) => sources_of(&cluster, ids.split(','), target)?,
         None => ask_sources(&cluster, target)?,
     };
@@ -35,19 +34,19 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     }
     let moves = moves_from(&cluster, &sources, count);
     let transfers = group(moves.iter().map(|one| (one.source, target, one.slot)));
-    if super::wants_json(options) {
-        if !options.cluster.yes {
+    if options.is_json {
+        if !options.yes {
             fail!("--json asks no questions: say --cluster-yes, too.");
         }
         atomic_moves::move_all(&mut cluster, &transfers, false, options)?;
         let id = |index: usize| &cluster.node(index).id;
         let moved =
             moves.iter().map(|one| json!({"slot": one.slot, "from": id(one.source), "to": id(target)}));
-        out!("{}\n", json!({"ok": true, "moved": moved.collect::<Vec<_>>()}));
+        operator::answer(json!({"ok": true, "moved": moved.collect::<Vec<_>>()}));
         return Ok(0);
     }
     show(&cluster, count, &sources, target, &moves);
-    if !options.cluster.yes
+    if !options.yes
         && !ask("Do you want to proceed with the proposed reshard plan (yes/no)? ")?
             .eq_ignore_ascii_case("yes")
     {
@@ -58,9 +57,9 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 }
 
 /// The transfers of a resharding whose sources, target and number of slots are all given as options.
-pub(super) fn transfers_of_options(cluster: &Cluster, options: &Options) -> Step<Vec<Transfer>> {
+pub(crate) fn transfers_of_options(cluster: &Cluster, options: &Options) -> Step<Vec<Transfer>> {
     let (Some(from), Some(to), Ok(count @ 1..)) =
-        (&options.cluster.from, &options.cluster.to, usize::try_from(options.cluster.slots))
+        (&options.from, &options.to, usize::try_from(options.slots))
     else {
         fail!("[ERR] Say --cluster-from, --cluster-to and --cluster-slots.");
     };
@@ -81,7 +80,7 @@ fn moves_from(cluster: &Cluster, sources: &[usize], count: usize) -> Vec<Move> {
 
 fn show(cluster: &Cluster, count: usize, sources: &[usize], target: usize, moves: &[Move]) {
     let node = |index: usize| {
-        let text = super::node::describe(&cluster.members[index].node, cluster.style);
+        let text = crate::node::describe(&cluster.members[index].node, cluster.style);
         text.lines().map(|line| format!("    {line}\n")).collect::<String>()
     };
     out!("\nReady to move {count} slots.\n  Source nodes:\n");
@@ -92,12 +91,10 @@ fn show(cluster: &Cluster, count: usize, sources: &[usize], target: usize, moves
     }
 }
 
-/// Finds the primary with this name. Prints an error if there is none.
+/// Finds the primary with this name.
 fn primary_with_id(cluster: &Cluster, id: &str) -> Step<usize> {
     cluster.find_primary(id)?.ok_or_else(|| {
-        log!(Error, "*** The specified node ({id}) is not known or not a master, please retry.\n");
-        hint(ADVICE);
-        Exit(1)
+        unknown_name(format!("*** The specified node ({id}) is not known or not a master, please retry."))
     })
 }
 
@@ -151,13 +148,10 @@ fn ask_count() -> Step<usize> {
 /// Repeats a question until there is an answer. The end of the input is an error.
 fn ask(question: &str) -> Step<String> {
     loop {
-        out!("{question}");
-        console::flush();
-        let mut answer = String::new();
-        match std::io::stdin().read_line(&mut answer) {
-            Ok(0) | Err(_) => fail!("\n*** No answer: the input has ended."),
-            Ok(_) if answer.trim().is_empty() => {}
-            Ok(_) => return Ok(answer.trim().to_owned()),
+        match operator::ask(question) {
+            None => fail!(Cancelled: "\n*** No answer: the input has ended."),
+            Some(answer) if answer.is_empty() => {}
+            Some(answer) => return Ok(answer),
         }
     }
 }

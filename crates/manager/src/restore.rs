@@ -3,19 +3,15 @@
 //! The file `nodes.json` of the backup names the snapshots, which are read in pieces. RESTORE sends each key to the primary
 //! that now owns its slot. An existing key ends the command, unless `--cluster-replace` or `--cluster-if-needed` is given.
 
-use super::backup::{NODES_FILE, SNAPSHOT};
-use super::check;
-use super::client::Cluster;
-use super::databases;
-use super::log::log;
-use super::progress::Progress;
-use super::report;
-use super::restore_functions::restore_libraries;
-use crate::exit::OrFail;
-use crate::exit::{Step, fail};
-use crate::options::table::path;
-use crate::options::{ClusterOptions, Options};
-use crate::text::lossy;
+use crate::backup::{NODES_FILE, SNAPSHOT};
+use crate::check;
+use crate::client::{self, Cluster};
+use crate::databases;
+use crate::error::{OrFail, Step, fail};
+use crate::operator::{self, Unit, log};
+use crate::options::Options;
+use crate::progress::Progress;
+use crate::restore_functions::restore_libraries;
 use serde_json::{Value as Json, json};
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{
@@ -25,8 +21,10 @@ use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep, Risk};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Read;
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 /// Bytes read at a time.
@@ -42,15 +40,13 @@ const KEY_EXISTS_ADVICE: &str = "\n*** --cluster-replace puts the backup's value
 const FIRST_NEWER_LAYOUT: u8 = 20;
 
 /// Restores the backup in the directory of the second argument into the cluster of the first.
-pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let directory = path(arguments.get(1).map_or(b".", |word| word));
-    let snapshots = snapshots(&directory)?;
-    let mut cluster = super::load(&arguments[..1], options)?;
-    if !check::check(&mut cluster, false)?.is_clean() {
-        return Ok(1);
-    }
+pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let directory = Path::new(OsStr::from_bytes(arguments.get(1).map_or(b".", |word| word)));
+    let snapshots = snapshots(directory)?;
+    let mut cluster = client::load(&arguments[..1], options)?;
+    check::show_clean(&mut cluster)?;
     snapshots.iter().try_for_each(|name| require_restorable(&mut cluster, &directory.join(name), options))?;
-    let mut restoration = Restoration::new(&cluster, &options.cluster);
+    let mut restoration = Restoration::new(&cluster, options);
     for name in &snapshots {
         log!(Information, ">>> Restoring {name}\n");
         restoration.read_snapshot(&mut cluster, &directory.join(name), options)?;
@@ -60,11 +56,11 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     }
     let Restoration { keys, expired, kept, libraries, .. } = restoration;
     let loaded = restore_libraries(&mut cluster, &libraries, options)?;
-    report::record("keys", json!(keys));
-    report::record("expired", json!(expired));
-    report::record("kept", json!(kept));
-    report::record("libraries", json!(loaded));
-    report::record("snapshots", json!(snapshots));
+    operator::record("keys", json!(keys));
+    operator::record("expired", json!(expired));
+    operator::record("kept", json!(kept));
+    operator::record("libraries", json!(loaded));
+    operator::record("snapshots", json!(snapshots));
     let count = snapshots.len();
     let kept = if kept > 0 { format!("; {kept} were there already") } else { String::new() };
     log!(Success, "[OK] {keys} keys restored from {count} snapshots; {expired} had expired{kept}.\n");
@@ -73,10 +69,10 @@ pub(super) fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 
 /// The steps that would restore the backup in a directory. There is one for each snapshot and primary, and one for the
 /// function libraries. This reads the snapshots and asks the primaries which keys exist already.
-pub(super) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options) -> Step<Vec<PlannedStep>> {
-    let directory = path(directory);
-    let snapshots = snapshots(&directory)?;
-    let mut look = Restoration::new(cluster, &options.cluster);
+pub(crate) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options) -> Step<Vec<PlannedStep>> {
+    let directory = Path::new(OsStr::from_bytes(directory));
+    let snapshots = snapshots(directory)?;
+    let mut look = Restoration::new(cluster, options);
     look.only_looks = true;
     let mut steps = Vec::new();
     for name in &snapshots {
@@ -87,19 +83,13 @@ pub(super) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options
             if arrival.keys > 0 {
                 let node = &cluster.members[at].node;
                 let text = format!("restore keys of {name} at {}", node.address());
-                steps.push(step::arrival(
-                    Action::RestoreKeys,
-                    text,
-                    node,
-                    arrival,
-                    options.cluster.arrival_rules(),
-                ));
+                steps.push(step::arrival(Action::RestoreKeys, text, node, arrival, options.arrival_rules()));
             }
         }
     }
     if !look.libraries.is_empty() {
         let text = format!("load {} function libraries at every primary", look.libraries.len());
-        let (risk, why) = match options.cluster.replace {
+        let (risk, why) = match options.replace {
             true => (Risk::Medium, "other libraries of the same names are replaced"),
             false => (Risk::Low, "another library of the same name ends it, and nothing is replaced"),
         };
@@ -128,7 +118,7 @@ fn require_database(cluster: &mut Cluster, index: u64) -> Step {
 }
 
 fn refuse_module(key: &[u8]) -> Step {
-    fail!("[ERR] The key {} belongs to a module; it cannot be restored.", lossy(key))
+    fail!("[ERR] The key {} belongs to a module; it cannot be restored.", String::from_utf8_lossy(key))
 }
 
 fn read_events(
@@ -140,7 +130,7 @@ fn read_events(
     let unreadable = format!("[ERR] Cannot read {}", path.display());
     let mut file = File::open(path).or_fail(&unreadable)?;
     let length = file.metadata().ok().map(|metadata| metadata.len());
-    let progress = Progress::of_bytes(title, length, options);
+    let progress = Progress::new(title, Unit::Bytes, length, options);
     let mut reader = RdbReader::new(true).skipping_modules();
     let mut piece = vec![0; PIECE_BYTES];
     loop {
@@ -223,7 +213,7 @@ struct Restoration {
 }
 
 impl Restoration {
-    fn new(cluster: &Cluster, options: &ClusterOptions) -> Self {
+    fn new(cluster: &Cluster, options: &Options) -> Self {
         let mut owners = vec![0; usize::from(SLOT_COUNT)];
         for (index, member) in cluster.members.iter().enumerate() {
             member.node.slots.iter().for_each(|slot| owners[usize::from(*slot)] = index);
@@ -336,15 +326,18 @@ impl Restoration {
                 Ok(Value::Error(text)) if self.keeps && text.starts_with(KEY_EXISTS) => self.kept += 1,
                 Ok(Value::Error(text)) => {
                     let advice = if text.starts_with(KEY_EXISTS) { KEY_EXISTS_ADVICE } else { "" };
-                    let (key, text) = (lossy(&key).into_owned(), lossy(&text).into_owned());
-                    fail!("[ERR] Node {} refused the key {key}: {text}{advice}", member.node.address());
+                    let (key, text) = (
+                        String::from_utf8_lossy(&key).into_owned(),
+                        String::from_utf8_lossy(&text).into_owned(),
+                    );
+                    fail!(Node: "[ERR] Node {} refused the key {key}: {text}{advice}", member.node.address());
                 }
                 Ok(found) if self.only_looks => {
                     self.seen[at].keys += 1;
                     self.seen[at].present += u64::from(found.as_integer() == Some(1));
                 }
                 Ok(_) => self.keys += 1,
-                Err(error) => fail!("[ERR] Node {}: {error}", member.node.address()),
+                Err(error) => fail!(Node: "[ERR] Node {}: {error}", member.node.address()),
             }
         }
         Ok(())

@@ -1,19 +1,17 @@
 //! Restores the function libraries of a backup. Every snapshot contains them, and every primary of the cluster gets them.
 
-use super::client::{CallError, Cluster, Member};
-use super::equipment::{Library, libraries};
-use super::log::log;
-use crate::exit::{Step, fail};
+use crate::client::{CallError, Cluster, Member};
+use crate::equipment::{Library, libraries};
+use crate::error::{Step, fail};
+use crate::operator::log;
 use crate::options::Options;
-use crate::text::lossy;
 use std::collections::BTreeSet;
 
 /// Loads libraries into every primary. Skips identical libraries that exist already. Returns the number of loads.
 ///
 /// # Errors
-/// A node has another library with the same name and `--cluster-replace` is not given, or the node refuses the code. The
-/// error has been printed.
-pub(super) fn restore_libraries(
+/// A node has another library with the same name and `--cluster-replace` is not given, or the node refuses the code.
+pub(crate) fn restore_libraries(
     cluster: &mut Cluster,
     libraries: &BTreeSet<Vec<u8>>,
     options: &Options,
@@ -36,7 +34,7 @@ pub(super) fn restore_libraries(
             let name = name_of(code);
             match present.iter().find(|(other, _)| *other == name) {
                 Some((_, other)) if other == code => continue,
-                Some(_) if !options.cluster.replace => {
+                Some(_) if !options.replace => {
                     let address = member.node.address();
                     fail!(
                         "[ERR] Node {address} has another function library {name}.\n*** --cluster-replace puts the backup's in \
@@ -65,7 +63,7 @@ fn libraries_of(member: &mut Member) -> Step<Option<Vec<Library>>> {
 /// The name in the first line of a library, `#!lua name=NAME`.
 fn name_of(code: &[u8]) -> String {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let first = lossy(first);
+    let first = String::from_utf8_lossy(first);
     let name = first.split_whitespace().find_map(|word| word.strip_prefix("name="));
     name.unwrap_or_default().to_owned()
 }

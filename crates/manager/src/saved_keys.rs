@@ -1,10 +1,9 @@
 //! Saves keys to a file before a repair or a move replaces them. The file has one JSON object per line with the node, slot,
 //! database, key, time to live and DUMP payload. Keys and payloads are in hexadecimal digits.
 
-use super::client::Cluster;
-use super::log::log;
-use crate::exit::OrFail;
-use crate::exit::Step;
+use crate::client::Cluster;
+use crate::error::{OrFail, Step};
+use crate::operator::log;
 use crate::options::Options;
 use serde_json::json;
 use std::fs::OpenOptions;
@@ -12,8 +11,8 @@ use std::io::Write;
 use std::path::PathBuf;
 
 /// Appends the values of these keys at a member to the file of this run, and syncs the file. Skips missing keys.
-pub(super) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>], options: &Options) -> Step {
-    let directory = options.cluster.save_directory.clone().unwrap_or_else(|| PathBuf::from("."));
+pub(crate) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>], options: &Options) -> Step {
+    let directory = options.save_directory.clone().unwrap_or_else(|| PathBuf::from("."));
     let path = directory.join(format!("replaced-keys-{}.jsonl", std::process::id()));
     let unwritable = format!("[ERR] Nothing is replaced: cannot write {}", path.display());
     let mut file = OpenOptions::new().create(true).append(true).open(&path).or_fail(&unwritable)?;

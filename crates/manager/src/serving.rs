@@ -1,12 +1,12 @@
 //! Waits until nodes serve keys.
 
-use super::client::Member;
-use super::timeouts::Deadline;
-use crate::exit::Step;
+use crate::client::Member;
+use crate::error::Step;
 use crate::options::Options;
+use crate::timeouts::Deadline;
 
 /// Waits until these nodes serve keys. They refuse commands for a short time after the last slot got an owner.
-pub(super) fn wait<'a>(nodes: impl Iterator<Item = &'a mut Member>, options: &Options) -> Step {
+pub(crate) fn wait<'a>(nodes: impl Iterator<Item = &'a mut Member>, options: &Options) -> Step {
     let deadline = Deadline::of_wait(options);
     for node in nodes {
         if !deadline.wait(|| Ok(node.text(&["CLUSTER", "INFO"])?.contains("cluster_state:ok")))? {

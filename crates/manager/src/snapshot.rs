@@ -1,11 +1,12 @@
-//! The start of replication for `--rdb` and `--replica`. It consists of REPLCONF, SYNC and the payload.
+//! Receives a snapshot with SYNC, for `backup` and for the client's `--rdb` and `--replica`.
 
-use super::call;
-use crate::console::err;
-use crate::exit::{Step, fail};
-use crate::session::Session;
-use crate::text::{leading_integer, lossy};
+use crate::error::{OrFail, Step, fail};
+use crate::operator::err;
 use shoal_client::Client;
+use shoal_protocol::number::leading_integer;
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
 
 /// Length of the mark that ends a payload of unknown length.
 const MARK_LENGTH: usize = 40;
@@ -16,35 +17,50 @@ const CHUNK_LENGTH: usize = 64 * 1024;
 
 /// How the end of a payload is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Payload {
+pub enum Payload {
     /// The payload has this many bytes.
     Length(u64),
     /// These bytes mark the end of the payload.
     Mark([u8; MARK_LENGTH]),
 }
 
-/// Sends an option of this replica with REPLCONF. Returns false if the server refuses it, as old servers may do.
-pub(super) fn configure(session: &mut Session, name: &str, value: &str) -> Step<bool> {
-    err!("sending REPLCONF {name} {value}");
-    let reply = call(session, &[b"REPLCONF", name.as_bytes(), value.as_bytes()])?;
-    if let Some(error) = reply.as_error() {
-        err!("REPLCONF {name} error: {error}");
+/// Fetches a snapshot from a server and writes it to a file. The path `-` means no file. The connection cannot be
+/// used afterwards. `watch` receives each piece, and the total length if the server reports one.
+pub fn fetch(connection: &mut Client, path: &Path, mut watch: impl FnMut(&[u8], Option<u64>)) -> Step {
+    let payload = start(connection)?;
+    let name = path.display();
+    match payload {
+        Payload::Length(length) => err!("SYNC sent to master, writing {length} bytes to '{name}'"),
+        Payload::Mark(_) => {
+            err!("SYNC sent to master, writing bytes of bulk transfer until EOF marker to '{name}'");
+        }
     }
-    Ok(!reply.is_error())
+    let file = (path != Path::new("-")).then(|| File::create(path));
+    let mut file = file.transpose().or_fail(format_args!("Error opening '{name}'"))?;
+    let length = if let Payload::Length(length) = payload { Some(length) } else { None };
+    let count = transfer(connection, payload, |bytes| {
+        watch(bytes, length);
+        file.as_mut().map_or(Ok(()), |file| file.write_all(bytes)).or_fail("Error writing data to file")
+    })?;
+    match payload {
+        Payload::Length(_) => err!("Transfer finished with success."),
+        Payload::Mark(_) => err!("Transfer finished with success after {count} bytes"),
+    }
+    file.map_or(Ok(()), |file| file.sync_all()).or_fail(format_args!("Fail to fsync '{name}'"))
 }
 
 /// Asks for the payload and reads the line that announces it.
-pub(super) fn start(connection: &mut Client) -> Step<Payload> {
+pub fn start(connection: &mut Client) -> Step<Payload> {
     connection.forget_queued();
     if connection.send_raw(b"SYNC\r\n").is_err() {
-        fail!("Error writing to master");
+        fail!(Node: "Error writing to master");
     }
     let mut line = Vec::new();
     loop {
         let mut byte = [0];
         match connection.receive_raw(&mut byte) {
             Ok(1) if line.len() < LINE_LENGTH_MAX => {}
-            _ => fail!("Error reading bulk length while SYNCing"),
+            _ => fail!(Node: "Error reading bulk length while SYNCing"),
         }
         match byte[0] {
             // Empty lines keep the connection alive until the payload is ready.
@@ -55,7 +71,7 @@ pub(super) fn start(connection: &mut Client) -> Step<Payload> {
     }
     line.pop_if(|last| *last == b'\r');
     if line.starts_with(b"-") {
-        fail!("SYNC with master failed: {}", lossy(&line));
+        fail!(Node: "SYNC with master failed: {}", String::from_utf8_lossy(&line));
     }
     Ok(parse_announcement(&line))
 }
@@ -69,11 +85,7 @@ fn parse_announcement(line: &[u8]) -> Payload {
 }
 
 /// Reads the payload and hands it to `sink`, without the mark. Returns how many bytes it has.
-pub(super) fn transfer(
-    connection: &mut Client,
-    payload: Payload,
-    mut sink: impl FnMut(&[u8]) -> Step,
-) -> Step<u64> {
+pub fn transfer(connection: &mut Client, payload: Payload, mut sink: impl FnMut(&[u8]) -> Step) -> Step<u64> {
     let mut chunk = vec![0; CHUNK_LENGTH];
     let mut held = Vec::new();
     let mut count = 0u64;
@@ -84,7 +96,7 @@ pub(super) fn transfer(
             Payload::Mark(_) => CHUNK_LENGTH,
         };
         let Ok(read @ 1..) = connection.receive_raw(&mut chunk[..wanted]) else {
-            fail!("Error reading RDB payload while SYNCing");
+            fail!(Node: "Error reading RDB payload while SYNCing");
         };
         match payload {
             Payload::Length(_) => {

@@ -7,10 +7,8 @@
 //! | `--cluster-wait-timeout` | agreement between nodes, for example while they join |
 //! | `--cluster-timeout` | one MIGRATE, and a migration with CLUSTER MIGRATESLOTS that makes no progress |
 
-use super::control::Control;
-use super::log::log;
-use crate::exit::Exit;
-use crate::exit::Step;
+use crate::control::Control;
+use crate::error::{Error, ErrorKind, Step};
 use crate::options::Options;
 use std::time::{Duration, Instant};
 
@@ -21,22 +19,22 @@ const MIGRATE_TIMEOUTS_MAX: u64 = 10;
 /// The interval between two checks while waiting for nodes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) fn milliseconds(amount: i64) -> Duration {
+pub(crate) fn milliseconds(amount: i64) -> Duration {
     Duration::from_millis(u64::try_from(amount).unwrap_or(0))
 }
 
 /// How long the answer to a command may take.
-pub(super) fn reply_limit(command: Option<&[u8]>, options: &Options) -> Duration {
-    let limit = milliseconds(options.cluster.reply_timeout_ms);
+pub(crate) fn reply_limit(command: Option<&[u8]>, options: &Options) -> Duration {
+    let limit = milliseconds(options.reply_timeout_ms);
     if command.is_some_and(|name| name.eq_ignore_ascii_case(b"MIGRATE")) {
-        limit + milliseconds(options.cluster.timeout_ms) * MIGRATE_TIMEOUTS_MAX as u32
+        limit + milliseconds(options.timeout_ms) * MIGRATE_TIMEOUTS_MAX as u32
     } else {
         limit
     }
 }
 
 /// The time limit of a wait.
-pub(super) struct Deadline {
+pub(crate) struct Deadline {
     began: Instant,
     limit: Duration,
     /// A cancellation ends the wait early.
@@ -45,23 +43,23 @@ pub(super) struct Deadline {
 
 impl Deadline {
     /// Creates a deadline for the reply of a node. The time starts now.
-    pub(super) fn of_answer(limit: Duration) -> Self {
+    pub(crate) fn of_answer(limit: Duration) -> Self {
         Self { began: Instant::now(), limit, control: Control::default() }
     }
 
     /// Creates a deadline for an agreement between nodes. The time starts now.
-    pub(super) fn of_wait(options: &Options) -> Self {
-        let limit = milliseconds(options.cluster.wait_timeout_ms);
-        Self { control: options.cluster.control.clone(), ..Self::of_answer(limit) }
+    pub(crate) fn of_wait(options: &Options) -> Self {
+        let limit = milliseconds(options.wait_timeout_ms);
+        Self { control: options.control.clone(), ..Self::of_answer(limit) }
     }
 
     /// Whether the time limit has passed, or the command is cancelled.
-    pub(super) fn has_passed(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         self.began.elapsed() >= self.limit || self.control.is_cancelled()
     }
 
     /// Sleeps until the next check. Returns false if the time limit has passed.
-    pub(super) fn allows_another_look(&self) -> bool {
+    pub(crate) fn allows_another_look(&self) -> bool {
         if self.has_passed() {
             return false;
         }
@@ -70,7 +68,7 @@ impl Deadline {
     }
 
     /// Asks until `is_done` returns true. Returns false if the time limit passes before.
-    pub(super) fn wait(&self, mut is_done: impl FnMut() -> Step<bool>) -> Step<bool> {
+    pub(crate) fn wait(&self, mut is_done: impl FnMut() -> Step<bool>) -> Step<bool> {
         while !is_done()? {
             if !self.allows_another_look() {
                 return Ok(false);
@@ -79,19 +77,18 @@ impl Deadline {
         Ok(true)
     }
 
-    /// Prints what is missing after the time limit, with advice.
-    pub(super) fn complain(&self, missing: &str, advice: &str) -> Exit {
-        let when = match self.control.is_cancelled() {
-            true => "At the interruption,".to_owned(),
-            false => format!("After {} (--cluster-wait-timeout)", shown(self.limit)),
+    /// The error that says what is missing after the time limit, with advice.
+    pub(crate) fn complain(&self, missing: &str, advice: &str) -> Error {
+        let (kind, when) = match self.control.is_cancelled() {
+            true => (ErrorKind::Cancelled, "At the interruption,".to_owned()),
+            false => (ErrorKind::Timeout, format!("After {} (--cluster-wait-timeout)", shown(self.limit))),
         };
-        log!(Error, "[ERR] {when} {missing}\n      {advice}\n");
-        Exit(1)
+        Error::in_output(kind, format!("[ERR] {when} {missing}\n      {advice}"))
     }
 }
 
 /// Formats a time in whole seconds or in milliseconds.
-pub(super) fn shown(time: Duration) -> String {
+pub(crate) fn shown(time: Duration) -> String {
     match time.as_millis() {
         milliseconds if milliseconds % 1000 == 0 => format!("{} s", milliseconds / 1000),
         milliseconds => format!("{milliseconds} ms"),
@@ -104,12 +101,12 @@ mod tests {
 
     #[test]
     fn limits_of_answers() {
-        let mut options = crate::options::parse(&[]).unwrap().0;
-        (options.cluster.reply_timeout_ms, options.cluster.timeout_ms) = (30_000, 60_000);
+        let mut options = Options::new();
+        (options.reply_timeout_ms, options.timeout_ms) = (30_000, 60_000);
         assert_eq!(reply_limit(Some(b"PING"), &options), Duration::from_secs(30));
         assert_eq!(reply_limit(Some(b"migrate"), &options), Duration::from_secs(630));
         assert_eq!(reply_limit(None, &options), Duration::from_secs(30));
-        options.cluster.timeout_ms = -1;
+        options.timeout_ms = -1;
         assert_eq!(reply_limit(Some(b"MIGRATE"), &options), Duration::from_secs(30));
         assert_eq!(
             (shown(Duration::from_millis(1500)), shown(Duration::from_secs(2))),
@@ -119,18 +116,14 @@ mod tests {
 
     #[test]
     fn a_deadline_passes() {
-        let mut options = crate::options::parse(&[]).unwrap().0;
+        let mut options = Options::new();
         assert!(!Deadline::of_wait(&options).has_passed());
-        options.cluster.wait_timeout_ms = 0;
+        options.wait_timeout_ms = 0;
         let deadline = Deadline::of_wait(&options);
         assert!(deadline.has_passed());
-        crate::console::capture();
-        assert_eq!(deadline.complain("node a does not know node b.", "Look at b."), Exit(1));
-        let text = crate::console::end_capture();
-        assert!(
-            text.contains(
-                "After 0 s (--cluster-wait-timeout) node a does not know node b.\n      Look at b."
-            )
-        );
+        let error = deadline.complain("node a does not know node b.", "Look at b.");
+        assert_eq!(error.kind, ErrorKind::Timeout);
+        let expected = "After 0 s (--cluster-wait-timeout) node a does not know node b.\n      Look at b.";
+        assert_eq!(error.to_string(), expected);
     }
 }

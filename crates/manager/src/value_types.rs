@@ -1,10 +1,9 @@
 //! Finds the values that Shoal cannot hold, before they would stop a move half way.
 
-use super::client::{Cluster, Member};
-use super::databases;
-use super::import::scan;
-use super::log::log;
-use crate::exit::{Step, fail};
+use crate::client::{Cluster, Member};
+use crate::databases;
+use crate::error::{Step, fail};
+use crate::operator::log;
 use shoal_protocol::info::{info_field, info_number};
 use shoal_protocol::quoting::quote;
 use shoal_protocol::slot::key_slot;
@@ -19,7 +18,7 @@ const NAMED_MAX: usize = 10;
 const FIRST_VERSION_WITH_MORE: i64 = 8;
 
 /// Whether a primary or one of its replicas runs Shoal.
-pub(super) fn has_shoal(cluster: &mut Cluster, primary: usize) -> bool {
+pub(crate) fn has_shoal(cluster: &mut Cluster, primary: usize) -> bool {
     let id = cluster.members[primary].node.id.clone();
     let mut shard = cluster
         .members
@@ -29,13 +28,13 @@ pub(super) fn has_shoal(cluster: &mut Cluster, primary: usize) -> bool {
 }
 
 /// Describes the keys in these slots that Shoal cannot hold. `None` if there are none.
-pub(super) fn find_unheld(source: &mut Member, slots: &BTreeSet<u16>) -> Step<Option<String>> {
+pub(crate) fn find_unheld(source: &mut Member, slots: &BTreeSet<u16>) -> Step<Option<String>> {
     let used = databases::used(source)?;
     find_unheld_in(source, &used, slots)
 }
 
 /// Does the same as [`find_unheld`] for some databases.
-pub(super) fn find_unheld_in(
+pub(crate) fn find_unheld_in(
     source: &mut Member,
     used: &[u64],
     slots: &BTreeSet<u16>,
@@ -49,7 +48,7 @@ pub(super) fn find_unheld_in(
         return Ok(None);
     }
     let (mut count, mut named) = (0, String::new());
-    scan(source, used, |source, keys| {
+    databases::scan(source, used, |source, keys| {
         let keys: Vec<&[u8]> = keys.iter().copied().filter(|key| slots.contains(&key_slot(key))).collect();
         for (key, kind) in unheld_among(source, &keys)? {
             count += 1;
@@ -64,7 +63,7 @@ pub(super) fn find_unheld_in(
 }
 
 /// The owner for a slot whose keys are at several nodes. It is the chosen one, unless that cannot hold the keys of another.
-pub(super) fn able_owner(cluster: &mut Cluster, slot: u16, chosen: usize, holders: &[usize]) -> Step<usize> {
+pub(crate) fn able_owner(cluster: &mut Cluster, slot: u16, chosen: usize, holders: &[usize]) -> Step<usize> {
     if has_shoal(cluster, chosen) {
         for &holder in holders.iter().filter(|holder| **holder != chosen) {
             if let Some(text) = find_unheld(&mut cluster.members[holder], &[slot].into())? {
@@ -77,7 +76,7 @@ pub(super) fn able_owner(cluster: &mut Cluster, slot: u16, chosen: usize, holder
 }
 
 /// Ends the command if Shoal cannot hold a key in these slots.
-pub(super) fn require_held(source: &mut Member, slots: &BTreeSet<u16>) -> Step {
+pub(crate) fn require_held(source: &mut Member, slots: &BTreeSet<u16>) -> Step {
     match find_unheld(source, slots)? {
         Some(text) => fail!("[ERR] {text} Nothing was moved."),
         None => Ok(()),

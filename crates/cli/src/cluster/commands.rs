@@ -1,58 +1,9 @@
-//! The cluster manager. Its commands check a cluster, make a plan and execute it.
-//!
-//! A command loads the cluster (`client`) and checks it (`check`). Then it makes a plan without changing anything (`plan`),
-//! shows the plan, asks for confirmation and executes it. All commands have this order and differ only in the plan.
+//! The commands of `shoal cli --cluster`, and their help.
 
-mod atomic_moves;
-mod backup;
-mod call;
-pub(crate) mod change;
-mod check;
-mod client;
-pub(crate) mod control;
-mod costs;
-mod create;
-mod databases;
-mod drain;
-mod equipment;
-mod failover;
-mod fingerprint;
-mod fix;
-mod fix_ambiguous;
-pub(crate) mod goal;
-pub(crate) mod health;
-mod hints;
-mod import;
-mod info;
-mod joining;
-mod layout;
-mod links;
-mod log;
-mod membership;
-mod moving;
-mod names;
-pub(crate) mod node;
-mod plan;
-mod progress;
-mod rebalance;
-mod report;
-mod reshard;
-mod restore;
-mod restore_functions;
-mod saved_keys;
-mod secret;
-mod serving;
-mod timeouts;
-pub(crate) mod trib;
-mod value_types;
-
-use crate::console::{self, err, out};
 use crate::exit::{Step, fail};
-use crate::options::{ManagerStyle, Options, insert_standard_input};
-use crate::text::{leading_integer, lossy};
-use client::Cluster;
-use health::Health;
-use info::KeyCounts;
+use shoal_manager::{
+    Options, backup, create, drain, fix, goal, import, inspect, membership, plan, rebalance, reshard, restore,
+};
 
 /// How many arguments a command takes.
 #[derive(Clone, Copy)]
@@ -72,8 +23,13 @@ struct Row {
     body: Body,
 }
 
-/// The function of a command. It returns the exit code.
-type Body = fn(&[Vec<u8>], &Options) -> Step<i32>;
+#[derive(Clone, Copy)]
+pub(super) enum Body {
+    /// A function that returns the exit code.
+    Manager(fn(&[Vec<u8>], &Options) -> shoal_manager::Step<i32>),
+    Call,
+    Help,
+}
 
 const ANY_NODE: &str = "<host:port> or <host> <port> - separated by either colon or space";
 
@@ -85,7 +41,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(2),
         arguments: "host1:port1 ... hostN:portN",
         options: &["replicas <arg>"],
-        body: create::run,
+        body: Body::Manager(create::run),
     },
     Row {
         name: "check",
@@ -93,7 +49,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &["search-multiple-owners"],
-        body: run_check,
+        body: Body::Manager(inspect::check),
     },
     Row {
         name: "info",
@@ -101,7 +57,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &[],
-        body: run_info,
+        body: Body::Manager(inspect::info),
     },
     Row {
         name: "fix",
@@ -113,7 +69,7 @@ const COMMANDS: &[Row] = &[
             "fix-with-unreachable-masters",
             "fix-owner most-keys|highest-epoch|<node id>",
         ],
-        body: fix::run,
+        body: Body::Manager(fix::run),
     },
     Row {
         name: "reshard",
@@ -129,7 +85,7 @@ const COMMANDS: &[Row] = &[
             "pipeline <arg>",
             "replace",
         ],
-        body: reshard::run,
+        body: Body::Manager(reshard::run),
     },
     Row {
         name: "rebalance",
@@ -147,7 +103,7 @@ const COMMANDS: &[Row] = &[
             "by slots|keys|bytes|load",
             "no-failover",
         ],
-        body: rebalance::run,
+        body: Body::Manager(rebalance::run),
     },
     Row {
         name: "add-node",
@@ -155,7 +111,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "new_host:new_port existing_host:existing_port",
         options: &["slave", "master-id <arg>"],
-        body: membership::add_node,
+        body: Body::Manager(membership::add_node),
     },
     Row {
         name: "del-node",
@@ -163,7 +119,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port node_id",
         options: &[],
-        body: membership::del_node,
+        body: Body::Manager(membership::del_node),
     },
     Row {
         name: "replicate",
@@ -171,7 +127,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(3),
         arguments: "host:port node_id master_id",
         options: &[],
-        body: membership::replicate,
+        body: Body::Manager(membership::replicate),
     },
     Row {
         name: "drain",
@@ -179,7 +135,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port node_id",
         options: &["delete", "simulate", "yes", "timeout <arg>", "pipeline <arg>"],
-        body: drain::run,
+        body: Body::Manager(drain::run),
     },
     Row {
         name: "plan",
@@ -187,7 +143,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(2),
         arguments: "create|reshard|rebalance|drain|add-node|del-node|replicate|fix|restore|import and its arguments",
         options: &[],
-        body: plan::run,
+        body: Body::Manager(plan::run),
     },
     Row {
         name: "goal",
@@ -203,7 +159,7 @@ const COMMANDS: &[Row] = &[
             "resume",
             "wait",
         ],
-        body: run_goal,
+        body: Body::Manager(goal::run),
     },
     Row {
         name: "call",
@@ -211,7 +167,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(2),
         arguments: "host:port command arg arg .. arg",
         options: &["only-masters", "only-replicas"],
-        body: run_call,
+        body: Body::Call,
     },
     Row {
         name: "set-timeout",
@@ -219,7 +175,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port milliseconds",
         options: &[],
-        body: membership::set_timeout,
+        body: Body::Manager(membership::set_timeout),
     },
     Row {
         name: "import",
@@ -227,7 +183,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(1),
         arguments: "host:port",
         options: &["from <arg>", "from-user <arg>", "from-pass <arg>", "from-askpass", "copy", "replace"],
-        body: import::run,
+        body: Body::Manager(import::run),
     },
     Row {
         name: "backup",
@@ -235,7 +191,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port backup_directory",
         options: &[],
-        body: backup::run,
+        body: Body::Manager(backup::run),
     },
     Row {
         name: "restore",
@@ -243,7 +199,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port backup_directory",
         options: &["replace"],
-        body: restore::run,
+        body: Body::Manager(restore::run),
     },
     Row {
         name: "help",
@@ -251,18 +207,15 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(0),
         arguments: "[command]",
         options: &[],
-        body: run_help,
+        body: Body::Help,
     },
 ];
 
 /// The column in which the help shows arguments.
 const HELP_COLUMN: usize = 17;
 
-/// Carries out the command of the options. Returns the exit code.
-pub(crate) fn run(options: &Options) -> Step<i32> {
-    let name = options.cluster.command.clone().unwrap_or_default();
-    let mut arguments = options.cluster.arguments.clone();
-    insert_standard_input(&options.standard_input, &mut arguments)?;
+/// Finds a command, and checks the number of its arguments.
+pub(super) fn find(name: &[u8], arguments: &[Vec<u8>]) -> Step<Body> {
     let Some(row) = COMMANDS.iter().find(|row| row.name.as_bytes() == name) else {
         fail!("Unknown --cluster subcommand");
     };
@@ -273,102 +226,7 @@ pub(crate) fn run(options: &Options) -> Step<i32> {
     if !fits {
         fail!("[ERR] Wrong number of arguments for specified --cluster sub command");
     }
-    let body = || (row.body)(&arguments, options);
-    let result = if wants_json(options) { report::as_json(row.name, body) } else { body() };
-    console::flush();
-    result
-}
-
-/// Asks for confirmation. `--cluster-yes` skips the question.
-fn confirm(question: &str, options: &Options) -> bool {
-    options.cluster.yes || confirm_in_any_case(question, options)
-}
-
-/// Asks for confirmation, even with `--cluster-yes`. With JSON output no question is asked, and `--cluster-yes` is the
-/// answer.
-fn confirm_in_any_case(question: &str, options: &Options) -> bool {
-    if wants_json(options) {
-        if !options.cluster.yes {
-            err!("{question} --json asks no questions: say --cluster-yes, too.");
-        }
-        return options.cluster.yes;
-    }
-    out!("{question} (type 'yes' to accept): ");
-    console::flush();
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).is_ok() && answer.trim().eq_ignore_ascii_case("yes")
-}
-
-/// Loads the cluster of the node named by `host:port`, or by host and port in two words.
-fn load(arguments: &[Vec<u8>], options: &Options) -> Step<Cluster> {
-    let address = match arguments {
-        [address] => node::parse_address(&lossy(address)).map(|(host, port, _)| (host, port)),
-        [host, port, ..] => Some((lossy(host).into_owned(), leading_integer(port))),
-        [] => None,
-    };
-    match address {
-        Some((host, port)) if !host.is_empty() && port != 0 => Cluster::load(&host, port, options),
-        _ => fail!(
-            "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space \
-             separated IP and port (ie. 120.0.0.1 7000)"
-        ),
-    }
-}
-
-fn wants_json(options: &Options) -> bool {
-    options.format.is_json()
-}
-
-fn run_check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = load(arguments, options)?;
-    let keys = KeyCounts::collect(&mut cluster)?;
-    let multiple_owners = options.cluster.search_multiple_owners;
-    let findings = if wants_json(options) {
-        check::check_quietly(&mut cluster, multiple_owners)?
-    } else {
-        if options.cluster.style == ManagerStyle::Cli {
-            keys.print(&cluster);
-        }
-        check::check(&mut cluster, multiple_owners)?
-    };
-    let health = Health::new(&findings.layout, &cluster.unreachable);
-    let is_well = findings.is_clean() && !health.has_error();
-    if wants_json(options) {
-        let mut report = findings.to_json(&cluster.nodes());
-        report["keys"] = keys.to_json(&cluster)["keys"].clone();
-        report["ok"] = is_well.into();
-        health.add_json(&mut report);
-        out!("{report}\n");
-    } else {
-        health.print();
-    }
-    Ok(i32::from(!is_well))
-}
-
-fn run_info(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = load(arguments, options)?;
-    let keys = KeyCounts::collect(&mut cluster)?;
-    if wants_json(options) {
-        out!("{}\n", keys.to_json(&cluster));
-    } else {
-        keys.print(&cluster);
-    }
-    Ok(0)
-}
-
-fn run_call(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = load(&arguments[..1], options)?;
-    call::run(&mut cluster, &arguments[1..], options)
-}
-
-fn run_goal(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let change = goal::GoalChange { replicas: options.cluster.replicas, ..options.cluster.goal.clone() };
-    goal::run(&lossy(&arguments[0]), &change, options)
-}
-
-fn run_help(arguments: &[Vec<u8>], _options: &Options) -> Step<i32> {
-    out!("{}", help_text(b"help", arguments));
-    Ok(0)
+    Ok(row.body)
 }
 
 /// Returns the help of one command. `help` and `plan` mean the command in their first argument. For `help` alone and for an

@@ -1,10 +1,14 @@
-//! Shows the progress of long operations. If standard error is a terminal, it shows a bar with the rate and the remaining
-//! time. Otherwise no bar is shown, and the lines on standard output report each step.
+//! The terminal as the operator of the manager: colours, questions, Ctrl-C, and progress bars on standard error.
 
-use super::control::Control;
-use crate::console;
-use crate::options::Options;
+use crate::console::{self, err, out};
+use crate::exit::{Exit, Step};
+use crate::repl::ask_password;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use shoal_manager::operator::{self, Bar, Level, Operator, Unit};
+use shoal_manager::{Control, Error};
+use std::any::Any;
+use std::fmt::Arguments;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The interval at which the rate and the remaining time are redrawn without progress.
@@ -14,73 +18,89 @@ const KEYS: &str = "{prefix} [{bar:30}] {pos}/{len} keys, {per_sec}, {eta} left{
 const BYTES: &str = "{prefix} [{bar:30}] {bytes}/{total_bytes}, {bytes_per_sec}, {eta} left{msg}";
 const BYTES_WITHOUT_END: &str = "{prefix} {spinner} {bytes}, {bytes_per_sec}{msg}";
 
-/// A progress bar. Dropping it removes the bar from the terminal.
-pub(super) struct Progress {
-    bar: ProgressBar,
-    control: Control,
+/// Runs code of the manager in the terminal, and prints its error.
+pub(crate) fn attend<T>(body: impl FnOnce() -> Result<T, Error>) -> Step<T> {
+    operator::attend(Rc::new(Terminal), || body().inspect_err(Error::report).map_err(|_| Exit(1)))
 }
 
-impl Progress {
-    pub(super) fn of_slots(what: &str, count: usize, options: &Options) -> Self {
-        Self::new(what, count as u64, SLOTS, options)
-    }
+struct Terminal;
 
-    pub(super) fn of_keys(what: &str, count: u64, options: &Options) -> Self {
-        Self::new(what, count, KEYS, options)
-    }
-
-    /// Creates a bar for bytes that are read or written. The total may be unknown.
-    pub(super) fn of_bytes(what: &str, count: Option<u64>, options: &Options) -> Self {
-        let template = if count.is_some() { BYTES } else { BYTES_WITHOUT_END };
-        Self::new(what, count.unwrap_or(0), template, options)
-    }
-
-    fn new(what: &str, count: u64, template: &'static str, options: &Options) -> Self {
-        let target = if super::wants_json(options) || options.cluster.is_embedded {
-            ProgressDrawTarget::hidden()
-        } else {
-            ProgressDrawTarget::stderr()
+impl Operator for Terminal {
+    fn say(&self, level: Level, text: Arguments<'_>) {
+        let color = match level {
+            Level::Aside => return err!("{}", text.to_string().trim_end_matches('\n')),
+            Level::Plain => None,
+            Level::Information => Some("29;1m"),
+            Level::Warning => Some("33;1m"),
+            Level::Error => Some("31;1m"),
+            Level::Success => Some("32;1m"),
         };
-        let bar = ProgressBar::with_draw_target(Some(count), target);
-        // The templates are constants, and a test checks them.
-        if let Ok(style) = ProgressStyle::with_template(template) {
-            bar.set_style(style.progress_chars("=> "));
+        match color.filter(|_| console::has_colors()) {
+            Some(color) => out!("\x1b[{color}{text}\x1b[0m"),
+            None => out!("{text}"),
         }
+        console::flush();
+    }
+
+    fn read_line(&self) -> Option<String> {
+        let mut line = String::new();
+        std::io::stdin().read_line(&mut line).is_ok_and(|count| count > 0).then_some(line)
+    }
+
+    fn read_password(&self, prompt: &str) -> Option<Vec<u8>> {
+        ask_password(prompt).ok()
+    }
+
+    fn show_bar(&self, what: &str, unit: Unit, total: Option<u64>) -> Option<Box<dyn Bar>> {
+        let bar = ProgressBar::with_draw_target(Some(total.unwrap_or(0)), ProgressDrawTarget::stderr());
+        if bar.is_hidden() {
+            return None;
+        }
+        let template = match unit {
+            Unit::Slots => SLOTS,
+            Unit::Keys => KEYS,
+            Unit::Bytes if total.is_some() => BYTES,
+            Unit::Bytes => BYTES_WITHOUT_END,
+        };
+        bar.set_style(ProgressStyle::with_template(template).ok()?.progress_chars("=> "));
         bar.set_prefix(what.to_owned());
-        if !bar.is_hidden() {
-            bar.enable_steady_tick(REDRAW_INTERVAL);
-        }
-        Self { bar, control: options.cluster.control.clone() }
+        bar.enable_steady_tick(REDRAW_INTERVAL);
+        Some(Box::new(DrawnBar(bar)))
     }
 
-    /// Sets the completed amount. `remark` is the text at the end of the line.
-    pub(super) fn reach(&self, done: u64, remark: impl FnOnce() -> String) {
-        self.bar.set_position(done);
-        self.control.report(done);
-        if !self.bar.is_hidden() {
-            self.bar.set_message(remark());
-        }
-    }
-
-    /// Adds to the completed amount.
-    pub(super) fn advance(&self, count: u64) {
-        self.bar.inc(count);
-        self.control.report(self.bar.position());
-    }
-
-    /// Runs `print` while the bar is hidden.
-    pub(super) fn aside<T>(&self, print: impl FnOnce() -> T) -> T {
-        self.bar.suspend(|| {
-            let outcome = print();
-            console::flush();
-            outcome
-        })
+    fn catch_interruptions(&self, control: &Control) -> Option<Box<dyn Any>> {
+        let id = signal_hook::flag::register(signal_hook::consts::SIGINT, control.flag()).ok()?;
+        Some(Box::new(Handler(id)))
     }
 }
 
-impl Drop for Progress {
+struct DrawnBar(ProgressBar);
+
+impl Bar for DrawnBar {
+    fn reach(&self, done: u64, remark: String) {
+        self.0.set_position(done);
+        // A new message draws the bar at once.
+        if remark != self.0.message() {
+            self.0.set_message(remark);
+        }
+    }
+
+    fn aside(&self, print: &mut dyn FnMut()) {
+        self.0.suspend(print);
+    }
+}
+
+impl Drop for DrawnBar {
     fn drop(&mut self) {
-        self.bar.finish_and_clear();
+        self.0.finish_and_clear();
+    }
+}
+
+struct Handler(signal_hook::SigId);
+
+impl Drop for Handler {
+    fn drop(&mut self) {
+        signal_hook::low_level::unregister(self.0);
     }
 }
 

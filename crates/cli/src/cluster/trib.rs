@@ -5,8 +5,9 @@
 
 use crate::console::out;
 use crate::exit::{Exit, Step, fail};
-use crate::options::{self, ManagerStyle, Options};
+use crate::options::{self, Options};
 use crate::text::lossy;
+use shoal_manager::ManagerStyle;
 
 /// A command with its arguments for the help text. `count` has the minimum and maximum number of arguments. An option with a
 /// value has `<arg>` after its name.
@@ -91,7 +92,7 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step<i32> {
         out!("{}", help_text(std::slice::from_ref(command)));
         return Ok(0);
     }
-    super::run(&parse(command, rest)?)
+    super::run::run(&parse(command, rest)?)
 }
 
 /// Translates the arguments to the options of `redis-cli --cluster`.
@@ -125,7 +126,7 @@ fn parse(command: &Command, rest: &[Vec<u8>]) -> Step<Options> {
     words.extend(chosen);
     words.extend([b"--cluster".to_vec(), command.name.as_bytes().to_vec()]);
     let (mut options, _) = options::parse(&words)?;
-    options.cluster.arguments = arguments.to_vec();
+    options.cluster_arguments = arguments.to_vec();
     options.cluster.style = ManagerStyle::Trib;
     Ok(options)
 }
@@ -172,8 +173,8 @@ mod tests {
     #[test]
     fn lines_become_those_of_the_manager() {
         let options = parsed("create --replicas 1 -a secret a:1 b:2").unwrap();
-        assert_eq!(options.cluster.command.as_deref(), Some(b"create".as_slice()));
-        assert_eq!(options.cluster.arguments, [b"a:1".to_vec(), b"b:2".to_vec()]);
+        assert_eq!(options.cluster_command.as_deref(), Some(b"create".as_slice()));
+        assert_eq!(options.cluster_arguments, [b"a:1".to_vec(), b"b:2".to_vec()]);
         assert_eq!(options.cluster.replicas, Some(1));
         assert_eq!(options.server.password.as_deref(), Some(b"secret".as_slice()));
         let options =
@@ -186,7 +187,7 @@ mod tests {
         assert_eq!(options.cluster.weights, ["ab=2"]);
         assert!(options.cluster.use_empty_primaries && options.cluster.simulate);
         let options = parsed("call a:1 set -x y").unwrap();
-        assert_eq!(options.cluster.arguments.len(), 4);
+        assert_eq!(options.cluster_arguments.len(), 4);
         let options = parsed("import --from h:1 --copy --replace a:1").unwrap();
         assert!(options.cluster.copy && options.cluster.replace);
     }

@@ -9,11 +9,10 @@ mod latency_distribution;
 mod lru_test;
 mod pipe;
 mod primaries;
-pub(crate) mod rdb;
+mod rdb;
 pub(crate) mod replica;
 mod scan;
 pub(crate) mod statistics;
-mod sync;
 
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};

@@ -2,14 +2,15 @@
 
 mod merge;
 
-use super::{connection, primaries, sync};
+use super::replica::configure;
+use super::{connection, primaries};
+use crate::cluster::terminal::attend;
 use crate::console::{self, err};
 use crate::exit::OrFail;
 use crate::exit::{Exit, Step, fail};
 use crate::session::Session;
-use shoal_client::Client;
+use shoal_manager::snapshot;
 use std::fs::File;
-use std::io::Write;
 use std::path::Path;
 
 /// Fetches the file.
@@ -54,44 +55,19 @@ fn fetch_cluster(session: &mut Session, path: &Path) -> Step {
 }
 
 fn fetch_server(session: &mut Session, path: &Path) -> Step {
-    sync::configure(session, "capa", "eof")?;
-    sync::configure(session, "rdb-only", "1")?;
-    if session.options.functions_only && !sync::configure(session, "rdb-filter-only", "functions")? {
+    configure(session, "capa", "eof")?;
+    configure(session, "rdb-only", "1")?;
+    if session.options.functions_only && !configure(session, "rdb-filter-only", "functions")? {
         fail!("Failed requesting functions only RDB from server, aborting");
     }
-    fetch(connection(session)?, path, &mut |_, _| ())?;
+    let print = |bytes: &[u8], _| {
+        if path == Path::new("-") {
+            console::write_out_bytes(bytes);
+        }
+    };
+    let connection = connection(session)?;
+    attend(|| snapshot::fetch(connection, path, print))?;
+    console::flush();
     session.connection = None;
     Ok(())
-}
-
-/// Fetches a snapshot from a server and writes it to a file. The path `-` means standard output. The connection cannot be
-/// used afterwards. `watch` receives the number of bytes so far and the total, if the server reports one.
-pub(crate) fn fetch(connection: &mut Client, path: &Path, watch: &mut dyn FnMut(u64, Option<u64>)) -> Step {
-    let payload = sync::start(connection)?;
-    let name = path.display();
-    match payload {
-        sync::Payload::Length(length) => err!("SYNC sent to master, writing {length} bytes to '{name}'"),
-        sync::Payload::Mark(_) => {
-            err!("SYNC sent to master, writing bytes of bulk transfer until EOF marker to '{name}'");
-        }
-    }
-    let file = (path != Path::new("-")).then(|| File::create(path));
-    let mut file = file.transpose().or_fail(format_args!("Error opening '{name}'"))?;
-    let length = if let sync::Payload::Length(length) = payload { Some(length) } else { None };
-    let mut arrived = 0;
-    let count = sync::transfer(connection, payload, |bytes| {
-        arrived += bytes.len() as u64;
-        watch(arrived, length);
-        match &mut file {
-            None => console::write_out_bytes(bytes),
-            Some(file) => file.write_all(bytes).or_fail("Error writing data to file")?,
-        }
-        Ok(())
-    })?;
-    match payload {
-        sync::Payload::Length(_) => err!("Transfer finished with success."),
-        sync::Payload::Mark(_) => err!("Transfer finished with success after {count} bytes"),
-    }
-    console::flush();
-    file.map_or(Ok(()), |file| file.sync_all()).or_fail(format_args!("Fail to fsync '{name}'"))
 }

@@ -1,10 +1,12 @@
 //! The mode `--replica`, and SYNC as a command. It prints the commands that a primary sends to its replicas.
 
-use super::{connection, sync};
+use super::{call, connection};
+use crate::cluster::terminal::attend;
 use crate::console::err;
 use crate::exit::Step;
 use crate::format::OutputFormat;
 use crate::session::Session;
+use shoal_manager::snapshot::{self, Payload};
 use std::time::Duration;
 
 /// The delay before the first acknowledgement. The primary checks only at intervals whether its child process has ended.
@@ -12,27 +14,37 @@ const ONLINE_DELAY: Duration = Duration::from_secs(1);
 
 /// Follows a primary until the connection breaks.
 pub(super) fn run(session: &mut Session) -> Step {
-    sync::configure(session, "capa", "eof")?;
-    sync::configure(session, "rdb-filter-only", "")?;
+    configure(session, "capa", "eof")?;
+    configure(session, "rdb-filter-only", "")?;
     follow(session)
+}
+
+/// Sends an option of this replica with REPLCONF. Returns false if the server refuses it, as old servers may do.
+pub(super) fn configure(session: &mut Session, name: &str, value: &str) -> Step<bool> {
+    err!("sending REPLCONF {name} {value}");
+    let reply = call(session, &[b"REPLCONF", name.as_bytes(), value.as_bytes()])?;
+    if let Some(error) = reply.as_error() {
+        err!("REPLCONF {name} error: {error}");
+    }
+    Ok(!reply.is_error())
 }
 
 /// Starts replication on the session's connection and prints the commands that come.
 pub(crate) fn follow(session: &mut Session) -> Step {
     let connection = connection(session)?;
-    let payload = sync::start(connection)?;
+    let payload = attend(|| snapshot::start(connection))?;
     match payload {
-        sync::Payload::Length(length) => {
+        Payload::Length(length) => {
             err!("SYNC with master, discarding {length} bytes of bulk transfer...");
         }
-        sync::Payload::Mark(_) => {
+        Payload::Mark(_) => {
             err!("SYNC with master, discarding bytes of bulk transfer until EOF marker...");
         }
     }
-    let count = sync::transfer(connection, payload, |_| Ok(()))?;
+    let count = attend(|| snapshot::transfer(connection, payload, |_| Ok(())))?;
     match payload {
-        sync::Payload::Length(_) => err!("SYNC done. Logging commands from master."),
-        sync::Payload::Mark(mark) => {
+        Payload::Length(_) => err!("SYNC done. Logging commands from master."),
+        Payload::Mark(mark) => {
             err!("SYNC done after {} bytes. Logging commands from master.", count + mark.len() as u64);
             std::thread::sleep(ONLINE_DELAY);
             err!("sending REPLCONF ACK 0");

@@ -1,12 +1,12 @@
 //! The mode `--scan`, and the scan of all keys that other modes share.
 
 use super::{call, interrupt_flag, primaries};
-use crate::cluster::node::Node;
 use crate::console::{self, err, out};
 use crate::exit::{Step, fail};
 use crate::format::{OutputFormat, json};
 use crate::session::Session;
 use crate::text::leading_integer;
+use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
 use std::sync::atomic::Ordering;

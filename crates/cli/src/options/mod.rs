@@ -4,8 +4,6 @@
 
 pub(crate) mod table;
 
-use crate::cluster::control::Control;
-use crate::cluster::goal::{GoalChange, Leaving};
 use crate::connection::{ConnectionOptions, Setting};
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step, fail};
@@ -14,7 +12,7 @@ use crate::repeated::Given;
 use crate::text::{lossy, option_integer, option_number, read_standard_input};
 use crate::version;
 use shoal_client::Timeouts;
-use shoal_planner::plans::step::ArrivalRules;
+use shoal_manager::{Leaving, Options as ClusterOptions};
 use shoal_protocol::quoting::split_arguments;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -107,101 +105,6 @@ pub(crate) enum StandardInput {
     Tag(Vec<u8>),
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ManagerStyle {
-    /// The style of `redis-cli --cluster`.
-    #[default]
-    Cli,
-    /// The style of `redis-trib.rb`.
-    Trib,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ClusterOptions {
-    /// The command of the manager. `None` if the manager is not used.
-    pub command: Option<Vec<u8>>,
-    pub style: ManagerStyle,
-    pub arguments: Vec<Vec<u8>>,
-    pub replicas: Option<i64>,
-    /// For `goal`, the change. Its number of replicas is in `replicas`.
-    pub goal: GoalChange,
-    /// For `goal`, whether the command waits until the goal is reached.
-    pub wait: bool,
-    /// Answer every question with yes.
-    pub yes: bool,
-    pub only_primaries: bool,
-    pub only_replicas: bool,
-    pub search_multiple_owners: bool,
-    /// Repair slots although primaries are out of reach.
-    pub fix_with_unreachable_primaries: bool,
-    /// For `reshard`, the ids of the source nodes, or `all`. For `import`, the address of the source server.
-    pub from: Option<String>,
-    pub from_user: Option<Vec<u8>>,
-    pub from_password: Option<Vec<u8>>,
-    pub from_ask_password: bool,
-    /// For `reshard`, the id of the target node.
-    pub to: Option<String>,
-    pub slots: i64,
-    /// For `rebalance`, the weights as `node=weight`.
-    pub weights: Vec<String>,
-    /// For `rebalance`, the accepted difference from the share of a node, in percent.
-    pub threshold: f32,
-    pub use_empty_primaries: bool,
-    /// For `rebalance`, whether crowded primaries stay where they are.
-    pub no_failover: bool,
-    pub simulate: bool,
-    /// Milliseconds for one MIGRATE.
-    pub timeout_ms: i64,
-    /// Milliseconds for a connection to a node.
-    pub connect_timeout_ms: i64,
-    /// Milliseconds for a node's answer to a command.
-    pub reply_timeout_ms: i64,
-    /// The time limit in milliseconds for nodes to join, to learn about each other and to agree.
-    pub wait_timeout_ms: i64,
-    /// For `fix`, the rule that chooses the owner of a slot with an ambiguous owner.
-    pub fix_owner: Option<String>,
-    /// Keys per MIGRATE.
-    pub pipeline: i64,
-    /// For `drain`, whether the node leaves the cluster.
-    pub delete: bool,
-    /// For `create`, `add-node`, `del-node` and `restore`, whether existing results are accepted instead of being an error.
-    pub if_needed: bool,
-    /// For `rebalance`, the cost that is balanced. One of `slots`, `keys`, `bytes` and `load`.
-    pub by: Option<String>,
-    /// The directory in which keys are saved before they are replaced.
-    pub save_directory: Option<std::path::PathBuf>,
-    /// Whether existing keys are replaced.
-    pub replace: bool,
-    /// For `import`, whether the keys also stay at the source.
-    pub copy: bool,
-    /// For `add-node`, whether the node becomes a replica.
-    pub as_replica: bool,
-    /// For `add-node`, the id of the new replica's primary.
-    pub primary_id: Option<String>,
-    /// The progress and the cancellation of the command.
-    pub control: Control,
-    /// Whether another program runs the manager. That program owns the terminal and the signals.
-    pub is_embedded: bool,
-}
-
-impl ClusterOptions {
-    pub(crate) fn arrival_rules(&self) -> ArrivalRules {
-        ArrivalRules { replace: self.replace, if_needed: self.if_needed, copy: self.copy }
-    }
-
-    fn new() -> Self {
-        Self {
-            threshold: 2.0,
-            timeout_ms: 60_000,
-            connect_timeout_ms: 5_000,
-            reply_timeout_ms: 30_000,
-            wait_timeout_ms: 120_000,
-            pipeline: 10,
-            ..Self::default()
-        }
-    }
-}
-
 /// All settings from the command line and the environment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
@@ -244,6 +147,9 @@ pub(crate) struct Options {
     pub lru_keys: i64,
     pub intrinsic_latency_s: i64,
     pub eval: Option<PathBuf>,
+    /// The command of the manager. `None` if the manager is not used.
+    pub cluster_command: Option<Vec<u8>>,
+    pub cluster_arguments: Vec<Vec<u8>>,
     pub cluster: ClusterOptions,
 }
 
@@ -267,7 +173,7 @@ impl Options {
     }
 
     fn check(&self) -> Step {
-        let others = usize::from(self.eval.is_some()) + usize::from(self.cluster.command.is_some());
+        let others = usize::from(self.eval.is_some()) + usize::from(self.cluster_command.is_some());
         if self.modes.chunk_by(PartialEq::eq).count() + others > 1 {
             // A script must not take a write that was left out for done.
             if others > 0
@@ -294,6 +200,17 @@ impl Options {
             );
         }
         Ok(())
+    }
+
+    /// The options of the manager, with those that it shares with the client.
+    pub(crate) fn for_manager(&self) -> ClusterOptions {
+        ClusterOptions {
+            user: self.server.user.clone(),
+            password: self.server.password.clone(),
+            is_json: self.format.is_json(),
+            verbose: self.verbose,
+            ..self.cluster.clone()
+        }
     }
 
     /// The interval of `-i`, or else this one.
@@ -341,13 +258,13 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
             if argument.starts_with(b"-") {
                 return Err(unrecognized(argument));
             }
-            if options.cluster.command.is_none() {
+            if options.cluster_command.is_none() {
                 break;
             }
             // The manager's arguments, and further addresses, may also follow its options.
             let count = arguments[index..].iter().take_while(|word| !word.starts_with(b"-")).count();
-            if options.cluster.arguments.is_empty() || argument.contains(&b':') {
-                options.cluster.arguments.extend_from_slice(&arguments[index..index + count]);
+            if options.cluster_arguments.is_empty() || argument.contains(&b':') {
+                options.cluster_arguments.extend_from_slice(&arguments[index..index + count]);
             } else {
                 err!("WARNING: '{}' belongs to no option, and has no effect.", lossy(argument));
             }
@@ -431,12 +348,12 @@ fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Step<usize> {
             return Err(Exit(0));
         }
         Action::ClusterCommand => {
-            let (Some(command), None) = (rest.first(), &options.cluster.command) else {
+            let (Some(command), None) = (rest.first(), &options.cluster_command) else {
                 fail!("{}", help_text())
             };
             let count = rest[1..].iter().take_while(|word| !word.starts_with(b"-")).count();
-            options.cluster.command = Some(command.clone());
-            options.cluster.arguments = rest[1..1 + count].to_vec();
+            options.cluster_command = Some(command.clone());
+            options.cluster_arguments = rest[1..1 + count].to_vec();
             return Ok(1 + count);
         }
         Action::Weights => {
@@ -455,8 +372,8 @@ fn unrecognized(argument: &[u8]) -> Exit {
 }
 
 fn show_help(options: &Options) -> Exit {
-    match &options.cluster.command {
-        Some(command) => out!("{}", crate::cluster::help_text(command, &options.cluster.arguments)),
+    match &options.cluster_command {
+        Some(command) => out!("{}", crate::cluster::commands::help_text(command, &options.cluster_arguments)),
         None => out!("{}", help_text()),
     }
     Exit(0)
@@ -587,8 +504,8 @@ mod tests {
             "--cluster create --cluster-replicas 1 a:1 b:2 --cluster-yes",
         ] {
             let (options, command) = parsed(line);
-            assert_eq!(options.cluster.command.as_deref(), Some(b"create".as_slice()));
-            assert_eq!(options.cluster.arguments, [b"a:1".to_vec(), b"b:2".to_vec()], "{line}");
+            assert_eq!(options.cluster_command.as_deref(), Some(b"create".as_slice()));
+            assert_eq!(options.cluster_arguments, [b"a:1".to_vec(), b"b:2".to_vec()], "{line}");
             assert_eq!((options.cluster.replicas, options.cluster.yes), (Some(1), true));
             assert!(command.is_empty());
         }

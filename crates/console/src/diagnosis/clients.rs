@@ -4,7 +4,7 @@ use super::greatest;
 use crate::nodes::{CLIENT_NAME, Peer, ask_all, cause};
 use crate::text::shown;
 use serde_json::{Value as Json, json};
-use shoal_cli::Access;
+use shoal_manager::Access;
 use shoal_protocol::info::property;
 
 /// The number of clients in the result. Those with the most memory stay.

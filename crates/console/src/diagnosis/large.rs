@@ -5,8 +5,8 @@ use crate::keys::{Cursors, Scan, database, describe};
 use crate::nodes::{Peer, ask_all, cause};
 use crate::text::count;
 use serde_json::{Value as Json, json};
-use shoal_cli::Access;
 use shoal_client::{Client, ClientError};
+use shoal_manager::Access;
 use std::time::{Duration, Instant};
 
 /// The time that one request spends at each primary.

@@ -2,8 +2,8 @@
 
 use crate::nodes::{Peer, TIMEOUT, ask_all};
 use serde_json::{Value as Json, json};
-use shoal_cli::Access;
 use shoal_client::Timeouts;
+use shoal_manager::Access;
 use shoal_protocol::cluster_nodes::{Node, parse_address};
 use shoal_protocol::slot::SLOT_COUNT;
 
@@ -14,7 +14,8 @@ pub(crate) fn slots(access: &Access, primaries: &[Peer], by: &str) -> Json {
         let (host, port, _) = parse_address(&peer.address).unwrap_or_default();
         let slots = peer.slots.iter().flat_map(|(first, last)| *first..=*last).collect();
         let owner = Node { slots, ..Node::at(&host, port) };
-        let figures = access.measure_slots(&owner, by, Timeouts::all(TIMEOUT))?;
+        let figures =
+            access.measure_slots(&owner, by, Timeouts::all(TIMEOUT)).map_err(|error| error.to_string())?;
         Ok(owner.slots.into_iter().zip(figures))
     });
     let mut figures = vec![None; SLOT_COUNT.into()];

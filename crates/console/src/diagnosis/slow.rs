@@ -4,7 +4,8 @@ use super::greatest;
 use crate::nodes::{CLIENT_NAME, Peer, ask_all, cause};
 use crate::text::{bytes_of, count, elements, shown};
 use serde_json::{Value as Json, json};
-use shoal_cli::{Access, command_of};
+use shoal_cli::command_of;
+use shoal_manager::Access;
 use shoal_protocol::secrets::secret_words;
 use shoal_protocol::value::Value;
 

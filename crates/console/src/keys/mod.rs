@@ -9,8 +9,8 @@ pub(crate) use value::value;
 use crate::nodes::{Peer, cause, missing};
 use crate::text::pattern_bytes;
 use serde_json::{Value as Json, json};
-use shoal_cli::Access;
 use shoal_client::ClientError;
+use shoal_manager::Access;
 use shoal_protocol::slot::key_slot;
 use std::time::{Duration, Instant};
 

@@ -5,8 +5,8 @@ use super::{database, may_hold};
 use crate::nodes::{Peer, cause};
 use crate::text::{bytes_of, count, elements, escape, from_hex, shown};
 use serde_json::{Value as Json, json};
-use shoal_cli::Access;
 use shoal_client::{Client, ClientError};
+use shoal_manager::Access;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 

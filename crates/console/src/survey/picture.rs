@@ -6,7 +6,7 @@ use super::topology::{Member, Role};
 use super::{Observed, Survey};
 use crate::nodes::Peer;
 use serde_json::{Value as Json, json};
-use shoal_cli::{domains_json, goal_json};
+use shoal_manager::{domains_json, goal_json};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::domains;
 use shoal_planner::{Layout, Node, Observation, Standing};

@@ -3,8 +3,8 @@
 use super::Survey;
 use super::probe::{Probe, Reading};
 use crate::nodes::{cause, connect};
-use shoal_cli::Access;
 use shoal_client::{ClientError, io_error_text};
+use shoal_manager::Access;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, sleep};

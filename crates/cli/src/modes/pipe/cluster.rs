@@ -7,7 +7,6 @@
 //! ```
 
 use super::super::primaries;
-use crate::cluster::node::Node;
 use crate::console::{self, err, out};
 use crate::exit::OrFail;
 use crate::exit::{Exit, Step, fail};
@@ -16,6 +15,7 @@ use crate::text::command_of;
 use crate::text::lossy;
 use shoal_client::Client;
 use shoal_protocol::CommandId;
+use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::keys;
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::request::{Limits, Request, RequestReader};

@@ -1,0 +1,121 @@
+//! The errors of the manager.
+
+use crate::operator::{self, Level};
+use shoal_client::io_error_text;
+use std::{fmt, io};
+
+pub type Step<T = ()> = Result<T, Error>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The arguments are wrong, or the state of the cluster does not allow the command.
+    Refused,
+    /// A node cannot be reached, or has replied with an error.
+    Node,
+    /// The nodes have not reached a state in time.
+    Timeout,
+    Cancelled,
+    File,
+}
+
+/// The reason why a command has ended early.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct Error {
+    pub kind: ErrorKind,
+    /// The message as `redis-cli` prints it, without the line end.
+    pub(crate) text: String,
+    hints: Vec<String>,
+    /// The level of the message. `None` if the operator knows the reason already.
+    level: Option<Level>,
+}
+
+/// Returns an error that is shown beside the output. The kind is `Refused`, unless another precedes the text.
+macro_rules! fail {
+    ($kind:ident: $($argument:tt)*) => {
+        return Err($crate::error::Error::new($crate::error::ErrorKind::$kind, format!($($argument)*)))
+    };
+    ($($argument:tt)*) => { $crate::error::fail!(Refused: $($argument)*) };
+}
+
+/// Like [`fail`], for the errors that `redis-cli` prints as a part of its output.
+macro_rules! abort {
+    ($kind:ident: $($argument:tt)*) => {
+        return Err($crate::error::Error::in_output($crate::error::ErrorKind::$kind, format!($($argument)*)))
+    };
+    ($($argument:tt)*) => { $crate::error::abort!(Refused: $($argument)*) };
+}
+pub(crate) use {abort, fail};
+
+impl Error {
+    pub(crate) fn new(kind: ErrorKind, text: impl Into<String>) -> Self {
+        Self { kind, text: text.into(), hints: Vec::new(), level: Some(Level::Aside) }
+    }
+
+    pub(crate) fn in_output(kind: ErrorKind, text: impl Into<String>) -> Self {
+        Self::new(kind, text).at(Some(Level::Error))
+    }
+
+    pub(crate) fn at(self, level: Option<Level>) -> Self {
+        Self { level, ..self }
+    }
+
+    pub(crate) fn with_hint<'a>(mut self, hint: impl Into<Option<&'a str>>) -> Self {
+        self.hints.extend(hint.into().map(str::to_owned));
+        self
+    }
+
+    /// Shows the error and its hints to the operator, unless that has happened.
+    pub fn report(&self) {
+        if let Some(level) = self.level {
+            operator::say(level, format_args!("{}\n", self.text));
+            self.hints.iter().for_each(|hint| operator::hint(hint));
+        }
+    }
+
+    /// Reports the error now, because further messages follow before the command ends.
+    pub(crate) fn reported(self) -> Self {
+        self.report();
+        self.at(None)
+    }
+}
+
+/// The message without the marks of `redis-cli`, and one line per hint.
+impl fmt::Display for Error {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .write_str(self.text.trim_start_matches("[ERR]").trim_start_matches([' ', '*', '>', '\n']))?;
+        self.hints.iter().try_for_each(|hint| write!(formatter, "\nHint: {hint}"))
+    }
+}
+
+impl std::error::Error for Error {}
+
+pub(crate) trait OrFail<T> {
+    /// Turns the error of a file into one with the text `what: error`.
+    fn or_fail(self, what: impl fmt::Display) -> Step<T>;
+}
+
+impl<T> OrFail<T> for io::Result<T> {
+    fn or_fail(self, what: impl fmt::Display) -> Step<T> {
+        self.or_else(|error| fail!(File: "{what}: {}", io_error_text(&error)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::operator::Transcript;
+
+    #[test]
+    fn an_error_is_reported_once_and_keeps_its_text() {
+        let error = Error::in_output(ErrorKind::Node, "[ERR] It fails.").with_hint("Try again.");
+        let (error, transcript) = Transcript::of(|| {
+            let error = error.reported();
+            error.report();
+            error
+        });
+        assert_eq!(transcript.text, "[ERR] It fails.\nHint: Try again.\n");
+        assert_eq!(error.to_string(), "It fails.\nHint: Try again.");
+    }
+}

@@ -1,0 +1,48 @@
+//! The commands `--cluster check` and `--cluster info`. They change nothing.
+
+use crate::check;
+use crate::client;
+use crate::error::Step;
+use crate::health::Health;
+use crate::info::KeyCounts;
+use crate::operator;
+use crate::options::{ManagerStyle, Options};
+
+/// Returns the exit code 1 if the cluster has a fault.
+pub fn check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let mut cluster = client::load(arguments, options)?;
+    let keys = KeyCounts::collect(&mut cluster)?;
+    let multiple_owners = options.search_multiple_owners;
+    let findings = if options.is_json {
+        check::check_quietly(&mut cluster, multiple_owners)?
+    } else {
+        if options.style == ManagerStyle::Cli {
+            keys.print(&cluster);
+        }
+        check::check(&mut cluster, multiple_owners)?
+    };
+    let health = Health::new(&findings.layout, &cluster.unreachable);
+    let is_well = findings.is_clean() && !health.has_error();
+    if options.is_json {
+        let mut report = findings.to_json(&cluster.nodes());
+        report["keys"] = keys.to_json(&cluster)["keys"].clone();
+        report["ok"] = is_well.into();
+        health.add_json(&mut report);
+        operator::answer(report);
+    } else {
+        health.print();
+    }
+    Ok(i32::from(!is_well))
+}
+
+/// Shows the keys, slots and replicas of each primary.
+pub fn info(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+    let mut cluster = client::load(arguments, options)?;
+    let keys = KeyCounts::collect(&mut cluster)?;
+    if options.is_json {
+        operator::answer(keys.to_json(&cluster));
+    } else {
+        keys.print(&cluster);
+    }
+    Ok(0)
+}

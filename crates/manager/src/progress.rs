@@ -1,0 +1,40 @@
+//! Reports the progress of long work to the operator and to the [`Control`].
+
+use crate::control::Control;
+use crate::operator::{self, Bar, Unit};
+use crate::options::Options;
+
+pub(crate) struct Progress {
+    bar: Option<Box<dyn Bar>>,
+    control: Control,
+}
+
+impl Progress {
+    pub(crate) fn new(what: &str, unit: Unit, total: Option<u64>, options: &Options) -> Self {
+        options.control.report(0);
+        let bar = operator::current().and_then(|operator| operator.show_bar(what, unit, total));
+        Self { bar, control: options.control.clone() }
+    }
+
+    /// Sets the completed amount. `remark` is the text at the end of the bar.
+    pub(crate) fn reach(&self, done: u64, remark: impl FnOnce() -> String) {
+        self.control.report(done);
+        if let Some(bar) = &self.bar {
+            bar.reach(done, remark());
+        }
+    }
+
+    /// Adds to the completed amount.
+    pub(crate) fn advance(&self, count: u64) {
+        self.reach(self.control.done() + count, String::new);
+    }
+
+    /// Runs `print` while the bar is hidden.
+    pub(crate) fn aside<T>(&self, mut print: impl FnMut() -> T) -> T {
+        let mut outcome = None;
+        if let Some(bar) = &self.bar {
+            bar.aside(&mut || outcome = Some(print()));
+        }
+        outcome.unwrap_or_else(print)
+    }
+}
