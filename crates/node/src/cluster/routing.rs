@@ -24,6 +24,7 @@ use crate::base::Base;
 use shoal_cluster::view::{NodeFacts, NodeKey};
 use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
 use shoal_config::Config;
+use shoal_protocol::address::host_of;
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
 use shoal_protocol::keys;
@@ -401,7 +402,7 @@ pub(crate) fn has_one_key(command: &Command, request: &Request<'_>) -> bool {
 /// The kind of a client's network. It determines which node addresses the client receives.
 pub(crate) fn client_network(session: &Session) -> ClientNetwork {
     // The address is `[address]:port` or `address:port`. An IPv6 address contains colons itself.
-    let host = session.identity.address.rsplit_once(':').map_or("", |(host, _)| host);
+    let host = host_of(&session.identity.address);
     ClientNetwork { is_ipv6: host.contains(':'), is_tls: session.identity.is_tls }
 }
 

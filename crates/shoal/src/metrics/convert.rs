@@ -1,6 +1,7 @@
 //! Converts INFO and CLUSTER INFO to the text format of Prometheus, with the names of redis_exporter. So its dashboards work here.
 
 use super::names::{FIELDS, Kind};
+use shoal_protocol::info::info_fields;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -72,7 +73,7 @@ pub fn down() -> String {
 
 /// The metrics of a server or Sentinel with this INFO. `now_s` is the Unix time.
 pub fn metrics(info: &str, now_s: f64) -> String {
-    let fields: Vec<(&str, &str)> = info.lines().filter_map(|line| line.trim_end().split_once(':')).collect();
+    let fields: Vec<(&str, &str)> = info_fields(info).collect();
     let find = |name| value_of(&fields, name);
     let primary = [("master_host", find("master_host")), ("master_port", find("master_port"))];
     let mut metrics = Metrics::default();

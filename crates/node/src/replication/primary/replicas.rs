@@ -5,6 +5,7 @@ use crate::host::SnapshotTarget;
 use crate::snapshots::NEEDS_REDIS_8_8;
 use shoal_cluster::ClusterView;
 use shoal_formats::rdb::FormatNeed;
+use shoal_protocol::address::host_of;
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
@@ -124,9 +125,7 @@ impl Replica {
     /// The address without the port. If the replica has not announced one, this is the address of its connection.
     pub fn address<'a>(&'a self, session: Option<&'a Session>) -> &'a str {
         let seen = session.map_or("?", |session| session.identity.address.as_str());
-        let host = seen.rsplit_once(':').map_or(seen, |(host, _)| host);
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        self.address.as_deref().unwrap_or(host)
+        self.address.as_deref().unwrap_or_else(|| host_of(seen))
     }
 
     /// Whether this connection receives a snapshot, and its replica has not asked for the stream yet.
