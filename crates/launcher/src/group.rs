@@ -99,7 +99,8 @@ fn read_sentinel(id: String, info: &str) -> Option<Answer> {
     Some(Answer { id, role: Role::Sentinel, watched: Some(watched), ..Answer::default() })
 }
 
-/// Checks that the group has one primary, and that all Sentinels know the plan. The error is the first problem found.
+/// Checks that the group has one primary, and that all Sentinels know the plan. The error is the first
+/// problem found.
 pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
     let is_primary =
         |report: &&NodeReport| report.answer.as_ref().is_ok_and(|answer| answer.role == Role::Primary);

@@ -18,7 +18,8 @@ enum Stage {
     Whole,
     Disk,
     Promise,
-    /// Clients notice the problem. A start or a change of size does not wait for its end, because it can be the remedy.
+    /// Clients notice the problem. A start or a change of size does not wait for its end, because it can be
+    /// the remedy.
     Refusal,
     OpenSlots,
 }
@@ -35,7 +36,8 @@ pub(super) fn verdict(plan: &Plan, reports: &[NodeReport]) -> Result<(), String>
     first_problem(plan, reports).map_or(Ok(()), |(_, text)| Err(text))
 }
 
-/// The lines about the goal, and about the machines and zones. A cluster on one machine has none of the latter.
+/// The lines about the goal, and about the machines and zones. A cluster on one machine has none of the
+/// latter.
 pub(super) fn outlook(layout: &Layout) -> String {
     let warning = |finding: shoal_planner::findings::Finding<'_>| match finding.problem {
         Problem::WeakDomain(domain, harm) => {

@@ -7,7 +7,8 @@ pub(super) const SLOT_COUNT: u32 = 16384;
 pub(super) const BUS_PORT_OFFSET: u16 = 10000;
 /// The difference between the port for plain clients and the client port of a node.
 const FORWARDING_PORT_OFFSET: u16 = 1000;
-/// The minimum number of primaries. With fewer primaries, only durable shards can elect a replica after the loss of one.
+/// The minimum number of primaries. With fewer primaries, only durable shards can elect a replica after the
+/// loss of one.
 pub(super) const PRIMARIES_MIN: u16 = 3;
 /// The maximum number of nodes. A larger number on one machine is probably a typing error.
 const NODES_MAX: u16 = 1000;

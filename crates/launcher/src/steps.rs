@@ -36,8 +36,8 @@ pub(super) enum Step {
     Remove(u16),
 }
 
-/// Returns the next step, or `None` if the cluster matches `plan`. `members` are sorted by port. `is_balanced` tells whether
-/// a [`Step::Balance`] has succeeded.
+/// Returns the next step, or `None` if the cluster matches `plan`. `members` are sorted by port.
+/// `is_balanced` tells whether a [`Step::Balance`] has succeeded.
 ///
 /// # Errors
 /// The planner's reason why no step is possible.
@@ -78,7 +78,8 @@ pub(super) fn next(plan: &Plan, members: &[Member], is_balanced: bool) -> Result
     }))
 }
 
-/// The id of a node is its port. Each owner gets an equal share, so a move does not change the choice of shards.
+/// The id of a node is its port. Each owner gets an equal share, so a move does not change the choice of
+/// shards.
 fn layout(members: &[Member]) -> Layout {
     let owners = members.iter().filter(|member| member.has_slots).count();
     let bound = |rank: usize| (rank * usize::from(SLOT_COUNT)).div_ceil(owners) as u16;

@@ -3,7 +3,8 @@
 use crate::options::Options;
 use shoal_client::{Address, Client, ClientError, Timeouts};
 
-/// The user, the password and the time limits for all servers. It has no `Debug`, which would print the password.
+/// The user, the password and the time limits for all servers. It has no `Debug`, which would print the
+/// password.
 pub struct Access {
     pub(crate) options: Options,
 }
@@ -27,7 +28,8 @@ impl Access {
         }
     }
 
-    /// Cuts off the arguments that a server repeats in an error. A server without AUTH repeats the password there.
+    /// Cuts off the arguments that a server repeats in an error. A server without AUTH repeats the password
+    /// there.
     pub(crate) fn without_password(&self, error: &str) -> String {
         let start = error.split_once(", with args beginning").map(|(start, _)| start);
         start.filter(|_| self.options.password.is_some()).unwrap_or(error).to_owned()

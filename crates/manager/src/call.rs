@@ -6,8 +6,9 @@ use crate::operator::{log, out};
 use crate::options::Options;
 use shoal_protocol::value::Value;
 
-/// Sends the words after the address to every node, or to those of one role. `take` receives the address of each node
-/// with its reply, or with the reason why it gave none. Returns whether all of these nodes have run the command.
+/// Sends the words after the address to every node, or to those of one role. `take` receives the address of
+/// each node with its reply, or with the reason why it gave none. Returns whether all of these nodes have run
+/// the command.
 pub fn run(
     arguments: &[Vec<u8>],
     options: &Options,

@@ -1,4 +1,5 @@
-//! Changes for other programs. A program asks for the plan of a change, shows it, and has exactly this plan carried out.
+//! Changes for other programs. A program asks for the plan of a change, shows it, and has exactly this plan
+//! carried out.
 
 use crate::access::Access;
 use crate::client::{self, Cluster, Member};

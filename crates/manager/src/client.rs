@@ -140,8 +140,8 @@ impl Member {
         }
     }
 
-    /// Sends a command that must succeed. While the node loads its data, for example after a change of its primary, the command
-    /// is retried until the reply timeout.
+    /// Sends a command that must succeed. While the node loads its data, for example after a change of its
+    /// primary, the command is retried until the reply timeout.
     pub(crate) fn call_or_complain(&mut self, words: &[impl AsRef<[u8]>]) -> Step<Value> {
         let deadline = Deadline::of_answer(self.limits.0);
         loop {
@@ -377,7 +377,10 @@ impl Cluster {
     /// Loads the cluster of the node at this address. Leaves out nodes that cannot be reached, and prints a message about each.
     pub(crate) fn load(host: &str, port: i64, options: &Options) -> Step<Self> {
         let mut first = Member::connect(Node::at(host, port), options).map_err(|error| {
-            error.with_hint("Does a server run there, and can it be reached from here? Any other node of the cluster will do as well.")
+            error.with_hint(
+                "Does a server run there, and can it be reached from here? Any other node of the cluster will \
+                 do as well.",
+            )
         })?;
         first.require_cluster_mode()?;
         let others = first.load()?;

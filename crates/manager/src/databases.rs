@@ -1,4 +1,5 @@
-//! The databases of a node (`cluster-databases`). Between the steps of a command, each connection has database 0 selected.
+//! The databases of a node (`cluster-databases`). Between the steps of a command, each connection has
+//! database 0 selected.
 
 use crate::client::{CallError, Cluster, Member};
 use crate::error::{Step, fail};
@@ -52,7 +53,8 @@ pub(crate) fn owner_without(cluster: &mut Cluster, database: u64) -> Step<Option
     Ok(None)
 }
 
-/// Describes keys of these slots that cannot move, because the target lacks their database. `None` if there are none.
+/// Describes keys of these slots that cannot move, because the target lacks their database. `None` if there
+/// are none.
 pub(crate) fn find_missing(
     cluster: &mut Cluster,
     (source, target): (usize, usize),

@@ -28,7 +28,8 @@ const IGNORED_RULES: [&str; 3] = ["sanitize-payload", "resetchannels", "alldbs"]
 /// The names and contents of one kind on a node.
 type Items = BTreeMap<String, Vec<u8>>;
 
-/// The value of `cluster-secret-required`, if the node has a secret. The secret itself does not cross the network for this.
+/// The value of `cluster-secret-required`, if the node has a secret. The secret itself does not cross the
+/// network for this.
 pub(crate) fn secret_rule(member: &mut Member) -> Option<String> {
     let info = member.call(&["INFO", "cluster"]).ok()?;
     info_field(&info.as_text()?, "cluster_secret_required").map(str::to_owned)

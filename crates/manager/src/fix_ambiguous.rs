@@ -1,5 +1,5 @@
-//! Repairs slots with an ambiguous owner. Several nodes have keys of such a slot, and it has no owner or several owners.
-//! `fix` only reports these slots, unless `--cluster-fix-owner` says how to choose.
+//! Repairs slots with an ambiguous owner. Several nodes have keys of such a slot, and it has no owner or
+//! several owners. `fix` only reports these slots, unless `--cluster-fix-owner` says how to choose.
 
 use crate::client::Cluster;
 use crate::costs::count_keys;
@@ -23,7 +23,8 @@ enum Rule {
 /// The decision about a slot without a single owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The owner is not ambiguous. At most one node has keys, or exactly one node owns the slot, so no choice loses data.
+    /// The owner is not ambiguous. At most one node has keys, or exactly one node owns the slot, so no choice
+    /// loses data.
     Clear,
     /// The given rule chooses this member as the owner.
     Told(usize),
@@ -31,7 +32,8 @@ pub(crate) enum Verdict {
     Refused,
 }
 
-/// Decides about the owner of a slot. If the owner is ambiguous, prints the known facts and follows `--cluster-fix-owner`.
+/// Decides about the owner of a slot. If the owner is ambiguous, prints the known facts and follows
+/// `--cluster-fix-owner`.
 pub(crate) fn judge(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<Verdict> {
     let states = look_at(cluster, &[slot])?;
     let Some(state) = states.first().filter(|state| state.is_ambiguous()) else { return Ok(Verdict::Clear) };

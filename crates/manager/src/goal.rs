@@ -1,6 +1,7 @@
 //! The command `--cluster goal`. It shows and changes the goal of a cluster whose nodes have `cluster-join`.
 //!
-//! The nodes carry out the steps themselves. This command only asks one of them, and asks another after a failure.
+//! The nodes carry out the steps themselves. This command only asks one of them, and asks another after a
+//! failure.
 
 use crate::error::{Step, fail};
 use crate::health::goal_json;

@@ -1,6 +1,7 @@
 //! Puts the planner's findings into the words of `--cluster check`.
 //!
-//! These findings do not stop other commands, because a repair often needs `add-node`, `del-node` or `rebalance`.
+//! These findings do not stop other commands, because a repair often needs `add-node`, `del-node` or
+//! `rebalance`.
 
 use crate::operator::{log, out};
 use serde_json::{Value as Json, json};
@@ -157,7 +158,10 @@ impl<'a> Health<'a> {
 
     /// The weight of the primary's own report.
     fn promise_level(&self, primary: &Node) -> Level {
-        let is_report = |finding: &&Finding<'_>| matches!(finding.problem, Problem::Promise(own, Weakness::Reported { .. }) if own.id == primary.id);
+        let is_report = |finding: &&Finding<'_>| match finding.problem {
+            Problem::Promise(own, Weakness::Reported { .. }) => own.id == primary.id,
+            _ => false,
+        };
         unfolded(&self.findings).find(is_report).map_or(Level::Well, |finding| finding.level)
     }
 
@@ -211,7 +215,8 @@ impl<'a> Health<'a> {
         })
     }
 
-    /// One sentence for each size of a shard. A cluster with smaller shards also gets the sentence for three members.
+    /// One sentence for each size of a shard. A cluster with smaller shards also gets the sentence for three
+    /// members.
     fn explanations(&self) -> Vec<String> {
         let reports = self.layout.owners().filter_map(Node::durability);
         let mut sizes: BTreeSet<usize> = reports.map(|report| report.members.max(1)).collect();
@@ -222,7 +227,8 @@ impl<'a> Health<'a> {
     }
 }
 
-/// Whether clients get errors from a primary that answers. The check of the coverage finds the other primaries.
+/// Whether clients get errors from a primary that answers. The check of the coverage finds the other
+/// primaries.
 fn is_error(finding: &Finding<'_>) -> bool {
     match &finding.problem {
         Problem::Fault(node, fault) => fault.stops_writes() && node.has_slots(),
@@ -261,7 +267,8 @@ mod tests {
     use crate::operator::Transcript;
     use shoal_planner::facts::Facts;
 
-    /// A node with the id `nPORT`. The ports 1 and 2 are primaries with slots, 3 has no slots, and the others follow 1.
+    /// A node with the id `nPORT`. The ports 1 and 2 are primaries with slots, 3 has no slots, and the others
+    /// follow 1.
     fn node(port: u16) -> cluster_nodes::Node {
         let role = match port {
             1 | 2 => format!("master - 0 0 1 connected {port}"),

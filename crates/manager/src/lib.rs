@@ -1,7 +1,9 @@
-//! The cluster manager. Its commands check a cluster, make a plan and carry it out. The pure plans are in `shoal-planner`.
+//! The cluster manager. Its commands check a cluster, make a plan and carry it out. The pure plans are in
+//! `shoal-planner`.
 //!
-//! The crate uses no terminal and no signal. A command returns its exit code or an [`Error`], and sends its messages
-//! and questions to the [`Operator`] of its thread. [`Access`] plans and runs changes without an operator.
+//! The crate uses no terminal and no signal. A command returns its exit code or an [`Error`], and sends its
+//! messages and questions to the [`Operator`] of its thread. [`Access`] plans and runs changes without an
+//! operator.
 //!
 //! No modules form a circle.
 //!

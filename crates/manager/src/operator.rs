@@ -1,4 +1,5 @@
-//! The person or program that follows a command. Without one, messages are dropped and questions get no answer.
+//! The person or program that follows a command. Without one, messages are dropped and questions get no
+//! answer.
 
 use crate::control::Control;
 use crate::options::Options;
@@ -135,7 +136,8 @@ pub(crate) fn say(level: Level, text: Arguments<'_>) {
     current().inspect(|operator| operator.say(level, text));
 }
 
-/// Gives a hint for the previous message. `redis-cli` has no such hints, so they are not a part of the output.
+/// Gives a hint for the previous message. `redis-cli` has no such hints, so they are not a part of the
+/// output.
 pub(crate) fn hint(text: &str) {
     say(Level::Aside, format_args!("Hint: {text}\n"));
 }
@@ -159,8 +161,8 @@ pub(crate) fn confirm(question: &str, options: &Options) -> bool {
     options.yes || confirm_in_any_case(question, options)
 }
 
-/// Asks for confirmation, even with `--cluster-yes`. With JSON output no question is asked, and `--cluster-yes` is the
-/// answer.
+/// Asks for confirmation, even with `--cluster-yes`. With JSON output no question is asked, and
+/// `--cluster-yes` is the answer.
 pub(crate) fn confirm_in_any_case(question: &str, options: &Options) -> bool {
     if options.is_json {
         if !options.yes {

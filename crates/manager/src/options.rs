@@ -62,7 +62,8 @@ pub struct Options {
     pub pipeline: i64,
     /// For `drain`, whether the node leaves the cluster.
     pub delete: bool,
-    /// For `create`, `add-node`, `del-node` and `restore`, whether existing results are accepted instead of being an error.
+    /// For `create`, `add-node`, `del-node` and `restore`, whether existing results are accepted instead of
+    /// being an error.
     pub if_needed: bool,
     /// For `rebalance`, the cost that is balanced. One of `slots`, `keys`, `bytes` and `load`.
     pub by: Option<String>,

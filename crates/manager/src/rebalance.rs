@@ -1,4 +1,5 @@
-//! The command `--cluster rebalance`. It gives every primary its share of the slots, and spreads crowded primaries.
+//! The command `--cluster rebalance`. It gives every primary its share of the slots, and spreads crowded
+//! primaries.
 
 use crate::atomic_moves;
 use crate::client::{self, Cluster, Member};
@@ -85,7 +86,8 @@ pub(crate) fn transfers(cluster: &mut Cluster, options: &Options) -> Step<Vec<Tr
     Ok(planned(cluster, shares, options)?.map_or_else(Vec::new, |plan| plan.transfers))
 }
 
-/// The replicas that take over after the transfers. A cluster that works towards a goal spreads its primaries itself.
+/// The replicas that take over after the transfers. A cluster that works towards a goal spreads its primaries
+/// itself.
 pub(crate) fn failovers(cluster: &mut Cluster, transfers: &[Transfer], options: &Options) -> Vec<usize> {
     if options.no_failover || options.style == ManagerStyle::Trib {
         return Vec::new();

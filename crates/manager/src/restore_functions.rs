@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 /// Loads libraries into every primary. Skips identical libraries that exist already. Returns the number of loads.
 ///
 /// # Errors
-/// A node has another library with the same name and `--cluster-replace` is not given, or the node refuses the code.
+/// A node has another library with the same name and `--cluster-replace` is not given, or the node refuses
+/// the code.
 pub(crate) fn restore_libraries(
     cluster: &mut Cluster,
     libraries: &BTreeSet<Vec<u8>>,

@@ -24,8 +24,8 @@ pub enum Payload {
     Mark([u8; MARK_LENGTH]),
 }
 
-/// Fetches a snapshot from a server and writes it to a file. The path `-` means no file. The connection cannot be
-/// used afterwards. `watch` receives each piece, and the total length if the server reports one.
+/// Fetches a snapshot from a server and writes it to a file. The path `-` means no file. The connection
+/// cannot be used afterwards. `watch` receives each piece, and the total length if the server reports one.
 pub fn fetch(connection: &mut Client, path: &Path, mut watch: impl FnMut(&[u8], Option<u64>)) -> Step {
     let payload = start(connection)?;
     let name = path.display();

@@ -1,6 +1,7 @@
 //! The judge of health. It turns a [`Layout`] into findings.
 //!
-//! The manager, the launcher and the console collect the facts, and choose the findings and the words for their users.
+//! The manager, the launcher and the console collect the facts, and choose the findings and the words for
+//! their users.
 
 pub mod domains;
 mod promise;

@@ -5,7 +5,8 @@ use crate::facts::{Facts, Form, GoalReport};
 use crate::goal::Progress;
 use shoal_protocol::address::host_of;
 
-/// A cluster as one observer sees it. Findings also accept a server with its replicas, and the groups of Sentinels.
+/// A cluster as one observer sees it. Findings also accept a server with its replicas, and the groups of
+/// Sentinels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
     /// Among equal choices, the planner prefers the earlier node.

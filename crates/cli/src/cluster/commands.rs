@@ -229,8 +229,8 @@ pub(super) fn find(name: &[u8], arguments: &[Vec<u8>]) -> Step<Body> {
     Ok(row.body)
 }
 
-/// Returns the help of one command. `help` and `plan` mean the command in their first argument. For `help` alone and for an
-/// unknown command, the text lists all commands.
+/// Returns the help of one command. `help` and `plan` mean the command in their first argument. For `help`
+/// alone and for an unknown command, the text lists all commands.
 pub(crate) fn help_text(command: &[u8], arguments: &[Vec<u8>]) -> String {
     let find = |name: &[u8]| COMMANDS.iter().find(|row| row.name.as_bytes() == name && row.name != "help");
     let inner = arguments.first().filter(|_| matches!(command, b"help" | b"plan"));

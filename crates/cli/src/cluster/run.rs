@@ -1,5 +1,5 @@
-//! Runs a command of the manager for a person, or with `--json` for a script. `docs/manager-schema.json` describes the
-//! JSON objects.
+//! Runs a command of the manager for a person, or with `--json` for a script. `docs/manager-schema.json`
+//! describes the JSON objects.
 
 use super::commands::{self, Body};
 use super::terminal;
@@ -44,8 +44,8 @@ pub(crate) fn run(options: &Options) -> Step<i32> {
     outcome
 }
 
-/// Prints each reply at once, or collects all in one JSON `object`. With `-e`, the exit code is 1 unless all chosen
-/// nodes have run the command.
+/// Prints each reply at once, or collects all in one JSON `object`. With `-e`, the exit code is 1 unless all
+/// chosen nodes have run the command.
 fn call(arguments: &[Vec<u8>], options: &Options, object: &mut Vec<u8>) -> shoal_manager::Step<i32> {
     let mut pairs = Vec::new();
     let have_run =

@@ -1,4 +1,5 @@
-//! The terminal as the operator of the manager: colours, questions, Ctrl-C, and progress bars on standard error.
+//! The terminal as the operator of the manager: colours, questions, Ctrl-C, and progress bars on standard
+//! error.
 
 use crate::console::{self, err, out};
 use crate::exit::{Exit, Step};

@@ -19,7 +19,8 @@ pub(super) fn run(session: &mut Session) -> Step {
     follow(session)
 }
 
-/// Sends an option of this replica with REPLCONF. Returns false if the server refuses it, as old servers may do.
+/// Sends an option of this replica with REPLCONF. Returns false if the server refuses it, as old servers may
+/// do.
 pub(super) fn configure(session: &mut Session, name: &str, value: &str) -> Step<bool> {
     err!("sending REPLCONF {name} {value}");
     let reply = call(session, &[b"REPLCONF", name.as_bytes(), value.as_bytes()])?;

@@ -136,7 +136,8 @@ pub fn domains(layout: &Layout) -> Vec<Domain<'_>> {
     domains
 }
 
-/// Each zone and machine that still works, with the harm that its loss would do now. Empty before any node has slots.
+/// Each zone and machine that still works, with the harm that its loss would do now. Empty before any node
+/// has slots.
 pub fn losses(layout: &Layout) -> Vec<(Domain<'_>, Option<Harm<'_>>)> {
     let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
     let working = domains(layout).into_iter().filter(|domain| !domain.is_lost() && !shards.is_empty());

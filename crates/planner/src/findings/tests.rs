@@ -1,11 +1,14 @@
+//! The findings about small layouts.
+
 use super::*;
 use crate::layout::{Observation, Role};
 
 const DURABLE: &str = "durability:disk\ndurability_holds:1\ndurability_state:ok\ndurability_members:3\n\
                        durability_members_in_step:3\n";
 
-/// One word per shard, and in it one letter per node: its machine. The first node is the primary. The nodes of a
-/// capital letter do not answer. A word that begins with `-` is an empty primary. Each node reports `info`.
+/// One word per shard, and in it one letter per node: its machine. The first node is the primary. The nodes
+/// of a capital letter do not answer. A word that begins with `-` is an empty primary. Each node reports
+/// `info`.
 pub(crate) fn layout(text: &str, info: &str) -> Layout {
     let owners = text.split(' ').filter(|word| !word.starts_with('-')).count() as u16;
     let mut nodes = Vec::new();

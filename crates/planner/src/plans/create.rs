@@ -1,9 +1,9 @@
 //! Plans a new cluster. The inputs are the places of the nodes and a seeded random generator.
 //!
-//! Primaries are taken from the zones and their hosts in turn, and each gets an equal range of slots. A replica is in
-//! another zone and on another host than its primary if possible. After a first simple assignment, badly placed replicas are
-//! swapped as long as that helps. Without zones, the same input gives the same primaries, slots and first assignment as
-//! `redis-cli` 7.0.
+//! Primaries are taken from the zones and their hosts in turn, and each gets an equal range of slots. A
+//! replica is in another zone and on another host than its primary if possible. After a first simple
+//! assignment, badly placed replicas are swapped as long as that helps. Without zones, the same input gives
+//! the same primaries, slots and first assignment as `redis-cli` 7.0.
 
 use crate::layout::Place;
 use shoal_protocol::slot::SLOT_COUNT;
@@ -196,8 +196,8 @@ fn rate(places: &[Place], primary_of: &[Option<usize>]) -> (Score, Vec<usize>) {
     (score, offenders)
 }
 
-/// Finds the members of one shard that have the same name, unless it is empty. Each crowd says whether it has the
-/// primary, and lists its replicas.
+/// Finds the members of one shard that have the same name, unless it is empty. Each crowd says whether it has
+/// the primary, and lists its replicas.
 fn crowds<'a>(names: impl Iterator<Item = &'a str>, primary_of: &[Option<usize>]) -> Vec<(bool, Vec<usize>)> {
     let mut groups: BTreeMap<(&str, usize), (bool, Vec<usize>)> = BTreeMap::new();
     for (node, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {

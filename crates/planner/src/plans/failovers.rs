@@ -6,8 +6,8 @@ use crate::spread::next_promotion;
 use shoal_protocol::cluster_nodes::ranges;
 use std::collections::BTreeSet;
 
-/// Returns the indexes of the replicas that replace their primaries after these transfers. A shard gets at most one
-/// failover, and only between two nodes that run Shoal.
+/// Returns the indexes of the replicas that replace their primaries after these transfers. A shard gets at
+/// most one failover, and only between two nodes that run Shoal.
 pub fn spreading(layout: &Layout, transfers: &[Transfer]) -> Vec<usize> {
     let mut future = layout.clone();
     for (index, node) in future.nodes.iter_mut().enumerate() {
