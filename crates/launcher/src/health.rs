@@ -119,6 +119,9 @@ fn first_problem(plan: &Plan, reports: &[NodeReport]) -> Option<(Stage, String)>
     let findings = shoal_planner::findings(&layout);
     let found =
         findings.iter().chain(unfolded(&findings)).filter_map(|finding| words(&layout, &finding.problem));
+    let orphans = layout.nodes.iter().filter(|node| node.facts().is_some());
+    let orphans = orphans.filter(|node| node.primary().is_some_and(|id| layout.node(id).is_none()));
+    let found = found.chain(orphans.filter_map(|replica| words(&layout, &Problem::Unfed(replica))));
     let of_group = (!plan.is_cluster()).then(|| group::health(plan, reports).err()).flatten();
     let own = unfinished(plan, reports).chain(of_group.map(|text| (Stage::Whole, text)));
     found.chain(own).min_by_key(|(stage, _)| *stage)
