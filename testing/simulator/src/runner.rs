@@ -41,7 +41,7 @@ pub struct Options {
 }
 
 /// All safety rules of `durability`.
-pub const RULES: [Rule; 14] = [
+pub const RULES: [Rule; 19] = [
     Rule::HoldReplies,
     Rule::DropHeldReplies,
     Rule::Lease,
@@ -56,6 +56,11 @@ pub const RULES: [Rule; 14] = [
     Rule::SyncFirst,
     Rule::ConfirmImports,
     Rule::ConfirmClaims,
+    Rule::ReleaseFirst,
+    Rule::OnlySafeSlots,
+    Rule::ReserveEpoch,
+    Rule::AskAllShards,
+    Rule::RenewClaims,
 ];
 
 /// The results of several seeds.

@@ -126,7 +126,7 @@ const LAYERS: &[Layer] = &[
             "replication",
         ],
     ),
-    shell("model", &["state-machine", "protocol", "formats", "replication"]),
+    shell("model", &["state-machine", "protocol", "formats", "replication", "cluster"]),
     shell(
         "simulator",
         &[

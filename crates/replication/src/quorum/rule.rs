@@ -31,6 +31,16 @@ pub enum Rule {
     ConfirmImports,
     /// A primary serves a slot only after a majority of the primaries has saved its claim.
     ConfirmClaims,
+    /// A slot leaves the safe slots of its shard before it is granted.
+    ReleaseFirst,
+    /// A deputy claims only the safe slots.
+    OnlySafeSlots,
+    /// The members save the epoch of a deputy, and later grants demand a greater one.
+    ReserveEpoch,
+    /// A deputy votes, and takes other slots, only after all shards have ratified it.
+    AskAllShards,
+    /// The claim of a slot that is not safe needs a new epoch after a restart or an election.
+    RenewClaims,
 }
 
 #[cfg(feature = "testing")]
