@@ -6,7 +6,7 @@ use crate::persistence::Persistence;
 use crate::replication::Replication;
 use shoal_cluster::coordination::{Action, Change, Coordination, Output, Seed, Settings, Size, Turn, Work};
 use shoal_cluster::slot_migration::{JobName, Outcome};
-use shoal_cluster::view::{RestartStage, ViewRole};
+use shoal_cluster::view::{NodeKey, RestartStage, ViewRole};
 use shoal_cluster::{
     ClusterCommand, ClusterView, FailoverKind, LogLevel, NodeFlags, NodeId, NodeMessage, SlotRanges,
 };
@@ -17,6 +17,8 @@ use shoal_state_machine::Monotonic;
 
 /// A durable primary without slots and keys waits this long for its members. Then it continues without them.
 const EMPTY_SHARD_WAIT_MS: u64 = 3000;
+/// A step fails if the shard still needs this member after this time.
+const RESIGNATION_MS: u64 = 5000;
 
 #[derive(Debug)]
 pub(crate) struct Healing {
@@ -24,6 +26,15 @@ pub(crate) struct Healing {
     /// The move of slots that the last order has begun.
     export: Option<JobName>,
     lacks_members_since: Option<Monotonic>,
+    departure: Option<Departure>,
+}
+
+/// A step that drops the data of a durable member. It waits until the other members have all confirmed writes.
+#[derive(Debug)]
+struct Departure {
+    action: Action,
+    primary: Option<NodeKey>,
+    began_at: Monotonic,
 }
 
 impl Healing {
@@ -38,7 +49,7 @@ impl Healing {
             return None;
         }
         let coordination = Coordination::new(seeds, file.as_deref());
-        Some(Box::new(Self { coordination, export: None, lacks_members_since: None }))
+        Some(Box::new(Self { coordination, export: None, lacks_members_since: None, departure: None }))
     }
 
     /// Lets `input` use the facts of this node. Returns `None` before the first view.
@@ -86,6 +97,24 @@ impl Healing {
         self.coordination.charter().map_or_else(|| line_size(config), |charter| charter.size)
     }
 
+    /// Returns the step of a departure when this node has ceased to be a member.
+    fn review_departure(
+        &mut self,
+        now: Monotonic,
+        replication: &mut Replication,
+        view: &ClusterView,
+    ) -> Option<Output> {
+        let departure = self.departure.take()?;
+        if departure.primary != primary_of(view) || now.ms_since(departure.began_at) >= RESIGNATION_MS {
+            self.coordination.record_trouble("The other members of the shard have not released this node.");
+        } else if replication.quorum.is_member() {
+            self.departure = Some(departure);
+        } else {
+            return Some(Output::Act(departure.action));
+        }
+        None
+    }
+
     /// Members that a spare had in an earlier shard must not keep it from its next one.
     fn review_empty_shard(&mut self, below: &Below<'_>, replication: &mut Replication, view: &ClusterView) {
         let now = below.now.monotonic;
@@ -111,9 +140,10 @@ pub(crate) fn heal(
     is_stopping: bool,
 ) {
     let Some(view) = below.view().filter(|_| cluster.healing.is_some()).cloned() else { return };
+    let is_departing = cluster.healing.as_ref().is_some_and(|healing| healing.departure.is_some());
     let work = Work {
         has_keys: !below.dataset.keys().is_empty() || below.dataset.is_loading(),
-        is_busy: is_stopping || is_busy(below, cluster, replication, &view),
+        is_busy: is_stopping || is_departing || is_busy(below, cluster, replication, &view),
         is_down: !view.is_ok,
         quorum: replication.quorum.standing(&below.core.config),
     };
@@ -126,7 +156,9 @@ pub(crate) fn heal(
     }
     healing.coordination.look_up(|name| below.host.remote().addresses(name));
     let outputs = healing.turn(below, work, Coordination::tick).map(|((), outputs)| outputs);
-    for output in outputs.into_iter().flatten() {
+    let departure = healing.review_departure(below.now.monotonic, replication, &view);
+    replication.quorum.set_resigning(healing.departure.is_some() || departure.is_some());
+    for output in outputs.into_iter().flatten().chain(departure) {
         match output {
             Output::Send { to, text } => send(below, to, &text),
             Output::Meet(contact) => below.host.cluster_bus().notify(NodeMessage::Meet(contact)),
@@ -137,6 +169,11 @@ pub(crate) fn heal(
             Output::Log(LogLevel::Warning, text) => below.warn(&text),
             Output::Log(LogLevel::Notice, text) => below.notice(&text),
             Output::Log(_, text) => below.host.log(shoal_config::LogLevel::Verbose, &text),
+            Output::Act(action) if must_resign(&action, replication, &view) => {
+                let Some(healing) = &mut cluster.healing else { return };
+                let primary = primary_of(&view);
+                healing.departure = Some(Departure { action, primary, began_at: below.now.monotonic });
+            }
             Output::Act(action) => {
                 let result = act(below, cluster, persistence, replication, action);
                 if let Some((reason, healing)) = result.err().zip(cluster.healing.as_mut()) {
@@ -150,6 +187,17 @@ pub(crate) fn heal(
 
 fn send(below: &mut Below<'_>, to: Vec<NodeId>, text: &str) {
     below.host.cluster_bus().notify(NodeMessage::Coordination { to, bytes: text.as_bytes().into() });
+}
+
+fn must_resign(action: &Action, replication: &Replication, view: &ClusterView) -> bool {
+    matches!(action, Action::Replicate(_) | Action::LeaveShard)
+        && view.role != ViewRole::Primary
+        && !view.shard_slots().is_empty()
+        && replication.quorum.is_member()
+}
+
+fn primary_of(view: &ClusterView) -> Option<NodeKey> {
+    view.my_facts()?.primary
 }
 
 fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication, view: &ClusterView) -> bool {

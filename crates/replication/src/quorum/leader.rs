@@ -214,7 +214,7 @@ impl Shard<'_> {
         let has_spare = is_settled && current.len() > KEPT_MEMBERS && current.len().is_multiple_of(2);
         let must_leave = |member: &&Member| {
             let has_left = self.reports().any(|report| report.is_leaving && report.name == member.name);
-            self.report(member.id).is_none() && (has_spare || has_left)
+            self.report(member.id).map_or(has_spare || has_left, |report| report.is_leaving)
                 || member.id != self.own.id && self.others.forgotten.contains(&member.id)
         };
         current.iter().find(must_leave).map(without).filter(|next| !next.is_empty())

@@ -28,7 +28,7 @@ pub struct Report {
     pub granted: Option<u64>,
     /// The replica has a complete append-only file.
     pub has_file: bool,
-    /// The replica has `durability async` now.
+    /// The replica does not want to be a member. It has `durability async` now, or will drop its data.
     pub is_leaving: bool,
     /// The sender was the primary, and runs FAILOVER to the receiver.
     pub hands_over: bool,

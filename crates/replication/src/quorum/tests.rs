@@ -219,3 +219,18 @@ fn a_member_at_the_address_of_another_does_not_replace_it() {
         assert_eq!(others.is_gone(&Report::default(), &members, &members.current[2]), is_gone);
     }
 }
+
+#[test]
+fn a_leaving_member_counts_until_the_others_have_all_data() {
+    let mut seat = Seat::new(1);
+    let victory = Victory { members: members(3), resigned: None, is_certain: true };
+    let mut leader = Leader::begin(&victory, &mut seat, at(0, 100), &mut |_| true).unwrap();
+    for (ack_of_staying, counts) in [(90, true), (90, true), (100, false)] {
+        let lead = lead(seat.members().unwrap().clone());
+        let report = |id, ack| Report { ack: Some(ack), ..follower(id, &lead).report(at(0, 100)) };
+        let reports = [report(2, ack_of_staying), Report { is_leaving: true, ..report(3, 100) }];
+        let others = Others { reports: &reports, forgotten: &[] };
+        leader.revise(&mut seat, Wishes::default(), at(0, 100), others, &mut |_| true);
+        assert_eq!(seat.members().unwrap().contains(3), counts);
+    }
+}

@@ -31,6 +31,8 @@ pub(super) struct Following {
     silent_beats: u32,
     /// The last primary has made no promise, so this node can begin a shard if it is promoted.
     follows_async: bool,
+    /// This node asks the leader to remove it from the members. It still acknowledges.
+    pub resigns: bool,
 }
 
 impl Following {
@@ -44,6 +46,7 @@ impl Following {
             replica_since: None,
             silent_beats: 0,
             follows_async: false,
+            resigns: false,
         }
     }
 
@@ -90,7 +93,7 @@ impl Following {
                 process,
                 ack,
                 granted,
-                is_leaving,
+                is_leaving: is_leaving || self.resigns,
                 hands_over,
                 is_restarted: own.is_restarted(),
                 awaits_confirmations: self.reads.safe() != Safe::All,

@@ -319,6 +319,20 @@ impl Quorum {
         self.force_at = self.lacks_majority().then_some(now);
     }
 
+    /// Asks the leader to remove this replica from the members, or takes that wish back.
+    pub fn set_resigning(&mut self, resigns: bool) {
+        if let Role::Follower(following) = &mut self.role {
+            following.resigns = resigns;
+        }
+    }
+
+    /// Whether this node counts in its shard, also if only until a change of the members is complete.
+    pub fn is_member(&self) -> bool {
+        self.own
+            .as_ref()
+            .is_some_and(|own| own.seat.members().is_some_and(|members| members.contains(own.seat.id())))
+    }
+
     /// Declares an absent member of this primary's shard as lost.
     ///
     /// # Errors
