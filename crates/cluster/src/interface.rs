@@ -20,7 +20,9 @@
 
 use crate::messages::{Message, Publication};
 use crate::nodes_conf::NodesConf;
-use crate::{ClusterCommand, ClusterConfig, ClusterView, CommandResult, LinkId, NodeId, SlotRanges, SlotSet};
+use crate::{
+    ClusterCommand, ClusterConfig, ClusterView, CommandResult, LinkId, NodeId, SafeSlots, SlotRanges, SlotSet,
+};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -210,6 +212,8 @@ pub enum NodeMessage {
     },
     /// This node has the keys of slots that the primary which it has replaced still owns, and that primary is down.
     InheritSlots,
+    /// The members have elected this replica as their deputy, and have saved its new epoch.
+    Elected(Box<SafeSlots>),
     /// CONFIG SET changed the configuration.
     ConfigChanged(Arc<ClusterConfig>),
 }
@@ -241,6 +245,19 @@ pub struct NodeStatus {
     pub follows_member: bool,
     /// The node has `durability`, and lacks its disk. Or it is a primary, and lacks its members.
     pub is_unable: bool,
+    /// `None` unless the shard can elect a primary alone.
+    pub safe_slots: Option<SafeSlotsStatus>,
+    /// The node leads its shard under a valid lease, and owns all safe slots.
+    pub is_leader: bool,
+}
+
+/// A summary of the [`SafeSlots`] that a member has saved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SafeSlotsStatus {
+    pub is_empty: bool,
+    pub reserved_epoch: u64,
+    /// The node is the leader, and a majority of the members has this state.
+    pub is_saved: bool,
 }
 
 /// A replica's link to its primary.

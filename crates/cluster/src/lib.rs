@@ -51,6 +51,7 @@ pub use flags::NodeFlags;
 pub use host_address::HostAddress;
 pub use interface::{
     Contact, Input, LogLevel, MachineMessage, NodeMessage, NodeOrder, NodeStatus, Output, PrimaryLink,
+    SafeSlotsStatus,
 };
 pub use key_move::{KeyMove, MoveSide};
 pub use link_id::LinkId;

@@ -19,6 +19,7 @@
 
 mod announce;
 mod commands;
+mod deputy;
 mod effects;
 mod election;
 mod epochs;
@@ -35,9 +36,11 @@ mod migration;
 mod name_search;
 mod process_death;
 mod ranking;
+mod ratification;
 mod relief;
 mod restart;
 mod saved;
+mod self_election;
 mod slot_claims;
 mod slots;
 mod state;
@@ -55,6 +58,7 @@ use crate::{
     Output,
 };
 use announce::Announcements;
+use deputy::Deputy;
 use effects::{Action, Check, Effect, Timer};
 use election::Election;
 use failure::FailureDetector;
@@ -64,6 +68,7 @@ use health::Health;
 use key_moves::KeyMoves;
 use links::{Links, Peer};
 use mark::Mark;
+use ratification::Ratification;
 use restart::Step;
 use shoal_state_machine::{Machine, Monotonic, Now, Rng};
 use slot_claims::SlotClaims;
@@ -81,6 +86,8 @@ pub struct ClusterMachine {
     gossip: Gossip,
     failure_detector: FailureDetector,
     election: Election,
+    deputy: Deputy,
+    ratification: Ratification,
     hand_over: HandOver,
     slot_claims: SlotClaims,
     key_moves: KeyMoves,
@@ -154,6 +161,8 @@ impl ClusterMachine {
             gossip: Gossip::default(),
             failure_detector: FailureDetector::default(),
             election: Election::new(&mut state, saved),
+            deputy: Deputy::default(),
+            ratification: Ratification::default(),
             hand_over: HandOver::default(),
             slot_claims: SlotClaims::new(&state),
             key_moves: KeyMoves::new(&mut state),
@@ -254,6 +263,7 @@ impl ClusterMachine {
             Effect::Promote => {
                 self.health.record_election_won(&self.state);
                 self.replace_primary();
+                self.outdate_open_claims();
             }
             Effect::HandOver => {
                 let ping = self.hand_over.ask_best(&mut self.state);
@@ -271,6 +281,10 @@ impl ClusterMachine {
             }
             Action::TellReclaimed { slots } => self.state.tell_executor(MachineMessage::Reclaimed { slots }),
             Action::AskPrimaries => self.ask_primaries(),
+            Action::AskShards => {
+                let requests = self.ratification.ask(&mut self.state);
+                self.carry_out(requests);
+            }
             Action::RequestVotes { epoch } => {
                 let request = self.election.request_votes(&mut self.state, epoch);
                 self.carry_out(request);
@@ -312,6 +326,8 @@ impl ClusterMachine {
         self.carry_out(ping);
         let news = self.election.review_relief(&mut self.state, self.health.status());
         self.carry_out(news);
+        self.review_deputy();
+        self.review_ratification();
         self.election.cron(&mut self.state);
         if self.state.me().is_replica() {
             let effect = self.health.leave_replica_of_replica(&mut self.state);
@@ -392,6 +408,7 @@ impl ClusterMachine {
                 }
             }
             NodeMessage::InheritSlots => self.election.inherit_late(state, true),
+            NodeMessage::Elected(safe) => self.promote_deputy(&safe),
             NodeMessage::Progress => {}
             NodeMessage::ConfigChanged(config) => announce::apply_config(state, config),
         }
@@ -471,6 +488,7 @@ impl ClusterMachine {
             Body::AuthAck => {
                 self.slot_claims.on_vote(state, sender, header.current_epoch);
                 self.election.on_vote(state, sender, header.current_epoch);
+                self.ratification.on_vote(state, sender, header);
             }
             Body::Update { node, config_epoch, slots } => {
                 let effect = slots::on_update(state, *node, *config_epoch, slots);
@@ -535,7 +553,9 @@ impl ClusterMachine {
         let orders = self.state.change_slots(|slots, nodes| slots.record_shown(nodes, sender, header));
         self.state.order(orders);
         key_moves::record_shown(&mut self.state, sender, header);
-        epochs::resolve_collision(&mut self.state, sender, header);
+        if self.may_take_epoch_alone() {
+            epochs::resolve_collision(&mut self.state, sender, header);
+        }
         if slots::knows_forgotten_claim(&self.state, header)
             && self.health.restart_stage() != RestartStage::Comparing
             && !self.hand_over.is_asking(&self.state)
@@ -581,7 +601,11 @@ impl ClusterMachine {
             let effect = self.election.on_hand_over(&mut self.state, sender);
             self.carry_out(effect);
         }
-        for claim in &extensions.claims {
+        self.learn_about_deputies(sender, header, extensions);
+        // Only the leader knows all ratifications of its shard.
+        let may_confirm =
+            !self.state.is_self_electing() || self.election.is_leader(&self.state, self.health.status());
+        for claim in extensions.claims.iter().filter(|claim| may_confirm || claim.source != header.sender) {
             let effects = self.slot_claims.on_request(&mut self.state, sender, header, claim);
             self.carry_out(effects);
         }
@@ -675,9 +699,12 @@ impl ClusterMachine {
                 extensions.shard_id = Some(self.announcements.shard_id());
                 extensions.take_over = self.hand_over.asks(state, key);
                 extensions.claims = self.slot_claims.to_vote_on(state, key);
+                extensions.ratification = self.ratification.request_for(state, key);
                 extensions.key_moves = self.key_moves.for_receiver(state, key);
             }
             extensions.wants_relief = self.election.wants_relief() && node.is_shoal;
+            extensions.is_provisional =
+                node.is_shoal && (state.me().is_provisional || state.deputy() == Some(state.myself()));
             extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal);
             extensions.copy =
                 self.health.own_copy().filter(|_| node.is_shoal && target == state.my_primary());
@@ -736,6 +763,7 @@ impl ClusterMachine {
             nodes,
             owners: state.slots().owners().clone(),
             migrating: state.slots().migrating().clone(),
+            last_ratification: state.last_ratification(),
             importing: state.slots().importing().clone(),
             key_moves: self.key_moves.own().clone(),
             current_epoch: state.current_epoch(),

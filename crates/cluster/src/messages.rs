@@ -153,6 +153,12 @@ pub struct Extensions {
     pub is_durable: bool,
     /// The sender wants another primary for its durable shard (Shoal).
     pub wants_relief: bool,
+    /// The sender leads its shard without votes of the primaries, or is a replica that tries to (Shoal).
+    pub is_provisional: bool,
+    /// The greatest known epoch of a ratification, or of an election in a shard with safe slots. Older claims
+    /// are not confirmed any more. 0 without one (Shoal).
+    pub last_ratification: u64,
+    pub ratification: Option<RatificationRequest>,
     /// The sender is a primary, and asks the receiver to take over (Shoal).
     pub take_over: bool,
     /// The sender is a primary, and pauses writes for this long so that the receiver can take over (Shoal).
@@ -195,6 +201,14 @@ pub struct ClaimRequest {
     /// The config epoch of the owner, as far as the sender knows.
     pub source_epoch: u64,
     pub slots: Arc<SlotSet>,
+}
+
+/// The request of a primary for the votes of all shards on a new config epoch (Shoal).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RatificationRequest {
+    pub epoch: u64,
+    /// The slots that the sender takes from earlier primaries of its shard.
+    pub leftovers: Arc<SlotSet>,
 }
 
 /// A channel and a message.

@@ -31,6 +31,10 @@ const VOTED_AGAINST: &str = "votedAgainst";
 const NEVER_IN_STEP: &str = "neverInStep";
 /// The variable for [`NodesConf::had_keys`].
 const HAD_KEYS: &str = "hadKeys";
+/// The variable for [`NodesConf::is_provisional`].
+const PROVISIONAL: &str = "provisional";
+/// The variable for [`NodesConf::last_ratification`].
+const LAST_RATIFICATION: &str = "lastRatification";
 
 /// Shoal's own variable for the addresses of nodes for clients. The format is `NODE,client-ipv4=ADDRESS,…`, separated by
 /// semicolons. The fields are those of Valkey 9.
@@ -60,6 +64,10 @@ pub struct NodesConf {
     pub never_synced: bool,
     /// Whether this node has had keys in its shard. After a start without them, it waits for its replicas.
     pub had_keys: bool,
+    /// Only the members of its shard have elected this primary.
+    pub is_provisional: bool,
+    /// See [`crate::messages::Extensions::last_ratification`].
+    pub last_ratification: u64,
     /// This node's votes, as pairs of the primary to replace and the replica. Contains only votes for elections whose result is
     /// not known.
     pub voted_against: Vec<(NodeId, NodeId)>,
@@ -177,6 +185,8 @@ impl NodesConf {
                     value if is(NEVER_IN_STEP) => self.never_synced = value != 0,
                     value if is(HAD_KEYS) => self.had_keys = value != 0,
                     value if is(MARK) => self.mark = Some(value),
+                    value if is(PROVISIONAL) => self.is_provisional = value != 0,
+                    value if is(LAST_RATIFICATION) => self.last_ratification = value,
                     value if is("lastVoteEpoch") => self.last_vote_epoch = value,
                     _ => {}
                 }
@@ -417,6 +427,11 @@ impl fmt::Display for NodesConf {
             let before = if index == 0 { format!(" {VOTED_AGAINST} ") } else { ",".to_owned() };
             write!(formatter, "{before}{primary}:{replica}")?;
         }
+        let numbers =
+            [(PROVISIONAL, self.is_provisional.into()), (LAST_RATIFICATION, self.last_ratification)];
+        for (name, value) in numbers.into_iter().filter(|(_, value)| *value != 0) {
+            write!(formatter, " {name} {value}")?;
+        }
         let with_client = self.nodes.iter().filter_map(|node| Some((node.id, node.client.as_deref()?)));
         for (index, (id, client)) in with_client.enumerate() {
             let before = if index == 0 { format!(" {CLIENT_ADDRESSES} ") } else { ";".to_owned() };
@@ -493,7 +508,7 @@ mod tests {
              [77-<-{OTHER}] [93->-{OTHER}]\n\
              {OTHER} :0@0,host,shard-id={OTHER} slave,fail,noaddr {ME} 7 8 3 disconnected\n\
              vars currentEpoch 6 lastVoteEpoch 5 givenSlots 1-3,9 unclaimedSlots 7,20-22 \
-             votedAgainst {ME}:{OTHER},{OTHER}:{ME} neverInStep 1\n"
+             votedAgainst {ME}:{OTHER},{OTHER}:{ME} provisional 1 lastRatification 300 neverInStep 1\n"
         );
         let mut conf = parse(&text);
         assert_eq!(conf.to_string(), text);

@@ -1,8 +1,8 @@
 //! The slots that a durable shard can serve without asking other shards.
 //!
-//! The leader keeps them in the state of its members, so each later leader knows them. A slot enters after the
-//! primaries have confirmed its claim, and before it is served. It leaves before it is granted to another shard.
-//! So a slot is safe in at most one shard. `docs/development/durability.md` has the whole design.
+//! The leader keeps them in the state of its members, so each later leader knows them. A slot enters after
+//! the primaries have confirmed its claim, and before it is served. It leaves before it is granted to another
+//! shard. So a slot is safe in at most one shard. `docs/development/durability.md` has the whole design.
 
 use crate::SlotSet;
 use crate::slot_migration::EPOCHS_GRANTED;
@@ -11,7 +11,8 @@ use shoal_replication::quorum::Rule;
 use std::fmt;
 
 const FIRST_FIELD: &str = "safe";
-/// The distance of a ratified epoch from all known ones. Lost nodes may have granted or won epochs in between.
+/// The distance of a ratified epoch from all known ones. Lost nodes may have granted or won epochs in
+/// between.
 const RATIFICATION_GAP: u64 = 4 * EPOCHS_GRANTED;
 
 /// See the module's comment.
@@ -25,7 +26,8 @@ pub struct SafeSlots {
 }
 
 impl SafeSlots {
-    /// Returns the next state. The leader owns the `confirmed` slots, and may soon give the `leaving` ones away.
+    /// Returns the next state. The leader owns the `confirmed` slots, and may soon give the `leaving` ones
+    /// away.
     #[must_use]
     pub fn revised(&self, confirmed: &SlotSet, leaving: &SlotSet, config_epoch: u64) -> Self {
         let slots = if Rule::ReleaseFirst.applies() { confirmed.minus(leaving) } else { confirmed.clone() };
@@ -44,8 +46,8 @@ impl SafeSlots {
         if Rule::ReserveEpoch.applies() { config_epoch.max(self.reserved_epoch) } else { config_epoch }
     }
 
-    /// Chooses the config epoch of a deputy. Its shard has this `rank` among all `shards`, so deputies of other shards
-    /// choose other epochs.
+    /// Chooses the config epoch of a deputy. Its shard has this `rank` among all `shards`, so deputies of
+    /// other shards choose other epochs.
     #[must_use]
     pub fn with_new_epoch(&self, current_epoch: u64, rank: u64, shards: u64) -> Self {
         let known = self.epoch_to_exceed(current_epoch.max(self.claimed_in));

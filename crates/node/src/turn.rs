@@ -576,7 +576,7 @@ impl Node {
                 replication.tick(below, persistence);
                 cluster.resume_orders(below, persistence, replication);
             }
-            cluster.claims.review(below);
+            cluster.review_claims(below, replication);
             cluster.shared.iter_mut().for_each(|shared| shared.tick(below));
             let is_stopping = shutdown.remaining_ms(below.now).is_some();
             heal(below, cluster, persistence, replication, is_stopping);

@@ -1,9 +1,10 @@
 //! A model of three durable shards, while one slot moves from the first to the second. Its nodes decide with
 //! [`shoal_cluster::safe_slots`]; their tables and votes are stand-ins.
 //!
-//! [`crate::shard`] shows that a shard has one leader at a time, with all confirmed data. So here a shard is one
-//! state that only its leader changes. A shard can elect either of two nodes at any time, and any message can be late.
-//! A vote of the primaries is one step, in which the latest announced primary speaks for each shard.
+//! [`crate::shard`] shows that a shard has one leader at a time, with all confirmed data. So here a shard is
+//! one state that only its leader changes. A shard can elect either of two nodes at any time, and any message
+//! can be late. A vote of the primaries is one step, in which the latest announced primary speaks for each
+//! shard.
 
 use shoal_cluster::safe_slots::epoch_to_ratify;
 use shoal_cluster::{SafeSlots, SlotSet};
@@ -28,6 +29,7 @@ pub struct Cluster {
 pub struct Budget {
     pub elections: u8,
     pub restarts: u8,
+    pub ratifications: u8,
     /// Messages about the owner of the slot, beside those of votes.
     pub messages: u8,
 }
@@ -310,6 +312,7 @@ impl State {
     }
 
     fn ratify(&mut self, node: usize) -> Option<()> {
+        self.budget.ratifications = self.budget.ratifications.checked_sub(1)?;
         let own = self.nodes[node];
         let has_leftover = own.role == Role::Primary && self.is_of_own_shard(node) && !self.owns(node);
         let is_outdated = self.owns(node) && self.is_outdated(node);
@@ -510,22 +513,25 @@ fn require(condition: bool) -> Option<()> {
 mod tests {
     use super::*;
 
-    const BUDGET: Budget = Budget { elections: 2, restarts: 1, messages: 1 };
+    const ELECTIONS: Budget = Budget { elections: 2, restarts: 1, ratifications: 1, messages: 0 };
+    const RESTART: Budget = Budget { elections: 1, restarts: 1, ratifications: 2, messages: 1 };
 
     #[test]
     fn a_moving_slot_keeps_one_owner_and_all_writes() {
-        let states =
-            Cluster { budget: BUDGET, waived: None }.check().unwrap_or_else(|fault| panic!("{fault:?}"));
-        println!("{states} states");
+        for budget in [ELECTIONS, RESTART] {
+            let states = Cluster { budget, waived: None }.check().unwrap_or_else(|fault| panic!("{fault:?}"));
+            println!("{states} states");
+        }
     }
 
     #[test]
     fn each_rule_for_deputies_is_necessary() {
         use Rule::{AskAllShards, OnlySafeSlots, ReleaseFirst, RenewClaims, ReserveEpoch};
         for rule in [ReleaseFirst, OnlySafeSlots, ReserveEpoch, AskAllShards, RenewClaims] {
-            let outcome = Cluster { budget: BUDGET, waived: Some(rule) }.check();
-            println!("without {rule:?}: {outcome:?}");
-            assert!(outcome.is_err(), "{rule:?} is not needed");
+            let fault = |budget| Cluster { budget, waived: Some(rule) }.check().err();
+            let fault = [ELECTIONS, RESTART].into_iter().find_map(fault);
+            println!("without {rule:?}: {fault:?}");
+            assert!(fault.is_some(), "{rule:?} is not needed");
         }
     }
 }

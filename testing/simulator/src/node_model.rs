@@ -213,6 +213,8 @@ impl NodeModel {
             members: 0,
             follows_member: false,
             is_unable: false,
+            safe_slots: None,
+            is_leader: false,
             replication_offset: self.offset,
             primary_link: if self.link_up {
                 PrimaryLink::Up { last_interaction_ms: 0 }

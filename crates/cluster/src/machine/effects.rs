@@ -69,6 +69,8 @@ pub(super) enum Action {
     TellReclaimed { slots: SlotRanges },
     /// Ask all primaries for their votes on claims of slots.
     AskPrimaries,
+    /// Ask all shards to ratify this primary.
+    AskShards,
     /// Ask for votes in the election of this epoch.
     RequestVotes { epoch: u64 },
     /// Give the vote of this epoch to a replica or a claimant.

@@ -9,6 +9,7 @@
 //!
 //! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
 
+use super::deputy::Wish;
 use super::effects::{Action, Check, Effect, Timer};
 use super::relief::Relief;
 use super::state::State;
@@ -147,7 +148,8 @@ impl Election {
     /// Does the next step of an election, if there is a reason for one.
     pub fn run(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) -> Vec<Effect> {
         let is_manual = self.manual.is_some_and(|manual| manual.can_start && !manual.is_over(state));
-        if !has_reason_for_election(state, is_manual || self.relief.is_agreed(state, status)) {
+        let is_forced = is_manual || self.relief.is_agreed(state, status);
+        if !has_reason_for_election(state, is_forced) || state.deputy().is_some() && !is_manual {
             self.phase = Phase::Idle;
             self.quick_retries = 0;
             state.timers().clear(Timer::Election);
@@ -266,6 +268,10 @@ impl Election {
     /// keys with `durability`, if it imports them, or if the executor says so with `has_keys`.
     pub fn inherit_late(&mut self, state: &mut State, has_keys: bool) {
         self.replaced.take_if(|key| state.node(*key).is_none_or(Node::is_replica));
+        // A ratification in progress may give these slots to another shard.
+        if state.is_self_electing() && state.me().config_epoch < state.last_ratification() {
+            return;
+        }
         let has_leftovers = |node: &Node| {
             let is_imported =
                 || node.slots().iter().all(|slot| state.slots().importing().contains_key(&slot));
@@ -292,6 +298,19 @@ impl Election {
 
     pub fn wants_relief(&self) -> bool {
         self.relief.is_wanted()
+    }
+
+    pub fn wish(&self, state: &State, status: &NodeStatus) -> Wish {
+        match self.relief.is_wanted() {
+            true if self.relief.is_agreed(state, status) => Wish::OfMajority,
+            true => Wish::Own,
+            false => Wish::None,
+        }
+    }
+
+    /// Whether the executor has confirmed so recently that it leads, that no member can have replaced it.
+    pub fn is_leader(&self, state: &State, status: &NodeStatus) -> bool {
+        status.is_leader && state.ms_since(self.status_at) < state.config().stuck_after_ms()
     }
 
     pub fn review_relief(&mut self, state: &mut State, status: &NodeStatus) -> Vec<Effect> {

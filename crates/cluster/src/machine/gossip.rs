@@ -162,6 +162,7 @@ impl Gossip {
             let priority = Some(state.config().replica_priority);
             extensions.replica_priority = priority.filter(|&own| node.is_shoal && own != DEFAULT_PRIORITY);
             extensions.is_durable = node.is_shoal && state.config().is_durable;
+            extensions.last_ratification = if node.is_shoal { state.last_ratification() } else { 0 };
         }
         extensions.client = state.config().announce_client.clone().filter(|_| node.is_shoal);
         extensions
@@ -271,6 +272,12 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     node.replica_priority = extensions.replica_priority.unwrap_or(DEFAULT_PRIORITY);
     node.is_durable = Some(extensions.is_durable);
     node.wants_relief = extensions.wants_relief;
+    node.is_provisional = extensions.is_provisional;
+    // A node that has just started sends no extensions of Shoal yet.
+    let knows_deputies = header.shoal_version >= crate::wire::DEPUTY_VERSION;
+    if !knows_deputies || extensions.shard_id.is_some() {
+        node.keeps_safe_slots = Some(knows_deputies && extensions.is_durable);
+    }
     let takes_slots = header.shoal_version >= crate::wire::TAKES_SLOTS_VERSION;
     let mut has_changed = node.hostname != extensions.hostname || node.takes_slots != takes_slots;
     node.takes_slots = takes_slots;

@@ -5,6 +5,7 @@ use super::migration::ReplicaMigration;
 use super::restart::{RestartCheck, Step};
 use super::state::State;
 use crate::messages::{Header, ReplicaCopy};
+use crate::tables::Node;
 use crate::view::{NodeKey, RestartStage};
 use crate::{LogLevel, MachineMessage, NodeStatus};
 use shoal_state_machine::Monotonic;
@@ -52,7 +53,11 @@ impl Health {
     }
 
     pub fn record_status(&mut self, state: &mut State, status: NodeStatus) {
-        self.status = status;
+        let before = std::mem::replace(&mut self.status, status);
+        state.record_safe_slots(status.safe_slots);
+        if (before.members, before.safe_slots) != (status.members, status.safe_slots) {
+            state.request(Check::Health);
+        }
         self.restart_check.record_keys(state, &status);
         if self.restart_check.record_status() {
             state.request(Check::Health);
@@ -74,7 +79,7 @@ impl Health {
         is_ok &= self.restart_check.stage() != RestartStage::Comparing;
         let reachable = state.nodes().voters().filter(|(_, node)| node.is_up()).count();
         if reachable < state.nodes().quorum() {
-            is_ok = false;
+            is_ok &= self.serves_in_minority(state);
             self.minority_at = Some(now);
         }
         if is_ok == self.is_ok {
@@ -83,13 +88,24 @@ impl Health {
         let rejoin_ms =
             state.config().node_timeout_ms.clamp(*REJOIN_DELAY_MS.start(), *REJOIN_DELAY_MS.end());
         let is_rejoining = |at: Monotonic| Some(at) > elected_at && now.ms_since(at) < rejoin_ms;
-        if is_ok && is_primary && self.minority_at.is_some_and(is_rejoining) {
+        let has_lease = state.is_self_electing() && self.status.is_leader;
+        if is_ok && is_primary && !has_lease && self.minority_at.is_some_and(is_rejoining) {
             return;
         }
         self.is_ok = is_ok;
         state.request(Check::View);
         let word = if is_ok { "ok" } else { "fail" };
         state.log(LogLevel::Warning, format!("Cluster state changed: {word}"));
+    }
+
+    /// Whether this shard can serve its safe slots without most primaries. Their slots are not covered then.
+    fn serves_in_minority(&self, state: &State) -> bool {
+        let primary = state.nodes().my_shard();
+        let replicas = || state.nodes().replicas_of(primary).filter(|(_, node)| node.is_up()).count();
+        state.is_self_electing()
+            && !state.config().require_full_coverage
+            && state.node(primary).is_some_and(Node::is_up)
+            && 1 + replicas() > self.status.members / 2
     }
 
     pub fn restart_stage(&self) -> RestartStage {
@@ -150,8 +166,8 @@ impl Health {
         step
     }
 
-    /// Records that a majority of the primaries has just voted for this node. So it is connected and has missed no news, and
-    /// can serve without a delay.
+    /// Records that a majority of the primaries or of the members has just voted for this node. So it is
+    /// connected and can serve without a delay.
     pub fn record_election_won(&mut self, state: &State) {
         self.elected_at = Some(state.now());
     }

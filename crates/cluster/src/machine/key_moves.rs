@@ -137,7 +137,11 @@ pub(super) fn resume(state: &mut State, moves: &[KeyMove]) {
         if side == MoveSide::Taken {
             record_end(state, slot, other, true);
         }
-        match (side, state.owns(slot)) {
+        // A deputy gets a migrating slot only with its ratification.
+        let is_leftover = state.me().is_provisional
+            && side == MoveSide::Migrating
+            && state.slots().owner(slot).is_some_and(|owner| state.is_of_my_shard(owner));
+        match (side, state.owns(slot) || is_leftover) {
             (MoveSide::Migrating, true) => state.slots_mut().set_migrating(slot, Some(other)),
             (MoveSide::Importing | MoveSide::Taken, false) => {
                 state.slots_mut().set_importing(slot, Some(other));

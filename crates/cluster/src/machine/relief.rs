@@ -36,7 +36,8 @@ impl Relief {
                 let is_fit = status.members > 1 && !status.is_unable;
                 let is_weak =
                     primary.wants_relief || primary.is_suspected() || has_lost_stream(state, status);
-                (is_fit && is_weak, REPLICA_WAIT_MS)
+                let is_urgent = !primary.is_up() && super::deputy::replaces_primaries(state);
+                (is_fit && (is_weak || is_urgent), if is_urgent { 0 } else { REPLICA_WAIT_MS })
             }
             None => (status.is_unable, state.config().node_timeout_ms.max(PRIMARY_WAIT_MIN_MS)),
         };

@@ -13,7 +13,10 @@ pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> 
     let (mut nodes, mut slots) = (NodeTable::new(rng.clone().fork().next_u64()), SlotTable::default());
     if let Some(saved) = saved {
         for line in &saved.nodes {
-            nodes.add(loaded_node(rng, now, line));
+            let mut node = loaded_node(rng, now, line);
+            node.is_provisional =
+                saved.is_provisional && node.flags.has(NodeFlags::MYSELF) && node.is_primary();
+            nodes.add(node);
         }
         let mut find_or_add = |nodes: &mut NodeTable, id: NodeId| {
             let known = nodes.find(&id);
@@ -84,6 +87,8 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         never_synced: false,
         had_keys: false,
         mark: None,
+        is_provisional: state.me().is_provisional,
+        last_ratification: state.last_ratification(),
         auxiliary: !state.config().nodes_conf_without_auxiliary,
     }
 }

@@ -33,6 +33,8 @@
 //!
 //! A *confirmation* names slots that the claimant announces already. It uses no epoch up. A primary gives it if it has saved the
 //! claim, and has not voted for a replica of another shard that may still win these slots. It denies such votes from then on.
+//!
+//! Claims wait while their node needs a [ratification](super::ratification).
 
 use super::effects::{Action, Effect, Timer};
 use super::state::State;
@@ -42,6 +44,7 @@ use crate::slot_migration::AGREEMENT_MAX_MS;
 use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{LogLevel, MachineMessage, NodeId, SlotRanges, SlotSet};
+use shoal_replication::quorum::Rule;
 use shoal_state_machine::{Monotonic, Rng};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -112,6 +115,8 @@ struct SlotClaim {
     interval_ms: u64,
     /// The time at which the claim is given up.
     until: Option<Monotonic>,
+    /// The config epoch from before the restart, if that process may have granted these slots.
+    doubtful_epoch: Option<u64>,
 }
 
 /// The claims of this node that wait for votes, and the votes that it has given for claims of other nodes.
@@ -123,6 +128,8 @@ pub(super) struct SlotClaims {
     started_at: Monotonic,
     /// The epoch of the last vote before this node started. It is not known what that vote was for.
     before: u64,
+    /// The config epoch and the slots of this node at its start.
+    loaded: (u64, Arc<SlotSet>),
 }
 
 impl SlotClaim {
@@ -137,6 +144,7 @@ impl SlotClaim {
             next_at: state.now(),
             attempt_ms: ATTEMPT_MS,
             interval_ms: ASK_AGAIN_MS,
+            doubtful_epoch: None,
         }
     }
 
@@ -149,6 +157,13 @@ impl SlotClaim {
 
     fn is_confirmation(&self, state: &State) -> bool {
         matches!(self.purpose, Purpose::Take { .. }) && self.source == state.me().id
+    }
+
+    /// Whether a claim that this node has never seen may have a greater epoch than this confirmation.
+    fn is_outdated(&self, state: &State) -> bool {
+        let epoch = state.me().config_epoch;
+        self.is_confirmation(state)
+            && (epoch < state.last_ratification() || self.doubtful_epoch == Some(epoch))
     }
 
     fn request(&self, state: &State, epoch: u64) -> ClaimRequest {
@@ -164,7 +179,17 @@ impl SlotClaims {
             given: VecDeque::new(),
             started_at: state.now(),
             before: state.last_vote_epoch(),
+            loaded: (state.me().config_epoch, state.me().slots().clone()),
         }
+    }
+
+    /// Whether this node owns slots that it may not serve yet.
+    pub fn is_confirming(&self, state: &State) -> bool {
+        self.claims.iter().any(|claim| claim.is_confirmation(state))
+    }
+
+    pub fn needs_ratification(&self, state: &State) -> bool {
+        self.claims.iter().any(|claim| claim.is_outdated(state))
     }
 
     /// Starts a vote on an epoch. The executor receives a message when a majority agrees that this node may claim slots of
@@ -177,8 +202,11 @@ impl SlotClaims {
         source: NodeId,
         slots: &SlotRanges,
     ) -> bool {
-        let claim = SlotClaim::new(state, Purpose::Take { ticket }, above, source, slots.to_set());
+        let mut claim = SlotClaim::new(state, Purpose::Take { ticket }, above, source, slots.to_set());
         if claim.is_confirmation(state) {
+            let (epoch, loaded) = &self.loaded;
+            let is_doubtful = state.is_self_electing() && !loaded.is_disjoint(&claim.slots);
+            claim.doubtful_epoch = (is_doubtful && Rule::RenewClaims.applies()).then_some(*epoch);
             self.claims.retain(|earlier| !earlier.is_confirmation(state));
         }
         self.add(state, claim)
@@ -199,6 +227,12 @@ impl SlotClaims {
     pub fn run(&mut self, state: &mut State, rng: &mut Rng) {
         let now = state.now();
         self.end_agreements(state);
+        for claim in
+            self.claims.iter_mut().filter(|claim| state.me().is_provisional || claim.is_outdated(state))
+        {
+            claim.attempts.clear();
+            claim.next_at = now.plus_ms(ATTEMPT_MS);
+        }
         for index in 0..self.claims.len() {
             if self.claims.get(index).is_some_and(|agreement| agreement.next_at <= now) {
                 self.begin_attempt(state, rng, index);
@@ -257,7 +291,7 @@ impl SlotClaims {
         header: &Header,
         request: &ClaimRequest,
     ) -> Vec<Effect> {
-        if !state.me().votes() || header.primary.is_some() || state.is_silent() {
+        if !state.me().votes() || state.me().is_provisional || header.primary.is_some() || state.is_silent() {
             return Vec::new();
         }
         let epoch = request.epoch;
@@ -490,11 +524,15 @@ fn check_confirmation(
     if state.node(claimant).is_none_or(|node| !slots.minus(node.slots()).is_empty()) {
         return Err((None, "it is not the owner of these slots".to_owned()));
     }
+    let can_renew = state.node(claimant).is_some_and(|node| node.keeps_safe_slots == Some(true));
+    if can_renew && own_epoch < state.last_ratification() {
+        return Err((None, "its claim is older than a ratification".to_owned()));
+    }
     if is_contested(state, claimant, slots) { Err((None, CONTESTED.to_owned())) } else { Ok(()) }
 }
 
 /// Whether a replica outside the claimant's shard has a vote of this node for some of these slots, and may still win.
-fn is_contested(state: &State, claimant: NodeKey, slots: &SlotSet) -> bool {
+pub(super) fn is_contested(state: &State, claimant: NodeKey, slots: &SlotSet) -> bool {
     let shard = state.node(claimant).map(|node| node.shard_id);
     state.nodes().iter().any(|(_, primary)| {
         let is_open = |(_, replica)| state.node(replica).is_some_and(Node::is_replica);

@@ -100,6 +100,11 @@ pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
     if !state.me().is_primary() {
         return;
     }
+    // This node may still inherit the slots of a replaced primary.
+    let is_of_shard =
+        |slot: &u16| state.slots().owner(*slot).is_some_and(|owner| state.is_of_my_shard(owner));
+    let slots_with_keys: &SlotSet =
+        &slots_with_keys.iter().filter(|slot| !(state.is_self_electing() && is_of_shard(slot))).collect();
     let is_given =
         |slot: &u16| state.slots().owner(*slot).is_some() && !state.slots().importing().contains_key(slot);
     let stale = state.slots().stale_keys(state.nodes()).intersection(slots_with_keys);
@@ -143,6 +148,9 @@ pub(super) fn set_as_primary(state: &mut State, key: NodeKey) {
     let had_primary = node.primary.is_some();
     state.nodes_mut().set_primary(key, None);
     let is_me = key == state.myself();
+    if is_me {
+        state.set_deputy(None);
+    }
     state.nodes_mut().set_role(key, NodeFlags::PRIMARY);
     if let Some(node) = state.node_mut(key) {
         // An earlier vote was about the replacement of this node. Since then it has become a primary again.
@@ -164,6 +172,8 @@ pub(super) fn decide_to_follow(state: &mut State, reason: &str, primary: NodeKey
 /// Makes this node a replica of another node in the tables.
 pub(super) fn follow(state: &mut State, primary: NodeKey) {
     let myself = state.myself();
+    state.set_deputy(None);
+    state.me_mut().is_provisional = false;
     if state.me().is_primary() {
         state.me_mut().flags.clear(NodeFlags::MIGRATE_TO);
         state.nodes_mut().set_role(myself, NodeFlags::REPLICA);

@@ -4,7 +4,7 @@ use super::effects::{Action, Check, Timer};
 use crate::nodes_conf::NodesConf;
 use crate::tables::{Node, NodeTable, SlotTable};
 use crate::view::NodeKey;
-use crate::{ClusterConfig, LinkId, LogLevel, MachineMessage, NodeOrder, Output};
+use crate::{ClusterConfig, LinkId, LogLevel, MachineMessage, NodeOrder, Output, SafeSlotsStatus};
 use shoal_state_machine::{Monotonic, Now, Rng, Timers};
 use std::sync::Arc;
 
@@ -16,6 +16,9 @@ pub(super) struct State {
     epochs: Epochs,
     nodes: NodeTable,
     slots: SlotTable,
+    /// The replica that the executor follows, or is, instead of the primary in the tables.
+    deputy: Option<NodeKey>,
+    safe_slots: Option<SafeSlotsStatus>,
     outputs: Outputs,
 }
 
@@ -23,6 +26,7 @@ pub(super) struct State {
 struct Epochs {
     current: u64,
     last_vote: u64,
+    last_ratification: u64,
     /// The current epoch in nodes.conf. `None` until the file is written for the first time.
     saved: Option<u64>,
 }
@@ -51,11 +55,12 @@ impl State {
         let epochs = saved.map_or_else(Epochs::default, |saved| Epochs {
             current: saved.current_epoch,
             last_vote: saved.last_vote_epoch,
+            last_ratification: saved.last_ratification,
             saved: Some(saved.current_epoch),
         });
         let outputs =
             Outputs { progress_at: now.monotonic, changes: u64::from(saved.is_none()), ..Outputs::default() };
-        Self { now, config, epochs, nodes, slots, outputs }
+        Self { now, config, epochs, nodes, slots, deputy: None, safe_slots: None, outputs }
     }
 
     pub fn set_time(&mut self, now: Now) {
@@ -119,6 +124,43 @@ impl State {
         self.changed();
     }
 
+    /// See [`crate::messages::Extensions::last_ratification`].
+    pub fn last_ratification(&self) -> u64 {
+        self.epochs.last_ratification
+    }
+
+    pub fn record_ratification(&mut self, epoch: u64) {
+        if epoch > self.epochs.last_ratification {
+            self.epochs.last_ratification = epoch;
+            self.raise_epoch(epoch);
+            self.changed();
+        }
+    }
+
+    /// Whether the members of this shard keep its [safe slots](crate::safe_slots), and so can elect alone.
+    pub fn is_self_electing(&self) -> bool {
+        self.safe_slots.is_some()
+    }
+
+    pub fn record_safe_slots(&mut self, safe_slots: Option<SafeSlotsStatus>) {
+        self.safe_slots = safe_slots;
+        self.record_ratification(safe_slots.map_or(0, |safe| safe.reserved_epoch));
+    }
+
+    /// Whether each later leader of this shard knows about a ratification with this epoch.
+    pub fn has_shared_ratification(&self, epoch: u64) -> bool {
+        self.safe_slots.is_none_or(|safe| safe.is_saved && safe.reserved_epoch >= epoch)
+    }
+
+    pub fn deputy(&self) -> Option<NodeKey> {
+        self.deputy
+    }
+
+    pub fn set_deputy(&mut self, deputy: Option<NodeKey>) {
+        self.deputy = deputy;
+        self.request(Check::View);
+    }
+
     /// Records that nodes.conf is on disk with this current epoch.
     pub fn record_saved(&mut self, epoch: u64) {
         self.epochs.saved = Some(epoch);
@@ -127,6 +169,7 @@ impl State {
     /// CLUSTER RESET HARD, which is the only way back for epochs.
     pub fn reset_epochs(&mut self) {
         (self.epochs.current, self.epochs.last_vote) = (0, 0);
+        self.epochs.last_ratification = 0;
         self.me_mut().config_epoch = 0;
     }
 

@@ -98,10 +98,14 @@ impl Views {
     /// cannot miss a change of role or address.
     fn role_order(&mut self, state: &State) -> Option<NodeOrder> {
         let me = state.me();
-        if me.is_primary() {
+        if me.is_primary() || state.deputy() == Some(state.myself()) {
             return self.followed.take().map(|_| NodeOrder::BecomePrimary);
         }
-        let primary = me.primary.and_then(|key| state.node(key)).filter(|node| !node.host.is_empty())?;
+        let primary = state
+            .deputy()
+            .or(me.primary)
+            .and_then(|key| state.node(key))
+            .filter(|node| !node.host.is_empty())?;
         let wanted = (primary.id, primary.host.to_shared(), primary.port);
         if self.followed.as_ref() == Some(&wanted) {
             return None;
@@ -146,6 +150,7 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         takes_slots: node.takes_slots || is_me,
         withholds_slots: node.withholds_slots,
         has_named_shard: node.has_named_shard,
+        keeps_safe_slots: node.keeps_safe_slots,
         link_to: None,
         link_from: None,
     }

@@ -41,7 +41,7 @@ impl Voter {
 
     /// Handles the request of a replica for a vote. The vote is saved before it is sent, see [`Action::Vote`].
     pub fn on_request(&mut self, state: &mut State, replica: NodeKey, header: &Header) -> Vec<Effect> {
-        if !state.me().votes() {
+        if !state.me().votes() || state.me().is_provisional {
             return Vec::new();
         }
         let primary = state.node(replica).and_then(|node| node.primary);

@@ -92,6 +92,10 @@ pub struct Node {
     pub is_durable: Option<bool>,
     /// The node wants another primary for its durable shard.
     pub wants_relief: bool,
+    /// See [`crate::view::NodeFacts::keeps_safe_slots`].
+    pub keeps_safe_slots: Option<bool>,
+    /// Only the members of its shard have elected this primary. For another replica: it asks them to.
+    pub is_provisional: bool,
 }
 
 impl Node {
@@ -134,6 +138,8 @@ impl Node {
             is_shoal: false,
             is_durable: None,
             wants_relief: false,
+            keeps_safe_slots: None,
+            is_provisional: false,
             replica_priority: crate::config::DEFAULT_PRIORITY,
             takes_slots: false,
             votes_on_claims: None,

@@ -297,8 +297,13 @@ impl SlotTable {
     /// unknown, the node deletes the keys when it learns the owner. It keeps those of slots that an operator has given up,
     /// because no other node may have them.
     pub fn inherit(&mut self, nodes: &mut NodeTable, primary: NodeKey) {
-        self.end_imports(&nodes.slots(primary));
-        self.assign(nodes, &nodes.slots(primary), Some(nodes.myself()), Cause::Promotion);
+        self.inherit_slots(nodes, &nodes.slots(primary));
+    }
+
+    /// Like [`Self::inherit`], for the slots that a deputy claims.
+    pub fn inherit_slots(&mut self, nodes: &mut NodeTable, slots: &SlotSet) {
+        self.end_imports(slots);
+        self.assign(nodes, slots, Some(nodes.myself()), Cause::Promotion);
         self.mark_stale(
             nodes,
             &SlotSet::full()

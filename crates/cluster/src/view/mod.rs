@@ -83,6 +83,8 @@ pub struct ClusterView {
     pub key_moves: Arc<[KeyMove]>,
     /// The greatest epoch seen.
     pub current_epoch: u64,
+    /// See [`crate::messages::Extensions::last_ratification`].
+    pub last_ratification: u64,
     pub last_vote_epoch: u64,
     /// Primaries with slots.
     pub size: usize,
@@ -152,6 +154,8 @@ pub struct NodeFacts {
     pub withholds_slots: bool,
     /// The node has named its shard to this process. Otherwise `shard_id` can be outdated or random.
     pub has_named_shard: bool,
+    /// The node has `durability`, and knows [`crate::safe_slots`]. `None` before its first message.
+    pub keeps_safe_slots: Option<bool>,
     pub link_to: Option<LinkFacts>,
     pub link_from: Option<LinkFacts>,
 }

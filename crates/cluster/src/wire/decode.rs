@@ -4,12 +4,14 @@ use super::{
     COORDINATION_MODULE, EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6,
     EXTENSION_CLIENT_PORT, EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_COPY,
     EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE,
-    EXTENSION_MARK, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID,
-    EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
-    HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE, WireError,
+    EXTENSION_LAST_RATIFICATION, EXTENSION_MARK, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_PROVISIONAL,
+    EXTENSION_RATIFICATION, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, EXTENSION_ZONE,
+    FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE,
+    SIGNATURE, WireError,
 };
 use crate::messages::{
-    Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, ReplicaCopy,
+    Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, RatificationRequest,
+    ReplicaCopy,
 };
 use crate::{ClientAddress, HostAddress, KeyMove, NodeFlags, NodeId, SlotSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -199,6 +201,13 @@ fn extension_data(
         EXTENSION_MARK => extensions.mark = Some(data.u64()?),
         EXTENSION_DURABLE => extensions.is_durable = true,
         EXTENSION_RELIEF => extensions.wants_relief = true,
+        EXTENSION_PROVISIONAL => extensions.is_provisional = true,
+        EXTENSION_LAST_RATIFICATION => extensions.last_ratification = data.u64()?,
+        EXTENSION_RATIFICATION => {
+            let epoch = data.u64()?;
+            let leftovers = Arc::new(SlotSet::from_bitmap(&data.array()?));
+            extensions.ratification = Some(RatificationRequest { epoch, leftovers });
+        }
         EXTENSION_TAKE_OVER => extensions.take_over = true,
         EXTENSION_PAUSE => extensions.pause_ms = Some(data.u64()?),
         EXTENSION_COPY => {

@@ -3,9 +3,10 @@
 use super::{
     EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORTS, EXTENSION_COPY,
     EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE,
-    EXTENSION_MARK, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_RELIEF, EXTENSION_SHARD_ID,
-    EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
-    HEADER_LENGTH, HOST_LENGTH, LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
+    EXTENSION_LAST_RATIFICATION, EXTENSION_MARK, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_PROVISIONAL,
+    EXTENSION_RATIFICATION, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, EXTENSION_ZONE,
+    FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH,
+    LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
 };
 use crate::messages::{Body, Extensions, Gossip, GossipEntry, Message, Publication};
 
@@ -231,6 +232,15 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
     }
     if extensions.wants_relief {
         append(EXTENSION_RELIEF, &[]);
+    }
+    if extensions.is_provisional {
+        append(EXTENSION_PROVISIONAL, &[]);
+    }
+    if extensions.last_ratification > 0 {
+        append(EXTENSION_LAST_RATIFICATION, &[&extensions.last_ratification.to_be_bytes()]);
+    }
+    if let Some(request) = &extensions.ratification {
+        append(EXTENSION_RATIFICATION, &[&request.epoch.to_be_bytes(), &request.leftovers.to_bitmap()]);
     }
     if extensions.take_over {
         append(EXTENSION_TAKE_OVER, &[]);

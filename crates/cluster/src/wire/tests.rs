@@ -79,6 +79,12 @@ fn bodies() -> Vec<Body> {
                 replica_priority: Some(7),
                 is_durable: true,
                 wants_relief: true,
+                is_provisional: true,
+                last_ratification: 300,
+                ratification: Some(crate::messages::RatificationRequest {
+                    epoch: 301,
+                    leftovers: claim(0).slots,
+                }),
                 pause_ms: Some(9000),
                 key_moves: Vec::from_iter(crate::KeyMove::parse(&format!("7={}", "c".repeat(40)))),
                 claims: vec![claim(8), claim(9)],

@@ -55,6 +55,8 @@ pub(crate) enum Event {
     SynchronisationBegan,
     /// This primary has begun or ceased to write to its stream, because of `durability`.
     LeadChanged,
+    /// A majority of the members has saved the open and the safe slots of this leader.
+    SlotsSaved,
     /// The keys of slots that are being imported do not fit into `maxmemory`.
     NoRoomForImport,
 }

@@ -1,15 +1,18 @@
 //! With `durability`, a primary serves a slot only after a majority of the primaries has saved that it is the owner.
 //!
 //! Before that, a replica of the previous owner could be elected with this slot and a greater epoch. The cluster would then drop
-//! the writes that this node has confirmed. A promoted or restarted node asks for all of its slots, because it does not know
-//! which ones its predecessor had just taken.
+//! the writes that this node has confirmed. A new leader asks for all slots that are not among the
+//! [safe slots](shoal_cluster::safe_slots) of its shard. This module also keeps these up to date.
 
+use super::slot_migration::Migrations;
 use crate::base::Below;
-use shoal_cluster::view::ViewRole;
-use shoal_cluster::{NodeMessage, SlotSet};
+use crate::replication::{Leading, Quorum};
+use shoal_cluster::view::{NodeFacts, ViewRole};
+use shoal_cluster::{ClusterView, MoveSide, NodeMessage, SafeSlots, SlotSet};
 use shoal_config::Durability;
 use shoal_replication::quorum::Rule;
 use shoal_state_machine::Monotonic;
+use std::collections::BTreeSet;
 
 /// The time after which an unanswered request is repeated. The cluster state machine has given it up by then.
 const REPEAT_MS: u64 = shoal_cluster::slot_migration::AGREEMENT_MAX_MS;
@@ -18,6 +21,12 @@ const REPEAT_MS: u64 = shoal_cluster::slot_migration::AGREEMENT_MAX_MS;
 pub(crate) struct Claims {
     confirmed: SlotSet,
     asked: Option<Request>,
+    /// The safe slots that an earlier leader has taken without the knowledge of this node.
+    awaited: SlotSet,
+    /// The config epoch with which that leader has claimed them.
+    awaited_epoch: u64,
+    /// A replaced primary leads again. It does not know all claims of its shard.
+    is_stale: bool,
 }
 
 #[derive(Debug)]
@@ -28,19 +37,35 @@ struct Request {
 }
 
 impl Claims {
-    /// Holds the commands on unconfirmed slots, and asks for their confirmation.
-    pub fn review(&mut self, below: &mut Below<'_>) {
+    /// Holds the commands on unconfirmed slots, and asks for their confirmation. Updates the safe slots of a
+    /// leader.
+    pub fn review(&mut self, below: &mut Below<'_>, quorum: &mut Quorum, migrations: &Migrations) {
         let Some(view) = below.view().cloned() else { return };
         let Some(myself) = view.my_facts() else { return };
         let own = if view.role == ViewRole::Primary { &myself.slots } else { &SlotSet::empty() };
         if below.core.config.durability == Durability::Async || !Rule::ConfirmClaims.applies() {
             self.confirmed.clone_from(own);
         }
-        let slots = own.minus(&self.confirmed);
+        let slots = own.minus(&self.confirmed).minus(&self.awaited);
         self.confirmed = own.minus(&slots);
+        self.review_awaited(&view, myself);
+        let safe = quorum.leading().and_then(Leading::safe_slots);
+        self.is_stale = safe.is_some_and(|safe| safe.claimed_in > myself.config_epoch);
+        let may_ask = match quorum.leading_mut().filter(|leading| leading.has_passed_slots()) {
+            Some(_) if self.is_stale => false,
+            Some(leading) => {
+                let safe = self.next_safe_slots(&view, myself, leading.safe_slots(), migrations);
+                // One of two members could save no change, and would stop its reads.
+                let epoch = if leading.has_majority() { view.last_ratification } else { 0 };
+                leading.set_safe_slots(safe.map(|safe| safe.with_ratification(epoch)));
+                true
+            }
+            // After its election, this node will know its safe slots.
+            None => !slots.is_empty() && !below.dataset.is_loading() && quorum.safe_slots_status().is_none(),
+        };
         let now = below.now.monotonic;
         self.asked.take_if(|asked| asked.slots != slots || now.ms_since(asked.at) >= REPEAT_MS);
-        if self.asked.is_none() && !slots.is_empty() {
+        if self.asked.is_none() && !slots.is_empty() && may_ask {
             let ticket = below.new_ticket();
             let request =
                 NodeMessage::AgreeOnEpoch { ticket, above: 0, source: myself.id, slots: slots.ranges() };
@@ -52,16 +77,78 @@ impl Claims {
         }
     }
 
-    pub fn record_confirmed(&mut self, below: &mut Below<'_>, ticket: u64) {
-        if let Some(asked) = self.asked.take_if(|asked| asked.ticket == ticket) {
-            self.confirmed = self.confirmed.union(&asked.slots);
-            self.review(below);
-        }
+    /// Returns whether the ticket was that of the present request.
+    pub fn record_confirmed(&mut self, ticket: u64) -> bool {
+        let asked = self.asked.take_if(|asked| asked.ticket == ticket);
+        asked.map(|asked| self.confirmed = self.confirmed.union(&asked.slots)).is_some()
     }
 
     /// Serves the present slots without a confirmation, because an operator has forced a takeover.
-    pub fn trust_all(&mut self, below: &mut Below<'_>) {
+    pub fn trust_all(&mut self) {
         self.confirmed = SlotSet::full();
-        self.review(below);
+    }
+
+    /// Begins a lead with the safe slots of the shard. Another leader may have granted other slots meanwhile.
+    pub fn inherit(&mut self, safe: Option<&SafeSlots>) {
+        self.awaited = safe.map(|safe| safe.slots.clone()).unwrap_or_default();
+        if let Some(safe) = safe {
+            self.awaited_epoch = safe.claimed_in;
+            self.confirmed = SlotSet::empty();
+        }
+    }
+
+    /// Whether this node announces all safe slots with their newest epoch.
+    pub fn is_complete(&self) -> bool {
+        self.awaited.is_empty() && !self.is_stale
+    }
+
+    /// Ends the wait for own slots, and for those that an operator has taken from the shard.
+    fn review_awaited(&mut self, view: &ClusterView, myself: &NodeFacts) {
+        let may_yield = |owner: &NodeFacts| {
+            owner.shard_id == myself.shard_id
+                || owner.config_epoch <= self.awaited_epoch
+                || owner.withholds_slots
+        };
+        let missing = self.awaited.minus(&myself.slots);
+        self.awaited = missing.iter().filter(|&slot| view.route(slot).owner.is_some_and(may_yield)).collect();
+    }
+
+    /// A shard has safe slots only while all primaries keep them.
+    fn next_safe_slots(
+        &self,
+        view: &ClusterView,
+        myself: &NodeFacts,
+        last: Option<&SafeSlots>,
+        migrations: &Migrations,
+    ) -> Option<SafeSlots> {
+        let others = || view.nodes.iter().filter(|node| node.key != view.myself && !node.slots.is_empty());
+        if !view.config.announces_shoal || others().any(|node| node.keeps_safe_slots == Some(false)) {
+            return None;
+        }
+        let may_begin =
+            || self.confirmed == *myself.slots && others().all(|node| node.keeps_safe_slots.is_some());
+        let last = last.cloned().or_else(|| may_begin().then(SafeSlots::default))?;
+        let by_keys = view.key_moves.iter().filter(|key_move| key_move.side == MoveSide::Migrating);
+        let leaving = migrations.leaving_slots().union(&by_keys.map(|key_move| key_move.slot).collect());
+        Some(last.revised(&self.confirmed.union(&self.awaited), &leaving, myself.config_epoch))
+    }
+}
+
+/// Lets the members of a deputy save its config epoch.
+pub(super) fn reserve_epoch(view: &ClusterView, leading: &mut Leading) {
+    let Some(myself) = view.my_facts() else { return };
+    let owners = view.nodes.iter().filter(|node| !node.slots.is_empty());
+    let shards: BTreeSet<_> = owners.chain([myself]).map(|node| node.shard_id).collect();
+    let rank = shards.range(..myself.shard_id).count() as u64;
+    let safe =
+        leading.safe_slots().map(|safe| safe.with_new_epoch(view.current_epoch, rank, shards.len() as u64));
+    leading.set_safe_slots(safe);
+}
+
+/// Whether no later leader of this shard can take these slots for safe.
+pub(super) fn may_grant(quorum: &Quorum, slots: &SlotSet) -> bool {
+    match quorum.leading().and_then(|leading| Some((leading, leading.safe_slots()?))) {
+        Some((leading, safe)) => leading.has_saved_slots() && safe.allows_grant(slots),
+        None => !quorum.is_candidate(),
     }
 }

@@ -29,7 +29,8 @@ pub(crate) struct Healing {
     departure: Option<Departure>,
 }
 
-/// A step that drops the data of a durable member. It waits until the other members have all confirmed writes.
+/// A step that drops the data of a durable member. It waits until the other members have all confirmed
+/// writes.
 #[derive(Debug)]
 struct Departure {
     action: Action,

@@ -22,16 +22,17 @@ pub(crate) use slot_migration::{EpochBounds, JobFacts, propagate_deletions};
 pub(crate) use slot_stats::{SlotCost, SlotStats};
 pub use targets::TARGETS_MAX;
 
-use crate::base::{Base, Below, PauseKind, PauseReason, end_blocking};
+use crate::base::{Base, Below, Event, PauseKind, PauseReason, end_blocking};
 use crate::host::{ClusterAnswer, NO_PACKET_FILTER, cluster_config};
 use crate::persistence::Persistence;
-use crate::replication::{Reason, Replication};
+use crate::replication::{Leading, Reason, Replication};
 use claims::Claims;
 use events::ClusterEvents;
 use fences::Fences;
 use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
+use shoal_cluster::view::ViewRole;
 use shoal_cluster::{
     ClusterCommand, ClusterConfig, ClusterView, CommandResult, KeyMove, MachineMessage, NodeMessage,
     NodeOrder, NodeStatus, SlotSet,
@@ -54,7 +55,7 @@ pub(crate) struct ClusterState {
     pub migrations: Migrations,
     pub targets: Targets,
     pub fences: Fences,
-    pub claims: Claims,
+    claims: Claims,
     leftovers: Leftovers,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
@@ -113,7 +114,6 @@ impl ClusterState {
     pub fn configure(&mut self, below: &mut Below<'_>) {
         if below.is_cluster() {
             self.count_slots(&below.core.config);
-            self.claims.review(below);
             let config = Arc::new(self.machine_config(&below.core.config));
             below.host.cluster_bus().notify(NodeMessage::ConfigChanged(config));
         }
@@ -147,7 +147,9 @@ impl ClusterState {
             }
             MachineMessage::Unpause => below.end_pause(PauseReason::Failover),
             MachineMessage::EpochAgreed { ticket, epoch } => {
-                self.claims.record_confirmed(below, ticket);
+                if self.claims.record_confirmed(ticket) {
+                    self.review_claims(below, replication);
+                }
                 self.migrations.epoch_agreed(below, ticket, epoch);
             }
             MachineMessage::Reclaimed { slots } => self.migrations.slots_reclaimed(below, &slots),
@@ -204,10 +206,35 @@ impl ClusterState {
         persistence: &mut Persistence,
         replication: &mut Replication,
     ) -> bool {
-        let Some((job, command)) = self.migrations.take_command() else { return false };
+        if self.migrations.take_new_export() {
+            self.review_claims(below, replication);
+        }
+        let may_grant = |slots: &SlotSet| claims::may_grant(&replication.quorum, slots);
+        let Some((job, command)) = self.migrations.take_command(may_grant) else { return false };
+        let safe = replication.quorum.leading().and_then(Leading::safe_slots).cloned().unwrap_or_default();
         let result = self.run_command(below, persistence, replication, command);
-        self.migrations.command_ended(below, job, result);
+        self.migrations.command_ended(below, job, result, &safe);
         true
+    }
+
+    pub fn review_claims(&mut self, below: &mut Below<'_>, replication: &mut Replication) {
+        self.claims.review(below, &mut replication.quorum, &self.migrations);
+    }
+
+    /// Serves the present slots without a confirmation, because an operator has forced a takeover.
+    pub fn trust_claims(&mut self, below: &mut Below<'_>, replication: &mut Replication) {
+        self.claims.trust_all();
+        self.review_claims(below, replication);
+    }
+
+    /// Continues after a majority of the members has saved the slots of this leader.
+    pub fn see_saved_slots(&mut self, below: &mut Below<'_>, replication: &Replication) {
+        let is_deputy = |leading: &&Leading| !leading.has_passed_slots() && leading.has_saved_slots();
+        let elected = replication.quorum.leading().filter(is_deputy).and_then(Leading::safe_slots);
+        self.report_at_once(below, replication);
+        if let Some(safe) = elected {
+            below.host.cluster_bus().notify(NodeMessage::Elected(Box::new(safe.clone())));
+        }
     }
 
     /// Reports the replication status to the cluster state machine, if the status has changed or a report is due.
@@ -215,7 +242,8 @@ impl ClusterState {
         if !below.is_cluster() {
             return;
         }
-        let status = replication.status(below);
+        let mut status = replication.status(below);
+        status.is_leader &= self.claims.is_complete();
         let interval_ms = STATUS_INTERVAL_MS.min(below.core.config.cluster_node_timeout_ms / 8);
 
         let has_reached = self.report_at_offset.is_some_and(|offset| status.replication_offset >= offset);
@@ -272,8 +300,13 @@ impl ClusterState {
         persistence: &mut Persistence,
         replication: &mut Replication,
     ) {
-        if below.view().is_none() || replication.is_replica() {
-            return;
+        let Some(view) = below.view().filter(|_| !replication.is_replica()) else { return };
+        let leading = replication.quorum.leading_mut().filter(|leading| !leading.has_passed_slots());
+        if view.role != ViewRole::Primary {
+            return leading.into_iter().for_each(|leading| claims::reserve_epoch(view, leading));
+        }
+        if let Some(leading) = leading {
+            self.claims.inherit(leading.safe_slots());
         }
         if below.is_replica() {
             self.migrations.abort_exports(below, "The source has lost the lead of its shard");
@@ -285,11 +318,13 @@ impl ClusterState {
             let _ = self.run_command(below, persistence, replication, ClusterCommand::ResumeMoves { moves });
         }
         if !below.is_replica() {
-            self.migrations.spare_keys_of_others(below);
+            self.migrations.spare_keys_of_others(below, &SlotSet::empty());
         }
         if let Some(view) = below.view().cloned() {
             self.migrations.see_view(below, &view);
         }
+        self.review_claims(below, replication);
+        self.report_at_once(below, replication);
     }
 
     fn apply_view(
@@ -314,11 +349,18 @@ impl ClusterState {
         redirect_blocked(below, &view);
         self.orders_after_load.extend(orders);
         self.resume_orders(below, persistence, replication);
+        // A deputy is elected before it has slots.
+        let is_new_lead = |leading: &&Leading| view.role == ViewRole::Primary && !leading.has_passed_slots();
+        if let Some(leading) = replication.quorum.leading().filter(is_new_lead) {
+            let moves = leading.inherited_slots().iter().filter_map(|word| KeyMove::parse(word));
+            self.migrations.spare_keys_of_others(below, &moves.map(|key_move| key_move.slot).collect());
+            below.raise(Event::LeadChanged);
+        }
         self.migrations.see_view(below, &view);
         end_lost_subscriptions(&mut below.core, &view);
         self.shared.iter_mut().for_each(|shared| shared.see_view(below, &view));
         below.host.cluster_bus().notify(NodeMessage::Applied { version: view.version });
-        self.claims.review(below);
+        self.review_claims(below, replication);
         self.report(below, replication);
     }
 

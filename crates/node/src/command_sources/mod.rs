@@ -50,6 +50,7 @@ impl Node {
                     Event::HistoryChanged => replication.primary.disconnect_replicas(below),
                     Event::NoRoomForImport => cluster.migrations.refuse_newest_import(below),
                     Event::LeadChanged => cluster.see_lead(below, persistence, replication),
+                    Event::SlotsSaved => cluster.see_saved_slots(below, replication),
                     Event::SynchronisationBegan => cluster.report_at_once(below, replication),
                 }
             }

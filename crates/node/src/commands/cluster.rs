@@ -211,7 +211,7 @@ pub(super) fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     }
     let Parts { below, replication, cluster, .. } = &mut context.parts();
     replication.quorum.force(below.now.monotonic);
-    cluster.claims.trust_all(below);
+    cluster.trust_claims(below, replication);
     Ok(())
 }
 

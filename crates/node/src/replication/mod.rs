@@ -20,14 +20,14 @@ mod tests;
 
 pub(crate) use failover::FailoverOptions;
 pub(crate) use primary::{Primary, Replica, WithoutKeys};
-pub(crate) use quorum::record_damage;
+pub(crate) use quorum::{Leading, Quorum, record_damage};
 pub(crate) use replica::{LoadKind, Stop, Upstream};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
 use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
 use crate::persistence::{Aof, Persistence, Restored};
 use failover::Failover;
-use quorum::{Quorum, Wiring};
+use quorum::Wiring;
 use replica::{Answer, Guard, Permit, Standing};
 use shoal_cluster::{NodeId, NodeStatus, PrimaryLink};
 use shoal_config::{Config, Durability};
@@ -389,6 +389,11 @@ impl Replication {
             has_keys_of_shard: self.guard.has_keys_of_shard(below, standing),
             members: self.quorum.member_count(),
             is_unable: self.quorum.is_unable(),
+            safe_slots: self.quorum.safe_slots_status(),
+            is_leader: self
+                .quorum
+                .leading()
+                .is_some_and(|leading| leading.has_passed_slots() && leading.has_lease(now)),
             follows_member: self.guard.node().is_some_and(|node| self.quorum.has_member(node.as_bytes())),
         }
     }

@@ -44,6 +44,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
             takes_slots: true,
             withholds_slots: false,
             has_named_shard: false,
+            keeps_safe_slots: None,
             link_to: None,
             link_from: None,
         }
@@ -59,6 +60,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
         migrating: Arc::default(),
         importing: Arc::default(),
         current_epoch: u64::from(node_count),
+        last_ratification: 0,
         last_vote_epoch: 0,
         size: node_count as usize,
         messages_sent: Default::default(),

@@ -47,7 +47,7 @@ pub struct Members {
     pub previous: Vec<Member>,
     /// Members acknowledge only what they have synced.
     pub needs_disk: bool,
-    /// The slots that move key by key. Only the cluster reads these words.
+    /// The slots that move key by key, and then the safe slots. Only the cluster reads these words.
     pub open_slots: Vec<String>,
 }
 

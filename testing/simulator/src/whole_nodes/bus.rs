@@ -221,7 +221,11 @@ impl Bus {
             Output::CommandReply { ticket, result } => {
                 self.notify_executor(network, BusEvent::Reply(ticket, result));
             }
-            Output::Log { text, .. } => journal.record_line(network.now_us(), self.node, &text),
+            Output::Log { text, .. } => {
+                journal
+                    .count("deputies", u64::from(text.starts_with("The members have elected this deputy")));
+                journal.record_line(network.now_us(), self.node, &text);
+            }
             Output::Fatal { text } => journal.fail(format!("n{} ends: {text}", self.node)),
         }
     }

@@ -22,6 +22,7 @@ const NUMBERS: &[&str] = &[
     "episodes",
     "episodes with takeovers",
     "promotions",
+    "deputies",
     "restarts",
     "full syncs",
     "atomic migrations",
@@ -43,12 +44,13 @@ const NUMBERS_OF_HEALING: &[&str] =
     &["foundings", "steps", "changes of the goal", "destroyed nodes", "lost zones"];
 
 /// Beginnings of log lines of a node, and the numbers that count them.
-const COUNTED_LINES: [(&str, &str); 7] = [
+const COUNTED_LINES: [(&str, &str); 8] = [
     ("All nodes have pledged", "foundings"),
     ("Ordering a step", "steps"),
     ("This node has been replaced", "handed slots"),
     ("Taking the slots that the replaced", "inherited slots"),
     ("Failover election won", "promotions"),
+    ("The members have elected this deputy", "deputies"),
     ("+promoted-slave", "promotions"),
     ("Full resync from master", "full syncs"),
 ];

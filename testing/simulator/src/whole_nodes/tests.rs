@@ -2,6 +2,7 @@
 
 use super::clients::TIMEOUT_US;
 use super::history::{Outcome, Promise};
+use super::operator::OUTAGE_MAX_US;
 use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who};
 use super::sabotage::Sabotage;
 use super::world::World;
@@ -100,6 +101,17 @@ fn the_same_seed_gives_the_same_events() {
 #[test]
 fn a_durable_cluster_is_linearizable() {
     check_durable_seeds(Simulation::WholeNodes);
+}
+
+#[test]
+fn durable_shards_serve_without_most_primaries() {
+    for shards in [1, 3] {
+        let nodes = (0..shards).map(|shard| Who { shard, rank: 0 }).collect();
+        let mut plan = plan_with(Step::Fault { fault: Fault::PowerCut, nodes, for_us: OUTAGE_MAX_US });
+        plan.episodes[0].steps.push((1_000_000, Step::ExpectService));
+        plan.settings = Settings { durability: Durability::Disk, shards, replicas: 2, ..plan.settings };
+        check_passes(&plan);
+    }
 }
 
 #[test]

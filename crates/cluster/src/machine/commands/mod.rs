@@ -192,6 +192,7 @@ impl ClusterMachine {
             self.remove_node(key);
         }
         self.state.me_mut().flags.clear(NodeFlags::MIGRATE_TO);
+        self.state.me_mut().is_provisional = false;
         if kind == ResetKind::Hard {
             self.state.reset_epochs();
             self.state.log(LogLevel::Warning, "configEpoch set to 0 via CLUSTER RESET HARD");

@@ -115,6 +115,10 @@ impl ClusterMachine {
             "Slots are no longer owned by myself",
         )?;
         self.check_is_staying()?;
+        refuse_if(
+            self.state.me().is_provisional,
+            "Not all shards have ratified this primary. Try again later.",
+        )?;
         self.state.change_slots(|table, nodes| table.grant(nodes, slots.to_set()));
         self.state.changed();
         Ok(())

@@ -13,6 +13,7 @@ use shoal_cluster::slot_migration::{
 };
 use shoal_cluster::view::{NodeFacts, NodeKey, ViewRole};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
+use shoal_cluster::{SafeSlots, SlotSet};
 use shoal_config::{Config, Durability};
 use shoal_protocol::value::{Decoder, Value};
 use shoal_server_core::{Close, Handle};
@@ -152,8 +153,8 @@ impl ExportJob {
         [self.machine.next_deadline(), self.slowed_until].into_iter().flatten().min()
     }
 
-    pub fn take_command(&mut self) -> Option<ClusterCommand> {
-        std::mem::take(&mut self.wants_grant)
+    pub fn take_command(&mut self, may_grant: impl Fn(&SlotSet) -> bool) -> Option<ClusterCommand> {
+        (self.wants_grant && may_grant(&self.facts.set) && std::mem::take(&mut self.wants_grant))
             .then(|| ClusterCommand::GrantSlots { slots: self.facts.slots.clone() })
     }
 
@@ -454,9 +455,9 @@ pub(super) fn login(config: &Config) -> Vec<Vec<u8>> {
 }
 
 /// Converts the answer of the cluster state machine to a grant.
-pub(super) fn input_after_grant(result: CommandResult) -> ExportInput {
+pub(super) fn input_after_grant(result: CommandResult, safe: &SafeSlots) -> ExportInput {
     match result.map(|reply| reply.number()) {
-        Ok(Some(config_epoch)) => ExportInput::GrantMade { config_epoch },
+        Ok(Some(epoch)) => ExportInput::GrantMade { config_epoch: safe.epoch_to_exceed(epoch) },
         Ok(None) => ExportInput::NotGranted(NO_EPOCH.to_owned()),
         Err(reason) => ExportInput::NotGranted(reason.into_owned()),
     }

@@ -40,7 +40,7 @@ use import::ImportJob;
 use invitations::Invitations;
 use key_deletion::{Drops, invalidate_slots};
 use shoal_cluster::slot_migration::{ExportInput, ImportInput, JobName, Outcome};
-use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeId, SlotRanges, SlotSet};
+use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeId, SafeSlots, SlotRanges, SlotSet};
 use shoal_config::Durability;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_server_core::{ClientKind, Close, Handle, Identity, Session};
@@ -69,6 +69,7 @@ pub(crate) struct Migrations {
     spared: Spared,
     /// [`Migrations::tick`] must run soon.
     is_urgent: bool,
+    has_new_export: bool,
 }
 
 impl Migrations {
@@ -134,6 +135,18 @@ impl Migrations {
 
     pub fn is_exporting(&self, slot: u16) -> bool {
         self.exports.iter().any(|job| job.facts().set.contains(slot))
+    }
+
+    /// The slots that this node may grant, or has granted without a known result.
+    pub fn leaving_slots(&self) -> SlotSet {
+        let reclaiming = self.reclaiming.iter().flat_map(SlotRanges::iter).collect();
+        self.exports.iter().fold(reclaiming, |slots: SlotSet, job| slots.union(&job.facts().set))
+    }
+
+    /// Whether an export has begun since the last call.
+    #[inline]
+    pub(super) fn take_new_export(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_export)
     }
 
     pub fn is_importing(&self, slot: u16) -> bool {
@@ -248,6 +261,7 @@ impl Migrations {
         target: NodeId,
     ) {
         self.exports.push(ExportJob::begin(below, view, name, slots, target));
+        self.has_new_export = true;
         self.refresh(below);
     }
 
@@ -414,9 +428,14 @@ impl Migrations {
 
     /// The next command that a job has for the cluster state machine. Its result goes to [`Migrations::command_ended`].
     #[inline]
-    pub(super) fn take_command(&mut self) -> Option<(JobKey, ClusterCommand)> {
-        let of_export =
-            self.exports.iter_mut().find_map(|job| Some(((job.facts().name, false), job.take_command()?)));
+    pub(super) fn take_command(
+        &mut self,
+        may_grant: impl Fn(&SlotSet) -> bool,
+    ) -> Option<(JobKey, ClusterCommand)> {
+        let of_export = self
+            .exports
+            .iter_mut()
+            .find_map(|job| Some(((job.facts().name, false), job.take_command(&may_grant)?)));
         of_export.or_else(|| {
             self.imports.iter_mut().find_map(|job| Some(((job.facts().name, true), job.take_command()?)))
         })
@@ -427,6 +446,7 @@ impl Migrations {
         below: &mut Below<'_>,
         (name, is_import): JobKey,
         result: CommandResult,
+        safe: &SafeSlots,
     ) {
         if is_import {
             self.each_import(
@@ -435,7 +455,7 @@ impl Migrations {
                 |job, below, drops| job.claimed(below, drops, &result),
             );
         } else {
-            self.export_input(below, |job| job.facts().name == name, &input_after_grant(result));
+            self.export_input(below, |job| job.facts().name == name, &input_after_grant(result, safe));
         }
     }
 
@@ -513,7 +533,8 @@ impl Migrations {
     }
 
     /// Hides the keys of foreign slots after the shard has elected this node, and deletes them when their owner is certain.
-    pub(super) fn spare_keys_of_others(&mut self, below: &mut Below<'_>) {
+    /// The moves of the `open` slots are about to continue.
+    pub(super) fn spare_keys_of_others(&mut self, below: &mut Below<'_>, open: &SlotSet) {
         let Some(view) = below.view() else { return };
         let has_keys = |slot| below.dataset.keys().slot_len(slot) > 0 || self.is_importing(slot);
         let slots = (0..SLOT_COUNT)
@@ -521,7 +542,7 @@ impl Migrations {
         let slots = slots.filter(|slot| {
             self.imports.iter().all(|job| job.is_elsewhere() || !job.facts().set.contains(*slot))
         });
-        self.spared = Spared::new(below, slots.collect());
+        self.spared = Spared::new(below, slots.filter(|slot| !open.contains(*slot)).collect());
         self.hide_slots(below);
     }
 

@@ -4,6 +4,7 @@ use super::held::{HELD_MAX_BYTES, HeldReplies, Need};
 use super::peers::{BEAT_MS, Peers};
 use super::{Own, PATIENCE_MS};
 use crate::base::{Below, Event, Gate, Hold};
+use shoal_cluster::SafeSlots;
 use shoal_config::Durability;
 use shoal_replication::quorum::{Facts, Lead, Leader, MemberId, Members, Notice, Others, Rule, Wishes};
 use shoal_state_machine::Monotonic;
@@ -16,7 +17,7 @@ const STALL_MS: u64 = 500;
 const REPEAT_MAX_MS: u64 = 60_000;
 
 #[derive(Debug)]
-pub(super) struct Leading {
+pub(crate) struct Leading {
     leader: Leader,
     held: HeldReplies,
     began_at: Monotonic,
@@ -28,16 +29,22 @@ pub(super) struct Leading {
     progress_at: Monotonic,
     /// Waits count only from this time, because members could not answer before it.
     excused_until: Monotonic,
-    /// A majority has the open slots.
+    /// A majority has the open and the safe slots.
     has_slots: bool,
     /// The open slots of the last leader, until the cluster has taken them.
     inherited_slots: Option<Vec<String>>,
+    /// The safe slots that the members should have, and their word. It is the last one among the open slots.
+    safe_slots: Option<(SafeSlots, String)>,
     /// The view of the cluster and the time at the last revision of the members.
     revised: (u64, Monotonic),
 }
 
 impl Leading {
-    pub fn new(leader: Leader, now: Monotonic, inherited_slots: Option<Vec<String>>) -> Self {
+    pub fn new(leader: Leader, now: Monotonic, mut inherited_slots: Option<Vec<String>>) -> Self {
+        let safe_slots = inherited_slots.as_mut().and_then(|words| {
+            let safe = SafeSlots::parse(words.last()?)?;
+            Some((safe, words.pop()?))
+        });
         let (held, revised) = (HeldReplies::default(), (0, now));
         Self {
             leader,
@@ -50,6 +57,7 @@ impl Leading {
             progress_at: now,
             has_slots: true,
             inherited_slots,
+            safe_slots,
             revised,
         }
     }
@@ -80,13 +88,45 @@ impl Leading {
         self.inherited_slots.take().unwrap_or_default()
     }
 
+    pub fn inherited_slots(&self) -> &[String] {
+        self.inherited_slots.as_deref().unwrap_or_default()
+    }
+
+    /// Whether the cluster has taken the open slots of the last leader. A deputy's has not.
+    pub fn has_passed_slots(&self) -> bool {
+        self.inherited_slots.is_none()
+    }
+
+    pub fn safe_slots(&self) -> Option<&SafeSlots> {
+        self.safe_slots.as_ref().map(|(safe, _)| safe)
+    }
+
+    /// Holds all replies until a majority has saved these slots.
+    pub fn set_safe_slots(&mut self, safe: Option<SafeSlots>) {
+        if safe.as_ref() != self.safe_slots() {
+            self.safe_slots = safe.map(|safe| (safe.clone(), safe.to_string()));
+            self.has_slots = false;
+            self.revised.1 = Monotonic(0);
+        }
+    }
+
+    /// Whether a majority has saved the open and the safe slots in this epoch.
+    pub fn has_saved_slots(&self) -> bool {
+        self.has_slots && self.has_majority
+    }
+
+    /// Whether no other leader can have confirmed a write until now.
+    pub fn has_lease(&self, now: Monotonic) -> bool {
+        now < self.leader.lease_until()
+    }
+
     /// Continues with the only member of a new shard. Held replies are confirmed there.
     pub fn continue_with(&mut self, leader: Leader) {
         self.leader = leader;
     }
 
     /// Runs at the end of each turn, before output is sent. Its commands have ended at `ran_at`.
-    pub fn advance(
+    pub(super) fn advance(
         &mut self,
         below: &mut Below<'_>,
         own: &mut Own,
@@ -96,7 +136,8 @@ impl Leading {
     ) {
         let is_revised = self.revise(below, own, peers, facts);
         let confirmed = self.confirmed();
-        self.has_slots = self.leader.observe(&own.seat, facts, peers.reports());
+        let had_saved_slots = self.has_saved_slots();
+        self.has_slots = self.leader.observe(&own.seat, facts, peers.reports()) && self.is_accepted(own);
         if below.is_cluster() && confirmed != self.confirmed() {
             below.raise(Event::Acknowledged);
         }
@@ -144,6 +185,9 @@ impl Leading {
             };
             self.set_gate(below, members, is_in_step, facts.now);
         }
+        if below.is_cluster() && !had_saved_slots && self.has_saved_slots() {
+            below.raise(Event::SlotsSaved);
+        }
     }
 
     /// Lets all output leave, because the promise ends.
@@ -159,6 +203,12 @@ impl Leading {
         let now = below.host.now().monotonic;
         self.sort_output(below, now, now);
         below.stats.unknown_outcomes += self.held.give_up(below, |_| true);
+    }
+
+    /// Whether the own file has the safe slots.
+    fn is_accepted(&self, own: &Own) -> bool {
+        let saved = own.seat.members().and_then(|members| members.open_slots.last());
+        self.safe_slots.as_ref().is_none_or(|(_, word)| saved == Some(word))
     }
 
     /// Members cannot answer while this node stands still. After a slow write, they need about as long for it.
@@ -191,13 +241,13 @@ impl Leading {
             return false;
         }
         self.revised = (version, facts.now);
+        let of_view = || below.view().map(|view| view.open_slots()).unwrap_or_default();
+        let mut open_slots = self.inherited_slots.clone().unwrap_or_else(of_view);
+        open_slots.extend(self.safe_slots.as_ref().map(|(_, word)| word.clone()));
         let wishes = Wishes {
             name: peers.own_name(below),
             needs_disk: below.core.config.durability == Durability::Disk,
-            open_slots: self
-                .inherited_slots
-                .clone()
-                .unwrap_or_else(|| below.view().map(|view| view.open_slots()).unwrap_or_default()),
+            open_slots,
             is_settled: facts.now.ms_since(self.began_at) >= PATIENCE_MS,
         };
         let before = own.describe_members();
@@ -231,7 +281,7 @@ impl Leading {
             below.notice("A majority of the members is in step.");
         }
         // Without its open slots, this node would answer for keys that have moved.
-        if self.inherited_slots.as_ref().is_some_and(|slots| !slots.is_empty()) {
+        if self.inherited_slots.as_ref().is_some_and(|slots| !slots.is_empty() || self.safe_slots.is_some()) {
             return below.set_gate(Some(Gate::WAIT));
         }
         let unconfirmed_bytes =

@@ -21,6 +21,7 @@ mod peers;
 mod reads;
 mod uplink;
 
+pub(crate) use leading::Leading;
 pub(crate) use own::record_damage;
 
 use super::primary::Primary;
@@ -30,11 +31,11 @@ use crate::persistence::Aof;
 use campaign::{Campaign, Founding};
 use file::MembersFile;
 use following::Following;
-use leading::Leading;
 use own::Own;
 use peers::Peers;
 use reads::Safe;
 use shoal_cluster::coordination::Standing;
+use shoal_cluster::{SafeSlots, SafeSlotsStatus};
 use shoal_config::{Config, Durability};
 use shoal_replication::quorum::{Facts, Leader, Members, Notice, Report, Rule, Seat};
 use shoal_server_core::{Handle, Identity, Session};
@@ -223,6 +224,17 @@ impl Quorum {
     /// The slots that moved key by key under the last leader. Call it once after an election.
     pub fn take_inherited_slots(&mut self) -> Vec<String> {
         if let Role::Leader(leading) = &mut self.role { leading.take_inherited_slots() } else { Vec::new() }
+    }
+
+    /// Describes the safe slots in the file of this member. `None` unless its shard can elect alone.
+    pub fn safe_slots_status(&self) -> Option<SafeSlotsStatus> {
+        let safe = SafeSlots::parse(self.own.as_ref()?.seat.members()?.open_slots.last()?)?;
+        let is_saved = self.leading().is_some_and(Leading::has_saved_slots);
+        Some(SafeSlotsStatus {
+            is_empty: safe.slots.is_empty(),
+            reserved_epoch: safe.reserved_epoch,
+            is_saved,
+        })
     }
 
     /// The time at which [`Quorum::advance`] must run, beside the regular ticks.
@@ -478,8 +490,12 @@ impl Quorum {
         info::write(below, self, text);
     }
 
-    fn leading(&self) -> Option<&Leading> {
+    pub fn leading(&self) -> Option<&Leading> {
         if let Role::Leader(leading) = &self.role { Some(leading) } else { None }
+    }
+
+    pub fn leading_mut(&mut self) -> Option<&mut Leading> {
+        if let Role::Leader(leading) = &mut self.role { Some(leading) } else { None }
     }
 
     fn uplink(&mut self) -> Option<&mut uplink::Uplink> {

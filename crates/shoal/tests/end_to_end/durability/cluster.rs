@@ -1,7 +1,7 @@
 //! `durability` in a cluster.
 
 use super::{REFUSED, insist, lock_replicas_out, wait_for_members};
-use crate::support::{Cluster, Kind, LATER, wait_for};
+use crate::support::{Cluster, Kind, LATER, Server, wait_for};
 use shoal_harness::cluster::{key_of, share};
 
 /// Starts three shards. The nodes 3, 6, … follow node 0.
@@ -166,6 +166,58 @@ fn a_primary_without_slots_loses_its_members_and_takes_slots_again() {
     wait_for_members(&cluster.nodes[0], 1);
     move_slots(&cluster, 1, 0, &share(0, 3));
     assert_eq!(insist(&cluster.nodes[0], &["INCR", &key]), "2");
+}
+
+#[test]
+fn the_only_shard_fails_over_again_and_again() {
+    let setup = Cluster::setup(Kind::Shoal).conf("durability disk");
+    let mut cluster = Cluster::start(vec![setup; 3]);
+    cluster.join(1);
+    let mut primary = 0;
+    for count in ["1", "2"] {
+        wait_for_members(&cluster.nodes[primary], 3);
+        assert_eq!(insist(&cluster.nodes[primary], &["INCR", "key"]), count);
+        cluster.nodes[primary].kill();
+        let successor = wait_for_value(&cluster, "key", count);
+        cluster.nodes[primary].start();
+        primary = successor;
+    }
+}
+
+#[test]
+fn shards_fail_over_without_most_primaries_and_then_move_slots() {
+    let mut cluster = cluster(3);
+    let keys = [0, 1].map(|shard| key_of(shard, 3, 0));
+    for (primary, key) in cluster.nodes.iter().zip(&keys) {
+        assert_eq!(insist(primary, &["INCR", key]), "1");
+    }
+    cluster.nodes[..2].iter_mut().for_each(Server::kill);
+    let successors = keys.each_ref().map(|key| wait_for_value(&cluster, key, "1"));
+    move_slots(&cluster, successors[0], successors[1], &share(0, 3));
+    assert_eq!(insist(&cluster.nodes[successors[1]], &["INCR", &keys[0]]), "2");
+    cluster.nodes[1].start();
+    wait_for_members(&cluster.nodes[successors[1]], 3);
+}
+
+#[test]
+fn a_shard_fails_over_although_all_other_shards_are_lost() {
+    let (mut cluster, key) = (cluster(3), key_of(0, 3, 0));
+    for node in &cluster.nodes {
+        assert_eq!(node.call(&["CONFIG", "SET", "cluster-require-full-coverage", "no"]), "OK");
+    }
+    assert_eq!(insist(&cluster.nodes[0], &["INCR", &key]), "1");
+    for lost in [0, 1, 2, 4, 5, 7, 8] {
+        cluster.nodes[lost].kill();
+    }
+    let successor = wait_for_value(&cluster, &key, "1");
+    assert_eq!(insist(&cluster.nodes[successor], &["INCR", &key]), "2");
+}
+
+/// Returns the node that serves the key with this value.
+fn wait_for_value(cluster: &Cluster, key: &str, value: &str) -> usize {
+    wait_for("a successor", LATER, || {
+        cluster.running().find(|&node| cluster.nodes[node].call(&["GET", key]) == value)
+    })
 }
 
 /// Repeats the command until the node knows that the other one is a primary.

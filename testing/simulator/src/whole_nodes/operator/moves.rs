@@ -92,6 +92,9 @@ impl Operator {
         let [source, target] = &sides;
         let line = format!("CLUSTER SETSLOT {slot} NODE {}", target.id);
         if !target.view.owns(slot) {
+            if source.view.rivals().any(|node| node.slots.contains(slot)) {
+                return Err(format!("n{} has not inherited slot {slot} yet", source.node));
+            }
             if source.view.owns(slot) {
                 self.send_keys(cluster, slot, &sides, usize::MAX)?;
             }

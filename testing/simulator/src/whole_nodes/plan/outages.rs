@@ -6,6 +6,7 @@ use crate::whole_nodes::operator::OUTAGE_MAX_US;
 
 /// The time after which a fault has shown its effect.
 const NOTICED_US: u64 = 1_500_000;
+const PARTIAL_COVERAGE: (&str, &str) = ("cluster-require-full-coverage", "no");
 
 impl Dice<'_> {
     /// One node has a fault that lasts longer than its shard may stay unavailable.
@@ -34,6 +35,47 @@ impl Dice<'_> {
         };
         steps.push((50_000, Step::Fault { fault, nodes, for_us: OUTAGE_MAX_US }));
         steps
+    }
+
+    /// Most primaries fail at once, as on one machine. The members of each shard must elect alone.
+    pub(super) fn outage_of_primaries(&mut self) -> Steps {
+        let mut nodes = self.most_primaries();
+        if self.settings.directives.contains(&PARTIAL_COVERAGE)
+            && self.other != self.shard
+            && self.rng.chance(1, 2)
+        {
+            nodes.extend((1..self.sizes[self.other]).map(|rank| Who { shard: self.other, rank }));
+        }
+        let fault = match self.rng.index(4) {
+            0 if self.settings.durability == Durability::Disk => Fault::PowerCut,
+            1 => Fault::Pause,
+            _ => Fault::CutOff { clients: 1 },
+        };
+        vec![(50_000, Step::Fault { fault, nodes, for_us: OUTAGE_MAX_US }), (NOTICED_US, Step::ExpectService)]
+    }
+
+    /// Most primaries fail, perhaps while a slot moves. They return at different times.
+    pub(super) fn replaced_primaries(&mut self) -> Steps {
+        let at_us = 30_000 + self.rng.below(120_000);
+        let cut_off = Fault::CutOff { clients: 2 };
+        let nodes = self.most_primaries();
+        if self.rng.chance(1, 3) {
+            let for_us = FAILOVER_US + self.duration_us();
+            return vec![(at_us, Step::Fault { fault: cut_off, nodes, for_us })];
+        }
+        let step = |who| {
+            let fault = pick(self.rng, &[Fault::Kill, Fault::PowerCut, Fault::Pause, cut_off]);
+            let for_us = NOTICED_US + self.duration_us();
+            (at_us + self.rng.below(10_000), Step::Fault { fault, nodes: vec![who], for_us })
+        };
+        nodes.into_iter().map(step).collect()
+    }
+
+    fn most_primaries(&mut self) -> Vec<Who> {
+        let takes_all = self.rng.chance(1, 3);
+        let shards =
+            (0..self.settings.shards).filter(|shard| takes_all || [self.shard, self.other].contains(shard));
+        shards.map(|shard| Who { shard, rank: 0 }).collect()
     }
 
     /// A primary returns without keys, long before its replicas.

@@ -66,14 +66,17 @@ impl Dice<'_> {
     }
 
     fn durable_steps(&mut self) -> Steps {
-        let mut steps = match self.rng.index(13) {
+        let is_cluster = self.settings.topology == Topology::Cluster;
+        let mut steps = match self.rng.index(if is_cluster { 17 } else { 13 }) {
             0 | 1 => self.replaced_primary(),
             2 => self.one_way_partition(),
             3 => self.preferred_replica_lags(),
             4 => vec![(50_000, self.failover()), (50_000 + self.duration_us() / 4, self.failover())],
             5 | 6 => self.change_of_members(),
             7 | 8 if self.sizes[self.shard] > 2 => return self.outage(),
-            9 if self.settings.topology == Topology::Cluster => return self.failover_of_open_slot(),
+            9 if is_cluster => return self.failover_of_open_slot(),
+            13 if self.sizes.iter().all(|size| *size > 2) => return self.outage_of_primaries(),
+            13..=16 => self.replaced_primaries(),
             _ => Vec::new(),
         };
         let counts: &[usize] = if steps.is_empty() { &[1, 2, 3, 4] } else { &[0, 0, 1, 2] };
@@ -87,7 +90,7 @@ impl Dice<'_> {
                 steps.pop();
             }
         }
-        let moves_slot = self.settings.topology == Topology::Cluster && self.rng.chance(2, 5);
+        let moves_slot = is_cluster && self.rng.chance(2, 5);
         let order = match self.rng.index(8) {
             0 | 1 => Some(self.failover()),
             2 => Some(Step::Command(self.anyone(), pick(self.rng, &["BGSAVE", "BGREWRITEAOF"]))),

@@ -1,0 +1,162 @@
+//! Lets the members of a durable shard replace their primary when most primaries cannot vote.
+//!
+//! ```text
+//!  replicas want relief ─▶ they follow one deputy ─▶ the members elect it ─▶ provisional primary
+//! ```
+//!
+//! Until the election, only the executors change their roles. The tables and the messages stay those of
+//! replicas. So an attempt claims nothing, and a failure or a restart leaves no trace. The elected deputy
+//! claims the [safe slots](crate::safe_slots) with the epoch that its members have saved.
+//! [`super::ratification`] follows.
+
+use super::effects::Effect;
+use super::links;
+use super::slots::{SHARD_IS_EMPTY, decide_to_follow};
+use super::state::State;
+use crate::tables::Node;
+use crate::view::NodeKey;
+use crate::{LogLevel, NodeStatus, SafeSlots, SlotSet};
+use shoal_state_machine::Monotonic;
+use std::cmp::Reverse;
+
+/// The delay for each replica that comes first. That replica may be unable to stand.
+const RANK_DELAY_MS: u64 = 1000;
+/// An attempt ends after this time without members, or as a leader without safe slots. The deputy then rests
+/// as long.
+const ATTEMPT_MS: u64 = 2000;
+
+/// See the module's comment.
+#[derive(Debug, Default)]
+pub(super) struct Deputy {
+    /// The time since which this replica could have stood.
+    ready_since: Option<Monotonic>,
+    /// The last time at which the attempt of this node made progress, or ended.
+    progress_at: Option<Monotonic>,
+}
+
+/// The wishes of the replicas for another primary. See [`super::relief`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wish {
+    None,
+    Own,
+    OfMajority,
+}
+
+impl Deputy {
+    /// Begins, continues or ends an attempt of this node, or follows that of another replica.
+    pub fn review(&mut self, state: &mut State, status: &NodeStatus, wish: Wish) -> Vec<Effect> {
+        if !state.is_self_electing() && state.deputy().is_none() {
+            return Vec::new();
+        }
+        if let Some(successor) = successor(state) {
+            return Vec::from_iter(decide_to_follow(state, SHARD_IS_EMPTY, successor));
+        }
+        let Some(primary) = state.my_primary() else { return Vec::new() };
+        let (myself, before) = (state.myself(), state.deputy());
+        let is_standing = |(key, node): &(NodeKey, &Node)| match *key == myself {
+            true => before == Some(myself),
+            false => node.is_provisional && node.is_up() && (before.is_some() || wish != Wish::None),
+        };
+        let standing = state.nodes().replicas_of(primary).filter(is_standing);
+        let first = standing.min_by_key(|(_, node)| node.id).map(|(key, _)| key);
+        let deputy = match first {
+            Some(key) if key == myself => self.continues(state, status).then_some(myself),
+            Some(other) => Some(other),
+            None => self.begins(state, status, wish).then_some(myself),
+        };
+        if deputy != before {
+            self.ready_since = None;
+            state.set_deputy(deputy);
+            state.log(LogLevel::Warning, describe(state, deputy));
+        }
+        // A message on the other link can overtake the first one.
+        let is_news = [before, deputy].contains(&Some(myself));
+        if is_news { links::to_siblings(state).into_iter().map(Effect::Pong).collect() } else { Vec::new() }
+    }
+
+    fn begins(&mut self, state: &State, status: &NodeStatus, wish: Wish) -> bool {
+        let is_ready = wish == Wish::OfMajority
+            && status.follows_member
+            && state.config().stands_by_itself()
+            && !state.is_silent()
+            && replaces_primaries(state)
+            && self.progress_at.is_none_or(|at| state.ms_since(at) >= ATTEMPT_MS);
+        self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(state.now()));
+        let is_due = self
+            .ready_since
+            .is_some_and(|since| state.ms_since(since) >= rank(state, status) * RANK_DELAY_MS);
+        if is_due {
+            self.progress_at = Some(state.now());
+        }
+        is_due
+    }
+
+    /// A copy of newer data can take any time.
+    fn continues(&mut self, state: &State, status: &NodeStatus) -> bool {
+        let is_stuck = status.is_unable || status.safe_slots.is_none();
+        let is_over = is_stuck && state.ms_since(self.progress_at) >= ATTEMPT_MS;
+        if !is_stuck || is_over {
+            self.progress_at = Some(state.now());
+        }
+        !is_over
+    }
+}
+
+/// Whether the members must elect alone, because too few primaries can vote.
+pub(super) fn replaces_primaries(state: &State) -> bool {
+    let voters = || state.nodes().voters().map(|(_, node)| node);
+    let can_vote = |node: &&Node| node.is_up() && !node.is_provisional && !node.wants_relief;
+    state.is_self_electing()
+        && voters().filter(can_vote).count() < state.nodes().quorum()
+        && voters().all(|node| node.keeps_safe_slots != Some(false))
+}
+
+/// Returns the slots that the elected deputy claims. `None` if the attempt is over, or its epoch is too old.
+pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<SlotSet> {
+    let primary = state.my_primary_node().filter(|_| state.deputy() == Some(state.myself()))?;
+    if safe.reserved_epoch <= primary.config_epoch.max(state.me().config_epoch) {
+        state.set_deputy(None);
+        return None;
+    }
+    // An operator may have given slots to another shard while this one was away.
+    let is_lost = |slot: u16| {
+        let claim = state.slots().claim(state.nodes(), slot);
+        claim.is_some_and(|(owner, epoch)| !state.is_of_my_shard(owner) && epoch > safe.claimed_in)
+    };
+    Some(safe.for_deputy(primary.slots()).iter().filter(|&slot| !is_lost(slot)).collect())
+}
+
+/// Returns a newer primary of this shard that no loss of slots leads to. A deputy can leave slots with the
+/// old primary, and can have none itself.
+fn successor(state: &State) -> Option<NodeKey> {
+    let head = state.node(state.nodes().my_shard()).filter(|_| !state.me().has_slots())?;
+    let is_newer = |(_, node): &(NodeKey, &Node)| {
+        node.is_primary()
+            && node.shard_id == head.shard_id
+            && node.config_epoch > head.config_epoch
+            && (node.is_provisional || node.has_slots() && !head.has_slots())
+    };
+    state.nodes().iter().filter(is_newer).max_by_key(|(_, node)| node.config_epoch).map(|(key, _)| key)
+}
+
+/// The number of agreeing replicas that come before this one.
+fn rank(state: &State, status: &NodeStatus) -> u64 {
+    let own = (Reverse(status.replication_offset), state.config().replica_priority, state.me().id);
+    let is_before = |node: &Node| (Reverse(node.replication_offset), node.replica_priority, node.id) < own;
+    let siblings = state.nodes().replicas_of(state.nodes().my_shard()).map(|(_, node)| node);
+    siblings
+        .filter(|node| node.wants_relief && node.is_up() && node.may_take_over() && is_before(node))
+        .count() as u64
+}
+
+fn describe(state: &State, deputy: Option<NodeKey>) -> String {
+    match deputy.and_then(|key| state.node(key)) {
+        None => "The members have elected no deputy. This replica returns to its primary.".to_owned(),
+        Some(node) if node.is_peer() => {
+            format!("Most primaries cannot vote. Voting for the deputy {}.", node.id)
+        }
+        Some(_) => {
+            "Most primaries cannot vote. This replica asks the members of its shard instead.".to_owned()
+        }
+    }
+}

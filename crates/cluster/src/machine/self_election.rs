@@ -1,0 +1,73 @@
+//! Connects [`super::deputy`] and [`super::ratification`] to the other parts.
+
+use super::effects::{Action, Effect};
+use super::{ClusterMachine, deputy, epochs, ratification, slots};
+use crate::messages::{Extensions, Header};
+use crate::view::NodeKey;
+use crate::{LogLevel, SafeSlots};
+use shoal_replication::quorum::Rule;
+
+impl ClusterMachine {
+    pub(super) fn review_deputy(&mut self) {
+        let wish = self.election.wish(&self.state, self.health.status());
+        let effects = self.deputy.review(&mut self.state, self.health.status(), wish);
+        self.carry_out(effects);
+    }
+
+    pub(super) fn review_ratification(&mut self) {
+        // The voters compare the announced claim.
+        if self.announcements.is_current() {
+            let has_outdated_claim = self.slot_claims.needs_ratification(&self.state);
+            let requests = self.ratification.cron(&mut self.state, &mut self.rng, has_outdated_claim);
+            self.carry_out(requests);
+        }
+    }
+
+    pub(super) fn learn_about_deputies(&mut self, sender: NodeKey, header: &Header, extensions: &Extensions) {
+        let (state, status) = (&mut self.state, self.health.status());
+        state.record_ratification(extensions.last_ratification);
+        if let Some(request) = &extensions.ratification {
+            let is_leader = self.election.is_leader(state, status) && self.announcements.is_current();
+            let update = ratification::on_request(state, sender, header, request, status, is_leader);
+            self.carry_out(update);
+        }
+        if extensions.is_provisional && self.state.is_of_my_shard(sender) && self.state.deputy().is_none() {
+            self.review_deputy();
+        }
+    }
+
+    /// Whether a config epoch without votes would apply only to slots that this shard certainly owns.
+    pub(super) fn may_take_epoch_alone(&self) -> bool {
+        let state = &self.state;
+        let is_certain =
+            self.election.is_leader(state, self.health.status()) && !self.slot_claims.is_confirming(state);
+        !state.me().is_provisional && (is_certain || !state.is_self_electing())
+    }
+
+    /// An elected primary lacks the votes of its predecessor, which may contest an unconfirmed claim.
+    pub(super) fn outdate_open_claims(&mut self) {
+        if self.state.is_self_electing() && Rule::RenewClaims.applies() {
+            self.state.record_ratification(self.state.me().config_epoch);
+        }
+    }
+
+    /// Makes this deputy a provisional primary.
+    pub(super) fn promote_deputy(&mut self, safe: &SafeSlots) {
+        let state = &mut self.state;
+        let Some(claimed) = deputy::slots_to_claim(state, safe) else { return };
+        let text = "The members have elected this deputy. It serves the safe slots of its shard. It gives no votes and \
+                    moves no slots until every other shard has a leader that ratifies it.";
+        state.log(LogLevel::Warning, text);
+        epochs::set_config_epoch(state, safe.reserved_epoch);
+        slots::set_as_primary(state, state.myself());
+        state.me_mut().is_provisional = true;
+        state.change_slots(|table, nodes| table.inherit_slots(nodes, &claimed));
+        self.election.record_promotion(None);
+        self.health.record_election_won(state);
+        self.health.record_promotion(state);
+        state.when_safe(Action::BroadcastPong);
+        // The suspicions of this node count from now on.
+        let suspected = state.nodes().suspected().to_vec();
+        self.carry_out(suspected.into_iter().map(Effect::Suspect));
+    }
+}
