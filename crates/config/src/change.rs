@@ -137,6 +137,14 @@ impl Config {
     pub(crate) fn keep_in_range(&mut self) {
         self.appendonly |= self.durability == crate::Durability::Disk;
         self.hz = self.hz.clamp(HZ_BOUNDS.0, HZ_BOUNDS.1);
+        self.follow_memory(self.available_memory_bytes);
+    }
+
+    /// Sets the memory of which `maxmemory` can be a percentage.
+    pub fn follow_memory(&mut self, available_bytes: u64) {
+        self.available_memory_bytes = available_bytes;
+        let own_bytes = available_bytes / u64::from(self.maxmemory_servers.max(1));
+        self.maxmemory_bytes = self.maxmemory.bytes(own_bytes);
     }
 
     /// Finds the directive with this name, if CONFIG SET may change it. Also returns the name or alias that matched.
@@ -214,6 +222,8 @@ mod tests {
             (&["maxmemory", "1gb"], "maxmemory 1073741824"),
             (&["MAXMEMORY", "12k"], "maxmemory 12000"),
             (&["maxmemory", "-1"], "'maxmemory') - argument must be a memory value"),
+            (&["maxmemory", "75%"], "maxmemory 75%"),
+            (&["maxmemory", "101%"], "'maxmemory') - percentage argument must be less or equal to 100"),
             (&["maxmemory-clients", "5%"], "maxmemory-clients 5%"),
             (
                 &["maxmemory-clients", "101%"],

@@ -373,22 +373,22 @@ impl Value for KeyspaceEvents {
     }
 }
 
-/// An amount of memory, in bytes or in percent of `maxmemory`.
+/// An amount of memory, in bytes or in percent of a larger amount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemoryLimit {
     /// The limit in bytes. 0 means no limit.
     Bytes(u64),
-    /// Percent of maxmemory, 1 to 100.
+    /// 1 to 100.
     Percent(u8),
 }
 
 impl MemoryLimit {
     /// The limit in bytes. 0 means no limit.
-    pub const fn bytes(self, maxmemory_bytes: u64) -> u64 {
+    pub const fn bytes(self, whole_bytes: u64) -> u64 {
         match self {
             Self::Bytes(bytes) => bytes,
             Self::Percent(percent) => {
-                let product = maxmemory_bytes as u128 * percent as u128 / 100;
+                let product = whole_bytes as u128 * percent as u128 / 100;
                 product as u64
             }
         }
@@ -404,6 +404,10 @@ impl Value for MemoryLimit {
         }
         let percent = argument.strip_suffix(b"%").and_then(parse_i64).filter(|percent| *percent >= 0);
         *self = match percent.map(u8::try_from) {
+            // Redis has no percentage for `maxmemory`, and clients compare its text.
+            None if matches!(kind, Kind::MemoryOrShare) => {
+                return Err("argument must be a memory value".into());
+            }
             None => return Err("argument must be a memory or percent value".into()),
             Some(Ok(0)) => Self::Bytes(0),
             Some(Ok(percent @ 1..=100)) => Self::Percent(percent),

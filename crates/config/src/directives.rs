@@ -62,11 +62,20 @@ macro_rules! directives {
             $($(#[doc = $doc])+ pub $field: $type,)+
             /// Settings that only configuration files can contain: renamed commands, users and the lines of Sentinel.
             pub file: FileDirectives,
+            /// The memory that the process may use. [`Config::follow_memory`] sets it; 0 means unknown.
+            pub available_memory_bytes: u64,
+            /// The value of `maxmemory` in bytes, also if the directive has a percentage. 0 means no limit.
+            pub maxmemory_bytes: u64,
         }
 
         impl Default for Config {
             fn default() -> Self {
-                Self { $($field: $default,)+ file: FileDirectives::default() }
+                Self {
+                    $($field: $default,)+
+                    file: FileDirectives::default(),
+                    available_memory_bytes: 0,
+                    maxmemory_bytes: 0,
+                }
             }
         }
 
@@ -122,7 +131,7 @@ directives! {
     max_new_connections_per_cycle: u32 = 10, "max-new-connections-per-cycle", integer(1, 1000), [NEWER];
     /// The same for TLS connections.
     max_new_tls_connections_per_cycle: u32 = 1, "max-new-tls-connections-per-cycle", integer(1, 1000), [NEWER];
-    /// The port for Prometheus (`/metrics`) and for load balancers (`/health`). 0 disables it.
+    /// The port for Prometheus (`/metrics`), load balancers (`/health`) and probes (`/live`, `/ready`). 0 disables it.
     metrics_port: u16 = 0, "metrics-port", integer(0, 65535), [IMMUTABLE NEWER];
     /// Whether clients can use Multipath TCP (Valkey 9).
     mptcp: bool = false, "mptcp", Kind::Bool, [IMMUTABLE HIDDEN];
@@ -455,8 +464,9 @@ directives! {
     lfu_log_factor: u32 = 10, "lfu-log-factor", integer(0, INT), [];
     /// The memory limit. 0 means no limit. It does not include housekeeping, such as snapshots and the
     /// backlog, data that waits for clients, and the memory of Lua. With `maxmemory-policy noeviction`, writes
-    /// that need memory fail at the limit.
-    maxmemory_bytes: u64 = 0, "maxmemory", memory(0, UNSIGNED_LONG), [] => memory_limit;
+    /// that need memory fail at the limit. A percentage follows the limit of the container, or the memory of the
+    /// machine. `INFO memory` shows it in bytes.
+    maxmemory: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory", Kind::MemoryOrShare, [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
     /// The keys to evict when the memory limit is reached. With `lrm`, only changes count as use. Only Shoal has `allkeys-adaptive`, which resists scans and follows
@@ -464,6 +474,8 @@ directives! {
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];
     /// How many keys are compared to find one to evict. The server uses 2 to 64.
     maxmemory_samples: u32 = 5, "maxmemory-samples", integer(1, INT), [];
+    /// The number of servers that divide a percentage of `maxmemory` among them. Only Shoal has this directive.
+    maxmemory_servers: u16 = 1, "maxmemory-servers", integer(1, 1000), [IMMUTABLE NEWER];
     // Threads and periodic work
     /// Whether tables are rehashed between commands.
     activerehashing: bool = true, "activerehashing", Kind::Bool, [];

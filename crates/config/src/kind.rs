@@ -23,6 +23,8 @@ pub enum Kind {
     },
     /// Bytes as in [`Kind::Memory`], or a percentage of maxmemory from `0%` to `100%`.
     MemoryOrPercent,
+    /// Bytes as in [`Kind::Memory`], or a percentage of the available memory.
+    MemoryOrShare,
     /// An octal number, as for file permissions.
     Octal {
         /// The smallest value.
@@ -60,6 +62,7 @@ impl Kind {
             Self::Integer { lower, upper } => format!("integer from {lower} to {upper}"),
             Self::Memory { lower, upper } => format!("bytes from {lower} to {upper}, with a unit if wanted"),
             Self::MemoryOrPercent => "bytes, or a percentage of maxmemory".into(),
+            Self::MemoryOrShare => "bytes, or a percentage of the available memory".into(),
             Self::Octal { lower, upper } => format!("octal number from {lower:o} to {upper:o}"),
             Self::Text(_) => "text".into(),
             Self::OptionalText(_) => "text, or nothing".into(),

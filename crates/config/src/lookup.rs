@@ -211,8 +211,11 @@ mod tests {
             (&["use-exit-on-pani?"], none),
             (&["min-*-to-write"], &["min-replicas-to-write", "min-slaves-to-write"]),
             (&["SLAVEOF"], &["SLAVEOF"]),
-            (&["maxmemory-s*", "maxmemory-p*"], &["maxmemory-samples", "maxmemory-policy"]),
-            (&["maxmemory-*s", "maxmemory-samples"], &["maxmemory-clients", "maxmemory-samples"]),
+            (&["maxmemory-sa*", "maxmemory-p*"], &["maxmemory-samples", "maxmemory-policy"]),
+            (
+                &["maxmemory-*s", "maxmemory-samples"],
+                &["maxmemory-clients", "maxmemory-samples", "maxmemory-servers"],
+            ),
         ];
         for (patterns, expected) in cases {
             assert_eq!(get(patterns), *expected, "{patterns:?}");

@@ -1,12 +1,12 @@
 //! The regular timer, which runs `hz` times per second, and the samples that it takes for INFO.
 
-use crate::base::{Base, Below};
+use crate::base::{Base, Below, Eviction};
 use shoal_state_machine::{Monotonic, Now};
 
 /// The interval between samples of the rates.
 const SAMPLE_INTERVAL_MS: u64 = 100;
 
-/// The interval between measurements of the used memory, for its peak.
+/// The interval between measurements of the used memory, for its peak, and of the available memory.
 const MEMORY_SAMPLE_INTERVAL_MS: u64 = 1000;
 
 #[derive(Debug, Default)]
@@ -52,7 +52,7 @@ impl Cron {
         self.peak_unix_s
     }
 
-    pub fn sample(&mut self, below: &mut Below<'_>) {
+    pub fn sample(&mut self, below: &mut Below<'_>, eviction: &mut Eviction) {
         let (now, Base { core, stats, .. }) = (below.now.monotonic, &mut *below.base);
         if now >= self.next_sample_at {
             self.next_sample_at = now.plus_ms(SAMPLE_INTERVAL_MS);
@@ -66,13 +66,16 @@ impl Cron {
         }
         if now >= self.next_memory_sample_at {
             self.next_memory_sample_at = now.plus_ms(MEMORY_SAMPLE_INTERVAL_MS);
-            self.record_memory(below.now, below.host.process().stats().used_memory_bytes);
+            let process = below.host.process().stats();
+            self.record_memory(below.now, process.used_memory_bytes);
+            eviction.follow_memory(below, process.available_bytes());
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Eviction;
     use crate::testing::Ground;
 
     #[test]
@@ -80,9 +83,22 @@ mod tests {
         let (mut ground, mut cron) = (Ground::new(""), super::Cron::default());
         for used_bytes in [5, 900, 30] {
             ground.host.facts.used_memory_bytes = used_bytes;
-            cron.sample(&mut ground.below());
+            cron.sample(&mut ground.below(), &mut Eviction::default());
             ground.host.advance_us(500_000);
         }
         assert_eq!(cron.record_memory(ground.host.clock, 10), (5, 30));
+    }
+
+    #[test]
+    fn a_percentage_of_maxmemory_follows_the_available_memory() {
+        let mut ground = Ground::new("maxmemory 75%\nmaxmemory-servers 3");
+        let mut cron = super::Cron::default();
+        ground.host.facts.system_memory_bytes = 8000;
+        for (cgroup_limit_bytes, expected_bytes) in [(2400, 600), (1200, 300), (0, 1999), (9000, 1999)] {
+            ground.host.facts.cgroup_limit_bytes = cgroup_limit_bytes;
+            cron.sample(&mut ground.below(), &mut Eviction::default());
+            assert_eq!(ground.below().core.config.maxmemory_bytes, expected_bytes);
+            ground.host.advance_us(1_000_000);
+        }
     }
 }

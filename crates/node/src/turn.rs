@@ -563,7 +563,7 @@ impl Node {
     }
 
     fn tick(&mut self, now: Now, host: &mut dyn Host) {
-        self.cron.sample(&mut self.base.below(now, host));
+        self.cron.sample(&mut self.base.below(now, host), &mut self.eviction);
         self.look_after_clients(now, host);
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
             persistence.aof.rewrite_if_due(below);

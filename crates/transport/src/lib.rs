@@ -31,7 +31,7 @@ mod snapshot_thread;
 
 pub use bus::BusSettings;
 pub use disk::{Disk, DiskFile, SharedDisk, SystemDisk};
-pub use process_stats::{allocator_name, purge_old};
+pub use process_stats::{allocator_name, purge_old, read as process_stats};
 pub use reading_thread::ThreadMemory;
 pub use server::{LoadFailure, Server, ServerSettings};
 pub use shoal_system::disk;

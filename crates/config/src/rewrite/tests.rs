@@ -230,12 +230,12 @@ fn a_value_can_return_to_that_of_the_included_file() {
     let includes = [("common", COMMON)];
     let mut config = start("include common", "", &includes);
     let mut text = b"include common".to_vec();
-    for value in ["1mb", "100mb", "0", "100mb"] {
+    for value in ["1mb", "75%", "100mb", "0", "100mb"] {
         config.set(&["maxmemory", value], CHANGING).unwrap();
         text = config.rewrite(&text, None);
         config.rewritten();
         let again = start(std::str::from_utf8(&text).unwrap(), "", &includes);
-        assert_eq!(again.maxmemory_bytes, config.maxmemory_bytes, "{value}");
+        assert_eq!(again.maxmemory, config.maxmemory, "{value}");
     }
     assert_eq!(text, format!("include common\n{MARK}\nmaxmemory 100mb\n").into_bytes());
 }

@@ -151,6 +151,18 @@ impl Eviction {
         self.has_failed = false;
     }
 
+    /// Adapts a percentage of `maxmemory` to the memory that the process may use now.
+    pub fn follow_memory(&mut self, below: &mut Below<'_>, available_bytes: u64) {
+        let old_bytes = below.core.config.maxmemory_bytes;
+        below.core.config.follow_memory(available_bytes);
+        let new_bytes = below.core.config.maxmemory_bytes;
+        if new_bytes != old_bytes {
+            below.notice(&format!("The available memory has changed. maxmemory is now {new_bytes} bytes."));
+            below.configure();
+            self.limit_changed(&below.core.config);
+        }
+    }
+
     pub fn tick(&mut self, base: &mut Base) {
         base.dataset.review_accounts();
         self.is_running |= std::mem::take(&mut self.is_postponed);

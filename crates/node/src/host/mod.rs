@@ -55,6 +55,14 @@ pub struct ProcessStats {
     pub user_cpu_us: [u64; 3],
 }
 
+impl ProcessStats {
+    /// The memory that the process may use, or 0 if it is unknown.
+    pub fn available_bytes(&self) -> u64 {
+        let limits = [self.system_memory_bytes, self.cgroup_limit_bytes];
+        limits.into_iter().filter(|&bytes| bytes > 0).min().unwrap_or(0)
+    }
+}
+
 /// The resident pages of the allocator.
 #[derive(Clone, Copy, Debug)]
 pub struct Pages {

@@ -1,5 +1,6 @@
 //! Warnings about system settings at the start, and `--check-system`.
 
+use shoal_config::{Config, MemoryLimit};
 use shoal_system::cgroup;
 use shoal_system::facts::{backlog_max, huge_pages_are_forced, overcommit_is_off};
 
@@ -39,8 +40,15 @@ pub fn warn_of_backlog(tcp_backlog: u32) {
     }
 }
 
-/// Logs a warning if the memory limit is so small that it is probably a typing error.
-pub fn warn_of_maxmemory(maxmemory_bytes: u64) {
+/// Logs a warning if the memory limit is so small that it is probably a typing error, or has no effect.
+pub fn warn_of_maxmemory(config: &Config) {
+    let maxmemory_bytes = config.maxmemory_bytes;
+    if maxmemory_bytes == 0 && config.maxmemory != MemoryLimit::Bytes(0) {
+        log_line!(
+            Warning,
+            "WARNING The size of the memory is unknown, so maxmemory has no effect. Set it in bytes."
+        );
+    }
     if (1..1 << 20).contains(&maxmemory_bytes) {
         log_line!(
             Warning,

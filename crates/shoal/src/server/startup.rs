@@ -157,7 +157,7 @@ impl Prepared {
             }
         }
         self.supervisor.ready(self.ready_status());
-        warnings::warn_of_maxmemory(config.maxmemory_bytes);
+        warnings::warn_of_maxmemory(config);
         set_oom_score(config);
     }
 
@@ -318,6 +318,7 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
         Mode::Sentinel => sentinel::state::read(&config).map(drop),
     };
     checked.map_err(|error| say_error(&error))?;
+    config.follow_memory(shoal_transport::process_stats().available_bytes());
     if !config.aclfile.is_empty() {
         let failed = |message| log_error(format!("Aborting Redis startup because of ACL errors: {message}"));
         config.file.acl_text = Some(read_file(Path::new(&config.aclfile)).map_err(failed)?);

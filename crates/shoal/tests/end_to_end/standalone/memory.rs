@@ -29,6 +29,22 @@ fn defragmentation_frees_pages_and_keeps_the_data() {
 }
 
 #[test]
+fn maxmemory_can_be_a_percentage() {
+    let mut server = Server::shoal("maxmemory 50%");
+    let bytes = |server: &Server, name| server.info("memory", name).unwrap().parse::<u64>().unwrap();
+    let limits = ["total_system_memory", "cgroup_memory_limit"].map(|name| bytes(&server, name));
+    let available = limits.into_iter().filter(|&limit| limit > 0).min().unwrap();
+    assert_eq!(bytes(&server, "maxmemory"), available / 2);
+    assert_eq!(server.call(&["CONFIG", "SET", "maxmemory", "25%"]), "OK");
+    assert_eq!(bytes(&server, "maxmemory"), available / 4);
+    assert_eq!(server.call(&["CONFIG", "REWRITE"]), "OK");
+    server.stop();
+    server.start();
+    assert_eq!(server.call(&["CONFIG", "GET", "maxmemory"]), "maxmemory\n25%");
+    assert_eq!(bytes(&server, "maxmemory"), available / 4);
+}
+
+#[test]
 fn info_does_not_count_its_own_text() {
     let server = Server::shoal("maxmemory-policy allkeys-random");
     let mut client = server.connect();
