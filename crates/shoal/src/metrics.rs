@@ -1,4 +1,4 @@
-//! `metrics-port`: the figures of a server or a Sentinel for Prometheus, and its health for load balancers.
+//! `metrics-port`: the figures of a server or a Sentinel for Prometheus, and its state for probes.
 //!
 //! ```text
 //!   Prometheus ──► thread ──► question ──► event loop ──► INFO ──► the names of redis_exporter
@@ -8,18 +8,21 @@ mod convert;
 pub mod http;
 mod names;
 pub mod port;
+mod readiness;
 
 pub use convert::label;
 
 use crate::log_line;
 use http::{Answer, FORBIDDEN, OK, Pages, UNAVAILABLE};
+use readiness::Readiness;
 use shoal_config::Config;
-use shoal_event_loop::{Asker, Listeners};
+use shoal_event_loop::{Asker, Listeners, ServerState};
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// How long a server can be busy before it counts as down.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const SILENT: &str = "The server does not answer.\n";
 
 /// Opens `metrics-port`, if it is set, at the addresses of `bind`.
 ///
@@ -33,7 +36,7 @@ pub fn start(config: &Config, asker: &Asker) -> Result<(), String> {
     listeners
         .bind_tcp(&config.bind.0, config.metrics_port, config.tcp_backlog)
         .map_err(|error| format!("Cannot open metrics-port: {error}"))?;
-    http::serve(listeners.tcp, ServerPages(asker.clone()))?;
+    http::serve(listeners.tcp, ServerPages { asker: asker.clone(), readiness: Readiness::default() })?;
     log_line!(Notice, "The metrics are at port {}, path /metrics", config.metrics_port);
     Ok(())
 }
@@ -44,14 +47,22 @@ pub fn of_info(info: &str) -> String {
 }
 
 /// The pages of a server or Sentinel.
-struct ServerPages(Asker);
+struct ServerPages {
+    asker: Asker,
+    readiness: Readiness,
+}
+
+/// Whether protected mode hides the state of the server from this client.
+fn is_hidden(state: &ServerState, client: IpAddr) -> bool {
+    state.is_protected && !client.to_canonical().is_loopback()
+}
 
 impl ServerPages {
     /// The state of the server, or the answer to a client that may not see it.
     fn state(&self, client: IpAddr) -> Result<Option<String>, Answer> {
-        let state = self.0.ask(ANSWER_LIMIT);
+        let state = self.asker.ask(ANSWER_LIMIT);
         match state {
-            Some(state) if state.is_protected && !client.to_canonical().is_loopback() => {
+            Some(state) if is_hidden(&state, client) => {
                 let text = "The server is in protected mode: only clients of its machine see this page.\n";
                 Err((FORBIDDEN, text.to_owned()))
             }
@@ -71,8 +82,25 @@ impl Pages for ServerPages {
     fn health(&mut self, client: IpAddr) -> Answer {
         match self.state(client) {
             Err(refusal) => refusal,
-            Ok(None) => (UNAVAILABLE, "The server does not answer.\n".to_owned()),
+            Ok(None) => (UNAVAILABLE, SILENT.to_owned()),
             Ok(Some(info)) => health(&info),
+        }
+    }
+
+    fn live(&mut self) -> Answer {
+        match self.asker.ask(ANSWER_LIMIT) {
+            Some(_) => (OK, "The server answers.\n".to_owned()),
+            None => (UNAVAILABLE, SILENT.to_owned()),
+        }
+    }
+
+    /// Probes come from other machines, so protected mode hides only the reason.
+    fn ready(&mut self, client: IpAddr) -> Answer {
+        let Some(state) = self.asker.ask(ANSWER_LIMIT) else { return (UNAVAILABLE, SILENT.to_owned()) };
+        match self.readiness.judge(&state.info) {
+            Ok(()) => (OK, "The server is ready.\n".to_owned()),
+            Err(_) if is_hidden(&state, client) => (UNAVAILABLE, "The server is not ready.\n".to_owned()),
+            Err(reason) => (UNAVAILABLE, format!("{reason}\n")),
         }
     }
 }

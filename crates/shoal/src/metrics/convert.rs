@@ -124,6 +124,9 @@ pub fn metrics(info: &str, now_s: f64) -> String {
         let labels = [("level", find("durability")), ("state", find("durability_state"))];
         metrics.gauge("durability_info", &labels, 1.0);
     }
+    if !find("cluster_goal_state").is_empty() {
+        metrics.gauge("cluster_goal_info", &[("state", find("cluster_goal_state"))], 1.0);
+    }
     if find("role") == "slave" {
         let labels = [primary[0], primary[1], ("read_only", find("slave_read_only"))];
         metrics.gauge("slave_info", &labels, 1.0);
@@ -260,6 +263,16 @@ mod tests {
         );
         assert_eq!(lines("durability:async\r\n"), r#"_info{level="async",state=""} 1"#);
         assert_eq!(lines("role:master\r\n"), "");
+    }
+
+    #[test]
+    fn the_goal_has_numbers_and_a_state() {
+        let info = "cluster_goal_state:waiting\r\ncluster_goal_detail:3 nodes are missing.\r\n\
+                    cluster_goal_shards:3\r\ncluster_goal_replicas:2\r\ncluster_goal_placed:0\r\n";
+        let text = metrics(info, 0.0);
+        let lines: Vec<_> =
+            text.lines().filter_map(|line| line.strip_prefix("redis_cluster_goal_")).collect();
+        assert_eq!(lines, [r#"info{state="waiting"} 1"#, "placed 0", "replicas 2", "shards 3"]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A small HTTP server for `/metrics` and `/health`.
+//! A small HTTP server for `/metrics`, `/health`, `/live` and `/ready`.
 
 use super::port::{self, Input};
 use mio::net::TcpListener;
@@ -14,10 +14,20 @@ pub const OK: &str = "200 OK";
 pub const UNAVAILABLE: &str = "503 Service Unavailable";
 pub const FORBIDDEN: &str = "403 Forbidden";
 
-/// What the two pages show to a client with this address.
+/// What the pages show to a client with this address.
 pub trait Pages: Send + 'static {
     fn metrics(&mut self, client: IpAddr) -> Answer;
     fn health(&mut self, client: IpAddr) -> Answer;
+
+    /// Fails only if a restart would help.
+    fn live(&mut self) -> Answer {
+        (OK, "The program answers.\n".to_owned())
+    }
+
+    /// Succeeds when a rolling restart may stop the next program.
+    fn ready(&mut self, _client: IpAddr) -> Answer {
+        self.live()
+    }
 }
 
 /// Answers on these sockets in a new thread.
@@ -41,7 +51,9 @@ fn answer(input: &Input<'_>, pages: &mut impl Pages) -> Option<Vec<u8>> {
     let (status, text) = match path.and_then(|path| path.split('?').next()) {
         Some("/metrics") => pages.metrics(input.client),
         Some("/health") => pages.health(input.client),
-        _ => ("404 Not Found", "Only /metrics and /health are here.\n".to_owned()),
+        Some("/live") => pages.live(),
+        Some("/ready") => pages.ready(input.client),
+        _ => ("404 Not Found", "Only /metrics, /health, /live and /ready are here.\n".to_owned()),
     };
     let answer = format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\nContent-Length: {}\r\nConnection: \

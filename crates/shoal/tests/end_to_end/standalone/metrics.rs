@@ -69,6 +69,29 @@ fn health_follows_the_server() {
 }
 
 #[test]
+fn a_replica_is_ready_after_its_synchronisation_and_stays_so_without_its_primary() {
+    let mut primary = Setup::shoal().conf("repl-diskless-sync-delay 0").prepare();
+    let (replica, port) = start(&format!("replicaof {} {}", primary.host(), primary.port()));
+    assert_eq!(get(&port, "/live").0, 200);
+    assert_eq!(get(&port, "/ready"), (503, "The replica has not reached its primary yet.\n".to_owned()));
+    primary.start();
+    wait_for("a ready replica", LATER, || get(&port, "/ready").0 == 200);
+    primary.kill();
+    replica.wait_for_info("replication", "master_link_status", "down");
+    assert_eq!(get(&port, "/health").0, 503);
+    assert_eq!(get(&port, "/ready").0, 200);
+}
+
+#[test]
+fn a_server_that_hangs_is_not_live() {
+    let (server, port) = start("");
+    let mut busy = server.connect();
+    busy.send(&["DEBUG", "SLEEP", "7"]);
+    wait_for("a failed probe", LATER, || get(&port, "/live").0 == 503);
+    wait_for("a live server", LATER, || get(&port, "/live").0 == 200);
+}
+
+#[test]
 fn a_sentinel_has_metrics() {
     let watched = Server::shoal("");
     let port = Port::take();
