@@ -20,6 +20,7 @@ mod form;
 mod group;
 mod health;
 mod identity;
+mod join;
 mod manager;
 mod nodes;
 mod options;
@@ -57,6 +58,9 @@ type Failure = String;
 
 /// Runs `shoal up` and returns the exit code.
 pub fn up_main(arguments: Vec<OsString>) -> i32 {
+    if join::is_requested(&arguments) {
+        return run("up", join::options(arguments), join::up);
+    }
     run("up", options::up(arguments), up)
 }
 
@@ -106,6 +110,9 @@ fn show(plan: &Plan, reports: &[survey::NodeReport]) {
 }
 
 fn up(options: &UpOptions) -> Result<i32, Failure> {
+    if join::owns(&options.directory) {
+        return Err(join::refusal(&options.directory));
+    }
     let directory = DataDirectory::new(&options.directory)?;
     let lock = directory.lock()?;
     if options.fresh {
@@ -378,6 +385,9 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
 }
 
 fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
+    if join::owns(&options.directory) {
+        return join::down(&options.directory);
+    }
     let directory = DataDirectory::new(&options.directory)?;
     let plan = directory.existing()?.plan()?;
     // Signals stop the nodes, so damaged certificates do not matter.
@@ -421,6 +431,9 @@ fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>) -> 
 }
 
 fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
+    if join::owns(&options.directory) {
+        return join::status(&options.directory, options.json);
+    }
     let directory = DataDirectory::new(&options.directory)?;
     let state = directory.existing()?;
     directory.use_certificates()?;

@@ -120,6 +120,7 @@ fn up_command() -> Command {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     Command::new("shoal up")
         .about("Starts a new cluster on this machine, or the one in the directory, and runs until Ctrl-C")
+        .after_help(super::join::help())
         .arg(number("nodes").value_name("N").help("How many nodes, primaries and replicas together; an existing cluster grows or shrinks [default: 6]"))
         .arg(flag("yes").help("Removes nodes without a question"))
         .arg(number("replicas").value_name("R").help("How many replicas per primary [default: 1]"))

@@ -1,6 +1,7 @@
 //! Tests of `shoal up`, `down` and `status`, with Shoal nodes and with an installed `redis-server`.
 
 mod health;
+mod join;
 mod resizing;
 mod services;
 

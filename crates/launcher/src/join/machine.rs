@@ -1,0 +1,188 @@
+//! The files and the processes of the nodes of this machine. The working directory is their data directory.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal};
+use serde_json::{Value, json};
+use shoal_client::{Address, Client, Timeouts, wait_for};
+use shoal_protocol::quoting::split_arguments;
+use shoal_system::disk::{SystemDisk, replace, replace_private};
+
+use super::options::JoinOptions;
+use crate::Failure;
+
+const MARK_FILE: &str = "shoal.join";
+const MARK_VERSION: u64 = 1;
+const COMMON_FILE: &str = "shoal.conf";
+const SUPERVISOR_FILE: &str = "shoal.pid";
+/// The state file of a cluster on one machine.
+const LOCAL_CLUSTER_FILE: &str = "shoal.json";
+const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of log lines that explain the end of a node.
+const LOG_TAIL_LINES: usize = 4;
+const LOG_TAIL_MAX_BYTES: u64 = 4096;
+
+/// The data directory, which this process has entered.
+#[derive(Debug)]
+pub(super) struct Machine {
+    /// The path as the user wrote it.
+    pub shown: PathBuf,
+}
+
+/// Whether `shoal up --join` has used this directory.
+pub(crate) fn is_marked(directory: &Path) -> bool {
+    directory.join(MARK_FILE).exists()
+}
+
+/// Sends a signal. An error means that the process has just ended.
+pub(super) fn signal(process: i32, signal: Signal) {
+    let _ = Pid::from_raw(process).map(|process| rustix::process::kill_process(process, signal));
+}
+
+impl Machine {
+    pub(super) fn open(directory: &Path) -> Result<Self, Failure> {
+        std::env::set_current_dir(directory)
+            .map_err(|error| format!("cannot enter {}: {error}", directory.display()))?;
+        Ok(Self { shown: directory.to_owned() })
+    }
+
+    /// Enters a new directory, or one whose nodes begin at this port.
+    pub(super) fn create(directory: &Path, port: u16) -> Result<Self, Failure> {
+        let shown = directory.display();
+        fs::create_dir_all(directory)
+            .map_err(|error| format!("cannot make {shown}: {error}. Choose another directory with --dir."))?;
+        let machine = Self::open(directory)?;
+        if !is_marked(Path::new(".")) {
+            if Path::new(LOCAL_CLUSTER_FILE).exists() || !machine.ports().is_empty() {
+                return Err(format!("{shown} holds other nodes. Choose another directory with --dir."));
+            }
+            return Ok(machine);
+        }
+        let mark: Value =
+            serde_json::from_slice(&fs::read(MARK_FILE).unwrap_or_default()).unwrap_or_default();
+        match mark["port"].as_u64().filter(|_| mark["version"] == MARK_VERSION) {
+            Some(saved) if saved == u64::from(port) => Ok(machine),
+            Some(saved) => Err(format!("the nodes in {shown} begin at port {saved}. Use --port {saved}.")),
+            None => Err(format!("{shown}/{MARK_FILE} cannot be read (another version?).")),
+        }
+    }
+
+    /// Makes this process the only supervisor, until the result is dropped.
+    pub(super) fn lock(&self) -> Result<File, Failure> {
+        let failed = |error| self.cannot_write(SUPERVISOR_FILE, &error);
+        let mut file = File::options().create(true).append(true).open(SUPERVISOR_FILE).map_err(failed)?;
+        // `shoal status` takes the lock for a moment.
+        let is_free = || !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+        if wait_for("the lock", LOCK_TIMEOUT, is_free).is_err() {
+            return Err(format!(
+                "the nodes in {shown} are running already. `shoal status --dir {shown}` shows them.",
+                shown = self.shown.display()
+            ));
+        }
+        file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(failed)?;
+        Ok(file)
+    }
+
+    /// Writes the files that the nodes need. Returns the ports of all nodes.
+    pub(super) fn prepare(&self, options: &JoinOptions, directives: &[u8]) -> Result<Vec<u16>, Failure> {
+        let mark = json!({"version": MARK_VERSION, "port": options.port});
+        replace(&SystemDisk, &Path::new(".").join(MARK_FILE), format!("{mark}\n").as_bytes())
+            .map_err(|error| self.cannot_write(MARK_FILE, &error))?;
+        for port in options.ports() {
+            let name = port.to_string();
+            fs::create_dir_all(&name).map_err(|error| self.cannot_write(&name, &error))?;
+        }
+        let ports = self.ports();
+        let count = format!("maxmemory-servers {}\n", ports.len());
+        let text = [b"# `shoal up` replaces this file.\n", directives, count.as_bytes()].concat();
+        replace_private(&SystemDisk, &Path::new(".").join(COMMON_FILE), &text)
+            .map_err(|error| self.cannot_write(COMMON_FILE, &error))?;
+        Ok(ports)
+    }
+
+    /// Gives a node its directory and its own configuration, also after they were deleted. Returns its arguments.
+    pub(super) fn prepare_node(&self, port: u16) -> io::Result<Vec<String>> {
+        fs::create_dir_all(port.to_string())?;
+        let own = PathBuf::from(format!("{port}/redis.conf"));
+        if !own.exists() {
+            let text = "# The directives of this node alone. The options of `shoal up` win over them.\n";
+            replace_private(&SystemDisk, &own, text.as_bytes())?;
+        }
+        let line = format!(
+            "server redis.conf --include ../{COMMON_FILE} --port {port} --daemonize no --pidfile redis.pid \
+             --logfile log --unixsocket socket --unixsocketperm 600"
+        );
+        Ok(line.split(' ').map(str::to_owned).collect())
+    }
+
+    /// The ports of all nodes that have a directory.
+    pub(super) fn ports(&self) -> Vec<u16> {
+        let entries = fs::read_dir(".").into_iter().flatten().flatten().filter(|entry| entry.path().is_dir());
+        let mut ports: Vec<u16> =
+            entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+        ports.sort_unstable();
+        ports
+    }
+
+    /// The process of `shoal up`, if it runs.
+    pub(super) fn supervisor(&self) -> Option<i32> {
+        let is_locked =
+            matches!(File::open(SUPERVISOR_FILE).ok()?.try_lock_shared(), Err(TryLockError::WouldBlock));
+        fs::read_to_string(SUPERVISOR_FILE).ok()?.trim().parse().ok().filter(|_| is_locked)
+    }
+
+    /// The process of a node, if it runs. The system may have given the saved id to a process in another directory.
+    pub(super) fn process(&self, port: u16) -> Option<i32> {
+        let process = fs::read_to_string(format!("{port}/redis.pid")).ok()?.trim().parse().ok()?;
+        let own = fs::canonicalize(port.to_string()).ok()?;
+        (shoal_system::working_directory(process)? == own).then_some(process)
+    }
+
+    /// The lines of INFO, CLUSTER INFO and CLUSTER NODES of a node, or the reason why they are missing.
+    pub(super) fn info(&self, port: u16) -> Result<String, String> {
+        let socket = Address::Unix(format!("{port}/socket").into());
+        let mut client =
+            Client::connect(&socket, Timeouts::all(NODE_TIMEOUT)).map_err(|_| "does not answer")?;
+        let variable = std::env::var_os("REDISCLI_AUTH").map(std::ffi::OsString::into_encoded_bytes);
+        for password in [variable, saved_password()].into_iter().flatten() {
+            if client.run(&[b"AUTH".as_slice(), &password]).is_ok() {
+                break;
+            }
+        }
+        let info = client.text(&["INFO"]).map_err(|error| format!("does not answer ({error})"))?;
+        // A node that loads its data may refuse these commands.
+        Ok(["INFO", "NODES"]
+            .iter()
+            .fold(info, |text, word| text + &client.text(&["CLUSTER", word]).unwrap_or_default()))
+    }
+
+    /// The end of the log of a node, with its path.
+    pub(super) fn log_end(&self, port: u16) -> String {
+        let mut log = Vec::new();
+        let _ = File::open(format!("{port}/log")).and_then(|mut file| {
+            file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_TAIL_MAX_BYTES)))?;
+            file.read_to_end(&mut log)
+        });
+        let log = String::from_utf8_lossy(&log);
+        let mut lines: Vec<&str> = log.lines().rev().take(LOG_TAIL_LINES).collect();
+        lines.reverse();
+        format!("The end of {}/{port}/log:\n  {}", self.shown.display(), lines.join("\n  "))
+    }
+
+    fn cannot_write(&self, name: &str, error: &io::Error) -> Failure {
+        format!("cannot write {}/{name}: {error}", self.shown.display())
+    }
+}
+
+/// The password with which the nodes have started.
+fn saved_password() -> Option<Vec<u8>> {
+    let text = fs::read(COMMON_FILE).ok()?;
+    let mut lines = text.split(|byte| *byte == b'\n').filter_map(|line| split_arguments(line).ok());
+    let words =
+        lines.rfind(|words| words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"requirepass")));
+    words?.into_iter().nth(1)
+}

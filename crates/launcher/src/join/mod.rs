@@ -1,0 +1,106 @@
+//! `shoal up --join`, which runs the nodes of this machine in a cluster of several machines.
+//!
+//! ```text
+//! shoal-data/shoal.join   the first port; it marks the directory
+//! shoal-data/shoal.conf   the directives of all nodes, with secret and password
+//! shoal-data/shoal.pid    the supervisor, which also locks this file
+//! shoal-data/shoal.log    its output after --detach
+//! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket and its data
+//! ```
+//! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes running.
+//! All its commands work inside the directory, because the path of a socket must be short.
+
+mod machine;
+mod options;
+mod report;
+mod supervisor;
+
+use std::fs::File;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use crate::{Failure, say};
+use machine::Machine;
+use options::{DETACHED_VARIABLE, JoinOptions};
+use report::Report;
+use rustix::process::Signal;
+use shoal_client::wait_for;
+
+pub(crate) use machine::is_marked as owns;
+pub(crate) use options::{help, is_requested, parse as options};
+
+/// The time limit until the nodes of `--detach` answer. A node also answers while it loads.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const OUTPUT_FILE: &str = "shoal.log";
+
+pub(crate) fn up(options: &JoinOptions) -> Result<i32, Failure> {
+    let directives = options.directives()?;
+    if options.detach {
+        return detach(options);
+    }
+    if std::env::var_os(DETACHED_VARIABLE).is_some() {
+        // The end of the terminal must not reach this process.
+        let _ = rustix::process::setsid();
+    }
+    let machine = Machine::create(&options.directory, options.port)?;
+    let _lock = machine.lock()?;
+    let ports = machine.prepare(options, &directives)?;
+    say(&options.remarks(&ports));
+    supervisor::run(&machine, options, &ports)
+}
+
+/// Starts this command again in the background, and waits until its nodes answer.
+fn detach(options: &JoinOptions) -> Result<i32, Failure> {
+    let failed = |error| format!("cannot start in the background: {error}");
+    let origin = std::env::current_dir().map_err(failed)?;
+    let machine = Machine::create(&options.directory, options.port)?;
+    drop(machine.lock()?);
+    let output = File::create(OUTPUT_FILE).map_err(failed)?;
+    let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+    command.arg("up").args(&options.arguments).env(DETACHED_VARIABLE, "1").current_dir(origin);
+    command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
+    let mut child = command.spawn().map_err(failed)?;
+    let has_started = wait_for("all nodes answer", START_TIMEOUT, || match child.try_wait() {
+        Ok(None) => options.ports().all(|port| machine.info(port).is_ok()).then_some(true),
+        _ => Some(false),
+    });
+    if has_started == Ok(false) {
+        let output = std::fs::read_to_string(OUTPUT_FILE).unwrap_or_default();
+        let reason = output.split_once("shoal up: ").map_or(output.as_str(), |(_, reason)| reason);
+        return Err(reason.trim_end().to_owned());
+    }
+    say(&options.remarks(&machine.ports()));
+    say(&Report::of(&machine).text(&machine));
+    Ok(i32::from(has_started.is_err()))
+}
+
+/// Stops the nodes with a handover.
+pub(crate) fn down(directory: &Path) -> Result<i32, Failure> {
+    let machine = Machine::open(directory)?;
+    if let Some(process) = machine.supervisor() {
+        machine::signal(process, Signal::TERM);
+        let nodes = u32::try_from(machine.ports().len()).unwrap_or(u32::MAX);
+        let limit = supervisor::STOP_TIMEOUT.saturating_mul(nodes.saturating_add(1));
+        wait_for("the end of `shoal up`", limit, || machine.supervisor().is_none())?;
+    }
+    // Nodes outlive a supervisor that was killed.
+    supervisor::stop(&machine, |port| machine.process(port))
+}
+
+/// Shows the nodes of this machine, and the progress of their cluster.
+pub(crate) fn status(directory: &Path, is_json: bool) -> Result<i32, Failure> {
+    let machine = Machine::open(directory)?;
+    let report = Report::of(&machine);
+    say(&if is_json { report.json(&machine) } else { report.text(&machine) });
+    Ok(i32::from(report.problem().is_some()))
+}
+
+/// The error of a `shoal up` without `--join` in such a directory.
+pub(crate) fn refusal(directory: &Path) -> Failure {
+    format!(
+        "{} holds nodes of a cluster of several machines. Repeat the command with --join, or choose another \
+         directory with --dir.",
+        directory.display()
+    )
+}

@@ -1,0 +1,270 @@
+//! The options of `shoal up --join`, and the directives that follow from them.
+
+use std::ffi::OsString;
+use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv6Addr};
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use shoal_protocol::quoting::quote;
+
+use crate::Failure;
+
+pub(super) const SECRET_VARIABLE: &str = "SHOAL_CLUSTER_SECRET";
+const PASSWORD_VARIABLE: &str = "SHOAL_PASSWORD";
+/// Marks the process that `--detach` has started.
+pub(super) const DETACHED_VARIABLE: &str = "SHOAL_UP_DETACHED";
+const SECRET_MIN_BYTES: usize = 16;
+/// More nodes would reach the forwarding ports, which begin 1000 above the first port.
+const NODES_MAX: i64 = 1000;
+/// The bus port is 10000 above the port for clients.
+const PORT_MAX: u16 = u16::MAX - 10_000;
+
+#[derive(Debug)]
+pub(crate) struct JoinOptions {
+    /// The command line, for the process in the background.
+    pub(super) arguments: Vec<OsString>,
+    names: Vec<String>,
+    shards: u16,
+    replicas: u16,
+    nodes: u16,
+    pub(super) port: u16,
+    address: Option<IpAddr>,
+    zone: Option<String>,
+    secret_file: Option<PathBuf>,
+    password_file: Option<PathBuf>,
+    durable: bool,
+    forwarding: bool,
+    metrics_port: Option<u16>,
+    maxmemory: Option<String>,
+    config: Option<PathBuf>,
+    pub(super) directory: PathBuf,
+    pub(super) detach: bool,
+}
+
+/// Whether the arguments of `shoal up` have `--join`.
+pub(crate) fn is_requested(arguments: &[OsString]) -> bool {
+    arguments.iter().any(|word| word == "--join" || word.as_encoded_bytes().starts_with(b"--join="))
+}
+
+/// The text that ends the help of `shoal up`.
+pub(crate) fn help() -> String {
+    command().render_help().to_string()
+}
+
+/// Parses the options. An error is the exit code, and its message is already printed.
+pub(crate) fn parse(arguments: Vec<OsString>) -> Result<JoinOptions, i32> {
+    let matches = command().no_binary_name(true).try_get_matches_from(&arguments).map_err(|error| {
+        let _ = error.print();
+        error.exit_code()
+    })?;
+    let shards = value(&matches, "shards").unwrap_or_default();
+    Ok(JoinOptions {
+        arguments,
+        names: matches.get_many("join").into_iter().flatten().cloned().collect(),
+        shards,
+        replicas: value(&matches, "replicas").unwrap_or_default(),
+        nodes: value(&matches, "nodes").unwrap_or(shards),
+        port: value(&matches, "port").unwrap_or_default(),
+        address: value(&matches, "address"),
+        zone: value(&matches, "zone"),
+        secret_file: value(&matches, "secret-file"),
+        password_file: value(&matches, "password-file"),
+        durable: matches.get_flag("durable"),
+        forwarding: matches.get_flag("forwarding"),
+        metrics_port: value(&matches, "metrics-port").filter(|port| *port != 0),
+        maxmemory: value(&matches, "maxmemory"),
+        config: value(&matches, "config"),
+        directory: value(&matches, "dir").unwrap_or_default(),
+        detach: matches.get_flag("detach") && std::env::var_os(DETACHED_VARIABLE).is_none(),
+    })
+}
+
+fn value<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, name: &str) -> Option<T> {
+    matches.get_one(name).cloned()
+}
+
+fn command() -> Command {
+    let option = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
+    let count = |name| option(name, "N").value_parser(value_parser!(u16).range(1..=NODES_MAX));
+    let number = |name, value| option(name, value).value_parser(value_parser!(u16));
+    let path = |name, value| option(name, value).value_parser(value_parser!(PathBuf));
+    let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
+    let names = option("join", "NAME[:PORT],…").value_parser(clap::builder::NonEmptyStringValueParser::new());
+    let port = option("port", "P").value_parser(value_parser!(u16).range(1..));
+    Command::new("shoal up")
+        .about(
+            "With --join: runs the nodes of this machine in a cluster of several machines, and restarts them",
+        )
+        .arg(names.required(true).value_delimiter(',').help("The machines; a name can have many addresses"))
+        .arg(count("shards").default_value("3").help("How many shards the cluster has"))
+        .arg(number("replicas", "R").default_value("2").help("How many replicas each shard has"))
+        .arg(count("nodes").help("How many nodes this machine runs [default: one for each shard]"))
+        .arg(
+            port.default_value("7000")
+                .help("The port of the first node; each node uses its port + 10000 too"),
+        )
+        .arg(
+            option("address", "IP")
+                .value_parser(value_parser!(IpAddr))
+                .help("The only address that the nodes use [default: all]"),
+        )
+        .arg(option("zone", "NAME").help("The availability zone of this machine"))
+        .arg(path("secret-file", "FILE").help("The secret of all nodes [default: $SHOAL_CLUSTER_SECRET]"))
+        .arg(path("password-file", "FILE").help("The password for clients [default: $SHOAL_PASSWORD]"))
+        .arg(flag("durable").help("Loses no confirmed write: sets `durability disk`"))
+        .arg(flag("forwarding").help("Serves all keys to plain clients, on each node's port + 1000"))
+        .arg(number("metrics-port", "N").help("The first node's port for Prometheus and probes"))
+        .arg(
+            option("maxmemory", "SIZE")
+                .help("The bytes of each node, or the percentage of all nodes together"),
+        )
+        .arg(path("config", "FILE").help("Further directives for all nodes"))
+        .arg(path("dir", "D").default_value("./shoal-data").help("The directory of the nodes' data"))
+        .arg(flag("detach").help("Ends when the nodes answer, and continues in the background"))
+}
+
+impl JoinOptions {
+    /// The ports of the nodes that the options ask for.
+    pub(super) fn ports(&self) -> RangeInclusive<u16> {
+        self.port..=self.port.saturating_add(self.nodes - 1)
+    }
+
+    /// The port for the metrics of the node on this port.
+    pub(super) fn metrics_port(&self, port: u16) -> Option<u16> {
+        self.metrics_port?.checked_add(port.checked_sub(self.port)?)
+    }
+
+    /// The directives of all nodes. Reads the files that the options name.
+    pub(super) fn directives(&self) -> Result<Vec<u8>, Failure> {
+        self.check_ports()?;
+        let secret = confidential(self.secret_file.as_deref(), SECRET_VARIABLE)?;
+        if secret.len() < SECRET_MIN_BYTES {
+            return Err(format!(
+                "the nodes need a secret of at least {SECRET_MIN_BYTES} characters, equal on all machines. Put \
+                 it into {SECRET_VARIABLE}, or name its file with --secret-file. `openssl rand -hex 16` makes one."
+            ));
+        }
+        let mut lines = self.cluster_lines();
+        let _ = writeln!(lines, "cluster-secret {}", quote(&secret));
+        let password = confidential(self.password_file.as_deref(), PASSWORD_VARIABLE)?;
+        if !password.is_empty() {
+            let _ = writeln!(lines, "requirepass {}", quote(&password));
+        }
+        let further = self.config.as_deref().map(read).transpose()?.unwrap_or_default();
+        Ok([&further, b"\n".as_slice(), lines.as_bytes()].concat())
+    }
+
+    fn check_ports(&self) -> Result<(), Failure> {
+        let last = *self.ports().end();
+        if last > PORT_MAX {
+            return Err(format!("the ports of the nodes must not pass {PORT_MAX}. Choose a lower --port."));
+        }
+        let Some(first_metrics) = self.metrics_port else { return Ok(()) };
+        match self.metrics_port(last) {
+            Some(last_metrics) if last_metrics < self.port || first_metrics > last => Ok(()),
+            _ => {
+                Err("the ports from --metrics-port on overlap those of the nodes, or pass 65535.".to_owned())
+            }
+        }
+    }
+
+    fn cluster_lines(&self) -> String {
+        let text = |text: &str| quote(text.as_bytes());
+        let names: Vec<String> = self.names.iter().map(|name| with_port(name, self.port)).collect();
+        let mut lines = format!(
+            "cluster-join {}\ncluster-shards {}\ncluster-replicas {}\n",
+            text(&names.join(",")),
+            self.shards,
+            self.replicas
+        );
+        lines.extend(self.address.map(|ip| format!("bind {ip}\nbind-source-addr {ip}\n")));
+        lines.extend(self.zone.as_deref().map(|zone| format!("availability-zone {}\n", text(zone))));
+        lines.extend(self.maxmemory.as_deref().map(|size| format!("maxmemory {}\n", text(size))));
+        lines.extend(self.durable.then_some("durability disk\n"));
+        lines.extend(self.forwarding.then_some("cluster-forwarding yes\ncluster-shared-settings yes\n"));
+        lines
+    }
+
+    /// The lines that a user should read when the nodes on these ports start.
+    pub(super) fn remarks(&self, ports: &[u16]) -> String {
+        let mut text = String::new();
+        for port in ports.iter().filter(|port| !self.ports().contains(port)) {
+            let _ = writeln!(
+                text,
+                "The node on port {port} runs too, because it may have data. To remove it, make it a spare, stop \
+                 the nodes, and delete {}/{port}.",
+                self.directory.display()
+            );
+        }
+        let has_variable = std::env::var_os(PASSWORD_VARIABLE).is_some_and(|password| !password.is_empty());
+        if self.password_file.is_none() && !has_variable && self.config.is_none() {
+            text += "Without a password, only clients of this machine can connect. Set one with --password-file.\n";
+        }
+        text
+    }
+}
+
+/// Adds the first port to a name without one. Otherwise each node would meet only the nodes with its own port.
+fn with_port(name: &str, port: u16) -> String {
+    if name.parse::<Ipv6Addr>().is_ok() {
+        format!("[{name}]:{port}")
+    } else if name.ends_with(']') || !name.contains(':') {
+        format!("{name}:{port}")
+    } else {
+        name.to_owned()
+    }
+}
+
+/// The text of a file, or else of a variable of the environment. Empty without both.
+fn confidential(file: Option<&Path>, variable: &str) -> Result<Vec<u8>, Failure> {
+    let Some(file) = file else {
+        return Ok(std::env::var_os(variable).unwrap_or_default().into_encoded_bytes());
+    };
+    match read(file)?.trim_ascii() {
+        [] => Err(format!("{} is empty.", file.display())),
+        text => Ok(text.to_vec()),
+    }
+}
+
+fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+    std::fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(line: &str) -> Result<JoinOptions, i32> {
+        parse(line.split(' ').map(OsString::from).collect())
+    }
+
+    #[test]
+    fn all_nodes_meet_the_first_node_of_each_machine() {
+        let options = parsed("--join a,b:1,::1,[::2],[::3]:3 --shards 4 --durable").unwrap();
+        let expected = "cluster-join \"a:7000,b:1,[::1]:7000,[::2]:7000,[::3]:3\"\ncluster-shards 4\n\
+                        cluster-replicas 2\ndurability disk\n";
+        assert_eq!(options.cluster_lines(), expected);
+        assert_eq!(options.ports(), 7000..=7003);
+    }
+
+    #[test]
+    fn impossible_options_are_refused() {
+        for line in ["--join a,,b", "--join a --nodes 0", "--join a --shards 0", "--join a --address a"] {
+            assert_eq!(parsed(line).unwrap_err(), 2, "{line}");
+        }
+        for (line, is_possible) in [
+            ("--port 55533", true),
+            ("--port 55534", false),
+            ("--metrics-port 6997", true),
+            ("--metrics-port 6998", false),
+            ("--metrics-port 7002", false),
+            ("--metrics-port 7003", true),
+            ("--metrics-port 65534", false),
+        ] {
+            let checked = parsed(&format!("--join a {line}")).unwrap().check_ports();
+            assert_eq!(checked.is_ok(), is_possible, "{line}");
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Keeps the nodes of this machine running until a signal arrives, and then stops them with a handover.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use shoal_client::wait_for;
+use shoal_system::signals::Signals;
+
+use super::machine::{Machine, signal};
+use super::options::{JoinOptions, SECRET_VARIABLE};
+use super::report::Report;
+use crate::{Failure, say};
+
+/// The time limit for one node to hand over and to save its data.
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(300);
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before a restart doubles between these bounds.
+const DELAY_MIN: Duration = Duration::from_millis(250);
+const DELAY_MAX: Duration = Duration::from_secs(30);
+/// A node that has run for this time gets the shortest delay again.
+const STABLE_TIME: Duration = Duration::from_secs(60);
+const STANDARD_OUTPUT: i32 = 1;
+
+struct Supervisor<'a> {
+    machine: &'a Machine,
+    options: &'a JoinOptions,
+    /// The path of this program at the start. It stays valid when an upgrade replaces the file.
+    program: PathBuf,
+    nodes: Vec<Node>,
+    /// Whether any node has answered since the start.
+    has_worked: bool,
+    summary: String,
+}
+
+struct Node {
+    port: u16,
+    child: Option<Child>,
+    /// The time of the last start while the node runs, and otherwise that of the next start.
+    start_at: Instant,
+    /// The delay before the last restart. Zero before the first one.
+    delay: Duration,
+}
+
+/// Runs the nodes on these ports. Returns the exit code.
+pub(super) fn run(machine: &Machine, options: &JoinOptions, ports: &[u16]) -> Result<i32, Failure> {
+    let (signals, _wakes) =
+        Signals::install(|text| shoal_system::write_descriptor(STANDARD_OUTPUT, text.as_bytes()))
+            .map_err(|error| format!("cannot take over the signals: {error}"))?;
+    let node = |&port| Node { port, child: None, start_at: Instant::now(), delay: Duration::ZERO };
+    let mut supervisor = Supervisor {
+        machine,
+        options,
+        program: std::env::current_exe().map_err(|error| format!("cannot find this binary: {error}"))?,
+        nodes: ports.iter().map(node).collect(),
+        has_worked: false,
+        summary: String::new(),
+    };
+    let mut reported_at = Instant::now();
+    while signals.take_stop().is_none() {
+        supervisor.restart_ended()?;
+        if signals.take_hangup() {
+            // The nodes open their logs again.
+            ports
+                .iter()
+                .filter_map(|port| machine.process(*port))
+                .for_each(|process| signal(process, Signal::HUP));
+        }
+        if reported_at.elapsed() >= REPORT_INTERVAL {
+            supervisor.report();
+            reported_at = Instant::now();
+        }
+        std::thread::sleep(WATCH_INTERVAL);
+    }
+    stop(machine, |port| supervisor.process(port))
+}
+
+/// Stops the nodes one after another, because each handover needs the votes of the other primaries. `process` finds the
+/// process of a running node.
+pub(super) fn stop(machine: &Machine, mut process: impl FnMut(u16) -> Option<i32>) -> Result<i32, Failure> {
+    let mut failures = Vec::new();
+    for port in Report::of(machine).primaries_last() {
+        let Some(id) = process(port) else { continue };
+        say(&format!("Stopping the node on port {port}…\n"));
+        signal(id, Signal::TERM);
+        let has_ended = || process(port).is_none() && !shoal_system::facts::is_ending(id);
+        if wait_for("the end of a node", STOP_TIMEOUT, has_ended).is_err() {
+            failures
+                .push(format!("the node on port {port} (pid {id}) does not stop. {}", machine.log_end(port)));
+        }
+    }
+    if !failures.is_empty() {
+        return Err(failures.join("\n"));
+    }
+    say(&format!("The nodes of this machine have stopped. The data stays in {}.\n", machine.shown.display()));
+    Ok(0)
+}
+
+impl Supervisor<'_> {
+    /// Starts the nodes whose time has come. Fails if no node can start, which means that the options are wrong.
+    fn restart_ended(&mut self) -> Result<(), Failure> {
+        let mut last_failure = None;
+        for node in &mut self.nodes {
+            let ended = match &mut node.child {
+                Some(child) => child.try_wait().ok().flatten().map(|status| format!("has ended ({status})")),
+                // A node of an earlier supervisor continues to run.
+                None if Instant::now() < node.start_at || self.machine.process(node.port).is_some() => None,
+                None => {
+                    let started = node.start(self.machine, self.options, &self.program);
+                    started.err().map(|error| format!("cannot start ({error})"))
+                }
+            };
+            let Some(how) = ended else { continue };
+            node.child = None;
+            node.delay = next_delay(node.delay, node.start_at.elapsed());
+            node.start_at = Instant::now() + node.delay;
+            let log = self.machine.log_end(node.port);
+            say(&format!("The node on port {} {how}, and restarts in {:?}. {log}\n", node.port, node.delay));
+            last_failure = Some(log);
+        }
+        let have_all_failed = self.nodes.iter().all(|node| node.child.is_none() && !node.delay.is_zero());
+        match last_failure {
+            Some(log) if have_all_failed && !self.has_worked => Err(format!("no node can start. {log}")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Prints the state of the cluster when it has changed.
+    fn report(&mut self) {
+        let report = Report::of(self.machine);
+        self.has_worked |= report.has_answer();
+        let summary = report.summary();
+        if summary != self.summary {
+            say(&format!("{summary}\n"));
+            self.summary = summary;
+        }
+    }
+
+    /// The process of a running node. One that has just started has not written its id yet.
+    fn process(&mut self, port: u16) -> Option<i32> {
+        let node = self.nodes.iter_mut().find(|node| node.port == port);
+        match node.and_then(|node| node.child.as_mut()) {
+            Some(child) => i32::try_from(child.id()).ok().filter(|_| matches!(child.try_wait(), Ok(None))),
+            None => self.machine.process(port),
+        }
+    }
+}
+
+impl Node {
+    fn start(&mut self, machine: &Machine, options: &JoinOptions, program: &Path) -> io::Result<()> {
+        self.start_at = Instant::now();
+        let mut command = Command::new(program);
+        command.args(machine.prepare_node(self.port)?).env_remove(SECRET_VARIABLE);
+        command.args(["--metrics-port", &options.metrics_port(self.port).unwrap_or(0).to_string()]);
+        let log = File::options().create(true).append(true).open(format!("{}/log", self.port))?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        // Ctrl-C must reach only the supervisor. A node would stop without a handover.
+        self.child = Some(command.current_dir(self.port.to_string()).process_group(0).spawn()?);
+        Ok(())
+    }
+}
+
+fn next_delay(last: Duration, uptime: Duration) -> Duration {
+    if uptime >= STABLE_TIME { DELAY_MIN } else { (last * 2).clamp(DELAY_MIN, DELAY_MAX) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_grows_until_a_node_runs_for_some_time() {
+        let delays =
+            std::iter::successors(Some(Duration::ZERO), |last| Some(next_delay(*last, Duration::ZERO)));
+        let delays_ms: Vec<u128> = delays.skip(1).take(9).map(|delay| delay.as_millis()).collect();
+        assert_eq!(delays_ms, [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000]);
+        assert_eq!(next_delay(DELAY_MAX, STABLE_TIME), DELAY_MIN);
+    }
+}

@@ -1,0 +1,111 @@
+//! Tests of `shoal up --join` on one machine. `cargo xtask machines` tests several machines.
+
+use std::fs;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
+
+use super::{Place, end, succeed, text};
+use crate::support::{LATER, field, signal, wait_for};
+
+/// The command for a shard with a replica, and this number of nodes.
+fn up(place: &Place, nodes: u16, options: &str) -> Command {
+    let size = format!("--shards 1 --replicas 1 --nodes {nodes}");
+    let mut command = place.up(&format!("--join 127.0.0.1 --address 127.0.0.1 {size} {options}"));
+    command.env("SHOAL_CLUSTER_SECRET", "the secret of this test").env_remove("SHOAL_PASSWORD");
+    command
+}
+
+fn start(place: &Place, options: &str) -> Child {
+    let child = up(place, 2, options).stdout(Stdio::null()).spawn().unwrap();
+    wait_until_well(place);
+    child
+}
+
+fn wait_until_well(place: &Place) -> Value {
+    wait_for("a complete cluster", LATER, || {
+        let status: Value = serde_json::from_slice(&place.run("status --json").stdout).ok()?;
+        (status["state"] == "ok").then_some(status)
+    })
+}
+
+fn refusal(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{}", text(&output.stdout));
+    text(&output.stderr)
+}
+
+#[test]
+fn nodes_are_restarted_and_keep_their_data() {
+    let place = Place::with_ports("", 2);
+    fs::write(place.directory.path().join("password"), "kept private\n").unwrap();
+    let options = "--durable --password-file password --zone north --maxmemory 50%";
+    let cli = |words: &str| {
+        let mut command = place.command(&format!("cli -c -p {} {words}", place.port));
+        text(&command.env("REDISCLI_AUTH", "kept private").output().unwrap().stdout)
+    };
+    let supervisor = start(&place, options);
+    assert!(place.cli(0, "ping").contains("NOAUTH"));
+    assert_eq!(cli("set key kept"), "OK\n");
+    assert_eq!(field(&cli("info"), "availability_zone").unwrap(), "north");
+    assert_eq!(cli("config get maxmemory-servers"), "maxmemory-servers\n2\n");
+    assert!(refusal(&mut up(&place, 2, options)).contains("running already"));
+    let killed = place.pid(0);
+    signal(killed, "KILL");
+    wait_for("a new process", LATER, || {
+        place.status()["nodes"][0]["pid"].as_u64().is_some_and(|pid| pid != u64::from(killed))
+    });
+    wait_until_well(&place);
+    signal(supervisor.id(), "TERM");
+    assert_eq!(end(supervisor), Some(0));
+    assert_eq!(place.status()["state"], "stopped");
+    let supervisor = start(&place, options);
+    assert_eq!(cli("get key"), "kept\n");
+    place.succeed("down");
+    assert_eq!(end(supervisor), Some(0));
+}
+
+#[test]
+fn a_new_supervisor_takes_over_running_nodes() {
+    let place = Place::with_ports("", 2);
+    let supervisor = start(&place, "");
+    let nodes = [place.pid(0), place.pid(1)];
+    signal(supervisor.id(), "KILL");
+    end(supervisor);
+    assert!(place.status()["reason"].as_str().unwrap().contains("is not restarted"));
+    // A smaller number must not stop a node with data.
+    assert!(succeed(&mut up(&place, 1, "--detach")).contains("runs too"));
+    wait_until_well(&place);
+    assert_eq!([place.pid(0), place.pid(1)], nodes);
+    place.succeed("down");
+    assert_eq!(place.status()["state"], "stopped");
+}
+
+#[test]
+fn status_says_what_the_cluster_waits_for() {
+    let place = Place::with_ports("", 1);
+    succeed(&mut up(&place, 1, "--detach"));
+    assert_eq!(place.run("status").status.code(), Some(1));
+    wait_for("the reason of the node", LATER, || {
+        let detail = field(&place.cli(0, "info cluster"), "cluster_goal_detail").unwrap();
+        text(&place.run("status").stdout).contains(&format!("The cluster is waiting: {detail}\n"))
+    });
+    assert!(refusal(&mut place.command("up")).contains("Repeat the command with --join"));
+}
+
+#[test]
+fn wrong_settings_end_the_command() {
+    let place = Place::with_ports("", 2);
+    let without_secret = refusal(up(&place, 2, "").env_remove("SHOAL_CLUSTER_SECRET"));
+    assert!(without_secret.contains("need a secret"), "{without_secret}");
+    for options in ["--maxmemory much", "--maxmemory much --detach"] {
+        let reason = refusal(&mut up(&place, 2, options));
+        assert!(
+            reason.contains("no node can start") && reason.contains("must be a memory value"),
+            "{reason}"
+        );
+    }
+    let mut other_port = place.command("up --join 127.0.0.1 --port 1");
+    let reason = refusal(other_port.env("SHOAL_CLUSTER_SECRET", "the secret of this test"));
+    assert!(reason.contains(&format!("Use --port {}.", place.port)), "{reason}");
+}
