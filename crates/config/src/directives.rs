@@ -213,6 +213,7 @@ directives! {
     /// Whether the server prints the logo even if the log is not a terminal.
     always_show_logo: bool = false, "always-show-logo", Kind::Bool, [IMMUTABLE];
     /// The availability zone of the server (Valkey 8). A cluster spreads its shards and primaries over the zones.
+    /// If it is empty at the start, the variable `SHOAL_DEFAULT_ZONE` counts.
     availability_zone: String = String::new(), "availability-zone", TEXT, [NEWER] => cluster_addresses;
     /// Whether a crash is reported in the log.
     crash_log_enabled: bool = true, "crash-log-enabled", Kind::Bool, [] => crash_reports;

@@ -36,6 +36,8 @@ use crate::sentinel;
 
 /// The port of a Sentinel without `port` in its configuration.
 const SENTINEL_PORT: u16 = 26_379;
+/// A container without a shell cannot choose between two values itself.
+const DEFAULT_ZONE_VARIABLE: &str = "SHOAL_DEFAULT_ZONE";
 const LOGO: &str = include_str!("logo.txt");
 /// The largest configuration that is read from one file or the standard input, in bytes.
 const CONFIG_SIZE_MAX: u64 = 64 << 20;
@@ -318,6 +320,9 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
         Mode::Sentinel => sentinel::state::read(&config).map(drop),
     };
     checked.map_err(|error| say_error(&error))?;
+    if config.availability_zone.is_empty() {
+        config.availability_zone = env::var(DEFAULT_ZONE_VARIABLE).unwrap_or_default();
+    }
     config.follow_memory(shoal_transport::process_stats().available_bytes());
     if !config.aclfile.is_empty() {
         let failed = |message| log_error(format!("Aborting Redis startup because of ACL errors: {message}"));
