@@ -1,7 +1,9 @@
-# A cluster of three primaries and three replicas. `create` forms it, and ends.
+# A cluster of three primaries and three replicas. The nodes form it themselves, and an empty one replaces a lost one.
 x-node: &node
   image: shoal
-  command: ["server", "--cluster-enabled", "yes", "--appendonly", "yes", "--requirepass", "${SHOAL_PASSWORD:?choose a password}", "--masterauth", "${SHOAL_PASSWORD}"]
+  command: ["server", "--cluster-join", "node-1,node-2,node-3", "--cluster-shards", "3", "--cluster-replicas", "1", "--appendonly", "yes", "--requirepass", "${SHOAL_PASSWORD:?choose a password}"]
+  environment: {SHOAL_CLUSTER_SECRET: "${SHOAL_CLUSTER_SECRET:?choose a random text of at least 16 characters}"}
+  restart: unless-stopped
   stop_grace_period: 5m
 services:
   node-1: {<<: *node, volumes: ["data-1:/data"]}
@@ -10,10 +12,4 @@ services:
   node-4: {<<: *node, volumes: ["data-4:/data"]}
   node-5: {<<: *node, volumes: ["data-5:/data"]}
   node-6: {<<: *node, volumes: ["data-6:/data"]}
-  create:
-    image: shoal
-    depends_on: [node-1, node-2, node-3, node-4, node-5, node-6]
-    restart: on-failure
-    environment: {REDISCLI_AUTH: "${SHOAL_PASSWORD}"}
-    command: ["cli", "--cluster", "create", "node-1:6379", "node-2:6379", "node-3:6379", "node-4:6379", "node-5:6379", "node-6:6379", "--cluster-replicas", "1", "--cluster-yes", "--cluster-if-needed"]
 volumes: {data-1: , data-2: , data-3: , data-4: , data-5: , data-6: }
