@@ -1,0 +1,75 @@
+# Alert rules for Prometheus. They use the figures of `metrics-port`.
+groups:
+  - name: shoal
+    rules:
+      - alert: ShoalNodeDown
+        expr: redis_up == 0 or (up == 0 and on (job, instance) max_over_time(redis_up[1h]) == 1)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+      - alert: ShoalClusterDown
+        expr: redis_cluster_state == 0 unless redis_cluster_goal_placed == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees no working cluster, and refuses commands."
+      - alert: ShoalSlotsUnserved
+        expr: redis_cluster_slots_fail > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees slots whose primary has failed."
+      - alert: ShoalGoalNotReached
+        expr: sum without (state) (redis_cluster_goal_info{state!="reached"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not reached the goal of its cluster. CLUSTER GOAL says why."
+      - alert: ShoalReplicaDisconnected
+        expr: sum without (master_host, master_port) (redis_master_link_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no link to its primary."
+      - alert: ShoalWritesNotConfirmed
+        expr: >-
+          sum without (state) (redis_durability_info{state=~"no_majority|stalled|electing|cannot_save"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} confirms no writes. INFO replication says why."
+      - alert: ShoalMemberMissing
+        expr: redis_durability_members_in_step < redis_durability_members
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a member that is absent or behind."
+      - alert: ShoalPersistenceFails
+        expr: >-
+          redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
+          or redis_aof_last_bgrewrite_status == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its data to the disk."
+      - alert: ShoalMemoryNearlyFull
+        expr: >-
+          redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9
+          and on (job, instance) redis_instance_info{maxmemory_policy="noeviction"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses 90 % of maxmemory, and refuses writes at the limit."
+      - alert: ShoalConnectionsRejected
+        expr: increase(redis_rejected_connections_total[5m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses clients, because of maxclients or protected mode."
+      - alert: ShoalNodeRestarts
+        expr: resets(redis_uptime_in_seconds[30m]) > 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted more than twice in 30 minutes."

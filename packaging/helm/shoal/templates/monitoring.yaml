@@ -1,0 +1,22 @@
+{{- $labels := merge (include "shoal.labels" . | fromYaml) .Values.metrics.labels }}
+{{- if .Values.metrics.podMonitor }}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "shoal.name" . }}
+  labels: {{- toYaml $labels | nindent 4 }}
+spec:
+  selector:
+    matchLabels: {{- include "shoal.selector" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: metrics
+{{- end }}
+{{- if .Values.metrics.prometheusRule }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "shoal.name" . }}
+  labels: {{- toYaml $labels | nindent 4 }}
+spec: {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
+{{- end }}

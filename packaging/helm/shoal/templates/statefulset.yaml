@@ -1,0 +1,127 @@
+{{- if and (hasSuffix "%" (toString .Values.maxmemory)) (not (dig "limits" "memory" "" .Values.resources)) }}
+{{- fail "A percentage in maxmemory needs resources.limits.memory. Otherwise each pod takes it from the whole machine." }}
+{{- end }}
+{{- if and .Values.tls.requireClientCertificates (not .Values.tls.existingSecret) }}
+{{- fail "tls.requireClientCertificates needs tls.existingSecret." }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "shoal.name" . }}
+  labels: {{- include "shoal.labels" . | nindent 4 }}
+spec:
+  replicas: {{ include "shoal.pods" . }}
+  serviceName: {{ include "shoal.name" . }}-nodes
+  # No pod is ready before the others run. An upgrade still restarts one pod at a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "shoal.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- merge (include "shoal.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      annotations:
+        checksum/config: {{ include "shoal.config" . | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      {{- include "shoal.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ int64 .Values.terminationGracePeriodSeconds }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      {{- with .Values.affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      topologySpreadConstraints:
+        {{- $spread := .Values.spread }}
+        {{- range $key, $rule := dict "topology.kubernetes.io/zone" $spread.zones "kubernetes.io/hostname" $spread.machines }}
+        - topologyKey: {{ $key }}
+          maxSkew: 1
+          whenUnsatisfiable: {{ $rule }}
+          labelSelector:
+            matchLabels: {{- include "shoal.selector" $ | nindent 14 }}
+        {{- end }}
+      containers:
+        - name: shoal
+          {{- include "shoal.container" . | nindent 10 }}
+          args:
+            - server
+            - /config/shoal.conf
+            - --cluster-shards
+            - $(SHARDS)
+            - --cluster-replicas
+            - $(REPLICAS)
+            - --cluster-announce-ip
+            - $(POD_IP)
+            - --cluster-announce-hostname
+            - $(POD_NAME).{{ include "shoal.domain" . }}
+            - --availability-zone
+            - $(ZONE)
+            - --requirepass
+            - $(REDISCLI_AUTH)
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            # Kubernetes 1.35 copies this label from the machine. Without it, the machine's name is the zone.
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: SHOAL_DEFAULT_ZONE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: SHARDS
+              valueFrom: {configMapKeyRef: {name: {{ include "shoal.name" . }}, key: shards}}
+            - name: REPLICAS
+              valueFrom: {configMapKeyRef: {name: {{ include "shoal.name" . }}, key: replicas}}
+            - name: SHOAL_CLUSTER_SECRET
+              valueFrom: {secretKeyRef: {name: {{ include "shoal.secret" . }}, key: cluster-secret}}
+            # `kubectl exec POD -- shoal cli` uses this name too.
+            - name: REDISCLI_AUTH
+              valueFrom: {secretKeyRef: {name: {{ include "shoal.secret" . }}, key: password}}
+          ports:
+            - {name: client, containerPort: 6379}
+            - {name: bus, containerPort: 16379}
+            - {name: metrics, containerPort: 9121}
+            {{- if .Values.forwarding.enabled }}
+            - {name: forwarding, containerPort: 7379}
+            {{- end }}
+          readinessProbe:
+            httpGet: {path: /ready, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 3
+            failureThreshold: 2
+          # The cluster replaces a hanging primary long before this probe restarts it.
+          livenessProbe:
+            httpGet: {path: /live, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 12
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: config, mountPath: /config, readOnly: true}
+            {{- if .Values.tls.existingSecret }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: {name: {{ include "shoal.name" . }}}
+        {{- with .Values.tls.existingSecret }}
+        - name: tls
+          secret: {secretName: {{ quote . }}}
+        {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size | quote }}

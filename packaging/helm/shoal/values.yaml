@@ -1,0 +1,75 @@
+# The cluster has shards × (replicas + 1) + spares pods. `helm upgrade` changes these numbers without loss.
+shards: 3
+replicas: 2
+spares: 0
+
+# `disk` and `replicated` lose no confirmed write. `async` is faster, and can lose the last writes in a failover.
+durability: disk
+# Bytes, or a percentage of the container's memory limit.
+maxmemory: 75%
+# Further directives, one in each line.
+config: ""
+
+image:
+  repository: shoal
+  # The default is the version of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+auth:
+  # A Secret with the keys `password` and `cluster-secret`. Without it, the chart makes random values once.
+  existingSecret: ""
+
+tls:
+  # A Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager makes it. With it, all connections use TLS.
+  existingSecret: ""
+  # Whether clients need a certificate too.
+  requireClientCertificates: false
+
+# A second Service, through which clients without cluster support use all keys.
+forwarding:
+  enabled: true
+  serviceType: ClusterIP
+  annotations: {}
+
+# Each pod serves /metrics on port 9121. These objects need the Prometheus Operator.
+metrics:
+  podMonitor: false
+  prometheusRule: false
+  # The labels by which Prometheus selects them.
+  labels: {}
+
+persistence:
+  size: 8Gi
+  # The default is the default class of the cluster.
+  storageClass: ""
+
+resources:
+  requests:
+    cpu: 250m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+# `DoNotSchedule` lets a pod wait if it would make the spread uneven. With it, `zones` needs nodes with a zone label.
+spread:
+  zones: ScheduleAnyway
+  machines: ScheduleAnyway
+
+# The time that `helm upgrade` waits for moving slots. Its option --timeout must be longer.
+resizeTimeoutSeconds: 3600
+# The time for a handover and the last snapshot.
+terminationGracePeriodSeconds: 300
+clusterDomain: cluster.local
+# OpenShift assigns these three numbers itself, and needs null for each.
+podSecurityContext:
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
