@@ -9,6 +9,7 @@ mod chaos;
 mod crash;
 mod documents;
 mod fuzz;
+mod machines;
 mod manual;
 mod package;
 mod sim;
@@ -33,6 +34,8 @@ enum Verb {
     Crash(crash::Options),
     /// Run a cluster in network namespaces under faults and load, and check its data. Needs the rights of root.
     Chaos(chaos::Options),
+    /// Lose each of three machines with `shoal up --join` in turn, while a client writes
+    Machines(machines::Options),
     /// Give damaged and random input to every decoder
     Fuzz(fuzz::Options),
     /// Let many clients try to use up the memory of a server, beside an installed redis-server
@@ -61,6 +64,7 @@ fn main() -> ExitCode {
         Verb::Tidy => tidy::run(),
         Verb::Crash(options) => crash::run(options),
         Verb::Chaos(options) => chaos::run(options),
+        Verb::Machines(options) => machines::run(options),
         Verb::Fuzz(options) => fuzz::run(options),
         Verb::Hostile(options) => hostile::run(options),
         Verb::Bench(options) => bench::run(options),

@@ -34,6 +34,7 @@ pub mod server;
 pub mod tools;
 pub mod trial;
 pub mod workspace;
+pub mod writer;
 
 use shoal_client::Probe;
 use std::time::{Duration, Instant};

@@ -9,7 +9,7 @@
 pub mod script;
 mod terminal;
 
-pub use terminal::can_run;
+pub use terminal::{NAMESPACES, can_run};
 
 use script::{Part, Script, Step};
 use shoal_harness::{Outcome, workspace};

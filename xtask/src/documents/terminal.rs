@@ -14,7 +14,7 @@ const MARK: char = '\u{1e}';
 const OUTPUT_MAX: usize = 16 * 1024 * 1024;
 
 /// What a machine does not share with this one. As a user without the rights of root, the machine has its own.
-const NAMESPACES: [&str; 6] = ["--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child"];
+pub const NAMESPACES: [&str; 6] = ["--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child"];
 
 /// Checks that this machine can make the private machines.
 ///

@@ -94,6 +94,15 @@ pub const STEPS: &[Step] = &[
         )
     },
     Step {
+        can_run: documents::can_run,
+        // The other steps take the processors, so the pause is longer than on a quiet machine.
+        ..step(
+            "machines",
+            "three machines, each lost and replaced in turn",
+            Work::Verbs(&["machines --pause 30"]),
+        )
+    },
+    Step {
         can_run: package::can_check,
         ..step(
             "packages",
