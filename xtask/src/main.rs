@@ -9,6 +9,7 @@ mod chaos;
 mod crash;
 mod documents;
 mod fuzz;
+mod kubernetes;
 mod machines;
 mod manual;
 mod package;
@@ -36,6 +37,8 @@ enum Verb {
     Chaos(chaos::Options),
     /// Lose each of three machines with `shoal up --join` in turn, while a client writes
     Machines(machines::Options),
+    /// Run the image and the Helm chart on Kubernetes, while clients write. Needs the rights of root.
+    Kubernetes(kubernetes::Options),
     /// Give damaged and random input to every decoder
     Fuzz(fuzz::Options),
     /// Let many clients try to use up the memory of a server, beside an installed redis-server
@@ -65,6 +68,7 @@ fn main() -> ExitCode {
         Verb::Crash(options) => crash::run(options),
         Verb::Chaos(options) => chaos::run(options),
         Verb::Machines(options) => machines::run(options),
+        Verb::Kubernetes(options) => kubernetes::run(options),
         Verb::Fuzz(options) => fuzz::run(options),
         Verb::Hostile(options) => hostile::run(options),
         Verb::Bench(options) => bench::run(options),

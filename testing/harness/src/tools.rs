@@ -42,6 +42,7 @@ const TOOLS: &[Tool] = &[
     Tool { probe: &["unshare", "--version"], package: "util-linux" },
     Tool { probe: &["systemd-analyze", "--version"], package: "systemd" },
     Tool { probe: &["dpkg-source", "--version"], package: "dpkg-dev" },
+    Tool { probe: &["promtool", "--version"], package: "prometheus" },
 ];
 
 /// The parts of the toolchain. Each has the name of its cargo command and of its rustup component.
@@ -165,9 +166,11 @@ fn install_packages(packages: &[&str]) -> Outcome<()> {
         run(&mut as_root("rm", &["-f", POLICY]))?;
     }
     installed.map_err(by_hand)?;
-    if packages.contains(&"redis-server") && Path::new("/run/systemd/system").exists() {
-        // The server is only for the tests, so it must not start with the machine.
-        run(&mut as_root("systemctl", &["disable", "redis-server"]))?;
+    for service in ["redis-server", "prometheus"] {
+        if packages.contains(&service) && Path::new("/run/systemd/system").exists() {
+            // The package is only for the tests, so its server must not start with the machine.
+            run(&mut as_root("systemctl", &["disable", service]))?;
+        }
     }
     Ok(())
 }

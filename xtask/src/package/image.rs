@@ -3,6 +3,7 @@
 use super::{Contents, Tree, licences, tar};
 use serde_json::json;
 use shoal_harness::{Outcome, process};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -12,10 +13,14 @@ const USER: &str = "999:999";
 const LINKS: [&str; 6] =
     ["redis-server", "redis-sentinel", "redis-cli", "redis-benchmark", "redis-check-rdb", "redis-check-aof"];
 
-pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
+/// `libraries` are files of this machine, which keep their paths in the image.
+pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<PathBuf> {
     let work = tempfile::tempdir().map_err(|error| error.to_string())?;
     let layer = Tree(work.path().join("layer"));
     layer.copy(&contents.binary, "usr/bin/shoal", 0o755)?;
+    for library in libraries {
+        layer.copy(Path::new(library), library.trim_start_matches('/'), 0o755)?;
+    }
     licences::write(&layer, "usr/share/doc/shoal", contents.architecture)?;
     for link in LINKS {
         std::os::unix::fs::symlink("shoal", layer.0.join("usr/bin").join(link))
@@ -28,7 +33,9 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     let layer_tar = image.0.join("layer.tar");
     let mut pack = Command::new("tar");
     pack.args(["--create", "--sort=name", "--mtime=@0", "--numeric-owner", "--owner=999", "--group=999"]);
-    process::run(pack.arg("--file").arg(&layer_tar).arg("--directory").arg(&layer.0).args(["data", "usr"]))?;
+    let library_roots = libraries.iter().filter_map(|library| library.split('/').nth(1));
+    let roots: BTreeSet<&str> = library_roots.chain(["data", "usr"]).collect();
+    process::run(pack.arg("--file").arg(&layer_tar).arg("--directory").arg(&layer.0).args(roots))?;
     let digest = digest_of(&layer_tar)?;
     let configuration = json!({
         "architecture": contents.architecture.debian_name(),

@@ -11,6 +11,7 @@ mod dependencies;
 mod programs;
 mod steps;
 
+use crate::kubernetes::chart;
 use programs::Programs;
 use shoal_harness::{Kind, Outcome, process, tools, workspace};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -90,7 +91,8 @@ fn names() -> Vec<&'static str> {
 
 fn install(may_install: bool) -> Outcome<String> {
     let installed = tools::install(may_install)?;
-    for package in Kind::OF_CONDA.into_iter().filter_map(Kind::package).chain([dependencies::DENY]) {
+    let checkers = [dependencies::DENY, chart::HELM];
+    for package in Kind::OF_CONDA.into_iter().filter_map(Kind::package).chain(checkers) {
         package.program()?;
     }
     Ok(installed)

@@ -2,7 +2,7 @@
 
 use super::dependencies;
 use super::programs::Programs;
-use crate::{documents, manual, package};
+use crate::{documents, kubernetes, manual, package};
 use shoal_harness::{Outcome, process, workspace};
 use std::path::Path;
 use std::process::Command;
@@ -114,6 +114,7 @@ pub const STEPS: &[Step] = &[
         can_run: has_root,
         ..step("namespaces", "tests with networks of their own", Work::Ignored(&[AS_ROOT]))
     },
+    step("chart", "the rendered Helm chart, and the alert rules", Work::Tree(kubernetes::chart::check)),
     step("dependencies", "their licences, origins and known faults", Work::Tree(dependencies::check)),
     step("tidy", "the rules of the source tree", Work::Tree(|| crate::tidy::run().map(|()| String::new()))),
     step("format", "cargo fmt", Work::Cargo(&["fmt", "--all", "--check"])),

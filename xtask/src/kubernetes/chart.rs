@@ -1,0 +1,110 @@
+//! Checks the rendered Helm chart and the alert rules, without Kubernetes.
+
+use shoal_harness::{Outcome, conda, process, tools, workspace};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+pub const PATH: &str = "packaging/helm/shoal";
+pub const ALERTS: &str = "packaging/helm/shoal/files/alerts.yaml";
+const ALERT_TESTS: &str = "tests/kubernetes/alerts.yaml";
+pub const HELM: conda::Package = conda::Package { name: "kubernetes-helm", version: "4.2.0" };
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// Values for `--set`, with lines that the output must have. `!` marks a text that it must not have.
+const RENDERED: &[(&str, &[&str])] = &[
+    (
+        "",
+        &[
+            "replicas: 9",
+            "maxmemory 75%",
+            "durability disk",
+            "cluster-join a-shoal-nodes.b.svc.cluster.local:6379",
+            "publishNotReadyAddresses: true",
+            "maxUnavailable: 1",
+            "runAsNonRoot: true",
+            "kind: Secret",
+            "name: a-shoal-forwarding",
+            "helm.sh/hook: post-upgrade,post-rollback",
+            "!tls",
+            "!monitoring.coreos.com",
+        ],
+    ),
+    (
+        "shards=1,replicas=0,spares=1,clusterDomain=c",
+        &["replicas: 2", "- a-shoal-0.a-shoal-nodes.b.svc.c,a-shoal-1.a-shoal-nodes.b.svc.c"],
+    ),
+    ("auth.existingSecret=own", &["valueFrom: {secretKeyRef: {name: own, key: password}}", "!kind: Secret"]),
+    (
+        "tls.existingSecret=own,tls.requireClientCertificates=true",
+        &["port 0", "tls-auth-clients yes", "- --tls", "secret: {secretName: \"own\"}"],
+    ),
+    ("forwarding.enabled=false", &["!forwarding"]),
+    (
+        "metrics.podMonitor=true,metrics.prometheusRule=true,metrics.labels.team=x",
+        &["kind: PodMonitor", "kind: PrometheusRule", "- alert: ShoalNodeDown", "team: x"],
+    ),
+    ("maxmemory=2000000000,resources.limits=null,config=hz 20", &["maxmemory 2000000000", "hz 20"]),
+    ("podSecurityContext.runAsUser=null", &["runAsNonRoot: true", "!runAsUser"]),
+    (
+        "nodeSelector.disk=ssd,tolerations[0].key=k,image.pullSecrets[0]=p,podLabels.own=x,spread.zones=DoNotSchedule",
+        &["disk: ssd", "- key: k", "- name: \"p\"", "own: x", "whenUnsatisfiable: DoNotSchedule"],
+    ),
+];
+
+/// Values that must be refused, with a part of the message.
+const REFUSED: &[(&str, &str)] = &[
+    ("shards=0", "shards"),
+    ("replicas=9", "replicas"),
+    ("shard=4", "shard"),
+    ("durability=always", "durability"),
+    ("maxmemory=101%", "maxmemory"),
+    ("persistence.size=8GB", "size"),
+    ("resources.limits=null", "needs resources.limits.memory"),
+    ("tls.requireClientCertificates=true", "needs tls.existingSecret"),
+];
+
+pub fn helm() -> Outcome<PathBuf> {
+    Ok(HELM.program()?.with_file_name("helm"))
+}
+
+/// Checks everything.
+///
+/// # Errors
+/// The first fault.
+pub fn check() -> Outcome<String> {
+    let helm = helm()?;
+    let version = format!("appVersion: \"{}\"", env!("CARGO_PKG_VERSION"));
+    compare(&workspace::text(&format!("{PATH}/Chart.yaml"))?.unwrap_or_default(), &[&version])?;
+    let render = |values| output(&helm, &["template", "a", PATH, "--namespace", "b", "--set", values]);
+    for (values, expected) in RENDERED {
+        output(&helm, &["lint", "--strict", PATH, "--set", values])?;
+        compare(&render(values)?, expected).map_err(|error| format!("with {values:?}, {error}"))?;
+    }
+    for (values, message) in REFUSED {
+        if !render(values).is_err_and(|error| error.contains(message)) {
+            return Err(format!("the chart does not refuse {values} with {message:?}"));
+        }
+    }
+    tools::require(&["prometheus"])?;
+    let promtool = PathBuf::from("promtool");
+    output(&promtool, &["check", "rules", ALERTS])?;
+    output(&promtool, &["test", "rules", ALERT_TESTS])?;
+    Ok(format!("{} sets of values are rendered, and {} refused", RENDERED.len(), REFUSED.len()))
+}
+
+fn compare(text: &str, expected: &[&str]) -> Outcome<()> {
+    let is_wrong = |wanted: &&&str| match wanted.strip_prefix('!') {
+        Some(forbidden) => text.contains(forbidden),
+        None => !text.lines().any(|line| line.trim() == **wanted),
+    };
+    expected
+        .iter()
+        .find(is_wrong)
+        .map_or(Ok(()), |wanted| Err(format!("{wanted:?} does not hold for:\n{text}")))
+}
+
+fn output(program: &Path, words: &[&str]) -> Outcome<String> {
+    let finished = process::caught(Command::new(program).args(words).current_dir(workspace::root()), LIMIT)?;
+    if finished.success { Ok(finished.output) } else { Err(finished.output) }
+}
