@@ -65,7 +65,7 @@ pub fn check(binary: &Path) -> Outcome<String> {
 }
 
 fn check_units(work: &Path) -> Outcome<()> {
-    for service in ["shoal-server", "shoal-sentinel", "shoal-proxy"] {
+    for service in debian::SERVICES {
         let path = work.join(format!("{service}.service"));
         std::fs::write(&path, debian::unit(service)?).map_err(|error| error.to_string())?;
         let mut analyze = Command::new("systemd-analyze");

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const SERVICES: [&str; 3] = ["shoal-server", "shoal-sentinel", "shoal-proxy"];
-const CONFIGURATIONS: [&str; 3] = ["server.conf", "sentinel.conf", "proxy.toml"];
+pub const SERVICES: [&str; 4] = ["shoal-server", "shoal-sentinel", "shoal-proxy", "shoal-cluster"];
+const CONFIGURATIONS: [&str; 4] = ["server.conf", "sentinel.conf", "proxy.toml", "cluster.env"];
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 const LIMIT: Duration = Duration::from_secs(60);
 /// The text in a unit that the common lines replace.
@@ -24,6 +24,11 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     for file in CONFIGURATIONS {
         tree.copy(&source.join("debian").join(file), &format!("usr/share/shoal/{file}"), 0o644)?;
     }
+    tree.copy(
+        &workspace::root().join(crate::kubernetes::chart::ALERTS),
+        "usr/share/shoal/alerts.yaml",
+        0o644,
+    )?;
     tree.copy(&source.join("debian/logrotate"), "etc/logrotate.d/shoal", 0o644)?;
     tree.write("DEBIAN/conffiles", "/etc/logrotate.d/shoal\n", 0o644)?;
     licences::write(&tree, "usr/share/doc/shoal", contents.architecture)?;
@@ -123,7 +128,7 @@ mod tests {
         };
         assert_eq!(
             SERVICES.map(|service| directory(service).unwrap()),
-            ["shoal", "shoal-sentinel", "shoal-proxy"]
+            ["shoal", "shoal-sentinel", "shoal-proxy", "shoal-cluster"]
         );
     }
 }
