@@ -2,6 +2,7 @@
 
 mod basics;
 mod bus;
+mod compose;
 mod create;
 mod databases;
 mod failover;

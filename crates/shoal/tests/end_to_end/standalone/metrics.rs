@@ -83,6 +83,23 @@ fn a_replica_is_ready_after_its_synchronisation_and_stays_so_without_its_primary
 }
 
 #[test]
+fn a_node_that_waits_for_its_cluster_is_live_but_not_ready() {
+    let line = |address: &str| {
+        format!(
+            "cluster-join {address}\ncluster-shards 1\ncluster-replicas 1\ncluster-secret 0123456789abcdef"
+        )
+    };
+    let (first, at_first) = start(&line("127.0.0.1"));
+    assert_eq!(get(&at_first, "/live").0, 200);
+    let (status, reason) = get(&at_first, "/ready");
+    assert!(status == 503 && reason.starts_with("The node has no role yet."), "{reason}");
+    let (_second, at_second) = start(&line(&first.address()));
+    wait_for("ready nodes", LATER, || {
+        [&at_first, &at_second].iter().all(|port| get(port, "/ready").0 == 200)
+    });
+}
+
+#[test]
 fn a_server_that_hangs_is_not_live() {
     let (server, port) = start("");
     let mut busy = server.connect();
