@@ -174,7 +174,7 @@ impl Fleet {
                 gone.is_empty() || copies > gone.len() || (copies, kept.len(), gone.len()) == (1, 1, 1)
             };
             let kept_owners = owners.iter().filter(|owner| !lost.contains(&owner.id)).count();
-            let elects_alone = ELECTS_ALONE && cluster.settings.durability != Durability::Async;
+            let elects_alone = cluster.settings.durability != Durability::Async;
             owners.iter().all(keeps_data)
                 && (owners.is_empty() || 2 * kept_owners > owners.len() || elects_alone)
         })
@@ -209,8 +209,6 @@ impl Fleet {
         )
     }
 }
-
-const ELECTS_ALONE: bool = false;
 
 fn host_name(seat: usize) -> String {
     format!("seat-{seat}.test")
