@@ -49,6 +49,8 @@ pub enum Problem<'a> {
     WeakDomain(Domain<'a>, Harm<'a>),
     /// The observer or the other nodes cannot reach the node.
     Absent(&'a Node),
+    /// The node is absent, and the cluster has reached its goal without it.
+    Replaced(&'a Node),
     /// The replica receives a snapshot.
     Copying(&'a Node, &'a Link),
     Loading(&'a Node),
@@ -131,9 +133,17 @@ impl<'a> Problem<'a> {
 
 /// Returns all findings: those of lost machines and zones, those of each node, and those of the whole.
 pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
+    // The nodes call the goal reached until they notice a loss.
+    let goal = layout.goal().filter(|goal| goal.state == "reached");
+    let is_at_goal = goal.is_some_and(|goal| {
+        let running = |owner| layout.replicas(owner).filter(|replica| !replica.is_lost()).count() as i64;
+        layout.owners().all(|owner| !owner.is_lost() && running(owner) >= goal.replicas)
+    });
     let mut found = Vec::new();
     for node in layout.nodes.iter().chain(&layout.sentinels) {
-        if node.is_lost() {
+        if node.is_lost() && is_at_goal {
+            found.push(Problem::Replaced(node).at(Level::Note));
+        } else if node.is_lost() {
             found.push(Problem::Absent(node).at(Level::critical_if(layout.serves(node))));
         }
         if let Some(facts) = node.facts() {

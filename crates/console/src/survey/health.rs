@@ -61,6 +61,9 @@ pub(super) fn of_layout(layout: &Layout) -> Vec<Finding> {
 fn words(layout: &Layout, problem: &Problem<'_>) -> Option<(String, String)> {
     let (text, advice) = match problem {
         Problem::Absent(node) => return Some(absence(layout, node)),
+        Problem::Replaced(node) => {
+            (format!("The node {} is absent, and no shard needs it", node.id), "The cluster will forget it.")
+        }
         Problem::LostDomain(domain, _) => (
             domain.loss(),
             "Start it again, or check the network. If it is lost permanently, replace its nodes.",

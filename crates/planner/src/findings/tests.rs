@@ -121,6 +121,13 @@ fn a_lost_machine_hides_no_other_fault() {
 }
 
 #[test]
+fn a_lost_node_is_a_note_once_it_is_replaced() {
+    let goal = "cluster_goal_state:reached\ncluster_goal_replicas:1\n";
+    assert_eq!(texts(&layout("aaA aa", goal)), ["Replaced"]);
+    assert_eq!(texts(&layout("aA aa", goal)), ["Absent", "NoReplica"]);
+}
+
+#[test]
 fn empty_primaries_are_spares_of_a_goal() {
     assert_eq!(texts(&layout("aa -a", "")), ["Empty"]);
     assert_eq!(texts(&layout("aa -a", "cluster_goal_state:reached\n")), [""; 0]);
