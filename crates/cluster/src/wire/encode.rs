@@ -218,6 +218,12 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
             append(EXTENSION_CLIENT_PORTS, &[&client.port.to_be_bytes(), &client.tls_port.to_be_bytes()]);
         }
     }
+    shoal_extensions(extensions, append);
+    count
+}
+
+/// Appends the extensions that only Shoal knows.
+fn shoal_extensions(extensions: &Extensions, mut append: impl FnMut(u16, &[&[u8]])) {
     if let Some(mark) = extensions.mark {
         append(EXTENSION_MARK, &[&mark.to_be_bytes()]);
     }
@@ -259,5 +265,4 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
             ([claim.epoch.to_be_bytes(), claim.source_epoch.to_be_bytes()], claim.slots.to_bitmap());
         append(EXTENSION_CLAIM, &[&epochs[0], &epochs[1], claim.source.as_bytes(), &slots]);
     }
-    count
 }
