@@ -150,33 +150,31 @@ impl Fleet {
             && others.all(knows_no_owner)
     }
 
-    /// Whether each shard keeps a majority of its members or one of two, and a majority can replace its primary.
+    /// Whether each shard keeps its data, and a majority of the primaries or of its members can replace its primary.
     fn survives(&self, cluster: &Cluster, nodes: &[usize]) -> bool {
         let Some(views) = cluster.views().filter(|views| views.len() == self.seats.len()) else {
             return false;
         };
-        let lost: BTreeSet<_> = nodes.iter().filter_map(|&node| Some(own_facts(cluster, node)?.id)).collect();
+        let id_of = |node: usize| own_facts(cluster, node).map(|facts| facts.id);
+        let lost: BTreeSet<_> = nodes.iter().filter_map(|&node| id_of(node)).collect();
+        // A member that has just joined may have no data yet.
+        let synchronized: BTreeSet<_> =
+            views.keys().copied().filter(|&node| cluster.is_synchronized(node)).filter_map(id_of).collect();
+        let is_durable = cluster.settings.durability != Durability::Async;
         views.values().all(|view| {
-            let owners: Vec<&NodeFacts> = view.nodes.iter().filter(|facts| !facts.slots.is_empty()).collect();
-            let keeps_data = |owner: &&NodeFacts| {
-                let members = view
-                    .nodes
-                    .iter()
-                    .filter(|facts| facts.id == owner.id || facts.primary == Some(owner.key));
-                let (gone, kept): (Vec<_>, Vec<_>) = members.partition(|facts| lost.contains(&facts.id));
-                // A member that has just joined may have no data yet.
-                let has_data = |facts: &&&NodeFacts| {
-                    views.iter().any(|(&node, view)| {
-                        view.my_facts().is_some_and(|own| own.id == facts.id) && cluster.is_synchronized(node)
-                    })
-                };
-                let copies = kept.iter().filter(has_data).count();
-                gone.is_empty() || copies > gone.len() || (copies, kept.len(), gone.len()) == (1, 1, 1)
-            };
-            let kept_owners = owners.iter().filter(|owner| !lost.contains(&owner.id)).count();
-            let elects_alone = cluster.settings.durability != Durability::Async;
-            owners.iter().all(keeps_data)
-                && (owners.is_empty() || 2 * kept_owners > owners.len() || elects_alone)
+            let owners = || view.nodes.iter().filter(|facts| !facts.slots.is_empty());
+            let has_voters =
+                2 * owners().filter(|owner| !lost.contains(&owner.id)).count() > owners().count();
+            owners().all(|owner| {
+                let is_member = |facts: &&NodeFacts| facts.id == owner.id || facts.primary == Some(owner.key);
+                let members = view.nodes.iter().filter(is_member).map(|facts| facts.id);
+                let (gone, kept): (Vec<_>, Vec<_>) = members.partition(|id| lost.contains(id));
+                let copies = kept.iter().filter(|id| synchronized.contains(id)).count();
+                let is_half_of_pair = (copies, kept.len(), gone.len()) == (1, 1, 1);
+                gone.is_empty()
+                    || copies > gone.len() && (has_voters || is_durable)
+                    || is_half_of_pair && has_voters
+            })
         })
     }
 
