@@ -231,6 +231,23 @@ fn launched_clusters_finish_their_change_of_size() {
     assert!(launched.ask(0, &["config", "get", "metrics-port"]).ends_with(&launched.port(4).to_string()));
 }
 
+#[test]
+fn joined_nodes_start_again_with_their_saved_goal() {
+    let launched = Launched::copy(&source("stored/format-11/joined"), 3, "shoal.join");
+    let secret = launched.directory.path().join("secret");
+    fs::write(&secret, "a-secret-of-20-bytes").unwrap();
+    let line = format!(
+        "up --join 127.0.0.1 --address 127.0.0.1 --port {} --zone west --shards 1 --replicas 2 --nodes 3 \
+         --durable --detach --secret-file {}",
+        launched.port(0),
+        secret.display()
+    );
+    let output = launched.run(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    wait_for("the saved goal", LATER, || launched.ask(0, &["cluster", "goal"]).contains("1 replica each"));
+    assert_eq!(launched.get(0, "a"), "1");
+}
+
 /// Nodes of `shoal up` in a copy of their directory, with reserved ports. Dropping the value stops them.
 struct Launched {
     directory: TempDir,
@@ -240,10 +257,17 @@ struct Launched {
 impl Launched {
     /// The first of the `ports` belong to the nodes, and the others to their metrics.
     fn start(files: &Path, ports: u16) -> Self {
+        let launched = Self::copy(files, ports, "shoal.json");
+        let output = launched.run(&["up", "--detach"]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        launched
+    }
+
+    fn copy(files: &Path, ports: u16, state_file: &str) -> Self {
         let launched = Self { directory: crate::support::directory().unwrap(), ports: Port::take_row(ports) };
         let directory = launched.directory.path();
         copy(files, directory);
-        launched.adapt(&directory.join("shoal.json"));
+        launched.adapt(&directory.join(state_file));
         for index in (0..ports).filter(|index| files.join((LAUNCHED_PORT + index).to_string()).exists()) {
             let node = directory.join(launched.port(index).to_string());
             fs::rename(directory.join((LAUNCHED_PORT + index).to_string()), &node).unwrap();
@@ -255,8 +279,6 @@ impl Launched {
                 fs::rename(&members[0], &members[1]).unwrap();
             }
         }
-        let output = launched.run(&["up", "--detach"]);
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         launched
     }
 
