@@ -126,7 +126,7 @@ const LAYERS: &[Layer] = &[
             "replication",
         ],
     ),
-    shell("model", &["state-machine", "protocol", "formats", "replication", "cluster"]),
+    shell("model", &["state-machine", "protocol", "formats", "replication", "cluster", "planner"]),
     shell(
         "simulator",
         &[

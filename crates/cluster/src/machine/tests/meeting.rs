@@ -85,10 +85,11 @@ fn an_owner_keeps_its_epoch_when_an_empty_node_has_the_same() {
 
     let mut bench = Bench::new(5);
     bench.command(ClusterCommand::LeaveShard);
+    assert_eq!(bench.me().config_epoch, 7);
     let owner = Header { config_epoch: 3, ..header(2) };
     bench.machine.state.me_mut().config_epoch = 3;
     bench.receive_on(bench.link(2), owner, Body::Pong(Gossip::default()));
-    assert_eq!(bench.me().config_epoch, 7);
+    assert_eq!(bench.me().config_epoch, 8);
 }
 
 #[test]
