@@ -193,6 +193,7 @@ fn shards_fail_over_without_most_primaries_and_then_move_slots() {
     }
     cluster.nodes[..2].iter_mut().for_each(Server::kill);
     let successors = keys.each_ref().map(|key| wait_for_value(&cluster, key, "1"));
+    successors.iter().for_each(|&node| cluster.nodes[node].wait_for_log("All shards have ratified"));
     move_slots(&cluster, successors[0], successors[1], &share(0, 3));
     assert_eq!(insist(&cluster.nodes[successors[1]], &["INCR", &keys[0]]), "2");
     cluster.nodes[1].start();
