@@ -15,8 +15,8 @@ const DEFAULTS: [(&str, SetDefault); 7] = [
     ("cluster-require-full-coverage", |config| config.cluster_require_full_coverage = false),
     // The planner decides where replicas go.
     ("cluster-allow-replica-migration", |config| config.cluster_allow_replica_migration = false),
-    // With the short node timeout, a replica would soon be too old to take over.
-    ("cluster-replica-validity-factor", |config| config.cluster_replica_validity_factor = 0),
+    // With the short node timeout, a replica would soon be too old to take over. With 0, an empty one could.
+    ("cluster-replica-validity-factor", |config| config.cluster_replica_validity_factor = 1_000_000),
     ("cluster-secret-required", |config| config.cluster_secret_required = SecretRequired::Yes),
     ("repl-diskless-sync-delay", |config| config.repl_diskless_sync_delay_seconds = 0),
 ];

@@ -114,3 +114,19 @@ fn a_cluster_adopts_the_directives_without_a_change() {
     fleet.assert_keys();
     assert!(fleet.cluster.nodes.iter().all(|node| !node.log().contains("slots move from")));
 }
+
+#[test]
+fn a_replica_without_data_waits_for_its_primary() {
+    let mut fleet = Fleet::start(6, "cluster-shards 3\ncluster-replicas 1\nsave 3600 1");
+    let primary = fleet.cluster.owner("key:0");
+    let id = fleet.cluster.id(primary);
+    let replica = (0..6).find(|&index| fleet.cluster.line(index, index).unwrap().primary == id).unwrap();
+    fleet.cluster.nodes[replica].kill();
+    let _ = fs::remove_file(fleet.cluster.nodes[replica].path("dump.rdb"));
+    fleet.cluster.nodes[primary].stop();
+    fleet.cluster.nodes[replica].start();
+    fleet.cluster.nodes[replica].wait_for_log("has not finished its first synchronization");
+    fleet.cluster.nodes[primary].start();
+    fleet.wait_for_goal();
+    fleet.assert_keys();
+}
