@@ -116,6 +116,10 @@ pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
         release_keys(state, &given);
         state.changed();
     }
+    // A stray file must not make a spare the owner of slots. The goal names this node instead.
+    if state.config().joins && !state.me().has_slots() {
+        return;
+    }
     for slot in slots_with_keys.minus(&given).iter() {
         let (owner, myself) = (state.slots().owner(slot), state.myself());
         if owner == Some(myself) || state.slots().importing().contains_key(&slot) {

@@ -130,3 +130,16 @@ fn a_replica_without_data_waits_for_its_primary() {
     fleet.wait_for_goal();
     fleet.assert_keys();
 }
+
+#[test]
+fn a_node_with_stray_keys_takes_no_slots_and_keeps_the_keys() {
+    let old = Server::shoal("");
+    assert_eq!([old.call(&["SET", "stray", "1"]), old.call(&["SAVE"])], ["OK", "OK"]);
+    let mut fleet = Fleet::prepare(2, "cluster-shards 1\ncluster-replicas 1");
+    fs::copy(old.path("dump.rdb"), fleet.cluster.nodes[1].path("dump.rdb")).unwrap();
+    fleet.cluster.nodes.iter_mut().for_each(Server::start);
+    fleet.wait_for_detail(0, &format!("{} has keys", fleet.cluster.nodes[1].address()));
+    assert_eq!(fleet.call(1, "DBSIZE"), "1");
+    assert_eq!(fleet.call(1, "FLUSHALL"), "OK");
+    fleet.wait_for_goal();
+}
