@@ -186,6 +186,19 @@ pub(crate) fn heal(
     }
 }
 
+/// Prepares a shard for its first slots. Its libraries are from an earlier shard, and the present ones come
+/// with the slots.
+pub(crate) fn drop_old_libraries(below: &mut Below<'_>) {
+    if below.core.config.shares_settings() {
+        return;
+    }
+    let names: Vec<Vec<u8>> = below.dataset.libraries.iter().map(|(name, _)| name.to_vec()).collect();
+    for name in names {
+        below.dataset.libraries.delete(&name);
+        below.changes.add_own(0, [b"FUNCTION", &b"DELETE"[..], &name]);
+    }
+}
+
 fn send(below: &mut Below<'_>, to: Vec<NodeId>, text: &str) {
     below.host.cluster_bus().notify(NodeMessage::Coordination { to, bytes: text.as_bytes().into() });
 }

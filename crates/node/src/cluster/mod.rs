@@ -14,7 +14,7 @@ mod slot_stats;
 mod targets;
 
 pub(crate) use forwarding::{Forwarding, Place};
-pub(crate) use healing::{Healing, heal};
+pub(crate) use healing::{Healing, drop_old_libraries, heal};
 pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint, has_one_key, selected_by};
 pub use shared::apply_saved_directives;
 pub(crate) use shared::{Knowledge, SharedSettings, UNINFORMED};

@@ -2,6 +2,7 @@
 //! target of a migration send to each other.
 
 use crate::cluster::EpochBounds;
+use crate::cluster::drop_old_libraries;
 use crate::context::NodeContext;
 use crate::node::Parts;
 use shoal_cluster::command::INVALID_SLOT;
@@ -332,7 +333,9 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     context.reply().ok();
     let own = (context.handle, &mut *context.session);
     let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);
-
+    if cluster.healing.is_some() && view.shard_slots().is_empty() {
+        drop_old_libraries(below);
+    }
     cluster.migrations.begin_import(below, own, (name, source.id), parsed.slots);
     Ok(())
 }

@@ -143,3 +143,18 @@ fn a_node_with_stray_keys_takes_no_slots_and_keeps_the_keys() {
     assert_eq!(fleet.call(1, "FLUSHALL"), "OK");
     fleet.wait_for_goal();
 }
+
+#[test]
+fn a_new_shard_has_only_the_present_libraries() {
+    let fleet = Fleet::start(2, "cluster-shards 1\ncluster-replicas 0");
+    let owner = fleet.cluster.owner("key:0");
+    for (node, name, value) in [(owner, "app", 2), (1 - owner, "app", 1), (1 - owner, "old", 1)] {
+        let code =
+            format!("#!lua name={name}\nredis.register_function('{name}', function() return {value} end)");
+        assert_eq!(fleet.cluster.nodes[node].call(&["FUNCTION", "LOAD", &code]), name);
+    }
+    assert_eq!(fleet.call(owner, "CLUSTER GOAL SET SHARDS 2"), "OK");
+    fleet.wait_for_detail(owner, "The cluster has 2 shards");
+    assert_eq!(fleet.call(1 - owner, "FCALL app 0"), "2");
+    assert!(fleet.call(1 - owner, "FCALL old 0").starts_with("ERR Function not found"));
+}
