@@ -316,6 +316,8 @@ pub enum MachineMessage {
     Coordination { from: NodeId, bytes: Arc<[u8]> },
     /// This node has answered a handshake at this address.
     Met { contact: Contact, node: NodeId },
+    /// An unknown node with a mark has called this node, which has none.
+    Visited,
     /// Send a status as soon as the replication offset reaches this (a manual failover waits for it).
     ReportOffset { reach: u64 },
 }

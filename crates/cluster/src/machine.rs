@@ -427,6 +427,8 @@ impl ClusterMachine {
             // A stranger at a reused address does not make this node a part of its cluster.
             if matches!(body, Body::Meet(_)) || self.links.expects(&self.state, link, header) {
                 self.mark.adopt(&mut self.state, mark);
+            } else if self.mark.own().is_none() {
+                self.state.tell_executor(MachineMessage::Visited);
             }
         }
         // A forgotten node would join again and again, and be removed each time.

@@ -111,7 +111,8 @@ impl NodeModel {
                 MachineMessage::DeliverPublish { .. }
                 | MachineMessage::Sealed { .. }
                 | MachineMessage::Coordination { .. }
-                | MachineMessage::Met { .. } => {}
+                | MachineMessage::Met { .. }
+                | MachineMessage::Visited => {}
             }
         }
     }

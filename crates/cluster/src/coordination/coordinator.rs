@@ -20,6 +20,9 @@ const CALM_MS: u64 = 3000;
 const FIRST_RETRY_MS: u64 = 1000;
 const RETRY_MAX_MS: u64 = 30_000;
 
+const NO_OWNER: &str = "This node has met a cluster, but none of its primaries with slots. Start them. If they are \
+                        lost, send CLUSTER FAILOVER TAKEOVER to a replica of each.";
+
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
     survey: Survey,
@@ -75,6 +78,9 @@ impl Coordinator {
         goal: &Goal,
         layout: &Layout,
     ) -> Verdict {
+        if turn.view.mark.is_some() && !is_founded(turn.view) {
+            return (State::Waiting, NO_OWNER.to_owned());
+        }
         let next = shoal_planner::next(goal, layout);
         let is_silent = matches!(next, Next::Wait(Obstacle::Silent(_)));
         self.silent_since = is_silent.then(|| self.silent_since.unwrap_or(turn.now));

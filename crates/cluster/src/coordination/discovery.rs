@@ -14,6 +14,9 @@ const FIRST_INTERVAL_MS: u64 = 500;
 /// An answer of a name server is used for this time.
 const ANSWER_MS: u64 = 1000;
 
+/// A cluster that has called this node gets this time to meet it. That covers several of its rounds.
+const VISIT_MS: u64 = 30_000;
+
 /// An entry of `cluster-join`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seed {
@@ -31,12 +34,14 @@ pub(super) struct Discovery {
     is_searching: bool,
     /// A node that has just started gets time to find its coordinator.
     next_round_at: Option<Monotonic>,
+    /// The last call from a cluster that had another node at this address.
+    visited_at: Option<Monotonic>,
 }
 
 impl Discovery {
     pub fn new(seeds: Vec<Seed>) -> Self {
         let seeds = seeds.into_iter().map(|seed| (seed, Vec::new())).collect();
-        Self { seeds, answered: BTreeMap::new(), is_searching: true, next_round_at: None }
+        Self { seeds, answered: BTreeMap::new(), is_searching: true, next_round_at: None, visited_at: None }
     }
 
     pub fn look_up(&mut self, mut addresses_of: impl FnMut(&str) -> Option<Vec<IpAddr>>) {
@@ -64,8 +69,13 @@ impl Discovery {
         }
     }
 
+    pub fn record_visit(&mut self, now: Monotonic) {
+        self.visited_at = Some(now);
+    }
+
     /// `needs_nodes` tells that a node of a founded cluster has a reason to search.
     pub fn tick(&mut self, turn: &mut Turn<'_>, needs_nodes: bool) {
+        self.visited_at.take_if(|at| turn.now.ms_since(*at) > VISIT_MS);
         let is_founded = is_founded(turn.view);
         self.is_searching = needs_nodes || !is_founded;
         let interval_ms = if is_founded { STATUS_VALID_MS } else { FIRST_INTERVAL_MS };
@@ -89,6 +99,9 @@ impl Discovery {
 
     /// Names an entry of `cluster-join` that does not lead to a running node. That node could belong to a cluster.
     pub fn gap(&self, view: &ClusterView) -> Option<String> {
+        if self.visited_at.is_some() {
+            return Some("was called by an existing cluster, and waits until that one meets it.".to_owned());
+        }
         self.seeds.iter().find_map(|(seed, contacts)| {
             if contacts.is_empty() {
                 return Some(format!("finds no address for {}.", seed.name));

@@ -176,6 +176,10 @@ impl Coordination {
         self.discovery.record_meeting(contact, node);
     }
 
+    pub fn record_visit(&mut self, now: Monotonic) {
+        self.discovery.record_visit(now);
+    }
+
     /// Records why the last [`Action`] has failed.
     pub fn record_trouble(&mut self, reason: &str) {
         self.last_order.1 = reason.to_owned();

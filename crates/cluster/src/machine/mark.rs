@@ -32,7 +32,13 @@ impl Mark {
 
     /// Whether gossip with this mark comes from another cluster.
     pub fn is_foreign(&mut self, state: &mut State, header: &Header, mark: u64) -> bool {
-        let is_foreign = self.own.is_some_and(|own| own != mark);
+        // A new cluster has slots before it has a mark, and gets that from a node that it knows.
+        let is_of_new_cluster = || {
+            state.config().joins
+                && state.nodes().voters().next().is_some()
+                && state.nodes().find(&header.sender).is_none()
+        };
+        let is_foreign = self.own.map_or_else(is_of_new_cluster, |own| own != mark);
         if is_foreign && !std::mem::replace(&mut self.has_warned, true) {
             let text = format!(
                 "Node {} belongs to another cluster, and is ignored. Give each cluster its own cluster-secret and \

@@ -169,6 +169,11 @@ impl ClusterState {
                     healing.coordination.receive(below.now.monotonic, from, &bytes);
                 }
             }
+            MachineMessage::Visited => {
+                self.healing
+                    .iter_mut()
+                    .for_each(|healing| healing.coordination.record_visit(below.now.monotonic));
+            }
             MachineMessage::Met { contact, node } => {
                 self.healing
                     .iter_mut()

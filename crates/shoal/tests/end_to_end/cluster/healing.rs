@@ -158,3 +158,26 @@ fn a_new_shard_has_only_the_present_libraries() {
     assert_eq!(fleet.call(1 - owner, "FCALL app 0"), "2");
     assert!(fleet.call(1 - owner, "FCALL old 0").starts_with("ERR Function not found"));
 }
+
+#[test]
+fn wiped_nodes_found_no_cluster_beside_the_rest_of_theirs() {
+    let mut fleet = Fleet::start(2, "cluster-shards 2\ncluster-replicas 0");
+    (0..2).for_each(|_| fleet.add_node());
+    assert_eq!(fleet.call(0, "CLUSTER GOAL SET REPLICAS 1"), "OK");
+    fleet.wait_for_detail(0, "with 1 replica each");
+    fleet.wait_for_goal();
+    let owners: Vec<String> = (0..2).map(|index| fleet.cluster.id(index)).collect();
+    assert!((2..4).all(|index| owners.contains(&fleet.cluster.line(index, index).unwrap().primary)));
+    for node in &mut fleet.cluster.nodes[..2] {
+        node.kill();
+        fs::remove_dir_all(node.directory()).unwrap();
+        fs::create_dir(node.directory()).unwrap();
+    }
+    fleet.cluster.nodes[..2].iter_mut().for_each(Server::start);
+    fleet.wait_for_detail(0, "CLUSTER FAILOVER TAKEOVER");
+    for index in 2..4 {
+        assert_eq!(fleet.call(index, "CLUSTER FAILOVER TAKEOVER"), "OK");
+    }
+    fleet.wait_for_goal();
+    fleet.assert_keys();
+}
