@@ -89,6 +89,8 @@ pub enum Obstacle<'a> {
     /// This node has keys, but no shard.
     HasKeys(&'a Node),
     UnownedSlots(usize),
+    /// Slots have no owner, and this replica may have their keys.
+    UnknownPrimary(&'a Node),
     /// No replica of this leaving primary may take over.
     NoSuccessor(&'a Node),
     TooFewNodes {
@@ -159,7 +161,10 @@ fn owner_obstacle(layout: &Layout) -> Option<Obstacle<'_>> {
     let owned: usize = layout.owners().map(Node::slot_count).sum();
     let unowned = usize::from(SLOT_COUNT).saturating_sub(owned);
     let lost = layout.owners().find(|owner| owner.is_lost()).map(Obstacle::LostShard);
-    lost.or((owned > 0 && unowned > 0).then_some(Obstacle::UnownedSlots(unowned)))
+    let has_unknown_primary = |node: &&Node| node.primary().is_some_and(|id| layout.node(id).is_none());
+    let orphan = layout.nodes.iter().filter(|node| !node.is_lost()).find(has_unknown_primary);
+    let gap = orphan.map_or(Obstacle::UnownedSlots(unowned), Obstacle::UnknownPrimary);
+    lost.or((owned > 0 && unowned > 0).then_some(gap))
 }
 
 fn node_to_forget<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {

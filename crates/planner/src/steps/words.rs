@@ -44,12 +44,13 @@ impl fmt::Display for Cause {
 impl fmt::Display for Obstacle<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoMajority => formatter.write_str("No majority of the primaries answers."),
+            Self::NoMajority => formatter.write_str("No majority of the primaries answers. Start them. If they are lost, send CLUSTER FAILOVER TAKEOVER \
+                 to a replica of each."),
             Self::Silent(node) => {
-                write!(formatter, "{} has not reported yet. All nodes need cluster-join.", node.address)
+                write!(formatter, "{} sends no report, or sees the cluster differently. Ask it with CLUSTER GOAL.", node.address)
             }
             Self::Busy(node) => {
-                write!(formatter, "{} is loading, catching up or moving slots.", node.address)
+                write!(formatter, "{} is loading, catching up, or has slots that move or are open.", node.address)
             }
             Self::Lost(node) => write!(formatter, "{} is lost, and may still return.", node.address),
             Self::NeedsMembers(primary) => {
@@ -68,6 +69,12 @@ impl fmt::Display for Obstacle<'_> {
             Self::UnownedSlots(count) => {
                 write!(formatter, "{count} slots have no owner. Run shoal cli --cluster fix.")
             }
+            Self::UnknownPrimary(replica) => write!(
+                formatter,
+                "{} follows a forgotten primary. If that one runs, it returns after cluster-blacklist-ttl. \
+                 Otherwise send CLUSTER FAILOVER TAKEOVER to this replica.",
+                replica.address
+            ),
             Self::NoSuccessor(primary) => {
                 write!(formatter, "{} is leaving, but its replicas may not take over.", primary.address)
             }
