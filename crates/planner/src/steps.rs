@@ -144,12 +144,14 @@ pub fn lacks_members(goal: &Goal, layout: &Layout) -> bool {
 fn general_obstacle<'a>(goal: &Goal, layout: &'a Layout) -> Option<Obstacle<'a>> {
     let mut running = layout.nodes.iter().filter(|node| !node.is_lost());
     let owners = layout.owners().count();
-    let answering = layout.owners().filter(|owner| !owner.is_lost() && !owner.progress.is_silent).count();
+    if owners > 0 && 2 * layout.owners().filter(|owner| !owner.is_lost()).count() <= owners {
+        return Some(Obstacle::NoMajority);
+    }
     if let Some(silent) = running.clone().find(|node| node.progress.is_silent) {
         return Some(Obstacle::Silent(silent));
     }
     if owners > 0 {
-        return (2 * answering <= owners).then_some(Obstacle::NoMajority);
+        return None;
     }
     let present = running.clone().count();
     let too_few = (present < goal.nodes()).then_some(Obstacle::TooFewNodes { present, wanted: goal.nodes() });
