@@ -2,7 +2,7 @@
 
 use super::error;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::scanner::ReplyScanner;
+use shoal_protocol::scanner::{elements, page};
 
 /// The error for a request of which a part has failed, as in twemproxy.
 pub const PART_FAILED: &str = "Invalid argument";
@@ -175,47 +175,6 @@ fn is_null(reply: &[u8]) -> bool {
 
 fn integer(reply: &[u8]) -> Option<i64> {
     parse_i64(reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?)
-}
-
-/// The content of an encoded bulk string.
-pub fn bulk(reply: &[u8]) -> Option<&[u8]> {
-    let rest = reply.strip_prefix(b"$")?;
-    rest[memchr::memchr(b'\n', rest)? + 1..].strip_suffix(b"\r\n")
-}
-
-/// The encoded elements of an array or a push message.
-pub fn elements(reply: &[u8]) -> Option<Vec<&[u8]>> {
-    let end = memchr::memchr(b'\n', reply)? + 1;
-    let (line, mut rest) = reply.split_at(end);
-    let count =
-        parse_i64(line.strip_prefix(b"*").or_else(|| line.strip_prefix(b">"))?.strip_suffix(b"\r\n")?)?;
-    let mut elements = Vec::new();
-    for _ in 0..count {
-        let length = ReplyScanner::default().end(rest).ok()??;
-        let (element, others) = rest.split_at(length);
-        elements.push(element);
-        rest = others;
-    }
-    Some(elements)
-}
-
-/// The cursors of all servers in one: the cursor of a server times this number, plus the number of the server.
-pub const CURSORS_PER_SERVER: u64 = 1024;
-
-/// Replaces the cursor in the reply of SCAN. After the last page of a server, the next server follows.
-fn page(reply: &[u8], server: u32, servers: u32) -> Option<Vec<u8>> {
-    let [cursor, keys] = elements(reply)?.try_into().ok()?;
-    let digits = cursor.strip_suffix(b"\r\n")?.rsplit(|&byte| byte == b'\n').next()?;
-    let cursor: u64 = str::from_utf8(digits).ok()?.parse().ok()?;
-    let next = match cursor {
-        0 if server + 1 == servers => 0,
-        0 => u64::from(server) + 1,
-        cursor => cursor.checked_mul(CURSORS_PER_SERVER)? + u64::from(server),
-    };
-    let digits = next.to_string();
-    let mut page = format!("*2\r\n${}\r\n{digits}\r\n", digits.len()).into_bytes();
-    page.extend_from_slice(keys);
-    Some(page)
 }
 
 #[cfg(test)]

@@ -6,9 +6,10 @@ mod queue;
 mod redirection;
 
 pub use batch::{Batch, only_result};
-pub use join::{CURSORS_PER_SERVER, Errors, Join, JoinKind, bulk, elements};
+pub use join::{Errors, Join, JoinKind};
 pub use queue::{Answer, ReplyQueue};
 pub use redirection::Redirection;
+pub use shoal_protocol::scanner::{CURSORS_PER_SERVER, bulk, elements};
 
 /// An error reply with this text after `ERR`.
 pub fn error(text: &str) -> Vec<u8> {
