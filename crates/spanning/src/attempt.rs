@@ -1,0 +1,422 @@
+//! One attempt of a coordinator to run a span.
+//!
+//! ```text
+//!  locking ─▶ ready ◀─▶ running
+//!               └─ commit ─▶ preparing ─▶ deciding ─▶ committing ─▶ committed
+//! ```
+//!
+//! Each phase sends messages, and waits for all their answers. A failure before `deciding` aborts all branches.
+
+use crate::message::{Answer, Message, SpanId, Step, Verb};
+use crate::participant::{CHANGES_MAX_BYTES, Refusal};
+use crate::rule::Rule;
+use crate::slots::Slots;
+use shoal_protocol::ErrorReply;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The beginnings of errors that end by themselves.
+const TEMPORARY: [&[u8]; 5] = [b"TRYAGAIN ", b"LOADING ", b"CLUSTERDOWN ", b"READONLY ", b"MASTERDOWN "];
+const UNSERVED: &[u8] = b"CLUSTERDOWN Hash slot not served";
+const UNREACHABLE: &[u8] = b"CLUSTERDOWN A node of the transaction does not reply. Nothing was changed";
+const OLD_NODE: &[u8] =
+    b"CROSSSLOT Keys in request don't hash to the same slot, and one of their nodes runs Redis, \
+    Valkey or an older Shoal. Upgrade it, or give the keys the same {tag}";
+
+/// The ID of a node. All coordinators lock nodes in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Peer(pub [u8; 40]);
+
+/// Finds the primary of a slot.
+pub type Owners<'a> = &'a dyn Fn(u16) -> Option<Peer>;
+
+/// A step for the owner of a slot.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Call {
+    pub slot: u16,
+    pub may_write: bool,
+    pub step: Step,
+}
+
+/// The end of an attempt without replies. The bytes are the text of an error.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Failure {
+    /// Nothing was applied, because another span had a slot that was needed on the way.
+    Conflict,
+    /// Nothing was applied, and a later attempt can succeed.
+    Temporary(Vec<u8>),
+    /// Nothing was applied.
+    Refused(Vec<u8>),
+    /// The home may have decided.
+    Unknown,
+    /// The span is committed, but a participant has not sent the replies of its queued commands.
+    RepliesLost,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Progress {
+    /// Answers are missing.
+    Busy,
+    /// All slots are locked, and all calls that were not queued have their replies.
+    Ready,
+    Committed,
+    Failed(Failure),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Phase {
+    Locking,
+    Running,
+    Preparing,
+    Deciding,
+    Committing,
+    Ended(Option<Failure>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Stage {
+    New,
+    Locked,
+    /// PREPARE was sent.
+    Prepared,
+    Ended,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Awaited {
+    Lock,
+    /// The places of the replies.
+    Run(Vec<usize>),
+    Queue,
+    Prepare,
+    /// DECIDE or COMMIT.
+    Commit,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Branch {
+    peer: Peer,
+    slots: Slots,
+    stage: Stage,
+    steps: usize,
+    may_write: bool,
+    /// The calls that are not sent yet, with the places of their replies.
+    unsent: Vec<(usize, Call)>,
+    /// The places of the replies that follow with the commit.
+    queued: Vec<usize>,
+    awaited: VecDeque<Awaited>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Attempt {
+    id: SpanId,
+    phase: Phase,
+    branches: Vec<Branch>,
+    /// No calls follow the unsent ones, so these can be queued.
+    has_all_calls: bool,
+    /// [`Attempt::commit`] was called.
+    is_committing: bool,
+    /// A participant has not confirmed its commit.
+    is_incomplete: bool,
+    replies: Vec<Option<Vec<u8>>>,
+    messages: Vec<(Peer, Message)>,
+}
+
+impl Attempt {
+    /// Creates an attempt that will lock these slots. Its first messages follow [`Attempt::proceed`].
+    pub fn new(id: SpanId, owners: Owners<'_>, slots: &Slots) -> Self {
+        let mut by_peer: BTreeMap<Option<Peer>, Slots> = BTreeMap::new();
+        slots.iter().for_each(|slot| by_peer.entry(owners(slot)).or_default().insert(slot));
+        let failure = by_peer.remove(&None).map(|_| Failure::Temporary(UNSERVED.to_vec()));
+        let branches = by_peer.into_iter().filter_map(|(peer, slots)| Some(Branch::new(peer?, slots)));
+        Self {
+            id,
+            phase: if failure.is_some() { Phase::Ended(failure) } else { Phase::Locking },
+            branches: branches.collect(),
+            has_all_calls: false,
+            is_committing: false,
+            is_incomplete: false,
+            replies: Vec::new(),
+            messages: Vec::new(),
+        }
+    }
+
+    pub fn id(&self) -> SpanId {
+        self.id
+    }
+
+    /// Adds calls. Their slots must be among those of [`Attempt::new`], unless the attempt is ready. With `is_last`, no
+    /// further calls follow, and the replies can wait for the commit.
+    pub fn call(&mut self, owners: Owners<'_>, calls: Vec<Call>, is_last: bool) {
+        self.has_all_calls = is_last;
+        if calls.iter().map(|call| call.step.size_bytes()).sum::<usize>() > CHANGES_MAX_BYTES {
+            self.abort(Failure::Refused(ErrorReply::from(Refusal::TooLarge).as_bytes().to_vec()));
+        }
+        self.lock_on_the_way(owners, calls.iter().map(|call| call.slot));
+        for call in calls {
+            if let Some(branch) = self.branches.iter_mut().find(|branch| branch.slots.contains(call.slot)) {
+                branch.unsent.push((self.replies.len(), call));
+                self.replies.push(None);
+            }
+        }
+    }
+
+    /// Adds slots without waiting for them. The attempt must be ready.
+    pub fn lock_on_the_way(&mut self, owners: Owners<'_>, slots: impl Iterator<Item = u16>) {
+        let mut missing: BTreeMap<Peer, Slots> = BTreeMap::new();
+        for slot in slots {
+            if !self.branches.iter().any(|branch| branch.slots.contains(slot)) {
+                let Some(peer) = owners(slot) else {
+                    return self.abort(Failure::Temporary(UNSERVED.to_vec()));
+                };
+                missing.entry(peer).or_default().insert(slot);
+            }
+        }
+        for (peer, slots) in missing {
+            let index = self.branches.iter().position(|branch| branch.peer == peer).unwrap_or_else(|| {
+                self.branches.push(Branch::new(peer, Slots::default()));
+                self.branches.len() - 1
+            });
+            self.branches[index].slots.add(&slots);
+            if !matches!(self.phase, Phase::Ended(_)) {
+                self.branches[index].stage = Stage::Locked;
+                self.send(index, Verb::Try(slots), Awaited::Lock);
+            }
+        }
+    }
+
+    /// Commits after all calls.
+    pub fn commit(&mut self) {
+        self.is_committing = true;
+    }
+
+    /// Ends the attempt, unless the home may have decided.
+    pub fn abort(&mut self, failure: Failure) {
+        if matches!(self.phase, Phase::Locking | Phase::Running | Phase::Preparing) {
+            self.end_branches(failure);
+        }
+    }
+
+    /// Sends what can be sent now.
+    pub fn proceed(&mut self) -> Progress {
+        while !self.is_waiting() {
+            match &self.phase {
+                Phase::Locking => self.lock_next(),
+                Phase::Running if self.branches.iter().any(|branch| !branch.unsent.is_empty()) => {
+                    (0..self.branches.len()).for_each(|index| self.send_calls(index));
+                }
+                Phase::Running if self.is_committing => self.prepare(),
+                Phase::Running => return Progress::Ready,
+                Phase::Preparing => self.decide(),
+                Phase::Deciding => self.commit_others(),
+                Phase::Committing => self.finish(),
+                Phase::Ended(failure) => {
+                    return failure.clone().map_or(Progress::Committed, Progress::Failed);
+                }
+            }
+        }
+        Progress::Busy
+    }
+
+    /// Takes the answer to the oldest message for this node that [needs one](Message::needs_answer).
+    pub fn receive(&mut self, peer: Peer, answer: Answer) {
+        let Some(branch) = self.branches.iter_mut().find(|branch| branch.peer == peer) else { return };
+        let Some(awaited) = branch.awaited.pop_front() else { return };
+        match (awaited, answer) {
+            (Awaited::Lock | Awaited::Queue, Answer::Done) | (Awaited::Prepare, Answer::Prepared) => {}
+            (Awaited::Prepare, Answer::Released) => branch.stage = Stage::Ended,
+            (Awaited::Run(places), Answer::Replies(replies)) if places.len() == replies.len() => {
+                places.into_iter().zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+            }
+            (Awaited::Commit, Answer::Replies(replies)) => {
+                let places = std::mem::take(&mut branch.queued).into_iter();
+                places.zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+            }
+            (Awaited::Commit, Answer::Done) if self.phase == Phase::Committing => {}
+            (Awaited::Commit, _) if self.phase == Phase::Committing => self.is_incomplete = true,
+            (Awaited::Commit, Answer::Refused(text)) => self.end_branches(Failure::of(text)),
+            (_, Answer::Refused(text)) => self.abort(Failure::of(text)),
+            (awaited, _) => {
+                branch.awaited.push_front(awaited);
+                self.lose(peer);
+            }
+        }
+    }
+
+    /// The connection to a node has failed. No further answer follows on it.
+    pub fn lose(&mut self, peer: Peer) {
+        let Some(branch) = self.branches.iter_mut().find(|branch| branch.peer == peer) else { return };
+        let awaits_commit = std::mem::take(&mut branch.awaited).contains(&Awaited::Commit);
+        match self.phase {
+            Phase::Deciding if awaits_commit => {
+                self.branches.iter_mut().for_each(|branch| branch.awaited.clear());
+                self.phase = Phase::Ended(Some(Failure::Unknown));
+            }
+            Phase::Committing => self.is_incomplete |= awaits_commit,
+            // The message that follows fails too.
+            Phase::Deciding | Phase::Ended(_) => {}
+            _ if branch.stage == Stage::Ended => {}
+            _ => self.abort(Failure::Temporary(UNREACHABLE.to_vec())),
+        }
+    }
+
+    /// The messages to send, in their order.
+    pub fn take_messages(&mut self) -> Vec<(Peer, Message)> {
+        std::mem::take(&mut self.messages)
+    }
+
+    /// The replies to the calls since the last time.
+    pub fn take_replies(&mut self) -> Vec<Vec<u8>> {
+        std::mem::take(&mut self.replies).into_iter().flatten().collect()
+    }
+
+    /// Each participant with its slots.
+    pub fn participants(&self) -> impl Iterator<Item = (Peer, &Slots)> {
+        self.branches.iter().map(|branch| (branch.peer, &branch.slots))
+    }
+
+    /// Whether the attempt has some of its first locks, and waits for others.
+    pub fn holds_up_others(&self) -> bool {
+        self.phase == Phase::Locking && self.branches.get(1).is_some_and(|branch| branch.stage != Stage::New)
+    }
+
+    /// Whether a participant may keep its branch after the end. The owner must then close its connections.
+    pub fn leaves_branches(&self) -> bool {
+        self.is_incomplete || self.phase == Phase::Ended(Some(Failure::Unknown))
+    }
+}
+
+/// The phases.
+impl Attempt {
+    fn is_waiting(&self) -> bool {
+        let is_hasty = self.phase == Phase::Preparing && !Rule::PrepareFirst.applies();
+        !is_hasty && self.branches.iter().any(|branch| !branch.awaited.is_empty())
+    }
+
+    fn lock_next(&mut self) {
+        let Some(index) = self.branches.iter().position(|branch| branch.stage == Stage::New) else {
+            self.phase = Phase::Running;
+            return;
+        };
+        self.branches[index].stage = Stage::Locked;
+        self.send(index, Verb::Lock(self.branches[index].slots.clone()), Awaited::Lock);
+        self.send_calls(index);
+        // The last lock completes the set, so its branch need not wait for another round.
+        if self.is_committing && index + 1 == self.branches.len() && self.home() != Some(index) {
+            self.prepare_branch(index);
+        }
+    }
+
+    fn send_calls(&mut self, index: usize) {
+        let branch = &mut self.branches[index];
+        let (places, calls): (Vec<usize>, Vec<Call>) = std::mem::take(&mut branch.unsent).into_iter().unzip();
+        if calls.is_empty() {
+            return;
+        }
+        let may_write = calls.iter().any(|call| call.may_write);
+        let is_queued = self.has_all_calls && may_write && !branch.may_write;
+        branch.may_write |= may_write;
+        branch.steps += calls.len();
+        let steps = calls.into_iter().map(|call| call.step).collect();
+        if is_queued {
+            branch.queued = places;
+            self.send(index, Verb::Queue(steps), Awaited::Queue);
+        } else {
+            self.send(index, Verb::Run(steps), Awaited::Run(places));
+        }
+    }
+
+    fn home(&self) -> Option<usize> {
+        self.branches.iter().position(|branch| branch.may_write)
+    }
+
+    fn prepare(&mut self) {
+        self.phase = Phase::Preparing;
+        for index in 0..self.branches.len() {
+            if self.branches[index].stage == Stage::Locked && self.home() != Some(index) {
+                self.prepare_branch(index);
+            }
+        }
+    }
+
+    fn prepare_branch(&mut self, index: usize) {
+        let home = self.home().and_then(|home| self.branches[home].slots.first()).unwrap_or(0);
+        self.branches[index].stage = Stage::Prepared;
+        self.send(index, Verb::Prepare { steps: self.branches[index].steps, home }, Awaited::Prepare);
+    }
+
+    fn decide(&mut self) {
+        self.phase = Phase::Deciding;
+        if let Some(home) = self.home() {
+            let others = self.prepared().into_iter().map(|(_, slot)| slot).collect();
+            self.send(home, Verb::Decide { steps: self.branches[home].steps, others }, Awaited::Commit);
+        }
+    }
+
+    fn commit_others(&mut self) {
+        self.phase = Phase::Committing;
+        for (index, slot) in self.prepared() {
+            self.send(index, Verb::Commit(slot), Awaited::Commit);
+        }
+    }
+
+    fn finish(&mut self) {
+        let may_forget = !self.is_incomplete || !Rule::CommitFirst.applies();
+        if let Some(home) = self.home().filter(|_| may_forget && !self.prepared().is_empty()) {
+            self.messages.push((self.branches[home].peer, Message { id: self.id, verb: Verb::Forget }));
+        }
+        self.phase = Phase::Ended(self.replies.contains(&None).then_some(Failure::RepliesLost));
+    }
+
+    /// The prepared branches, each with one of its slots.
+    fn prepared(&self) -> Vec<(usize, u16)> {
+        let branches = self.branches.iter().enumerate().filter(|(_, branch)| branch.stage == Stage::Prepared);
+        branches.filter_map(|(index, branch)| Some((index, branch.slots.first()?))).collect()
+    }
+
+    fn end_branches(&mut self, failure: Failure) {
+        for branch in &mut self.branches {
+            branch.awaited.clear();
+            if matches!(std::mem::replace(&mut branch.stage, Stage::Ended), Stage::Locked | Stage::Prepared) {
+                self.messages.push((branch.peer, Message { id: self.id, verb: Verb::Abort }));
+            }
+        }
+        self.phase = Phase::Ended(Some(failure));
+    }
+
+    fn send(&mut self, index: usize, verb: Verb, awaited: Awaited) {
+        let branch = &mut self.branches[index];
+        branch.steps += usize::from(awaited == Awaited::Lock);
+        branch.awaited.push_back(awaited);
+        self.messages.push((branch.peer, Message { id: self.id, verb }));
+    }
+}
+
+impl Branch {
+    fn new(peer: Peer, slots: Slots) -> Self {
+        Self {
+            peer,
+            slots,
+            stage: Stage::New,
+            steps: 0,
+            may_write: false,
+            unsent: Vec::new(),
+            queued: Vec::new(),
+            awaited: VecDeque::new(),
+        }
+    }
+}
+
+impl Failure {
+    /// The meaning of a participant's error.
+    pub fn of(text: Vec<u8>) -> Self {
+        if text.starts_with(b"LOCKED ") {
+            Self::Conflict
+        } else if text.starts_with(b"ERR unknown command ") {
+            Self::Refused(OLD_NODE.to_vec())
+        } else if TEMPORARY.iter().any(|start| text.starts_with(start)) {
+            Self::Temporary(text)
+        } else {
+            Self::Refused(text)
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! Transactions across shards: two-phase commit with ordered locks. `docs/development/spanning.md` has the protocol.
+//!
+//! ```text
+//!  command ─▶ Plan ─▶ calls ─▶ Attempt ── Message ──▶ Participant ── Record ──▶ the shard's stream
+//!                                 ▲                       │
+//!                                 └─────── Answer ────────┤
+//!                              Recovery ◀─── orphans ─────┘
+//! ```
+//!
+//! The crate knows neither keys nor connections. Its owner carries the messages, and runs the commands.
+
+mod attempt;
+mod ledger;
+mod message;
+mod participant;
+pub mod plans;
+mod recovery;
+mod rule;
+mod slots;
+#[cfg(test)]
+mod tests;
+mod waiters;
+
+pub use attempt::{Attempt, Call, Failure, Owners, Peer, Progress};
+pub use ledger::{Changes, Ledger, Record};
+pub use message::{Answer, Message, SpanId, Step, Verb};
+pub use participant::{ALIVE_MS, Branch, Commit, Connection, Participant, Refusal};
+pub use recovery::{Recovery, Target};
+pub use rule::Rule;
+pub use slots::Slots;
+pub use waiters::Need;

@@ -1,0 +1,401 @@
+//! The state of one node for the spans that use its slots.
+//!
+//! ```text
+//!  LOCK ─▶ working ─┬─ PREPARE ─▶ prepared ── COMMIT, ABORT ─▶ ended
+//!                   ├─ DECIDE ──▶ decided ─── FORGET ────────▶ ended
+//!                   └─ ABORT, ASK, silence ──────────────────▶ ended
+//! ```
+//!
+//! A method that returns a [`Record`] has applied it. The caller must write it to the shard's stream before it replies.
+
+use crate::ledger::{Changes, Ledger, Record};
+use crate::message::{SpanId, Step};
+use crate::recovery::Recovery;
+use crate::rule::Rule;
+use crate::slots::Slots;
+use crate::waiters::{Need, Waiters};
+use shoal_protocol::ErrorReply;
+use shoal_state_machine::Monotonic;
+use std::collections::BTreeMap;
+
+/// The time between two messages of a coordinator.
+pub const ALIVE_MS: u64 = 400;
+/// The silence after which a branch ends.
+const SILENCE_MS: u64 = 1500;
+/// The maximum number of branches and records of a node.
+const SPANS_MAX: usize = 4096;
+/// The maximum size of the changes of a branch. Its record is one argument, and replicas accept 512 MiB.
+pub(crate) const CHANGES_MAX_BYTES: usize = 384 * 1024 * 1024;
+
+/// The number of a coordinator's connection.
+pub type Connection = u32;
+
+/// The reason why a message has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Locked,
+    /// The branch has ended, or has missed a message.
+    Lost,
+    Full,
+    TooLarge,
+}
+
+/// The work of a commit. The caller runs the changes and writes the record, as one transaction.
+#[derive(Debug)]
+pub struct Commit<W> {
+    pub changes: Changes,
+    pub record: Option<Record>,
+    /// `None` if the branch has lost its connection.
+    pub work: Option<W>,
+}
+
+/// The part of a span at this node. `W` has the owner's data for it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Branch<W> {
+    id: SpanId,
+    slots: Slots,
+    /// The number of locks and commands. It shows a missed message, and a branch that TRY has begun again.
+    steps: usize,
+    changes: Changes,
+    changes_bytes: usize,
+    /// Without it, the ledger has the span.
+    work: Option<W>,
+    /// The data of a prepared branch.
+    kept: Option<W>,
+    heard_at: Monotonic,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Participant<W> {
+    ledger: Ledger,
+    branches: BTreeMap<Connection, Branch<W>>,
+    waiters: Waiters,
+    /// Slots or places have become free since the last [`Participant::wake`].
+    has_room: bool,
+}
+
+impl<W> Default for Participant<W> {
+    fn default() -> Self {
+        Self {
+            ledger: Ledger::default(),
+            branches: BTreeMap::new(),
+            waiters: Waiters::default(),
+            has_room: false,
+        }
+    }
+}
+
+impl<W> Branch<W> {
+    pub fn slots(&self) -> &Slots {
+        &self.slots
+    }
+
+    pub fn work(&mut self) -> Option<&mut W> {
+        self.work.as_mut()
+    }
+
+    /// Counts a command of RUN, and keeps its effects.
+    ///
+    /// # Errors
+    /// The branch has too many changes, or queued ones. The caller must end it.
+    pub fn add_run(&mut self, effects: Vec<Step>) -> Result<(), Refusal> {
+        if self.changes.is_queued {
+            return Err(Refusal::Lost);
+        }
+        self.steps += 1;
+        self.add(effects)
+    }
+
+    /// # Errors
+    /// The branch has too many changes, or effects. The caller must end it.
+    pub fn add_queued(&mut self, steps: Vec<Step>) -> Result<(), Refusal> {
+        if !self.changes.is_queued && !self.changes.steps.is_empty() {
+            return Err(Refusal::Lost);
+        }
+        self.changes.is_queued = true;
+        self.steps += steps.len();
+        self.add(steps)
+    }
+
+    pub fn has_changes(&self) -> bool {
+        !self.changes.steps.is_empty()
+    }
+
+    fn add(&mut self, steps: Vec<Step>) -> Result<(), Refusal> {
+        self.changes_bytes += steps.iter().map(Step::size_bytes).sum::<usize>();
+        self.changes.steps.extend(steps);
+        if self.changes_bytes > CHANGES_MAX_BYTES { Err(Refusal::TooLarge) } else { Ok(()) }
+    }
+}
+
+/// The messages.
+impl<W> Participant<W> {
+    /// Handles LOCK and TRY. `begin` creates the data of a new branch.
+    ///
+    /// # Errors
+    /// Another span has one of the slots, or the node has too many spans. The branch has ended then.
+    pub fn lock(
+        &mut self,
+        now: Monotonic,
+        connection: Connection,
+        id: SpanId,
+        slots: &Slots,
+        begin: impl FnOnce() -> W,
+    ) -> Result<(), Refusal> {
+        let old = self.branches.remove(&connection);
+        self.has_room |= old.is_some();
+        if self.is_held(Need::Lock, slots) {
+            return Err(Refusal::Locked);
+        }
+        if self.branches.len() + self.ledger.len() >= SPANS_MAX || self.ledger.find(id).is_some() {
+            return Err(Refusal::Full);
+        }
+        let mut branch = old.filter(|old| old.id == id).unwrap_or_else(|| Branch {
+            id,
+            slots: Slots::default(),
+            steps: 0,
+            changes: Changes::default(),
+            changes_bytes: 0,
+            work: Some(begin()),
+            kept: None,
+            heard_at: now,
+        });
+        branch.slots.add(slots);
+        branch.steps += 1;
+        self.branches.insert(connection, branch);
+        Ok(())
+    }
+
+    /// The branch for RUN and QUEUE.
+    ///
+    /// # Errors
+    /// The connection has no such branch, or it is prepared.
+    pub fn branch(&mut self, connection: Connection, id: SpanId) -> Result<&mut Branch<W>, Refusal> {
+        let branch = self.branches.get_mut(&connection);
+        branch.filter(|branch| branch.id == id && branch.work.is_some()).ok_or(Refusal::Lost)
+    }
+
+    /// Returns `None` if the branch had no changes, and has ended.
+    ///
+    /// # Errors
+    /// The branch is missing, or has another number of steps.
+    pub fn prepare(
+        &mut self,
+        connection: Connection,
+        id: SpanId,
+        steps: usize,
+        home: u16,
+    ) -> Result<Option<&Record>, Refusal> {
+        let branch = self.complete_branch(connection, id, steps)?;
+        if !branch.has_changes() {
+            self.end_connection(connection);
+            return Ok(None);
+        }
+        branch.kept = branch.work.take();
+        let slots = branch.slots.clone();
+        let changes = std::mem::take(&mut branch.changes);
+        self.ledger.apply(Record::Prepared { id, home, slots, changes });
+        Ok(self.ledger.find(id))
+    }
+
+    /// Commits the span, and releases its slots here.
+    ///
+    /// # Errors
+    /// The branch is missing, or has another number of steps.
+    pub fn decide(
+        &mut self,
+        connection: Connection,
+        id: SpanId,
+        steps: usize,
+        others: Slots,
+    ) -> Result<Commit<W>, Refusal> {
+        let branch = self.complete_branch(connection, id, steps)?;
+        let home = std::mem::take(&mut branch.slots).first().ok_or(Refusal::Lost)?;
+        let record = (!others.is_empty()).then_some(Record::Decided { id, home, others });
+        let commit =
+            Commit { changes: std::mem::take(&mut branch.changes), record, work: branch.work.take() };
+        match &commit.record {
+            Some(record) => drop(self.ledger.apply(record.clone())),
+            None => drop(self.branches.remove(&connection)),
+        }
+        self.has_room = true;
+        Ok(commit)
+    }
+
+    /// Returns `None` if the span has no prepared branch here.
+    pub fn commit(&mut self, id: SpanId) -> Option<Commit<W>> {
+        self.ledger.find(id).filter(|record| matches!(record, Record::Prepared { .. }))?;
+        let work = self.end_branch(id).and_then(|branch| branch.kept);
+        let Record::Prepared { changes, .. } = self.ledger.apply(Record::Ended(id))? else { return None };
+        Some(Commit { changes, record: Some(Record::Ended(id)), work })
+    }
+
+    /// Ends a branch without its changes. A decision stays.
+    pub fn abort(&mut self, id: SpanId) -> Option<Record> {
+        self.end_branch(id);
+        self.commit(id)?.record
+    }
+
+    pub fn forget(&mut self, id: SpanId) -> Option<Record> {
+        self.ledger.find(id).filter(|record| matches!(record, Record::Decided { .. }))?;
+        self.end_branch(id);
+        self.ledger.apply(Record::Ended(id));
+        Some(Record::Ended(id))
+    }
+
+    /// Returns whether the span is committed. Otherwise it never will be. The caller must own the slot of the home.
+    pub fn ask(&mut self, id: SpanId) -> bool {
+        let is_committed = matches!(self.ledger.find(id), Some(Record::Decided { .. }));
+        if !is_committed && Rule::AskAborts.applies() {
+            self.end_branch(id);
+        }
+        is_committed
+    }
+
+    /// Whether a span has a branch here.
+    pub fn has_branch(&self, id: SpanId) -> bool {
+        self.branches.values().any(|branch| branch.id == id)
+    }
+
+    /// Must follow each message.
+    pub fn heard(&mut self, now: Monotonic, connection: Connection) {
+        self.branches.get_mut(&connection).into_iter().for_each(|branch| branch.heard_at = now);
+    }
+
+    fn complete_branch(
+        &mut self,
+        connection: Connection,
+        id: SpanId,
+        steps: usize,
+    ) -> Result<&mut Branch<W>, Refusal> {
+        if self.branch(connection, id)?.steps != steps {
+            self.end_connection(connection);
+        }
+        self.branch(connection, id)
+    }
+
+    fn end_branch(&mut self, id: SpanId) -> Option<Branch<W>> {
+        self.has_room = true;
+        self.branches.extract_if(.., |_, branch| branch.id == id).next().map(|(_, branch)| branch)
+    }
+}
+
+/// Locks.
+impl<W> Participant<W> {
+    /// Whether no request needs a look at the locks.
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        self.branches.is_empty() && self.ledger.is_empty() && self.waiters.is_empty()
+    }
+
+    pub fn is_locked(&self, slot: u16) -> bool {
+        self.locks().any(|slots| slots.contains(slot))
+    }
+
+    /// The slots that must not move now.
+    pub fn pinned(&self) -> Slots {
+        let mut all = self.locked();
+        self.ledger.decided().for_each(|slot| all.insert(slot));
+        if Rule::PinSlots.applies() { all } else { Slots::default() }
+    }
+
+    pub fn locked(&self) -> Slots {
+        let mut all = Slots::default();
+        self.locks().for_each(|slots| all.add(slots));
+        all
+    }
+
+    /// Returns true if a request must wait. [`Participant::wake`] then names its connection later.
+    pub fn must_wait(&mut self, connection: Connection, need: Need, slots: Slots) -> bool {
+        // The connection has given up its earlier span.
+        if need == Need::Lock && self.branches.remove(&connection).is_some() {
+            self.has_room = true;
+        }
+        let is_held = self.is_held(need, &slots);
+        let count = self.waiters.len();
+        let must_wait = self.waiters.enter(connection, need, slots, is_held);
+        self.has_room |= self.waiters.len() < count;
+        must_wait
+    }
+
+    #[inline]
+    pub fn can_wake(&self) -> bool {
+        self.has_room
+    }
+
+    /// The connections whose request must be tried again.
+    pub fn wake(&mut self) -> Vec<Connection> {
+        self.has_room = false;
+        let mut waiters = std::mem::take(&mut self.waiters);
+        let woken = waiters.wake(|need, slots| self.is_held(need, slots));
+        self.waiters = waiters;
+        woken
+    }
+
+    /// Ends all waits, because this node does not lead its shard any more. Returns their connections.
+    pub fn step_down(&mut self) -> Vec<Connection> {
+        self.branches.clear();
+        std::mem::take(&mut self.waiters).wake_all()
+    }
+
+    fn locks(&self) -> impl Iterator<Item = &Slots> {
+        let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
+        self.branches.values().map(|branch| &branch.slots).chain(prepared)
+    }
+
+    fn is_held(&self, need: Need, wanted: &Slots) -> bool {
+        match need {
+            Need::Use | Need::Lock => self.locks().any(|slots| slots.intersects(wanted)),
+            Need::Move => self.pinned().intersects(wanted),
+        }
+    }
+}
+
+/// Failures.
+impl<W> Participant<W> {
+    pub fn end_connection(&mut self, connection: Connection) {
+        self.branches.remove(&connection);
+        self.waiters.leave(connection);
+        self.has_room = true;
+    }
+
+    /// Ends the branches of silent coordinators. Call it regularly.
+    pub fn tick(&mut self, now: Monotonic) {
+        self.branches.retain(|_, branch| now.ms_since(branch.heard_at) < SILENCE_MS);
+        self.waiters.drop_absent();
+        self.has_room = true;
+    }
+
+    /// The work for the records that no coordinator cares for.
+    pub fn orphans(&self) -> impl Iterator<Item = Recovery> {
+        self.ledger.iter().filter(|record| !self.has_branch(record.id())).filter_map(Recovery::of)
+    }
+
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    /// Applies a record from the primary or from a file.
+    pub fn apply(&mut self, record: Record) {
+        self.ledger.apply(record);
+        self.has_room = true;
+    }
+
+    /// Forgets all spans, because other data replace the keys.
+    pub fn clear(&mut self) {
+        self.branches.clear();
+        self.ledger = Ledger::default();
+        self.has_room = true;
+    }
+}
+
+impl From<Refusal> for ErrorReply {
+    fn from(refusal: Refusal) -> Self {
+        Self::new(match refusal {
+            Refusal::Locked => "LOCKED Another transaction has one of the slots",
+            Refusal::Lost => "TRYAGAIN A node has given up its part of the transaction",
+            Refusal::Full => "TRYAGAIN A node has too many transactions across shards",
+            Refusal::TooLarge => "ERR A transaction across shards can write at most 384 MiB to each shard",
+        })
+    }
+}

@@ -1,0 +1,75 @@
+//! Commands that need the whole values of their keys. The coordinator fetches them, runs the usual handler on its
+//! [`super::Scratch`], and stores the keys that have changed.
+
+use super::{Course, Plan, Planned, Scratch, Stop, check, integer};
+use crate::attempt::Call;
+use crate::message::{Step, parse};
+use shoal_protocol::scanner::bulk;
+use shoal_protocol::{CommandId, OwnedRequest, keys};
+use std::collections::BTreeSet;
+
+/// A database and a key.
+type Place = (usize, Vec<u8>);
+
+pub(super) fn run(course: &mut Course<'_, '_>) -> Planned {
+    let plan = course.plan;
+    let mut wanted = named_places(plan);
+    let mut known = BTreeSet::new();
+    course.surroundings.scratch.clear();
+    // Only the patterns of SORT lead to a second round. Each round adds keys, and the patterns name a limited number.
+    loop {
+        let fetched = course.ask(|| wanted.iter().flat_map(|place| questions(plan, place)).collect())?;
+        let scratch = &mut *course.surroundings.scratch;
+        for (place, [dump, expiry]) in wanted.iter().zip(fetched.as_chunks().0) {
+            check([dump, expiry])?;
+            check([&scratch.run(&store(plan, place, dump, expiry).step).reply])?;
+        }
+        known.append(&mut wanted);
+        let source = snapshot_of_source(plan, scratch);
+        let result = scratch.run(&plan.step);
+        wanted = result.missed.into_iter().map(|key| (plan.step.database, key)).collect();
+        wanted.retain(|place| !known.contains(place));
+        if wanted.is_empty() {
+            let changed: BTreeSet<Place> = result.changed.into_iter().collect();
+            let calls: Vec<Call> = changed.iter().map(|place| copy(plan, place, scratch)).collect();
+            return if calls.is_empty() { Ok(result.reply) } else { Err(Stop::Write(calls, result.reply)) };
+        }
+        source.iter().for_each(|call| drop(scratch.run(&call.step)));
+    }
+}
+
+fn named_places(plan: &Plan) -> BTreeSet<Place> {
+    let request = OwnedRequest::new(&plan.step.words);
+    let target = keys::target_databases(plan.command, &request.as_request()).last();
+    let target = target.and_then(|index| parse(plan.word(index))).unwrap_or(plan.step.database);
+    let databases = [plan.step.database].into_iter().chain(std::iter::repeat(target));
+    databases.zip(plan.keys().map(<[u8]>::to_vec)).collect()
+}
+
+/// The calls that undo SORT with STORE, which may run twice and can overwrite a key that it reads.
+fn snapshot_of_source(plan: &Plan, scratch: &mut dyn Scratch) -> Vec<Call> {
+    let stored = plan.keys().skip(1).filter(|_| plan.command.id == CommandId::Sort);
+    stored.map(|key| copy(plan, &(plan.step.database, key.to_vec()), scratch)).collect()
+}
+
+fn questions(plan: &Plan, (database, key): &Place) -> [Call; 2] {
+    [b"DUMP".as_slice(), b"PEXPIRETIME"]
+        .map(|name| Call { step: Step::new(*database, [name, key]), ..plan.read(&[name, key]) })
+}
+
+/// The call that gives a key the value that it has on the scratch.
+fn copy(plan: &Plan, place: &Place, scratch: &mut dyn Scratch) -> Call {
+    let [dump, expiry] = questions(plan, place).map(|call| scratch.run(&call.step).reply);
+    store(plan, place, &dump, &expiry)
+}
+
+/// The call that stores the replies to [`questions`].
+fn store(plan: &Plan, (database, key): &Place, dump: &[u8], expiry: &[u8]) -> Call {
+    let expiry_ms = integer(expiry).max(0).to_string();
+    let mut call = match bulk(dump) {
+        Some(payload) => plan.write(&[b"RESTORE", key, expiry_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"]),
+        None => plan.write(&[b"DEL", key]),
+    };
+    call.step.database = *database;
+    call
+}

@@ -1,0 +1,283 @@
+//! Turns a command into calls on single slots, and their replies into its reply.
+//!
+//! A plan is an ordinary function that asks for one round of calls after another. [`Plan::next`] runs it from its beginning,
+//! with the replies so far. It stops at the first round that has none.
+
+mod gathered;
+mod moves;
+mod split;
+mod streams;
+mod whole;
+
+use crate::attempt::Call;
+use crate::message::{Step, parse};
+use crate::slots::Slots;
+use shoal_protocol::command::{Flags, Properties};
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, CommandId, OwnedRequest, Request, keys};
+
+/// An empty keyspace of the coordinator, with the usual handlers.
+pub trait Scratch {
+    /// Removes all keys.
+    fn clear(&mut self);
+    fn run(&mut self, step: &Step) -> Scratched;
+}
+
+/// The result of a command on a [`Scratch`].
+#[derive(Debug, Default)]
+pub struct Scratched {
+    pub reply: Vec<u8>,
+    /// The changed keys with their databases.
+    pub changed: Vec<(usize, Vec<u8>)>,
+    /// The keys that a read did not find.
+    pub missed: Vec<Vec<u8>>,
+}
+
+/// The things that a plan needs beside replies.
+pub struct Surroundings<'a> {
+    /// One slot of each shard, in the order of their first slots.
+    pub shards: &'a dyn Fn() -> Vec<u16>,
+    pub scratch: &'a mut dyn Scratch,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Next {
+    /// The plan needs the replies to these calls. With `is_last`, it will make no further ones.
+    Calls {
+        calls: Vec<Call>,
+        is_last: bool,
+    },
+    Reply(Vec<u8>),
+}
+
+/// The wait of a blocking command that has found no data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wait {
+    pub keys: Vec<Vec<u8>>,
+    /// 0 means no timeout.
+    pub timeout_ms: u64,
+    /// The command takes one element away, so a change needs to wake only one client.
+    pub takes: bool,
+}
+
+/// A data command that is being carried out.
+#[derive(Debug)]
+pub struct Plan {
+    command: &'static Command,
+    step: Step,
+    /// The indexes of its keys among the words.
+    keys: Vec<usize>,
+    rounds: Vec<Vec<Vec<u8>>>,
+    /// The reply, if the last calls do not change it. It holds after they have run.
+    reply: Option<Vec<u8>>,
+    /// The words for the next attempt of a blocking command, if they differ.
+    retry: Option<Vec<Vec<u8>>>,
+}
+
+/// The state of one run of a plan's function.
+struct Course<'a, 's> {
+    plan: &'a Plan,
+    rounds: std::slice::Iter<'a, Vec<Vec<u8>>>,
+    surroundings: &'a mut Surroundings<'s>,
+    retry: Option<Vec<Vec<u8>>>,
+}
+
+/// The reason why a plan's function has no reply yet.
+enum Stop {
+    Next(Next),
+    /// These last calls must run before the reply.
+    Write(Vec<Call>, Vec<u8>),
+}
+
+type Planned = Result<Vec<u8>, Stop>;
+
+/// Whether a command concerns all keys of a database.
+pub fn uses_all_keys(command: &Command) -> bool {
+    use CommandId as Id;
+    matches!(command.id, Id::Keys | Id::Scan | Id::Dbsize | Id::Randomkey | Id::Flushall | Id::Flushdb)
+}
+
+/// Whether a request is SORT with a pattern, which reads keys that it does not name.
+pub fn reads_other_keys(command: &Command, request: &Request<'_>) -> bool {
+    matches!(command.id, CommandId::Sort | CommandId::SortRo)
+        && (3..request.len()).any(|at| {
+            let option = request.argument(at - 1);
+            (option.eq_ignore_ascii_case(b"by") || option.eq_ignore_ascii_case(b"get"))
+                && request.argument(at).contains(&b'*')
+        })
+}
+
+impl Plan {
+    /// Returns `None` if the request uses no data, or if its arguments do not show its keys.
+    pub fn new(command: &'static Command, step: Step) -> Option<Self> {
+        let mut positions = Vec::new();
+        let is_valid = keys::find(command, &OwnedRequest::new(&step.words).as_request(), &mut positions);
+        let mut keys: Vec<usize> = positions.iter().filter(|_| is_valid).map(|key| key.index).collect();
+        keys.extend((command.id == CommandId::Spublish).then_some(1));
+        (!keys.is_empty() || uses_all_keys(command)).then_some(Self {
+            command,
+            step,
+            keys,
+            rounds: Vec::new(),
+            reply: None,
+            retry: None,
+        })
+    }
+
+    /// The slots that the command names.
+    pub fn slots(&self) -> Slots {
+        if self.keys.is_empty() { Slots::all() } else { self.keys().map(key_slot).collect() }
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys.iter().map(|&index| self.word(index))
+    }
+
+    pub fn next(&mut self, surroundings: &mut Surroundings<'_>) -> Next {
+        if let Some(reply) = self.reply.take() {
+            return Next::Reply(reply);
+        }
+        let mut course = Course { plan: self, rounds: self.rounds.iter(), surroundings, retry: None };
+        let planned = course.follow();
+        self.retry = course.retry;
+        match planned {
+            Ok(reply) => Next::Reply(reply),
+            Err(Stop::Next(next)) => next,
+            Err(Stop::Write(calls, reply)) => {
+                self.reply = Some(reply);
+                Next::Calls { calls, is_last: true }
+            }
+        }
+    }
+
+    /// Takes the replies to the last [`Next::Calls`].
+    pub fn feed(&mut self, replies: Vec<Vec<u8>>) {
+        self.rounds.push(replies);
+    }
+
+    /// The words for the next attempt of a blocking command, if they differ from the present ones.
+    pub fn take_retry(&mut self) -> Option<Vec<Vec<u8>>> {
+        self.retry.take()
+    }
+
+    /// The way in which the command waits outside of a transaction, if it does.
+    pub fn wait(&self) -> Option<Wait> {
+        use CommandId as Id;
+        let last = self.step.words.len() - 1;
+        let (index, unit_ms, key_count) = match self.command.id {
+            Id::Xread | Id::Xreadgroup => (streams::block_index(self)?, 1.0, self.keys.len()),
+            Id::Blmpop | Id::Bzmpop => (1, 1000.0, self.keys.len()),
+            Id::Blmove | Id::Brpoplpush => (last, 1000.0, 1),
+            _ if self.command.flags.contains(Flags::BLOCKING) => (last, 1000.0, self.keys.len()),
+            _ => return None,
+        };
+        Some(Wait {
+            keys: self.keys().take(key_count).map(<[u8]>::to_vec).collect(),
+            timeout_ms: (parse::<f64>(self.word(index))? * unit_ms).ceil() as u64,
+            takes: !matches!(self.command.id, Id::Xread | Id::Xreadgroup),
+        })
+    }
+
+    fn word(&self, index: usize) -> &[u8] {
+        self.step.words.get(index).map_or(&[], Vec::as_slice)
+    }
+
+    /// The same command with other words. Its reply has the client's protocol.
+    fn variant(&self, slot: u16, words: Vec<Vec<u8>>) -> Call {
+        let may_write = self.command.flags.contains(Flags::WRITE)
+            || self.command.has(Properties::PROPAGATES)
+            || self.command.has(Properties::SHARD_CHANNELS);
+        let Step { database, is_resp3, ignores_memory, .. } = self.step;
+        Call { slot, may_write, step: Step { database, is_resp3, ignores_memory, words } }
+    }
+
+    /// A command that reads the key in its second word.
+    fn read(&self, words: &[&[u8]]) -> Call {
+        Call { slot: key_slot(words[1]), may_write: false, step: Step::new(self.step.database, words) }
+    }
+
+    /// A command that changes the key in its second word.
+    fn write(&self, words: &[&[u8]]) -> Call {
+        let mut call = Call { may_write: true, ..self.read(words) };
+        call.step.ignores_memory = self.step.ignores_memory || !self.command.flags.contains(Flags::DENYOOM);
+        call
+    }
+}
+
+impl<'a> Course<'a, '_> {
+    fn follow(&mut self) -> Planned {
+        use CommandId as Id;
+        let plan = self.plan;
+        let slots = plan.slots();
+        let is_sort = matches!(plan.command.id, Id::Sort | Id::SortRo);
+        if is_sort && reads_other_keys(plan.command, &OwnedRequest::new(&plan.step.words).as_request()) {
+            return gathered::run(self);
+        }
+        if let Some(slot) = slots.first().filter(|_| slots.len() == 1) {
+            return Ok(self.last(|| vec![plan.variant(slot, plan.step.words.clone())])?.concat());
+        }
+        match plan.command.id {
+            _ if plan.keys.is_empty() => whole::run(self),
+            Id::Mget => split::values(self),
+            Id::Del | Id::Unlink | Id::Exists | Id::Touch => split::sum(self),
+            Id::Mset | Id::Msetnx | Id::Msetex => split::set(self),
+            Id::Lmove | Id::Blmove | Id::Rpoplpush | Id::Brpoplpush => moves::element(self),
+            Id::Smove => moves::member(self),
+            Id::Lmpop | Id::Zmpop => moves::pop_first(self),
+            Id::Xread | Id::Xreadgroup => streams::read(self),
+            _ if plan.command.flags.contains(Flags::BLOCKING) => moves::pop_first(self),
+            _ => gathered::run(self),
+        }
+    }
+
+    /// The replies of the next round.
+    fn ask(&mut self, calls: impl FnOnce() -> Vec<Call>) -> Result<&'a [Vec<u8>], Stop> {
+        self.round(calls, false)
+    }
+
+    /// The replies of the last round.
+    fn last(&mut self, calls: impl FnOnce() -> Vec<Call>) -> Result<&'a [Vec<u8>], Stop> {
+        self.round(calls, true)
+    }
+
+    fn round(&mut self, calls: impl FnOnce() -> Vec<Call>, is_last: bool) -> Result<&'a [Vec<u8>], Stop> {
+        self.rounds
+            .next()
+            .map(Vec::as_slice)
+            .ok_or_else(|| Stop::Next(Next::Calls { calls: calls(), is_last }))
+    }
+
+    /// The reply of a command if no key exists. It shows errors in the arguments.
+    fn without_keys(&mut self, step: &Step) -> Vec<u8> {
+        self.surroundings.scratch.clear();
+        self.surroundings.scratch.run(step).reply
+    }
+}
+
+/// Stops with the first error among these replies.
+fn check<'a>(replies: impl IntoIterator<Item = &'a Vec<u8>>) -> Result<(), Stop> {
+    let error = replies.into_iter().find(|reply| reply.starts_with(b"-"));
+    error.map_or(Ok(()), |error| Err(Stop::Next(Next::Reply(error.clone()))))
+}
+
+/// Whether a reply is one of the nulls of RESP2 and RESP3.
+pub fn is_null(reply: &[u8]) -> bool {
+    matches!(reply, b"$-1\r\n" | b"*-1\r\n" | b"_\r\n")
+}
+
+/// The value of an integer reply, or 0.
+pub fn integer(reply: &[u8]) -> i64 {
+    reply.strip_prefix(b":").and_then(|digits| parse(digits.trim_ascii_end())).unwrap_or(0)
+}
+
+pub fn integer_reply(value: i64) -> Vec<u8> {
+    format!(":{value}\r\n").into_bytes()
+}
+
+/// An array of encoded elements.
+pub fn array_reply(elements: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut reply = Vec::new();
+    crate::message::write_line(&mut reply, b'*', elements.len());
+    elements.iter().for_each(|element| reply.extend_from_slice(element.as_ref()));
+    reply
+}

@@ -1,0 +1,61 @@
+//! Commands that take one element, from the first key that has one or for another key. No collection travels.
+
+use super::{Course, Planned, Stop, check, integer, integer_reply};
+use shoal_protocol::CommandId;
+use shoal_protocol::scanner::bulk;
+use shoal_protocol::slot::key_slot;
+
+/// BLPOP, LMPOP, BZPOPMIN and similar commands.
+pub(super) fn pop_first(course: &mut Course<'_, '_>) -> Planned {
+    use CommandId as Id;
+    let plan = course.plan;
+    let existing = course.ask(|| plan.keys().map(|key| plan.read(&[b"EXISTS", key])).collect())?;
+    let Some((key, _)) = plan.keys().zip(existing).find(|(_, reply)| integer(reply) > 0) else {
+        return Ok(course.without_keys(&plan.step));
+    };
+    let first = plan.keys[0];
+    let mut words = plan.step.words.clone();
+    words.splice(first..first + plan.keys.len(), [key.to_vec()]);
+    if matches!(plan.command.id, Id::Lmpop | Id::Blmpop | Id::Zmpop | Id::Bzmpop) {
+        words[first - 1] = b"1".to_vec();
+    }
+    Ok(course.last(|| vec![plan.variant(key_slot(key), words)])?.concat())
+}
+
+/// LMOVE, RPOPLPUSH and their blocking forms.
+pub(super) fn element(course: &mut Course<'_, '_>) -> Planned {
+    let plan = course.plan;
+    let nothing = course.without_keys(&plan.step);
+    check([&nothing])?;
+    let has_ends = matches!(plan.command.id, CommandId::Lmove | CommandId::Blmove);
+    let takes_left = has_ends && plan.word(3).eq_ignore_ascii_case(b"left");
+    let adds_left = !has_ends || plan.word(4).eq_ignore_ascii_case(b"left");
+    let source = plan.word(1);
+    let target = plan.word(2);
+    let index: &[u8] = if takes_left { b"0" } else { b"-1" };
+    let found = course.ask(|| vec![plan.read(&[b"LINDEX", source, index]), plan.read(&[b"LLEN", target])])?;
+    check(found.first())?;
+    let Some(element) = found.first().and_then(|reply| bulk(reply)) else { return Ok(nothing) };
+    check(found)?;
+    let pop = plan.write(&[if takes_left { b"LPOP" } else { b"RPOP" }, source]);
+    let push = plan.write(&[if adds_left { b"LPUSH" } else { b"RPUSH" }, target, element]);
+    Err(Stop::Write(vec![pop, push], found[0].clone()))
+}
+
+/// SMOVE.
+pub(super) fn member(course: &mut Course<'_, '_>) -> Planned {
+    let plan = course.plan;
+    let [source, target, member] = [1, 2, 3].map(|index| plan.word(index));
+    let questions: [&[&[u8]]; 3] =
+        [&[b"EXISTS", source], &[b"SISMEMBER", source, member], &[b"SCARD", target]];
+    let found = course.ask(|| questions.map(|words| plan.read(words)).into())?;
+    let is_true = |index: usize| found.get(index).is_some_and(|reply| integer(reply) > 0);
+    if is_true(0) {
+        check(found)?;
+    }
+    if !is_true(1) {
+        return Ok(integer_reply(0));
+    }
+    let calls = vec![plan.write(&[b"SREM", source, member]), plan.write(&[b"SADD", target, member])];
+    Err(Stop::Write(calls, integer_reply(1)))
+}

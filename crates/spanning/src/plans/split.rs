@@ -1,0 +1,77 @@
+//! Commands whose keys do not depend on each other.
+
+use super::{Course, Plan, Planned, Stop, array_reply, check, integer, integer_reply};
+use crate::attempt::Call;
+use shoal_protocol::scanner::elements;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{CommandId, errors};
+use std::collections::BTreeMap;
+
+/// MGET.
+pub(super) fn values(course: &mut Course<'_, '_>) -> Planned {
+    let plan = course.plan;
+    let replies = course.last(|| parts(plan, 1))?;
+    check(replies)?;
+    let mut values: Vec<&[u8]> = vec![b"$-1\r\n"; plan.keys.len()];
+    for (indexes, reply) in by_slot(plan).into_values().zip(replies) {
+        for (index, value) in indexes.into_iter().zip(elements(reply).unwrap_or_default()) {
+            values[index - 1] = value;
+        }
+    }
+    Ok(array_reply(&values))
+}
+
+/// DEL, UNLINK, EXISTS and TOUCH.
+pub(super) fn sum(course: &mut Course<'_, '_>) -> Planned {
+    let plan = course.plan;
+    let replies = course.last(|| parts(plan, 1))?;
+    check(replies)?;
+    Ok(integer_reply(replies.iter().map(|reply| integer(reply)).sum()))
+}
+
+/// MSET, MSETNX and MSETEX.
+pub(super) fn set(course: &mut Course<'_, '_>) -> Planned {
+    let plan = course.plan;
+    let id = plan.command.id;
+    if id != CommandId::Msetex && plan.step.words.len().is_multiple_of(2) {
+        return Ok([b"-", errors::wrong_arity(plan.command.name).as_bytes(), b"\r\n"].concat());
+    }
+    if id == CommandId::Mset {
+        return Err(Stop::Write(parts(plan, 2), b"+OK\r\n".to_vec()));
+    }
+    if id == CommandId::Msetex {
+        check([&course.without_keys(&plan.step)])?;
+    }
+    let options = plan.step.words.iter().skip(plan.keys.last().map_or(0, |last| last + 2));
+    let (conditions, options): (Vec<&Vec<u8>>, Vec<&Vec<u8>>) =
+        options.partition(|word| word.eq_ignore_ascii_case(b"nx") || word.eq_ignore_ascii_case(b"xx"));
+    if id == CommandId::Msetnx || !conditions.is_empty() {
+        let wanted = i64::from(conditions.iter().any(|word| word.eq_ignore_ascii_case(b"xx")));
+        let existing = course.ask(|| plan.keys().map(|key| plan.read(&[b"EXISTS", key])).collect())?;
+        if existing.iter().any(|reply| integer(reply) != wanted) {
+            return Ok(integer_reply(0));
+        }
+    }
+    let set = |&index: &usize| {
+        let mut words = vec![b"SET", plan.word(index), plan.word(index + 1)];
+        words.extend(options.iter().map(|word| word.as_slice()));
+        plan.write(&words)
+    };
+    Err(Stop::Write(plan.keys.iter().map(set).collect(), integer_reply(1)))
+}
+
+/// The same command for each slot. Each key has `width` words.
+fn parts(plan: &Plan, width: usize) -> Vec<Call> {
+    let part = |(slot, indexes): (u16, Vec<usize>)| {
+        let indexes = indexes.into_iter().flat_map(|index| index..index + width);
+        plan.variant(slot, [0].into_iter().chain(indexes).map(|index| plan.word(index).to_vec()).collect())
+    };
+    by_slot(plan).into_iter().map(part).collect()
+}
+
+/// The indexes of the keys of each slot.
+fn by_slot(plan: &Plan) -> BTreeMap<u16, Vec<usize>> {
+    let mut slots: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
+    plan.keys.iter().for_each(|&index| slots.entry(key_slot(plan.word(index))).or_default().push(index));
+    slots
+}

@@ -1,0 +1,90 @@
+//! XREAD and XREADGROUP. Each stream gets the command for itself.
+
+use super::{Course, Plan, Planned, check, is_null};
+use crate::attempt::Call;
+use crate::message::{Step, write_line};
+use shoal_protocol::CommandId;
+use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::slot::key_slot;
+
+pub(super) fn read(course: &mut Course<'_, '_>) -> Planned {
+    let plan = course.plan;
+    if plan.command.id == CommandId::Xread {
+        fix_ends(course)?;
+    } else if let Some(wrong) = find_wrong_stream(course)? {
+        return Ok(course.last(|| vec![of_stream(plan, wrong)])?.concat());
+    }
+    let replies = course.last(|| plan.keys.iter().map(|&index| of_stream(plan, index)).collect())?;
+    check(replies)?;
+    // Each reply with entries is an array or a map with one stream.
+    let found: Vec<&[u8]> = replies.iter().filter(|reply| !is_null(reply)).map(Vec::as_slice).collect();
+    let Some(&kind) = found.first().and_then(|reply| reply.first()) else {
+        return Ok(replies.first().cloned().unwrap_or_default());
+    };
+    let mut reply = Vec::new();
+    write_line(&mut reply, kind, found.len());
+    found.iter().for_each(|one| reply.extend_from_slice(one.get(b"*1\r\n".len()..).unwrap_or_default()));
+    Ok(reply)
+}
+
+/// The index of the value of BLOCK.
+pub(super) fn block_index(plan: &Plan) -> Option<usize> {
+    option_index(plan, b"block")
+}
+
+/// The index of the value of an option. A group or a consumer can have the name of an option.
+fn option_index(plan: &Plan, name: &[u8]) -> Option<usize> {
+    let mut found = None;
+    let mut index = 1;
+    while index + 1 < *plan.keys.first()? {
+        if plan.word(index).eq_ignore_ascii_case(name) {
+            found = Some(index + 1);
+        }
+        index += if plan.word(index).eq_ignore_ascii_case(b"group") { 3 } else { 1 };
+    }
+    found
+}
+
+/// The command for the key at this index.
+fn of_stream(plan: &Plan, index: usize) -> Call {
+    let indexes = (0..plan.keys[0]).chain([index, index + plan.keys.len()]);
+    plan.variant(key_slot(plan.word(index)), indexes.map(|index| plan.word(index).to_vec()).collect())
+}
+
+/// Replaces `$` and `+` for the next attempt, so that it finds the entries of the meantime.
+fn fix_ends(course: &mut Course<'_, '_>) -> Result<(), super::Stop> {
+    let plan = course.plan;
+    let is_open = |index: &usize| matches!(plan.word(index + plan.keys.len()), b"$" | b"+");
+    let open: Vec<usize> = plan.keys.iter().copied().filter(is_open).collect();
+    if open.is_empty() || block_index(plan).is_none() {
+        return Ok(());
+    }
+    let question = |&index: &usize| plan.read(&[b"XREVRANGE", plan.word(index), b"+", b"-", b"COUNT", b"1"]);
+    let ends = course.ask(|| open.iter().map(question).collect())?;
+    let mut words = plan.step.words.clone();
+    for (index, end) in open.iter().zip(ends) {
+        let id = elements(end).and_then(|entries| bulk(elements(entries.first()?)?.first()?));
+        words[index + plan.keys.len()] = id.unwrap_or(b"0-0").to_vec();
+    }
+    course.retry = Some(words);
+    Ok(())
+}
+
+/// The first key for which XREADGROUP would fail. The command must then read no other stream.
+fn find_wrong_stream(course: &mut Course<'_, '_>) -> Result<Option<usize>, super::Stop> {
+    let plan = course.plan;
+    let group = option_index(plan, b"group").map_or(&[][..], |index| plan.word(index));
+    let question = |key| plan.read(&[b"XPENDING", key, group, b"-", b"+", b"1"]);
+    let groups = course.ask(|| plan.keys().map(question).collect())?;
+    let mut is_wrong_id = |id: &[u8]| match id {
+        b">" => false,
+        b"$" | b"+" => true,
+        id => course
+            .without_keys(&Step::new(0, [b"XREAD".as_slice(), b"STREAMS", b"key", id]))
+            .starts_with(b"-"),
+    };
+    let mut streams = plan.keys.iter().zip(groups);
+    let wrong = streams
+        .find(|(index, group)| group.starts_with(b"-") || is_wrong_id(plan.word(*index + plan.keys.len())));
+    Ok(wrong.map(|(index, _)| *index))
+}

@@ -1,0 +1,44 @@
+//! The safety rules by name, so that tests can show that each one is necessary.
+
+/// A rule without which a client can see a part of a span.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rule {
+    /// The home decides only after all other participants have answered PREPARE.
+    PrepareFirst,
+    /// A prepared branch keeps its locks without its connection.
+    KeepLocks,
+    /// A home that is asked and has no decision drops its branch.
+    AskAborts,
+    /// A decision is forgotten only after all participants have answered COMMIT.
+    CommitFirst,
+    /// A slot with a lock or a decision does not move.
+    PinSlots,
+}
+
+#[cfg(feature = "testing")]
+thread_local! {
+    static WAIVED: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+}
+
+impl Rule {
+    pub const ALL: [Self; 5] =
+        [Self::PrepareFirst, Self::KeepLocks, Self::AskAborts, Self::CommitFirst, Self::PinSlots];
+
+    /// Always true, except inside [`Rule::without`].
+    #[inline]
+    pub fn applies(self) -> bool {
+        #[cfg(feature = "testing")]
+        return WAIVED.get() != Some(self);
+        #[cfg(not(feature = "testing"))]
+        true
+    }
+
+    /// Runs a test in which the nodes of this thread ignore the rule.
+    #[cfg(feature = "testing")]
+    pub fn without<R>(self, test: impl FnOnce() -> R) -> R {
+        let outer = WAIVED.replace(Some(self));
+        let result = test();
+        WAIVED.set(outer);
+        result
+    }
+}

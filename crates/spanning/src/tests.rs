@@ -1,0 +1,178 @@
+//! Tests of the protocol, with participants that have no keys. `testing/model` explores all orders of its events.
+
+use crate::*;
+use shoal_protocol::{OwnedRequest, RequestReader};
+use shoal_state_machine::Monotonic;
+
+const ID: SpanId = SpanId { process: 0xabc, number: 7 };
+const OTHER: SpanId = SpanId { process: 0xabc, number: 8 };
+
+/// Node 1 has the slots from 100 to 199, and so on. The order of the IDs is the reverse.
+fn owner(slot: u16) -> Option<Peer> {
+    (slot < 300).then(|| Peer([9 - (slot / 100) as u8; 40]))
+}
+
+fn call(slot: u16, may_write: bool) -> Call {
+    Call { slot, may_write, step: Step::new(0, ["PING"]) }
+}
+
+/// The messages since the last call, as the number of the node and the verb.
+fn sent(attempt: &mut Attempt) -> String {
+    attempt.proceed();
+    let messages = attempt.take_messages().into_iter();
+    messages
+        .map(|(peer, message)| format!("{}{}", 9 - peer.0[0], message.verb.name()))
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+fn answer(attempt: &mut Attempt, node: u16, answers: &[Answer]) {
+    answers.iter().for_each(|answer| attempt.receive(owner(node * 100).unwrap(), answer.clone()));
+}
+
+fn replies(reply: &str) -> Answer {
+    Answer::Replies(vec![reply.into()])
+}
+
+/// Two writes, up to the DECIDE at node 1.
+fn deciding() -> Attempt {
+    let mut attempt = Attempt::new(ID, &owner, &[5, 105].into_iter().collect());
+    attempt.call(&owner, vec![call(5, true), call(105, true)], true);
+    attempt.commit();
+    assert_eq!(sent(&mut attempt), "1LOCK 1QUEUE");
+    answer(&mut attempt, 1, &[Answer::Done, Answer::Done]);
+    assert_eq!(sent(&mut attempt), "0LOCK 0QUEUE 0PREPARE");
+    answer(&mut attempt, 0, &[Answer::Done, Answer::Done, Answer::Prepared]);
+    assert_eq!(sent(&mut attempt), "1DECIDE");
+    attempt
+}
+
+fn prepared() -> Participant<()> {
+    let mut participant = Participant::default();
+    participant.lock(Monotonic(0), 1, ID, &Slots::one(5), || ()).unwrap();
+    participant.branch(1, ID).unwrap().add_queued(vec![Step::new(3, ["SET", "a", ""])]).unwrap();
+    assert!(participant.prepare(1, ID, 2, 105).unwrap().is_some());
+    participant
+}
+
+#[test]
+fn two_shards_commit_in_four_rounds() {
+    let mut attempt = deciding();
+    answer(&mut attempt, 1, &[replies(":105")]);
+    assert_eq!(sent(&mut attempt), "0COMMIT");
+    answer(&mut attempt, 0, &[replies(":5")]);
+    assert_eq!(sent(&mut attempt), "1FORGET");
+    assert_eq!(attempt.proceed(), Progress::Committed);
+    assert_eq!(attempt.take_replies(), [b":5".to_vec(), b":105".to_vec()]);
+}
+
+#[test]
+fn a_lost_decision_is_neither_aborted_nor_committed() {
+    let mut attempt = deciding();
+    attempt.lose(owner(105).unwrap());
+    assert_eq!(sent(&mut attempt), "");
+    assert_eq!(attempt.proceed(), Progress::Failed(Failure::Unknown));
+    assert!(attempt.leaves_branches());
+}
+
+#[test]
+fn a_refused_decision_aborts_all_branches() {
+    let mut attempt = deciding();
+    answer(&mut attempt, 1, &[Answer::Refused(b"TRYAGAIN now".to_vec())]);
+    assert_eq!(sent(&mut attempt), "1ABORT 0ABORT");
+    assert_eq!(attempt.proceed(), Progress::Failed(Failure::Temporary(b"TRYAGAIN now".to_vec())));
+}
+
+#[test]
+fn a_decision_stays_until_all_have_committed() {
+    let mut attempt = deciding();
+    answer(&mut attempt, 1, &[replies(":105")]);
+    assert_eq!(sent(&mut attempt), "0COMMIT");
+    attempt.lose(owner(5).unwrap());
+    assert_eq!(sent(&mut attempt), "");
+    assert_eq!(attempt.proceed(), Progress::Failed(Failure::RepliesLost));
+}
+
+#[test]
+fn a_slot_on_the_way_is_only_tried() {
+    let mut attempt = Attempt::new(ID, &owner, &Slots::one(5));
+    assert_eq!(sent(&mut attempt), "0LOCK");
+    answer(&mut attempt, 0, &[Answer::Done]);
+    assert_eq!(attempt.proceed(), Progress::Ready);
+    attempt.call(&owner, vec![call(205, false)], false);
+    answer(&mut attempt, 2, &[Answer::Refused(b"LOCKED by another".to_vec())]);
+    assert_eq!(sent(&mut attempt), "2TRY 0ABORT 2ABORT");
+    assert_eq!(attempt.proceed(), Progress::Failed(Failure::Conflict));
+}
+
+#[test]
+fn a_branch_that_has_missed_a_message_does_not_prepare() {
+    let mut participant = Participant::default();
+    participant.lock(Monotonic(0), 1, ID, &Slots::one(5), || ()).unwrap();
+    participant.tick(Monotonic(0).plus_ms(2000));
+    participant.lock(Monotonic(0), 1, ID, &Slots::one(6), || ()).unwrap();
+    assert_eq!(participant.prepare(1, ID, 2, 105), Err(Refusal::Lost));
+    assert!(participant.is_idle());
+}
+
+#[test]
+fn a_promoted_replica_keeps_the_locks_and_asks_the_home() {
+    let mut replica = Participant::<()>::default();
+    Ledger::records_in(&prepared().ledger().encode())
+        .unwrap()
+        .into_iter()
+        .for_each(|record| replica.apply(record));
+    assert_eq!(replica.ledger(), prepared().ledger());
+    assert_eq!(replica.lock(Monotonic(0), 2, OTHER, &Slots::one(5), || ()), Err(Refusal::Locked));
+    let mut recovery = replica.orphans().next().unwrap();
+    assert_eq!(recovery.next(), Some((Target::OwnerOf(105), Message { id: ID, verb: Verb::Ask(105) })));
+    recovery.receive(&Answer::Committed);
+    assert_eq!(recovery.next(), Some((Target::Myself, Message { id: ID, verb: Verb::Commit(5) })));
+    assert_eq!(replica.commit(ID).unwrap().changes.steps, [Step::new(3, ["SET", "a", ""])]);
+    assert!(replica.commit(ID).is_none() && replica.is_idle());
+}
+
+#[test]
+fn waiting_requests_keep_their_order() {
+    let mut participant = prepared();
+    let both: Slots = [5, 6].into_iter().collect();
+    assert!(participant.must_wait(2, Need::Lock, both.clone()));
+    assert!(participant.must_wait(3, Need::Lock, Slots::one(6)));
+    assert!(!participant.must_wait(4, Need::Use, Slots::one(6)));
+    assert!(participant.must_wait(4, Need::Use, Slots::one(5)));
+    participant.abort(ID);
+    assert_eq!(participant.wake(), [4, 2]);
+    assert!(!participant.must_wait(2, Need::Lock, both));
+    assert!(!participant.must_wait(4, Need::Use, Slots::one(5)));
+    assert_eq!(participant.wake(), [3]);
+}
+
+#[test]
+fn messages_survive_their_encoding() {
+    let step =
+        Step { database: 2, is_resp3: true, ignores_memory: true, words: vec![b"GET".to_vec(), Vec::new()] };
+    for verb in [
+        Verb::Lock(Slots::all()),
+        Verb::Run(vec![step.clone(), step]),
+        Verb::Prepare { steps: 3, home: 16383 },
+        Verb::Decide { steps: 1, others: Slots::default() },
+        Verb::Observe { database: 1, takes: true, keys: vec![b"a".to_vec()] },
+        Verb::Await,
+    ] {
+        let message = Message { id: ID, verb };
+        let mut bytes = Vec::new();
+        message.encode(&mut bytes);
+        let mut reader = RequestReader::new();
+        reader.feed(&bytes);
+        assert_eq!(Message::parse(&reader.next(&Default::default()).unwrap().unwrap()), Some(message));
+    }
+    for line in [
+        "SPAN RUN a-1 0 0 2 GET",
+        "SPAN RUN a-1 0 0 0",
+        "SPAN ASK a-1 16384",
+        "SPAN ALIVE a-1 x",
+        "SPAN ALIVE a",
+    ] {
+        assert_eq!(Message::parse(&OwnedRequest::new(line.split(' ')).as_request()), None, "{line}");
+    }
+}

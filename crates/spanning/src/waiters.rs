@@ -1,0 +1,89 @@
+//! The requests that wait for locked slots, in the order of their arrival.
+
+use crate::participant::Connection;
+use crate::slots::Slots;
+
+/// The reason why a request needs slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Need {
+    /// An ordinary command. It keeps nothing, so it may pass waiting requests.
+    Use,
+    Lock,
+    /// The request begins to move the slot, so decisions count too.
+    Move,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Waiter {
+    connection: Connection,
+    need: Need,
+    slots: Slots,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum State {
+    Waiting,
+    /// The request will be tried again, and keeps its place until then.
+    Woken,
+    /// The request was already woken at the last [`Waiters::drop_absent`].
+    Late,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Waiters(Vec<Waiter>);
+
+impl Waiters {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns whether the request must wait. `is_held` tells whether a span has one of its slots.
+    pub fn enter(&mut self, connection: Connection, need: Need, slots: Slots, is_held: bool) -> bool {
+        let place = self.0.iter().position(|waiter| waiter.connection == connection);
+        let place = place.inspect(|&place| drop(self.0.remove(place))).unwrap_or(self.0.len());
+        let must_wait = is_held || self.is_behind(place, need, &slots);
+        if must_wait {
+            self.0.insert(place, Waiter { connection, need, slots, state: State::Waiting });
+        }
+        must_wait
+    }
+
+    pub fn leave(&mut self, connection: Connection) {
+        self.0.retain(|waiter| waiter.connection != connection);
+    }
+
+    /// The connections that can try again. Ordinary commands come first, because a lock would make them wait again.
+    pub fn wake(&mut self, is_held: impl Fn(Need, &Slots) -> bool) -> Vec<Connection> {
+        let mut woken = Vec::new();
+        for place in 0..self.0.len() {
+            let Waiter { connection, need, slots, state } = &self.0[place];
+            if *state == State::Waiting && !self.is_behind(place, *need, slots) && !is_held(*need, slots) {
+                woken.push((*need == Need::Lock, *connection));
+                self.0[place].state = State::Woken;
+            }
+        }
+        woken.sort_by_key(|&(is_lock, _)| is_lock);
+        woken.into_iter().map(|(_, connection)| connection).collect()
+    }
+
+    pub fn wake_all(self) -> Vec<Connection> {
+        let waiting = self.0.into_iter().filter(|waiter| waiter.state == State::Waiting);
+        waiting.map(|waiter| waiter.connection).collect()
+    }
+
+    /// Removes the requests that were woken and have not returned. They were refused, or have gone to another node.
+    pub fn drop_absent(&mut self) {
+        self.0.retain(|waiter| waiter.state != State::Late);
+        let woken = self.0.iter_mut().filter(|waiter| waiter.state == State::Woken);
+        woken.for_each(|waiter| waiter.state = State::Late);
+    }
+
+    fn is_behind(&self, place: usize, need: Need, slots: &Slots) -> bool {
+        need == Need::Lock && self.0[..place].iter().any(|earlier| earlier.slots.intersects(slots))
+    }
+}
