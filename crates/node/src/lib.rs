@@ -32,6 +32,7 @@ mod requests;
 mod scripts;
 mod shutdown;
 mod snapshots;
+mod spanning;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod turn;

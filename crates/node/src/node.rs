@@ -11,6 +11,7 @@ use crate::replication::{Replication, Upstream};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
+use crate::spanning::Spanning;
 use shoal_cluster::ClusterConfig;
 use shoal_config::Config;
 use shoal_server_core::ServerIdentity;
@@ -41,6 +42,8 @@ pub struct Node {
     pub(crate) requests: Requests,
     pub(crate) long_reads: LongReads,
     pub(crate) scripts: Scripts,
+    /// `None` outside of a cluster, and while it works.
+    pub(crate) spanning: Option<Box<Spanning>>,
 }
 
 /// The subsystems of a node, borrowed one by one for a call.

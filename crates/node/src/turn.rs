@@ -14,6 +14,7 @@ use crate::replication::{Replication, Upstream};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
+use crate::spanning::Spanning;
 use shoal_cluster::MachineMessage;
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Request, RequestReader};
@@ -42,6 +43,7 @@ impl Service for Node {
         if self.eviction.has_work() && !below.pauses.is_script_running() {
             self.evict(now, host, None);
         }
+        self.coordinate(now, host);
         let below = &mut self.base.below(now, host);
         if below.core.client_memory_is_limited() {
             below.base.core.evict_clients(now, below.host, None);
@@ -79,7 +81,8 @@ impl Service for Node {
 
     fn wake_at(&self) -> Option<Monotonic> {
         let forwarding_at = self.cluster.forwarding.as_ref().and_then(|forwarding| forwarding.wake_at());
-        let others = [self.replication.quorum.wake_at(), forwarding_at];
+        let spanning_at = self.spanning.as_ref().and_then(|spanning| spanning.wake_at());
+        let others = [self.replication.quorum.wake_at(), forwarding_at, spanning_at];
         Some(others.into_iter().flatten().fold(self.timers_at(), Monotonic::min))
     }
 
@@ -95,6 +98,7 @@ impl Service for Node {
             || self.base.core.clients.has_pending()
             || self.base.has_actions()
             || self.base.has_events()
+            || self.has_span_work()
             || self.cluster.forwarding.as_ref().is_some_and(|forwarding| forwarding.has_work(&self.base))
     }
 }
@@ -136,7 +140,7 @@ impl ClientService for Node {
             NodeLink::Primary(_) | NodeLink::SnapshotChannel(_) | NodeLink::Member(_) => {
                 config.tls_replication
             }
-            NodeLink::Target(_) | NodeLink::Peer(_) => config.tls_cluster,
+            NodeLink::Target(_) | NodeLink::Peer(_) | NodeLink::Span(_) => config.tls_cluster,
         }
     }
 
@@ -217,6 +221,8 @@ impl ClientService for Node {
         self.replication.waits.forget(handle);
         self.shutdown.forget(handle);
         self.scripts.forget_client(handle);
+        self.base.dataset.spans.end_connection(handle.0);
+        self.spanning.iter_mut().for_each(|spanning| spanning.link_ended(handle));
         if let Some(forwarding) = &mut self.cluster.forwarding {
             forwarding.disconnected(&mut self.base.below(now, host), handle, &session);
         }
@@ -254,6 +260,7 @@ impl ClientService for Node {
         !self.is_waiting(handle)
             && self.base.core.clients.session(handle).is_some_and(is_simple)
             && !self.is_forwarded(handle)
+            && !self.base.observers.sentries.has(handle)
     }
 
     fn take_pending(&mut self, handles: &mut Vec<Handle>) {
@@ -282,7 +289,11 @@ impl ClientService for Node {
         link: NodeLink,
         identity: Identity,
     ) -> Option<Handle> {
+        if let NodeLink::Span(ticket) = link {
+            return self.spanning.as_mut()?.link_opened(&mut self.base.below(now, host), ticket, identity);
+        }
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| match link {
+            NodeLink::Span(_) => None,
             NodeLink::Primary(ticket) => replication.primary_connected(below, ticket, identity),
             NodeLink::SnapshotChannel(ticket) => {
                 replication.upstream_mut()?.channel_connected(below, ticket, identity)
@@ -294,7 +305,11 @@ impl ClientService for Node {
     }
 
     fn link_failed(&mut self, now: Now, host: &mut Self::Host, link: NodeLink, failure: &LinkFailure) {
+        if let (NodeLink::Span(ticket), Some(spanning)) = (link, &mut self.spanning) {
+            spanning.link_failed(ticket);
+        }
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| match link {
+            NodeLink::Span(_) => {}
             NodeLink::Primary(ticket) => replication.primary_unreachable(below, ticket, &failure.reason),
             NodeLink::SnapshotChannel(ticket) => {
                 replication
@@ -320,7 +335,7 @@ impl ClientService for Node {
     }
 
     fn wants_link_input(&self, link: NodeLink, handle: Handle) -> bool {
-        matches!(link, NodeLink::Target(_) | NodeLink::Member(_) | NodeLink::Peer(_))
+        matches!(link, NodeLink::Target(_) | NodeLink::Member(_) | NodeLink::Peer(_) | NodeLink::Span(_))
             || !self.replication.holds_input(handle) && !self.base.pauses.is_script_running()
     }
 
@@ -330,6 +345,9 @@ impl ClientService for Node {
         }
         if let (NodeLink::Peer(link), Some(forwarding)) = (link, &mut self.cluster.forwarding) {
             return forwarding.link_input(&mut self.base.below(now, host), link, bytes);
+        }
+        if let (NodeLink::Span(ticket), Some(spanning)) = (link, &mut self.spanning) {
+            return spanning.link_input(&mut self.base.below(now, host), ticket, bytes);
         }
         if matches!(link, NodeLink::Member(_)) {
             return self.replication.quorum.link_input(&mut self.base.below(now, host), handle, bytes);
@@ -378,6 +396,7 @@ impl Node {
             requests: Requests::default(),
             long_reads: LongReads::default(),
             scripts: Scripts::default(),
+            spanning: base.is_cluster().then(|| Box::new(Spanning::new(Rng::new(!seed).next_u64()))),
             base,
         })
     }
@@ -565,6 +584,7 @@ impl Node {
     fn tick(&mut self, now: Now, host: &mut dyn Host) {
         self.cron.sample(&mut self.base.below(now, host), &mut self.eviction);
         self.look_after_clients(now, host);
+        self.spanning.iter_mut().for_each(|spanning| spanning.tick(&mut self.base.below(now, host)));
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
             persistence.aof.rewrite_if_due(below);
             persistence.saves.save_if_due(below, &persistence.aof);

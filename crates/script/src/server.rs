@@ -26,6 +26,8 @@ pub enum Turn {
     Continue,
     /// The script waits until the owner calls [`Interpreter::run`](crate::Interpreter::run).
     Wait,
+    /// Like `Wait`, but the server has not answered yet, and is asked again then.
+    Again,
     /// The script ends with this error.
     Stop(&'static str),
 }

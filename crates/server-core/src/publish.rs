@@ -44,6 +44,16 @@ impl ClientCore {
         count
     }
 
+    /// The number of clients that a message would reach.
+    pub fn count_receivers(&self, channel: &[u8], is_sharded: bool) -> usize {
+        if is_sharded {
+            return self.subscribers.listeners(Channel::Shard, channel).len();
+        }
+        let matching: usize =
+            self.subscribers.matching(channel).iter().map(|(_, clients)| clients.len()).sum();
+        self.subscribers.listeners(Channel::Plain, channel).len() + matching
+    }
+
     /// Writes a message to several clients. It is encoded once for each version of the protocol.
     fn push_to_all(
         &mut self,

@@ -186,6 +186,8 @@ pub struct Choices {
     pub no_touch: bool,
     /// The client follows the error `REDIRECT` of a replica (`CLIENT CAPA redirect`).
     pub follows_redirects: bool,
+    /// The client is a forwarding node, which runs a script itself if it needs other shards (`CLIENT CAPA trials`).
+    pub takes_trials: bool,
     /// `CLIENT IMPORT-SOURCE`.
     pub is_import_source: bool,
     /// The client sent `READONLY`, so replicas do not redirect its reads.
@@ -318,6 +320,12 @@ impl Session {
     #[inline]
     pub fn place(&self) -> Place {
         self.place
+    }
+
+    /// Whether a script of this client is given back if it needs other shards.
+    #[inline]
+    pub fn takes_trials(&self) -> bool {
+        self.choices.takes_trials || self.identity.is_forwarding
     }
 
     /// A writer of replies in this client's protocol.

@@ -264,9 +264,9 @@ impl Attempt {
         std::mem::take(&mut self.messages)
     }
 
-    /// The replies to the calls since the last time.
+    /// The replies to the calls since the last time. Those that were lost are empty.
     pub fn take_replies(&mut self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut self.replies).into_iter().flatten().collect()
+        std::mem::take(&mut self.replies).into_iter().map(Option::unwrap_or_default).collect()
     }
 
     /// Each participant with its slots.

@@ -62,6 +62,7 @@ pub enum Verb {
     /// Asks whether the watches of this connection hold, and whether its node has a branch.
     Watched,
     /// Notes the next change of one of these keys. With `takes`, it goes to only one of the waiting connections.
+    /// Without keys, it ends that.
     Observe {
         database: usize,
         takes: bool,

@@ -335,6 +335,7 @@ impl<W> Participant<W> {
     /// Ends all waits, because this node does not lead its shard any more. Returns their connections.
     pub fn step_down(&mut self) -> Vec<Connection> {
         self.branches.clear();
+        self.has_room = false;
         std::mem::take(&mut self.waiters).wake_all()
     }
 

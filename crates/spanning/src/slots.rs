@@ -75,10 +75,16 @@ impl Slots {
     }
 }
 
+impl Extend<u16> for Slots {
+    fn extend<I: IntoIterator<Item = u16>>(&mut self, slots: I) {
+        slots.into_iter().for_each(|slot| self.insert(slot));
+    }
+}
+
 impl FromIterator<u16> for Slots {
     fn from_iter<I: IntoIterator<Item = u16>>(slots: I) -> Self {
         let mut all = Self::default();
-        slots.into_iter().for_each(|slot| all.insert(slot));
+        all.extend(slots);
         all
     }
 }

@@ -175,6 +175,28 @@ impl Keyspace {
         self.databases.iter_mut().for_each(Database::release_listings);
     }
 
+    /// A copy of a key, also of an expired one. Large collections share their parts with it.
+    pub fn copy_of(&self, index: usize, key: &[u8]) -> Option<Entry> {
+        let database = self.database(index);
+        let entry = database.entry(database.find(key)?);
+        let mut copy = entry.copied(key);
+        copy.set_access(entry.access());
+        Some(copy)
+    }
+
+    /// Gives a key the result of [`Keyspace::copy_of`], without any record of the change.
+    pub fn put_copy(&mut self, index: usize, key: &[u8], copy: Option<Entry>) {
+        if let Some(found) = self.database(index).find(key) {
+            let keeps_size = self.keeps_size();
+            let old = self.databases[index].remove(found, keeps_size);
+            self.discard_entry(old);
+        }
+        if let Some(copy) = copy {
+            let place = self.database(index).hashed(key);
+            self.databases[index].insert(place, copy);
+        }
+    }
+
     /// Exchanges the content of two databases.
     pub fn swap(&mut self, first: usize, second: usize) {
         self.databases.swap(first, second);

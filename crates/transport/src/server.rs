@@ -278,6 +278,12 @@ impl Io<Node> for NodeIo {
                 connect(&mut self.sockets, NodeLink::Peer(link), &host, port);
             }
             Action::DisconnectPeer(link) => self.sockets.drop_links(|other| other == NodeLink::Peer(link)),
+            Action::ConnectSpan { ticket, host, port } => {
+                connect(&mut self.sockets, NodeLink::Span(ticket), &host, port);
+            }
+            Action::DisconnectSpan(ticket) => {
+                self.sockets.drop_links(|other| other == NodeLink::Span(ticket))
+            }
             Action::DelaySmallPackets(handle) => self.sockets.delay_small_packets(handle),
             Action::DisconnectPrimary => self.sockets.drop_links(is_to_primary),
             Action::ShutdownAborted => (self.shutdown_aborted)(),

@@ -4,7 +4,7 @@ use crate::dialect::FailureText;
 use crate::links::{Expected, Link, LinkId, Purpose, State, Task};
 use crate::replies::{Answer, Redirection, error, only_result};
 use crate::servers::Data;
-use crate::upstream::Upstream;
+use crate::upstream::{Event, Upstream};
 use shoal_protocol::{CommandId, OutputBuffer};
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::Now;
@@ -190,6 +190,9 @@ impl Upstream {
             if let Some(wait) = reader.and_then(|to| self.clients[to.client.0 as usize].wait.as_mut()) {
                 wait.streams.take_answer(reply);
             }
+        } else if expected.task == Task::WatchCheck {
+            let checked = |client| Event::WatchChecked { client, reply: reply.to_vec() };
+            self.events.extend(self.links[index].owner.map(checked));
         } else if expected.task == Task::Version {
             self.links[index].server.into_iter().for_each(|server| self.take_version(server, reply));
         } else if is_discovery && !is_setup {
@@ -226,11 +229,13 @@ impl Upstream {
             let is_slow = self.slow_lines.from_us.is_some_and(|from_us| duration_us >= from_us);
             self.sent_ended(core, to);
             let is_miss = self.is_miss_of_replica(index, expected, reply);
-            let must_look = is_miss || redirection.is_some() || is_slow || self.is_held(to);
+            let must_look =
+                reply[0] == b'!' || is_miss || redirection.is_some() || is_slow || self.is_held(to);
             let kept = &mut self.links[index].kept;
             if must_look {
                 let request = take_front(kept, count);
-                if is_miss && self.read_from_primary(core, now, expected, &request)
+                if self.take_back(core, expected, reply, &request)
+                    || is_miss && self.read_from_primary(core, now, expected, &request)
                     || self.redirect(core, now, index, expected, (redirection, reply), &request)
                 {
                     return;

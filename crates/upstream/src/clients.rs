@@ -48,6 +48,8 @@ pub(crate) struct Client {
     pub binding: Option<Binding>,
     /// The messages to publish if the last EXEC succeeds.
     pub messages: Messages,
+    /// A server has given back a transaction with WATCH, so the owner must run the next one.
+    pub hands_over_next: bool,
     /// The database after SELECT.
     pub database: Option<u32>,
     pub tracking: Option<Box<Tracking>>,
@@ -107,6 +109,22 @@ impl Upstream {
     #[inline]
     pub fn owes_replies(&self, client: Handle) -> bool {
         self.client(client).is_some_and(|state| !state.replies.is_empty())
+    }
+
+    /// Whether all earlier requests of a client have their replies, or the client has left.
+    pub fn is_next(&self, core: &ClientCore, expected: &Expected) -> bool {
+        let to = expected.to.filter(|to| self.is_connected(core, to));
+        to.is_none_or(|to| self.clients[to.client.0 as usize].replies.first() == to.number)
+    }
+
+    pub(crate) fn has_later_requests(&self, to: &Recipient) -> bool {
+        let replies = &self.clients[to.client.0 as usize].replies;
+        replies.first() + replies.len() as u64 > to.number + 1
+    }
+
+    /// Whether a client has client-side caching.
+    pub fn is_tracking(&self, client: Handle) -> bool {
+        self.client(client).is_some_and(|state| state.tracking.is_some())
     }
 
     /// Whether a client has as many open requests as this part of the limits allows.

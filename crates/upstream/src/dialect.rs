@@ -57,6 +57,8 @@ pub struct RelayDialect {
     pub has_subscriber_pong: bool,
     /// The error for a command or transaction with keys of several homes, instead of the texts of the proxy.
     pub cross_slot_error: Option<&'static str>,
+    /// Whether the owner runs transactions with keys of several homes. See [`crate::Handover`].
+    pub takes_handovers: bool,
 }
 
 impl RelayDialect {
@@ -66,5 +68,6 @@ impl RelayDialect {
         aborts_on_refused_exec: true,
         has_subscriber_pong: true,
         cross_slot_error: None,
+        takes_handovers: false,
     };
 }

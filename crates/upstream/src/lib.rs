@@ -16,6 +16,7 @@
 mod answers;
 mod clients;
 mod dialect;
+mod handover;
 mod latency;
 pub mod layout;
 mod links;
@@ -42,12 +43,14 @@ mod wait;
 pub use answers::{Input, Origin};
 pub use clients::{OPEN_REQUESTS, Shape};
 pub use dialect::{FailureText, LinkDialect, RelayDialect};
+pub use handover::{CROSS_SHARD, Handover, MISSING_SCRIPT};
 pub use latency::{LatencyMonitor, Steps};
 pub use links::{Expected, LinkId, Task};
 pub use own_links::{Binding, Fault};
 pub use pool::Pool;
 pub use relay::{
-    CHORES_MS, Call, DENIED, PauseCause, Relay, RelayContext, Route, Routes, option_with_other_keys,
+    CHORES_MS, Call, DENIED, PauseCause, Relay, RelayContext, Route, Routes, WatchCheck,
+    option_with_other_keys,
 };
 pub use retries::HOLD_LIMIT_MS;
 pub use servers::{Role, Server, ServerReport};

@@ -59,6 +59,8 @@ pub enum Task {
     Trial,
     /// A question of `stream_ends.rs`.
     StreamEnd,
+    /// A question of the owner on the connection of WATCH.
+    WatchCheck,
 }
 
 /// A reply that a server will send.

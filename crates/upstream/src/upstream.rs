@@ -2,6 +2,7 @@
 
 use crate::clients::Client;
 use crate::dialect::LinkDialect;
+use crate::handover::Handover;
 use crate::latency::{LatencyMonitor, SlowLines, Steps};
 use crate::layout::{Address, ServersConfig};
 use crate::links::Task;
@@ -55,6 +56,13 @@ pub enum Event {
     ViewInDoubt,
     /// The connection of [`Upstream::choose_source`] has failed at this time.
     SourceFailed(Monotonic),
+    /// The owner must run a request itself.
+    Handover(Box<Handover>),
+    /// The reply to the request of [`crate::RelayContext::check_watch`].
+    WatchChecked {
+        client: Handle,
+        reply: Vec<u8>,
+    },
     /// A line for the log.
     Notice(String),
 }

@@ -281,6 +281,8 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     let takes_slots = header.shoal_version >= crate::wire::TAKES_SLOTS_VERSION;
     let mut has_changed = node.hostname != extensions.hostname || node.takes_slots != takes_slots;
     node.takes_slots = takes_slots;
+    let lacks_spans = header.shoal_version < crate::wire::SPANS_VERSION;
+    has_changed |= std::mem::replace(&mut node.lacks_spans, lacks_spans) != lacks_spans;
     node.has_named_shard |= extensions.shard_id.is_some();
     node.votes_on_claims = Some(header.shoal_version >= crate::wire::VOTES_ON_CLAIMS_VERSION);
     node.takes_sealed = Some(header.shoal_version >= crate::wire::SEALED_VERSION);

@@ -148,6 +148,7 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         replication_offset: if is_me { own_offset } else { node.replication_offset },
         failure_reports: node.failure_reports.len(),
         takes_slots: node.takes_slots || is_me,
+        lacks_spans: node.lacks_spans,
         withholds_slots: node.withholds_slots,
         has_named_shard: node.has_named_shard,
         keeps_safe_slots: node.keeps_safe_slots,

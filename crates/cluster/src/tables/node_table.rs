@@ -45,6 +45,8 @@ pub struct Node {
     pub is_shoal: bool,
     /// Whether the node supports atomic slot migration as a target.
     pub takes_slots: bool,
+    /// The node has shown that it does not know transactions across shards.
+    pub lacks_spans: bool,
     /// Whether the node votes on claims of slots. `None` until its first message.
     pub votes_on_claims: Option<bool>,
     /// Whether the node answers sealed messages. `None` until its first message.
@@ -142,6 +144,7 @@ impl Node {
             is_provisional: false,
             replica_priority: crate::config::DEFAULT_PRIORITY,
             takes_slots: false,
+            lacks_spans: false,
             votes_on_claims: None,
             takes_sealed: None,
         }

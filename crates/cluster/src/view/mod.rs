@@ -150,6 +150,8 @@ pub struct NodeFacts {
     pub failure_reports: usize,
     /// Whether the node supports atomic slot migration as a target.
     pub takes_slots: bool,
+    /// The node has shown that it does not know transactions across shards.
+    pub lacks_spans: bool,
     /// Its last message has left out some of its slots, because it has granted them.
     pub withholds_slots: bool,
     /// The node has named its shard to this process. Otherwise `shard_id` can be outdated or random.

@@ -28,8 +28,10 @@ pub const SHOAL_BYTE: usize = 2245;
 /// The value of the byte at [`SHOAL_BYTE`], which is the version of Shoal's own additions to the bus. Since version 2 a node
 /// supports atomic slot migration as a target. Version 3 added light messages, and version 4 added votes on claims of slots.
 /// Since version 5 a replica tells its primary which data it holds. Version 6 added sealed messages.
-/// Version 7 added deputies.
-pub const SHOAL_VERSION: u8 = 7;
+/// Version 7 added deputies, and version 8 transactions across shards.
+pub const SHOAL_VERSION: u8 = 8;
+/// The first version that takes part in transactions across shards.
+pub const SPANS_VERSION: u8 = 8;
 /// The first version that supports atomic slot migration as a target.
 pub const TAKES_SLOTS_VERSION: u8 = 2;
 /// The first version that understands light messages.

@@ -111,6 +111,9 @@ impl Housekeeping {
     }
 }
 
+/// The number of chosen keys in locked slots after which eviction waits for the next command or tick.
+const LOCKED_KEYS_MAX: usize = 16;
+
 /// The result of an attempt to free memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pressure {
@@ -238,6 +241,7 @@ impl Eviction {
         let ahead_bytes = (below.core.config.maxmemory_bytes / AHEAD_SHARE).min(AHEAD_MAX_BYTES);
         let mut freed_bytes = 0;
         let mut keys = 0;
+        let mut locked_keys = 0;
         let mut pressure = Pressure::Fine;
         let outer = below.begin_nested();
         while freed_bytes < excess_bytes + ahead_bytes {
@@ -249,6 +253,14 @@ impl Eviction {
                 }
                 break;
             };
+            if below.dataset.is_locked(&victim.key) {
+                locked_keys += 1;
+                if locked_keys < LOCKED_KEYS_MAX {
+                    continue;
+                }
+                self.is_postponed = true;
+                break;
+            }
             evict_key(below, &victim, reborrow(&mut own));
             freed_bytes += victim.size_bytes as u64;
             keys += 1;

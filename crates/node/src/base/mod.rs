@@ -9,6 +9,7 @@ mod expiry;
 mod pause;
 mod record;
 mod stats;
+mod trial;
 mod unblocking;
 
 pub(crate) use defragmentation::Defragmentation;
@@ -19,6 +20,7 @@ pub(crate) use pause::{
 };
 pub(crate) use record::Cause;
 pub use stats::NodeStats;
+pub(crate) use trial::{Trial, Withheld};
 pub(crate) use unblocking::{ROLE_CHANGED, UNBLOCKED_BY_CLIENT, end_blocking};
 
 use crate::change_log::ChangeLog;
@@ -73,6 +75,8 @@ pub(crate) struct Base {
     pub rng: Rng,
     /// The effects of the running command, until [`Base::record`].
     pub effects: Effects,
+    /// The running script or transaction, if it may have to be undone.
+    pub trial: Option<Box<Trial>>,
     /// Reusable `Effects` for nested commands.
     spare_effects: Vec<Effects>,
     /// The newest view of the cluster, or `None` before the cluster state machine has started.
@@ -102,6 +106,7 @@ impl Base {
             pauses: Pauses::default(),
             stats: NodeStats::default(),
             effects: Effects::default(),
+            trial: None,
             spare_effects: Vec::new(),
             view: None,
             actions: Vec::new(),
@@ -140,6 +145,7 @@ impl Base {
             stats: _,
             rng: _,
             effects: _,
+            trial: _,
             spare_effects: _,
             view: _,
             actions: _,
@@ -148,7 +154,29 @@ impl Base {
         } = self;
         let is_unobserved =
             core.monitors.is_empty() && core.pushes_after_reply.is_empty() && !self.is_ranking_keys();
-        is_unobserved && !dataset.is_loading() && !changes.is_collecting() && !pauses.holds_data()
+        is_unobserved
+            && !dataset.is_loading()
+            && !changes.is_collecting()
+            && !pauses.holds_data()
+            && !self.has_locks()
+    }
+
+    /// Whether transactions across shards can make a command wait.
+    #[inline]
+    pub fn has_locks(&self) -> bool {
+        !self.dataset.spans.is_idle() && !self.is_replica()
+    }
+
+    /// Resumes the clients that have waited for locks. A replica keeps only the records of its shard.
+    pub fn resume_unlocked(&mut self) {
+        let is_replica = self.is_replica();
+        let spans = &mut self.dataset.spans;
+        for handle in if is_replica { spans.step_down() } else { spans.wake() }.into_iter().map(Handle) {
+            if let Some(session) = self.core.clients.session_mut(handle) {
+                session.is_deferred = false;
+                self.ask(Action::Resume(handle));
+            }
+        }
     }
 
     /// The running snapshot. Only the methods of [`Below`] begin, continue and end it.
@@ -356,6 +384,7 @@ impl Below<'_> {
         options.functions = self.dataset.libraries.codes();
         options.memory = self.dataset.keys().snapshot_memory().clone();
         options.imports = self.dataset.imports().to_vec();
+        options.spans = self.dataset.spans.ledger().encode();
         options.access = match self.core.config.maxmemory_policy {
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => AccessNotes::Idle,
             _ if self.dataset.options().lrm => AccessNotes::Idle,

@@ -1,6 +1,6 @@
 //! The one place that records changes of keys: in the counters, for the observers of keys, and in the change log.
 
-use super::Base;
+use super::{Base, Withheld};
 use crate::clients::{Own, reborrow};
 use crate::key_observers::{Audience, KeyObservers, publish_events};
 use shoal_protocol::command::{Flags, Properties};
@@ -40,8 +40,7 @@ impl Base {
             self.inform_observers(cause, reborrow(&mut own));
         }
         if !self.effects.events.is_empty() {
-            publish_events(&mut self.core, &mut own, &self.effects.events);
-            self.effects.events.clear();
+            self.pass_on_events(reborrow(&mut own));
         }
         match (cause, own) {
             (Cause::Command(command, request), Some((_, session))) => {
@@ -127,8 +126,12 @@ impl Base {
     #[inline(never)]
     pub fn access(&self, session: &Session, respects_no_touch: bool) -> Access {
         Access {
-            // A pause also stops the deletion of expired keys, because the dataset must not change.
-            on_replica: self.is_replica() || self.pauses.holds_data() || self.core.config.import_mode,
+            // Reads must not delete expired keys during a pause or a trial, or in locked slots.
+            on_replica: self.is_replica()
+                || self.pauses.holds_data()
+                || self.core.config.import_mode
+                || self.has_locks()
+                || self.trial.is_some(),
             from_primary: is_fed_by_primary(session),
             is_import_source: session.choices.is_import_source && self.core.config.import_mode,
             no_touch: session.choices.no_touch && respects_no_touch,
@@ -186,6 +189,14 @@ impl Base {
         self.spare_effects.push(inner);
     }
 
+    fn pass_on_events(&mut self, mut own: Own<'_>) {
+        match &mut self.trial {
+            Some(trial) => trial.withheld.push(Withheld::Events(std::mem::take(&mut self.effects.events))),
+            None => publish_events(&mut self.core, &mut own, &self.effects.events),
+        }
+        self.effects.events.clear();
+    }
+
     /// Whether a command has only read keys, for a client that does not track them.
     #[inline]
     fn is_plain_read(&self, cause: Cause<'_>, own: &Own<'_>) -> bool {
@@ -208,7 +219,7 @@ impl Base {
             }
         }
         let Self {
-            observers: KeyObservers { watchers, blocking, tracking },
+            observers: KeyObservers { watchers, blocking, tracking, sentries },
             core,
             dataset,
             rng,
@@ -218,10 +229,11 @@ impl Base {
         } = self;
         let mut own = own;
         let audience = &mut Audience { core, own: reborrow(&mut own), dataset, rng };
-        if !(blocking.is_empty() && watchers.is_empty()) {
+        if !(blocking.is_empty() && watchers.is_empty() && sentries.is_empty()) {
             for place in &effects.changed_keys {
                 blocking.record(place.0, &place.1);
                 watchers.touch(audience, place);
+                sentries.touch(audience, place);
             }
         }
         effects.changed_databases.iter().for_each(|&database| blocking.record_database(database));

@@ -9,6 +9,10 @@ pub struct NodeStats {
     pub forwarded_requests: u64,
     /// The requests on that port that were refused before they reached a node, or have lost their node.
     pub forwarding_errors: u64,
+    /// The transactions, scripts and commands across slots that this node has coordinated to their end.
+    pub span_commits: u64,
+    /// Their attempts that were repeated.
+    pub span_retries: u64,
     /// Bytes read from the primary.
     pub replication_input_bytes: u64,
     /// Bytes written to replicas.

@@ -166,6 +166,11 @@ impl ChangeLog {
         }
     }
 
+    /// Drops the collected effects, because they were undone.
+    pub fn discard_collected(&mut self) {
+        self.collected.clear();
+    }
+
     /// Propagates the collected effects. Several effects become a transaction.
     pub fn close_transaction(&mut self) {
         self.is_collecting = false;

@@ -92,7 +92,25 @@ impl Node {
         if let Some(forwarding) = &mut self.cluster.forwarding {
             forwarding.end_here(&mut self.base.below(now, host), handle, command, earlier_output);
         }
+        self.take_back_script(now, host, handle, command, &request);
         status
+    }
+
+    /// Gives the coordinator the script that has just ended, if it has not run.
+    pub(super) fn take_back_script(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        handle: Handle,
+        command: &'static Command,
+        request: &Request<'_>,
+    ) {
+        if let (Some(verdict), Some(forwarding)) =
+            (self.scripts.given_back.take(), &mut self.cluster.forwarding)
+        {
+            forwarding.take_back(&mut self.base.below(now, host), handle, command, request, verdict);
+            self.requests.leave_short_paths();
+        }
     }
 
     fn run_here(

@@ -6,6 +6,7 @@ mod files;
 mod forwarding;
 mod primary;
 mod shared;
+mod spanning;
 mod waiting;
 
 use crate::base::Event;
@@ -34,6 +35,10 @@ impl Node {
 
     #[inline(never)]
     fn deliver_events(&mut self, now: Now, host: &mut dyn Host) {
+        let spans = &self.base.dataset.spans;
+        if spans.can_wake() || !spans.is_idle() && self.base.is_replica() {
+            self.base.resume_unlocked();
+        }
         if self.cluster.shared.as_ref().is_some_and(|shared| shared.has_input()) {
             self.apply_shared_settings(now, host);
         }

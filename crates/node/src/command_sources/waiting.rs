@@ -6,6 +6,7 @@ use crate::commands::continue_script;
 use crate::context::{Caller, NodeContext, Source};
 use crate::host::{Action, Host};
 use crate::node::Node;
+use shoal_protocol::{Command, Request, keys};
 use shoal_server_core::{ClientKind, Close, Handle, Identity, RequestStatus, Session};
 use shoal_state_machine::Now;
 use std::sync::Arc;
@@ -60,7 +61,9 @@ impl Node {
         };
         let (command, request, spent_us) = (waiter.command, Arc::clone(&waiter.retry), waiter.spent_us);
         let is_held =
-            self.base.pauses.kind().is_some_and(|kind| is_paused(kind, session, command, command.flags));
+            self.base.pauses.kind().is_some_and(|kind| is_paused(kind, session, command, command.flags))
+                || self.base.has_locks()
+                    && self.base.dataset.is_locked(key_of(command, &request.as_request()));
         if is_held || session.close != Close::No {
             return !is_held;
         }
@@ -84,6 +87,7 @@ impl Node {
         let taken = self.base.core.clients.take(handle);
         let mut session = taken.unwrap_or_else(|| Box::new(Session::new(0, Identity::default(), now)));
         let mark = session.output.mark();
+        let forwarded = session.identity.is_forwarding.then(|| script.request.clone());
         self.requests.interrupt();
         let mut context = NodeContext {
             node: self,
@@ -114,6 +118,16 @@ impl Node {
         let resumed: Vec<_> = primaries.map(|(handle, _)| Action::Resume(handle)).collect();
         resumed.into_iter().for_each(|action| base.ask(action));
         base.resume_deferred();
+        if let Some(request) = forwarded {
+            self.take_back_script(now, host, handle, command, &request.as_request());
+        }
         self.settle(now, host);
     }
+}
+
+/// One of the keys of a request. All have the same slot.
+fn key_of<'a>(command: &Command, request: &Request<'a>) -> &'a [u8] {
+    let mut found: &[u8] = &[];
+    keys::for_each(command, request, |key| found = key);
+    found
 }

@@ -27,8 +27,10 @@ mod scripting;
 mod shared;
 mod slot_deletion;
 mod slot_migration;
+mod spanning;
 mod tracking;
 mod transaction;
+mod trials;
 
 pub(crate) use info::info;
 pub(crate) use migrate::waits_for_name;

@@ -1,5 +1,6 @@
 //! PUBLISH and SPUBLISH.
 
+use crate::base::Withheld;
 use crate::context::NodeContext;
 use shoal_cluster::NodeMessage;
 use shoal_cluster::messages::Publication;
@@ -16,6 +17,24 @@ pub(super) fn spublish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) 
 
 fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>, is_sharded: bool) -> Outcome {
     let (channel, message) = (arguments.take()?, arguments.take()?);
+    let base = &mut context.node.base;
+    let count = match &mut base.trial {
+        Some(trial) => {
+            trial.withheld.push(Withheld::Message {
+                channel: channel.into(),
+                message: message.into(),
+                is_sharded,
+            });
+            base.core.count_receivers(channel, is_sharded)
+        }
+        None => send(context, channel, message, is_sharded),
+    };
+    context.reply().integer(count as i64);
+    Ok(())
+}
+
+/// Returns the number of receivers on this node.
+pub(super) fn send(context: &mut NodeContext<'_>, channel: &[u8], message: &[u8], is_sharded: bool) -> usize {
     let NodeContext { node, session, handle, host, .. } = context;
     let count = node.base.core.deliver(channel, message, is_sharded, Some((*handle, &mut **session)));
     if node.base.is_cluster() {
@@ -25,6 +44,5 @@ fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>, is_shard
         let name: &[u8] = if is_sharded { b"SPUBLISH" } else { b"PUBLISH" };
         node.base.changes.add_own(session.database, [name, channel, message]);
     }
-    session.reply().integer(count as i64);
-    Ok(())
+    count
 }

@@ -1,14 +1,15 @@
 //! Runs scripts and transactions, until they end or a slow script is suspended.
 
+use super::trials;
 use crate::change_log::Recipients;
 use crate::clients::is_obeyed;
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Dispatch, NodeContext, Source};
-use crate::dataset::{configured_limit, log_of_script};
+use crate::dataset::{ScriptFlags, configured_limit, log_of_script};
 use crate::host::Host;
 use crate::node::Node;
 use crate::requests::Path;
-use crate::scripts::{Conditions, Rest, Rules, Run, ScriptName, Suspended};
+use crate::scripts::{Conditions, Rest, Rules, Run, ScriptName, Suspended, take_key_count};
 use shoal_config::LogLevel;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_script::Progress;
@@ -19,6 +20,9 @@ use shoal_server_core::Session;
 /// The time that a suspended script may run in each tick.
 const SLICE_US: u64 = 5000;
 
+/// The error that ends a script whose trial has failed. No client gets it.
+const GIVEN_BACK: &str = "ERR The script needs other shards";
+
 /// Runs a script or a function. `arguments` begins with the number of keys.
 pub(super) fn run_script(
     context: &mut NodeContext<'_>,
@@ -26,8 +30,18 @@ pub(super) fn run_script(
     mut arguments: Arguments<'_>,
 ) -> Outcome {
     let key_count = take_key_count(&name, &mut arguments)?;
-    let (mut run, mut interpreter) = begin_script(context, name, key_count, &arguments)?;
+    let flags = match &name {
+        ScriptName::Script(digest) => context.node.base.dataset.scripts.flags(digest),
+        ScriptName::Function(name) => {
+            context.node.base.dataset.libraries.function(name).map(|function| function.flags)
+        }
+    };
+    let Some(flags) = flags else { return trials::miss_script(context) };
+    let (mut run, mut interpreter) = begin_script(context, name, flags, key_count, &arguments)?;
     let closes_transaction = context.node.base.changes.open_transaction();
+    if closes_transaction && context.session.takes_trials() && !flags.contains(ScriptFlags::NAMES_ALL_KEYS) {
+        trials::begin(&mut context.node.base);
+    }
     if drive(context, &mut interpreter, &mut run) == Progress::Ended {
         finish_script(context, interpreter, run, closes_transaction);
         return Ok(());
@@ -89,6 +103,7 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest) {
     let outer = node.base.begin_nested();
     (session.is_in_exec, session.restriction) = (true, rest.restriction.clone());
     while !node.base.pauses.is_script_running()
+        && !trials::has_failed(&node.base)
         && let Some((command, request)) = rest.queue.next()
     {
         let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
@@ -100,7 +115,7 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest) {
         rest.replies = session.output.split_off(mark);
         node.scripts.put_off(rest);
     } else if rest.closes_transaction {
-        node.base.changes.close_transaction();
+        trials::close_transaction(context, mark);
     }
 }
 
@@ -108,26 +123,17 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest) {
 fn begin_script(
     context: &mut NodeContext<'_>,
     name: ScriptName,
+    flags: ScriptFlags,
     key_count: usize,
     arguments: &Arguments<'_>,
 ) -> Result<(Run, Box<Interpreter>), ErrorReply> {
     let (session, now) = (&*context.session, context.now);
     let Node { base, persistence, replication, cluster, scripts, requests, .. } = context.node;
-    let flags = match &name {
-        ScriptName::Script(digest) => base.dataset.scripts.flags(digest),
-        ScriptName::Function(name) => base.dataset.libraries.function(name).map(|function| function.flags),
-    };
     let (conditions, keys) = (
         Conditions { persistence, replication, cluster },
         RequestKeys::new(context.command, arguments.request()),
     );
-    let mut rules = Rules::new(
-        &base.below(now, context.host),
-        conditions,
-        scripts,
-        (session, &keys),
-        flags.ok_or(errors::NO_SCRIPT)?,
-    )?;
+    let mut rules = Rules::new(&base.below(now, context.host), conditions, scripts, (session, &keys), flags)?;
     rules.allow_fast_path(requests.path(context.handle) == Path::Fast);
     let words = arguments.rest();
     let invocation = Invocation {
@@ -172,7 +178,10 @@ fn finish_script(
     closes_transaction: bool,
 ) {
     let base = &mut context.node.base;
-    if let Some(failure) = interpreter.finish(|| run.name.text(), &mut context.session.output) {
+    let mark = context.session.output.mark();
+    if let Some(failure) = interpreter.finish(|| run.name.text(), &mut context.session.output)
+        && !trials::has_failed(base)
+    {
         base.core.stats.command(context.command.id).failed_calls += 1;
         if !failure.is_counted {
             base.core.stats.count_error(&failure.code());
@@ -184,7 +193,7 @@ fn finish_script(
     }
     context.node.scripts.keep_session(run.session);
     if closes_transaction {
-        base.changes.close_transaction();
+        trials::close_transaction(context, mark);
     }
 }
 
@@ -196,20 +205,6 @@ fn log_slowness(host: &mut dyn Host, name: &ScriptName, threshold_ms: u64) {
         name.text()
     );
     host.log(LogLevel::Warning, &text);
-}
-
-/// Reads the number of keys. At least this many words must follow.
-fn take_key_count(name: &ScriptName, arguments: &mut Arguments<'_>) -> Result<usize, ErrorReply> {
-    let count = arguments.take_i64().map_err(|error| match name {
-        ScriptName::Script(_) => error,
-        ScriptName::Function(_) => ErrorReply::new("ERR Bad number of keys provided"),
-    })?;
-    let count =
-        usize::try_from(count).map_err(|_| ErrorReply::new("ERR Number of keys can't be negative"))?;
-    if count > arguments.remaining() {
-        return Err(ErrorReply::new("ERR Number of keys can't be greater than number of args"));
-    }
-    Ok(count)
 }
 
 /// Swaps the watched keys of two sessions. A script may change keys that its own caller watches.
@@ -230,6 +225,9 @@ struct ScriptServer<'a> {
 impl Server for ScriptServer<'_> {
     fn call(&mut self, asked: &mut shoal_script::Command) -> Turn {
         let Self { node, host, run, dispatch } = self;
+        if trials::has_failed(&node.base) {
+            return Turn::Stop(GIVEN_BACK);
+        }
         let session = &mut *run.session;
         std::mem::swap(&mut session.output, &mut asked.reply);
         session.is_resp3 = asked.is_resp3;
@@ -239,6 +237,9 @@ impl Server for ScriptServer<'_> {
         let caller = Caller { handle: run.caller, session, source: Source::Script(&mut run.rules) };
         dispatch(node, run.now, *host, caller, asked.request.as_request());
         std::mem::swap(&mut session.output, &mut asked.reply);
+        if trials::has_failed(&node.base) {
+            return Turn::Stop(run.stop.insert(GIVEN_BACK));
+        }
         let now_us = self.node.requests.ended_us().unwrap_or(0);
         self.turn(now_us)
     }

@@ -1,9 +1,11 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH, RESTRICT.
 
 use super::running::run_transaction;
+use super::trials;
 use crate::context::NodeContext;
 use crate::scripts::Rest;
 use shoal_acl::User;
+use shoal_protocol::command::Properties;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_server_core::{Close, Restriction, Transaction};
 use std::sync::Arc;
@@ -56,6 +58,10 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         context.reply().null_array();
         return Ok(());
     }
+    let has_script = || transaction.queue.iter().any(|(command, _)| command.has(Properties::SCRIPT));
+    if context.session.takes_trials() && has_script() {
+        trials::begin(&mut context.node.base);
+    }
     let mark = context.session.output.mark();
     context.reply().array(transaction.queue.len());
     let rest = Rest {
@@ -71,7 +77,7 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 /// Whether a watched key has expired. Keys that had already expired before WATCH do not count.
-fn has_expired_watch(context: &NodeContext<'_>) -> bool {
+pub(super) fn has_expired_watch(context: &NodeContext<'_>) -> bool {
     let now_ms = context.now.unix_ms();
     context.session.watches.keys.iter().any(|(database, key)| {
         let expiry_ms = context.node.base.dataset.expiry_ms(*database, key);

@@ -3,11 +3,13 @@
 mod own_keys;
 mod scripts;
 mod unrecorded;
+mod workspace;
 
 pub(crate) use scripts::{
     Digest, Function, Joining, Libraries, Library, ScriptCache, ScriptFlags, configured_limit, digest_of,
-    digest_text, log_of_script, parse_digest,
+    digest_text, log_of_script, names_all_keys, parse_digest,
 };
+pub(crate) use workspace::{Conditions, Workspace, run_privately};
 
 use crate::host::Host;
 use own_keys::OwnKeys;
@@ -16,10 +18,11 @@ use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4, modu
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, CommandId, Request};
+use shoal_spanning::{Ledger, Participant};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::context::Keys;
 use shoal_store::snapshot::Loaded;
-use shoal_store::snapshot::{BuildOptions, LoadOptions, StartDecoder};
+use shoal_store::snapshot::{BuildOptions, LoadOptions, SPANS_AUX, StartDecoder};
 use shoal_store::types::stream::Window;
 use shoal_store::{EncodingLimits, Hasher, Keyspace, Layout, StoreOptions};
 
@@ -31,6 +34,8 @@ pub(crate) struct Dataset {
     pub scripts: ScriptCache,
     /// The functions of FUNCTION LOAD.
     pub libraries: Libraries,
+    /// The transactions across shards that use slots of this node.
+    pub spans: Participant<Workspace>,
     /// Starts a thread for loading, if the shell has threads.
     pub start_decoder: Option<StartDecoder>,
     keyspace: Keyspace,
@@ -57,6 +62,7 @@ impl Dataset {
             keyspace: Keyspace::new(config.database_count() as usize, layout, hasher),
             scripts: ScriptCache::new(config.reported_redis_version.clone()),
             libraries: Libraries::new(config.reported_redis_version.clone()),
+            spans: Participant::default(),
             start_decoder: None,
             options: StoreOptions::default(),
             own_keys: OwnKeys::default(),
@@ -173,6 +179,7 @@ impl Dataset {
         self.imports.retain(|_| joins);
         self.imports.extend(loaded.imports());
         self.loaded_imports = Some((loaded.imports(), joins));
+        self.take_spans(config, host, loaded, joins);
         self.libraries.take_from_snapshot(host, &loaded.functions, joins);
         for key in &loaded.empty_keys {
             let key = String::from_utf8_lossy(key);
@@ -181,6 +188,18 @@ impl Dataset {
         for name in loaded.modules.iter().copied().map(module_name) {
             let text = format!("Ignored AUX data of module '{name}': modules are not supported");
             host.log(LogLevel::Warning, &text);
+        }
+    }
+
+    fn take_spans(&mut self, config: &Config, host: &mut dyn Host, loaded: &Loaded, joins: bool) {
+        if !joins {
+            self.spans.clear();
+        }
+        let Some(value) = loaded.aux_value(SPANS_AUX) else { return };
+        match Ledger::records_in(value).filter(|_| config.cluster_enabled) {
+            Some(records) => records.into_iter().for_each(|record| self.spans.apply(record)),
+            None => host
+                .log(LogLevel::Warning, "Ignored the unfinished transactions across shards of the snapshot"),
         }
     }
 

@@ -1,9 +1,10 @@
 //! All operations on the keys that `Base::record` does not see. Every other change goes through a
 //! `KeyContext`.
 
-use super::{Dataset, OwnKeys};
+use super::{Dataset, OwnKeys, Workspace};
 use shoal_protocol::request::UpcomingWords;
 use shoal_protocol::slot::key_slot;
+use shoal_spanning::Participant;
 use shoal_state_machine::{Now, Rng};
 use shoal_store::batch::Batch;
 use shoal_store::defragmentation::{KeyCounts, Pass};
@@ -12,7 +13,7 @@ use shoal_store::mover::Mover;
 use shoal_store::populate::{Populate, populate};
 use shoal_store::snapshot::{LoadError, Loader};
 use shoal_store::table::Item;
-use shoal_store::{Census, Garbage, Keyspace, prefetch};
+use shoal_store::{Census, Entry, Garbage, Keyspace, StoreOptions, prefetch};
 
 /// The keys that one step of a search has found.
 #[derive(Debug, Default)]
@@ -44,11 +45,22 @@ impl Dataset {
 
     pub fn clear_keys(&mut self) {
         self.keyspace.clear_all();
+        self.spans.clear();
+    }
+
+    /// Undoes changes that no observer and no reader of the change log has seen. See [`Keyspace::put_copy`].
+    pub fn put_back(&mut self, database: usize, key: &[u8], copy: Option<Entry>) {
+        self.keyspace.put_copy(database, key, copy);
     }
 
     /// See [`Keyspace::hide_slots`].
     pub fn hide_slots(&mut self, ranges: &[(u16, u16)]) {
         self.keyspace.hide_slots(ranges);
+    }
+
+    /// The parts that a [`super::Workspace`] needs.
+    pub fn spans_and_keys(&mut self) -> (&mut Participant<Workspace>, &Keyspace, &StoreOptions) {
+        (&mut self.spans, &self.keyspace, &self.options)
     }
 
     pub fn populate(&mut self, now: Now, database: usize, keys: Populate<'_>) {
@@ -82,6 +94,7 @@ impl Dataset {
         let database = self.keyspace.database_mut(database);
         let mut keys = Vec::new();
         let is_round_done = database.find_expired(now_ms, segments, |entry| keys.push(entry.key().to_vec()));
+        keys.retain(|key| !self.is_locked(key));
         DueKeys { keys, is_round_done }
     }
 
@@ -124,9 +137,14 @@ impl Dataset {
         prefetch::prefetch(self.keyspace.database_mut(database), requests)
     }
 
+    /// Whether a transaction across shards has the slot of a key. The key must then neither expire nor be evicted.
+    pub fn is_locked(&self, key: &[u8]) -> bool {
+        !self.spans.is_idle() && self.spans.is_locked(key_slot(key))
+    }
+
     /// Hidden keys expire at the owner of their slot.
     fn can_expire_parts(&self, database: usize, key: &[u8]) -> bool {
-        !self.keyspace.database(database).is_hidden(key_slot(key))
+        !self.keyspace.database(database).is_hidden(key_slot(key)) && !self.is_locked(key)
     }
 }
 

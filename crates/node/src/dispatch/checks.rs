@@ -1,6 +1,6 @@
 //! Decides whether a command can run now. The order of the checks is the same as in Redis.
 
-use super::{Admission, Refusal};
+use super::{Admission, Refusal, locks};
 use crate::base::{Base, Hold, PauseKind, Pressure, inspects_keys, is_paused, may_write, needed_access};
 use crate::cluster::{Knowledge, Misroute, RequestKeys, UNINFORMED};
 use crate::commands::{needs_shared_settings, waits_for_name};
@@ -88,7 +88,16 @@ impl Node {
         }) || pauses.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags);
-        Ok(if must_wait { Admission::Defer } else { run_or_queue(session, command, flags) })
+        Ok(if must_wait {
+            Admission::Defer
+        } else if self.base.has_locks()
+            && session.kind == ClientKind::Normal
+            && locks::must_wait(&mut self.base, handle, session, keys)
+        {
+            Admission::Locked
+        } else {
+            run_or_queue(session, command, flags)
+        })
     }
 
     fn check(

@@ -55,6 +55,7 @@ impl Node {
             requests: _,
             long_reads: _,
             scripts: _,
+            spanning: _,
         } = self;
         let config = &base.core.config;
         let is_redirected =

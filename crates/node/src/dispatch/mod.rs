@@ -2,6 +2,7 @@
 
 mod checks;
 mod fast_path;
+mod locks;
 mod run;
 
 use crate::base::{NO_MAJORITY, may_write};
@@ -10,7 +11,8 @@ use crate::cluster::{Misroute, RequestKeys, selected_by};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use shoal_protocol::command::Flags;
+use crate::scripts::unknown_call;
+use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
 use shoal_server_core::{ClientKind, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
 use shoal_state_machine::Now;
@@ -31,6 +33,8 @@ enum Admission {
     /// The command belongs to an open transaction. The value has the flags of the request.
     Queue(Flags),
     Defer,
+    /// The command waits for a transaction across shards.
+    Locked,
     /// The client was disconnected to save memory.
     Closed,
 }
@@ -78,15 +82,8 @@ impl Node {
         }
         self.base.core.names.find(request).map_err(|(command, error)| {
             self.requests.record_failed_effect(caller.session, command, request, &error);
-            match (&caller.source, command) {
-                (Source::Script(_), Some(_)) => {
-                    (command, ErrorReply::new("ERR Wrong number of args calling Redis command from script"))
-                }
-                (Source::Script(_), None) => {
-                    (command, ErrorReply::new("ERR Unknown Redis command called from script"))
-                }
-                _ => (command, error),
-            }
+            let is_of_script = matches!(caller.source, Source::Script(_));
+            (command, if is_of_script { unknown_call(command.is_some()) } else { error })
         })
     }
 
@@ -100,6 +97,14 @@ impl Node {
     ) -> RequestStatus {
         match admission {
             Admission::Run => {
+                if let Some(trial) = &mut self.base.trial
+                    && !matches!(caller.source, Source::Connection)
+                    && may_write(keys.command, keys.command.flags)
+                    && !keys.command.has(Properties::SCRIPT)
+                {
+                    let database = caller.session.database;
+                    trial.keep_old_values(self.base.dataset.keys(), database, keys.command, &keys.request);
+                }
                 let is_fast = if let Source::Script(rules) = &mut caller.source {
                     rules.keeps_fast_path(keys.command)
                 } else {
@@ -126,6 +131,10 @@ impl Node {
             Admission::Defer if caller.session.kind == ClientKind::Primary => return RequestStatus::Deferred,
             Admission::Defer => {
                 self.base.pauses.defer(caller.handle, caller.session);
+                return RequestStatus::Deferred;
+            }
+            Admission::Locked => {
+                caller.session.is_deferred = true;
                 return RequestStatus::Deferred;
             }
             Admission::Closed => {}

@@ -15,6 +15,8 @@ pub enum NodeLink {
     Member(u64),
     /// A node that gets forwarded requests.
     Peer(LinkId),
+    /// A participant of transactions across shards.
+    Span(u64),
 }
 
 /// An action that the shell performs after the call to the node has returned.
@@ -39,6 +41,10 @@ pub enum Action {
     ConnectPeer { link: LinkId, host: String, port: u16 },
     /// Close such a connection, also if it is not open yet. The shell does not report its end.
     DisconnectPeer(LinkId),
+    /// Connect to a node for transactions across shards. The link is [`NodeLink::Span`].
+    ConnectSpan { ticket: u64, host: String, port: u16 },
+    /// Close that connection, also if it is not open yet.
+    DisconnectSpan(u64),
     /// Let the system join small packets to a replica.
     DelaySmallPackets(Handle),
     /// Close all connections to the primary, also those that are not established yet. The node has already forgotten them, so

@@ -113,6 +113,7 @@ mod tests {
             replication_offset: 0,
             failure_reports: 0,
             takes_slots: true,
+            lacks_spans: false,
             link_to: None,
             link_from: None,
         };

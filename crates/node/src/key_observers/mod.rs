@@ -3,11 +3,13 @@
 
 mod blocking;
 mod keyspace_events;
+mod sentries;
 mod tracking;
 mod watch;
 
 pub(crate) use blocking::{Blocking, Waiter};
 pub(crate) use keyspace_events::publish_events;
+pub(crate) use sentries::Sentries;
 pub(crate) use tracking::{Redirect, Tracking, TrackingOptions};
 pub(crate) use watch::{Watchers, databases_to_be_emptied};
 
@@ -22,6 +24,7 @@ pub(crate) struct KeyObservers {
     pub watchers: Watchers,
     pub blocking: Blocking,
     pub tracking: Tracking,
+    pub sentries: Sentries,
 }
 
 /// The clients and the keys, as observers need them.
@@ -40,14 +43,19 @@ impl Audience<'_> {
 
 impl KeyObservers {
     pub fn new(hasher: Hasher) -> Self {
-        Self { watchers: Watchers::default(), blocking: Blocking::default(), tracking: Tracking::new(hasher) }
+        Self {
+            watchers: Watchers::default(),
+            blocking: Blocking::default(),
+            tracking: Tracking::new(hasher),
+            sentries: Sentries::default(),
+        }
     }
 
     /// Whether no client needs the names of changed keys.
     #[inline]
     pub fn is_idle(&self) -> bool {
-        let Self { watchers, blocking, tracking } = self;
-        watchers.is_empty() && blocking.is_empty() && tracking.is_empty()
+        let Self { watchers, blocking, tracking, sentries } = self;
+        watchers.is_empty() && blocking.is_empty() && tracking.is_empty() && sentries.is_empty()
     }
 
     /// Removes a client that has disconnected.
@@ -55,5 +63,6 @@ impl KeyObservers {
         self.watchers.forget(handle, session);
         self.tracking.forget(dataset, handle, session.id);
         self.blocking.remove(handle);
+        self.sentries.remove(handle);
     }
 }

@@ -14,7 +14,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use rules::{Conditions, Rules};
+pub(crate) use rules::{Conditions, NOT_IN_SCRIPTS, Rules, check_permission, take_key_count, unknown_call};
 
 use crate::base::Base;
 use crate::clients::NOBODY;
@@ -113,6 +113,8 @@ pub(crate) struct Scripts {
     session: Option<Box<Session>>,
     /// Memory was used up when the running command of a client began.
     is_out_of_memory: bool,
+    /// The last script of a client on the forwarding port has not run. The value is the verdict of its trial.
+    pub given_back: Option<&'static [u8]>,
     /// Scripts may call commands that are not allowed in scripts. This is a debugging aid.
     may_call_all: bool,
 }
@@ -121,6 +123,10 @@ impl Scripts {
     #[inline]
     pub fn set_out_of_memory(&mut self, is_out_of_memory: bool) {
         self.is_out_of_memory = is_out_of_memory;
+    }
+
+    pub fn is_out_of_memory(&self) -> bool {
+        self.is_out_of_memory
     }
 
     pub fn allow_all_commands(&mut self, may_call_all: bool) {

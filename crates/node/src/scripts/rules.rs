@@ -1,7 +1,7 @@
 //! Checks whether a script, and each command in it, may run. The order of the checks and the error texts are those of Redis
 //! 7.2.
 
-use super::Scripts;
+use super::{ScriptName, Scripts};
 use crate::base::{Base, Below, may_write};
 use crate::clients::is_obeyed;
 use crate::cluster::{ClusterState, Misroute, RequestKeys};
@@ -10,10 +10,15 @@ use crate::persistence::Persistence;
 use crate::replication::Replication;
 use crate::requests::may_use_fast_path;
 use shoal_acl::LogContext;
-use shoal_protocol::command::Flags;
-use shoal_protocol::{Command, ErrorReply, errors};
-use shoal_server_core::Session;
+use shoal_protocol::command::{Flags, Properties};
+use shoal_protocol::{Arguments, Command, ErrorReply, errors};
+use shoal_server_core::{ClientCore, Session};
+use shoal_spanning::plans::{reads_other_keys, uses_all_keys};
 use shoal_state_machine::Now;
+use shoal_upstream::CROSS_SHARD;
+
+pub(crate) const NOT_IN_SCRIPTS: ErrorReply =
+    ErrorReply::new("ERR This Redis command is not allowed from script");
 
 /// The subsystems whose state can forbid a command.
 #[derive(Clone, Copy)]
@@ -30,8 +35,10 @@ pub(crate) struct Rules {
     /// Memory is used up, and the script does not have the flag `allow-oom`.
     denies_memory: bool,
     allows_cross_slot: bool,
-    /// The slot of its keys so far.
+    /// The slot of its declared keys.
     slot: Option<u16>,
+    /// That slot, or that of the first key that it has used.
+    first_slot: Option<u16>,
     /// The script has run a write command. From then on, the state of the server no longer prevents its commands.
     has_written: bool,
     may_call_all: bool,
@@ -75,13 +82,15 @@ impl Rules {
         } else if is_stale {
             return Err(errors::MASTER_DOWN);
         }
+        let slot = below.is_cluster().then(|| keys.slot(below, session)).flatten();
         Ok(Self {
             is_read_only: is_read_only || has_declared && !writes,
             denies_memory: scripts.is_out_of_memory
                 && !is_obeyed
                 && !(has_declared && flags.contains(ScriptFlags::ALLOW_OOM)),
             allows_cross_slot: !has_declared || flags.contains(ScriptFlags::ALLOW_CROSS_SLOT),
-            slot: below.is_cluster().then(|| keys.slot(below, session)).flatten(),
+            slot,
+            first_slot: slot,
             has_written: false,
             may_call_all: scripts.may_call_all,
             caller_line: if below.core.is_unrestricted(session) {
@@ -116,29 +125,14 @@ impl Rules {
         session: &Session,
         keys: &RequestKeys<'_>,
     ) -> Result<(), ErrorReply> {
-        let (command, request) = (keys.command, &keys.request);
-        let flags = command.flags;
+        let flags = keys.command.flags;
         if flags.contains(Flags::NOSCRIPT) && !self.may_call_all {
-            return Err(ErrorReply::new("ERR This Redis command is not allowed from script"));
+            return Err(NOT_IN_SCRIPTS);
         }
         if !flags.contains(Flags::STALE) && conditions.replication.is_stale(&base.core.config) {
             return Err(ErrorReply::new("ERR Can not execute the command on a stale replica"));
         }
-        if let Some(denial) = base.core.find_denial(session, command, request) {
-            base.core.record_denial(
-                now,
-                session,
-                (command, request),
-                denial,
-                LogContext::Lua,
-                self.caller_line.clone(),
-            );
-            let reason = base.core.explain_denial(session, command, denial);
-            return Err(ErrorReply::with_words("ERR ACL failure in script: {}", &[&reason]));
-        }
-        if self.is_read_only && may_write(command, flags) {
-            return Err(ErrorReply::new("ERR Write commands are not allowed from read-only scripts."));
-        }
+        check_permission(&mut base.core, now, session, keys, self.is_read_only, &self.caller_line)?;
         let is_obeyed = is_obeyed(session);
         if !self.has_written {
             if flags.contains(Flags::WRITE) && !is_obeyed {
@@ -154,17 +148,74 @@ impl Rules {
             self.has_written = flags.contains(Flags::WRITE);
         }
         if base.is_cluster() && !is_obeyed {
-            conditions.cluster.router.check(base, now, session, keys, flags).map_err(misroute_error)?;
-            if !self.allows_cross_slot
-                && keys.slot(base, session).is_some_and(|slot| *self.slot.get_or_insert(slot) != slot)
-            {
+            let checked = self.check_slot(base, conditions.cluster, now, session, keys);
+            if let Some(trial) = base.trial.as_mut().filter(|_| checked.is_err()) {
+                trial.verdict = Some(CROSS_SHARD);
+            }
+            return checked;
+        }
+        Ok(())
+    }
+
+    /// Checks whether this node can serve the keys of a command now.
+    fn check_slot(
+        &mut self,
+        base: &Base,
+        cluster: &ClusterState,
+        now: Now,
+        session: &Session,
+        keys: &RequestKeys<'_>,
+    ) -> Result<(), ErrorReply> {
+        let command = keys.command;
+        cluster.router.check(base, now, session, keys, command.flags).map_err(misroute_error)?;
+        if !self.allows_cross_slot
+            && keys.slot(base, session).is_some_and(|slot| *self.first_slot.get_or_insert(slot) != slot)
+        {
+            return Err(ErrorReply::new(
+                "ERR Script attempted to access keys that do not hash to the same slot",
+            ));
+        }
+        let is_trial = base.trial.is_some();
+        if is_trial && (uses_all_keys(command) || reads_other_keys(command, &keys.request)) {
+            return Err(misroute_error(Misroute::Split));
+        }
+        if base.has_locks() || is_trial && base.pauses.holds_slots() {
+            // The script has waited for the slot of its declared keys.
+            let is_taken = match keys.slot(base, session).filter(|slot| Some(*slot) != self.slot) {
+                Some(slot) => {
+                    base.dataset.spans.is_locked(slot) || is_trial && base.pauses.hold_of(slot).is_some()
+                }
+                None => command.has(Properties::FLUSH) && !base.dataset.spans.locked().is_empty(),
+            };
+            if is_taken {
                 return Err(ErrorReply::new(
-                    "ERR Script attempted to access keys that do not hash to the same slot",
+                    "TRYAGAIN Script attempted to access an undeclared key that a transaction across shards has locked",
                 ));
             }
         }
         Ok(())
     }
+}
+
+/// Checks the rights of a script's user, and the script's promise to only read. `caller_line` is for the log.
+pub(crate) fn check_permission(
+    core: &mut ClientCore,
+    now: Now,
+    session: &Session,
+    keys: &RequestKeys<'_>,
+    is_read_only: bool,
+    caller_line: &[u8],
+) -> Result<(), ErrorReply> {
+    let (command, request) = (keys.command, &keys.request);
+    if let Some(denial) = core.find_denial(session, command, request) {
+        core.record_denial(now, session, (command, request), denial, LogContext::Lua, caller_line.to_vec());
+        let reason = core.explain_denial(session, command, denial);
+        return Err(ErrorReply::with_words("ERR ACL failure in script: {}", &[&reason]));
+    }
+    if is_read_only && may_write(command, command.flags) {
+        return Err(ErrorReply::new("ERR Write commands are not allowed from read-only scripts."));
+    }
+    Ok(())
 }
 
 /// Checks whether a script may start that declares flags without `no-writes`.
@@ -196,5 +247,28 @@ fn misroute_error(misroute: Misroute) -> ErrorReply {
         }
         Misroute::Down => "ERR Script attempted to execute a command while the cluster is down",
         _ => "ERR Script attempted to access a non local key in a cluster node",
+    })
+}
+
+/// Reads the number of keys. At least this many words must follow.
+pub(crate) fn take_key_count(name: &ScriptName, arguments: &mut Arguments<'_>) -> Result<usize, ErrorReply> {
+    let count = arguments.take_i64().map_err(|error| match name {
+        ScriptName::Script(_) => error,
+        ScriptName::Function(_) => ErrorReply::new("ERR Bad number of keys provided"),
+    })?;
+    let count =
+        usize::try_from(count).map_err(|_| ErrorReply::new("ERR Number of keys can't be negative"))?;
+    if count > arguments.remaining() {
+        return Err(ErrorReply::new("ERR Number of keys can't be greater than number of args"));
+    }
+    Ok(count)
+}
+
+/// The error for a command of a script that the table of names has refused.
+pub(crate) fn unknown_call(is_known: bool) -> ErrorReply {
+    ErrorReply::new(if is_known {
+        "ERR Wrong number of args calling Redis command from script"
+    } else {
+        "ERR Unknown Redis command called from script"
     })
 }

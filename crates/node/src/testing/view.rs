@@ -42,6 +42,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
             replication_offset: 0,
             failure_reports: 0,
             takes_slots: true,
+            lacks_spans: false,
             withholds_slots: false,
             has_named_shard: false,
             keeps_safe_slots: None,

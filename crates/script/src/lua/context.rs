@@ -123,22 +123,23 @@ impl Context {
         Ok(result)
     }
 
-    /// Same as [`Context::with_server`], but suspends the script as long as the server returns [`Turn::Wait`]. Returns an error
+    /// Same as [`Context::with_server`], but suspends the script as long as the server wants. Returns an error
     /// text if the script must end.
     ///
     /// # Errors
     /// See [`Context::with_server`].
     pub fn take_turn(
         &self,
-        ask: impl FnOnce(&mut dyn Server) -> Turn,
+        mut ask: impl FnMut(&mut dyn Server) -> Turn,
     ) -> Result<Option<&'static str>, Fault> {
-        let mut turn = self.with_server(ask)?;
-        while turn == Turn::Wait {
+        let mut turn = self.with_server(&mut ask)?;
+        while matches!(turn, Turn::Wait | Turn::Again) {
             let is_native = self.is_native.replace(false);
             // SAFETY: a server exists, so a script is running. `begin` has set the pointer, and `end` was not called yet.
             unsafe { (*self.yielder.get()).suspend(()) };
             self.is_native.set(is_native);
-            turn = self.with_server(|server| server.pause())?;
+            turn =
+                self.with_server(|server| if turn == Turn::Again { ask(server) } else { server.pause() })?;
         }
         Ok(if let Turn::Stop(text) = turn { Some(text) } else { None })
     }

@@ -274,6 +274,20 @@ impl Interpreter {
         }
     }
 
+    /// Ends the running script with an error that no client gets. Returns false if the script does not end.
+    pub fn cancel(&mut self) -> bool {
+        /// The maximum number of turns until the script ends. Normally the script ends at its next line.
+        const TURNS_MAX: usize = 1_000_000;
+        for _ in 0..TURNS_MAX {
+            if self.running.is_none() {
+                self.finish(String::new, &mut OutputBuffer::new());
+                return true;
+            }
+            self.run(&mut Closing);
+        }
+        false
+    }
+
     /// Appends the reply of the script that has ended. `name` returns the name of the script for error messages. Returns the
     /// error, if the reply is one.
     pub fn finish(&mut self, name: impl FnOnce() -> String, reply: &mut OutputBuffer) -> Option<Failure> {
@@ -356,17 +370,9 @@ impl Interpreter {
 impl Drop for Interpreter {
     /// Ends the running script first, because its stack has frames that only Lua can unwind.
     fn drop(&mut self) {
-        /// The maximum number of turns until the script ends. Normally the script ends at its next line.
-        const TURNS_MAX: usize = 1_000_000;
-        for _ in 0..TURNS_MAX {
-            if self.running.is_none() {
-                break;
-            }
-            self.run(&mut Closing);
-        }
-        if let Some(running) = self.running.take() {
+        if self.is_running() && !self.cancel() {
             // The script does not end. Its memory and the Lua state are leaked.
-            std::mem::forget(running);
+            std::mem::forget(self.running.take());
             return;
         }
         // SAFETY: no code uses the state any more. The context is dropped after the state.

@@ -61,6 +61,7 @@ pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Argume
 pub(super) fn capa(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     context.session.choices.follows_redirects |=
         arguments.rest().any(|word| word.eq_ignore_ascii_case(b"redirect"));
+    context.session.choices.takes_trials |= arguments.rest().any(|word| word.eq_ignore_ascii_case(b"trials"));
     context.reply().ok();
     Ok(())
 }

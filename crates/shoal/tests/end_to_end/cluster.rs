@@ -15,4 +15,5 @@ mod restarts;
 mod secret;
 mod shared_settings;
 mod slot_migration;
+mod spanning;
 mod tools;

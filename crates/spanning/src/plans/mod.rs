@@ -155,6 +155,11 @@ impl Plan {
         self.rounds.push(replies);
     }
 
+    /// Whether the reply does not depend on those of the last calls.
+    pub fn has_reply(&self) -> bool {
+        self.reply.is_some()
+    }
+
     /// The words for the next attempt of a blocking command, if they differ from the present ones.
     pub fn take_retry(&mut self) -> Option<Vec<Vec<u8>>> {
         self.retry.take()

@@ -15,6 +15,7 @@ use crate::types::{Array, Collection, Hash, List, Set, SortedSet, Stream};
 use shoal_formats::aof::BlockHead;
 use shoal_formats::rdb::{VERSION, VERSION_OF_REDIS_7_0};
 use shoal_protocol::number::DoubleText;
+use shoal_protocol::scanner::{bulk, elements};
 
 /// The maximum number of elements that one command adds.
 const ELEMENTS_PER_COMMAND: usize = 64;
@@ -44,6 +45,10 @@ impl Snapshot<'_> {
             for (first, last) in ranges {
                 out.number(first).number(last);
             }
+        }
+        let records = elements(&self.options.spans).filter(|_| self.options.only_slots.is_none());
+        for record in records.into_iter().flatten().filter_map(bulk) {
+            out.command(2).word(b"ECHO").word(record);
         }
         self.write_keys(&mut out)?;
         out.drain();

@@ -76,6 +76,8 @@ pub struct SnapshotOptions {
     /// Slot imports in progress, as names and ranges. After loading, a primary deletes the keys of these slots, unless the
     /// loaded data also ends the import.
     pub imports: Vec<(String, Vec<(u16, u16)>)>,
+    /// The records of open transactions across shards, as an encoded array of strings. Empty if there are none.
+    pub spans: Vec<u8>,
     /// The code of the function libraries.
     pub functions: Vec<Vec<u8>>,
     /// The kind of access clock.
@@ -99,6 +101,7 @@ impl SnapshotOptions {
             timestamps: false,
             only_slots: None,
             imports: Vec::new(),
+            spans: Vec::new(),
             functions: Vec::new(),
             access: AccessNotes::None,
             memory: Account::default(),
@@ -262,6 +265,9 @@ impl<'a> Snapshot<'a> {
             let text = import_text(name, ranges);
             writer.aux(IMPORT_AUX, RdbString::Bytes(text.as_bytes()));
         }
+        if !options.spans.is_empty() {
+            writer.aux(SPANS_AUX, RdbString::Bytes(&options.spans));
+        }
         writer.aux("aof-base", RdbString::Integer(i64::from(options.aof_base)));
     }
 }
@@ -299,6 +305,9 @@ impl SavedWithoutAof {
         at_us.map(|at_us| Self { at_us, old_files })
     }
 }
+
+/// The auxiliary field for [`SnapshotOptions::spans`].
+pub const SPANS_AUX: &str = "shoal-span";
 
 /// The auxiliary field for a slot import in progress. Its value is the name of the import, and pairs of first and last
 /// slots.

@@ -20,6 +20,7 @@ pub use pauses::PauseCause;
 pub use requests::Call;
 pub use routes::{Route, Routes, option_with_other_keys};
 pub use split::DENIED;
+pub use transactions::WatchCheck;
 
 use crate::answers::Origin;
 use crate::dialect::RelayDialect;

@@ -12,7 +12,8 @@
 use super::requests::{NO_SERVER, encoded};
 use super::{Call, PauseCause, RelayContext, Route};
 use crate::clients::{Messages, Shape};
-use crate::links::{ASKING, Task};
+use crate::handover::{Handover, needs_owner};
+use crate::links::{ASKING, Expected, Task};
 use crate::own_links::{Binding, Fault};
 use crate::replies::error;
 use crate::retries::ACCEPTED;
@@ -54,6 +55,16 @@ pub(super) struct Transaction {
     messages: Messages,
     /// The keys of the first WATCH.
     watched: BTreeSet<Vec<u8>>,
+    /// No single server can run it, so the owner gets it with EXEC.
+    is_for_owner: bool,
+}
+
+/// The result of [`RelayContext::check_watch`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WatchCheck {
+    /// [`crate::Event::WatchChecked`] follows, unless the connection fails.
+    Asked,
+    Lost,
 }
 
 impl Transaction {
@@ -147,6 +158,36 @@ impl RelayContext<'_> {
         }
     }
 
+    /// The home of the keys that a client watches.
+    pub fn watched_home(&self, client: Handle) -> Option<usize> {
+        self.relay.clients[client.0 as usize].transaction.as_ref().filter(|own| !own.watched.is_empty())?.home
+    }
+
+    pub fn has_transaction(&self, client: Handle) -> bool {
+        self.relay.clients.get(client.0 as usize).is_some_and(|state| state.transaction.is_some())
+    }
+
+    /// Whether a client is between MULTI and EXEC.
+    pub fn is_collecting(&self, client: Handle) -> bool {
+        self.relay.clients[client.0 as usize].transaction.as_ref().is_some_and(|own| own.is_collecting)
+    }
+
+    /// Records that the owner watches keys for a client. So the owner must run its transaction.
+    pub fn keep_for_owner(&mut self, client: Handle) {
+        self.transaction(client).is_for_owner = true;
+    }
+
+    /// Sends a request of the owner on the connection of WATCH, during a [`Handover`].
+    pub fn check_watch(&mut self, now: Now, client: Handle, request: &[u8]) -> WatchCheck {
+        let Binding { link: Some(link), fault: None, .. } = self.upstream.binding(client) else {
+            return WatchCheck::Lost;
+        };
+        let expected =
+            Expected::unanswered(now, self.upstream.settings.limit_ms).with_task(Task::WatchCheck, 0);
+        self.upstream.send(self.core, link, expected, |output| output.extend(request));
+        WatchCheck::Asked
+    }
+
     /// Sends a script in a transaction with its restriction. A server that lacks RESTRICT then runs nothing.
     pub(super) fn send_restricted(&mut self, call: Call<'_>, home: usize) -> RequestStatus {
         let requests = [MULTI, call.restriction, &encoded(&call.request), EXEC].concat();
@@ -172,7 +213,10 @@ impl RelayContext<'_> {
             return Err(LOST);
         }
         if home.is_some_and(|home| *transaction.home.get_or_insert(home) != home) {
-            return Err(self.cross_slot());
+            if !self.relay.dialect.takes_handovers {
+                return Err(self.cross_slot());
+            }
+            transaction.is_for_owner = true;
         }
         if let Some(command) = call.command.filter(|_| binding.is_asking) {
             keys::for_each(command, &call.request, |key| {
@@ -212,8 +256,19 @@ impl RelayContext<'_> {
     fn queue(&mut self, call: Call<'_>) -> Result<(), ErrorReply> {
         let (is_one, is_cluster) = (self.upstream.pool().has_one_home(), self.upstream.pool().is_cluster());
         let is_message = matches!(call.id(), Some(CommandId::Publish | CommandId::Spublish));
+        let takes_handovers = self.relay.dialect.takes_handovers;
         let home = match call.route {
-            Route::Keys | Route::Own | Route::Waiting | Route::Split(_) => self.home_of_keys(call)?,
+            _ if takes_handovers && call.command.is_some_and(needs_owner) => {
+                self.keep_for_owner(call.client);
+                None
+            }
+            Route::Keys | Route::Own | Route::Waiting | Route::Split(_) => match self.home_of_keys(call) {
+                Err(_) if takes_handovers => {
+                    self.keep_for_owner(call.client);
+                    None
+                }
+                home => home?,
+            },
             Route::Key(place) => Some(self.upstream.home_of(call.request.argument(place))),
             Route::Any => None,
             Route::Here if matches!(call.id(), Some(CommandId::Ping | CommandId::Echo)) => None,
@@ -274,6 +329,13 @@ impl RelayContext<'_> {
             self.refuse(client, &RIGHTS_LOST);
             return;
         }
+        if self.upstream.take_wish_for_handover(client) || self.transaction(client).is_for_owner {
+            self.transaction(client).is_collecting = false;
+            let (requests, _) = self.transaction(client).take_queued(&[]);
+            let expected = self.expect(&call, Shape::Whole);
+            self.upstream.wait_for_replies(client);
+            return self.upstream.hand_over(Handover::of_transaction(client, expected, requests));
+        }
         let mut transaction = self.relay.clients[client.0 as usize].transaction.take().unwrap_or_default();
         let ((mut requests, count), home) =
             (transaction.take_queued(call.restriction), transaction.home.or(channels));
@@ -315,8 +377,8 @@ impl RelayContext<'_> {
         false
     }
 
-    /// Ends the transaction of a client without EXEC. Its connection is free after the last reply.
-    fn discard(&mut self, now: Now, client: Handle) {
+    /// Ends the transaction of a client without EXEC, or after its [`Handover`]. Its connection is free after the last reply.
+    pub fn discard(&mut self, now: Now, client: Handle) {
         let Some(transaction) = self.relay.clients[client.0 as usize].transaction.take() else { return };
         let is_movable = self.upstream.binding(client).is_movable;
         let Some(link) = self.upstream.end_transaction(client) else { return };

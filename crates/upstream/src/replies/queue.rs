@@ -53,6 +53,11 @@ impl ReplyQueue {
         self.entries.is_empty()
     }
 
+    /// The number of the oldest open request.
+    pub fn first(&self) -> u64 {
+        self.first
+    }
+
     /// The size of the replies that wait for earlier ones.
     #[inline]
     pub fn bytes(&self) -> usize {

@@ -10,10 +10,13 @@
 
 mod peers;
 mod requests;
+mod spans;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use peers::{address_of, login};
 pub(crate) use requests::Place;
+pub(crate) use spans::{Order, OrderKind, SpanInput};
 
 use crate::base::{Base, Below};
 use crate::host::Action;
@@ -25,6 +28,7 @@ use shoal_server_core::info::Lines;
 use shoal_server_core::{ClientCore, ClientKind, Handle, Identity, Session, UNCHECKED_OUTPUT_BYTES};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::{Event, LinkId, Relay, RelayContext, RelayDialect, Routes, Upstream};
+use spans::Spans;
 
 /// The time between two looks at clients that wait for a reply. It is shorter than any `timeout`.
 const AWAKE_MS: u64 = 250;
@@ -33,6 +37,7 @@ const DIALECT: RelayDialect = RelayDialect {
     cross_slot_error: Some(
         "CROSSSLOT Keys in request don't hash to the same slot. Give keys that must change together the same {tag}",
     ),
+    takes_handovers: true,
     ..RelayDialect::SHOAL
 };
 
@@ -41,6 +46,7 @@ pub(crate) struct Forwarding {
     upstream: Upstream,
     routes: Routes,
     peers: Peers,
+    spans: Spans,
     /// An empty buffer for the reply of a request that runs here while earlier ones are open.
     spare_output: OutputBuffer,
     /// Clients may have got output whose size was not checked yet.
@@ -63,6 +69,7 @@ impl Forwarding {
                 upstream: Upstream::new(now, peers::settings(config), seed),
                 routes: requests::routes(),
                 peers: Peers::default(),
+                spans: Spans::default(),
                 spare_output: OutputBuffer::new(),
                 has_new_output: false,
                 awake_at: now.monotonic,
@@ -140,6 +147,7 @@ impl Forwarding {
             self.upstream.link_ended(&mut below.base.core, below.now, handle);
         } else if session.identity.is_forwarding {
             self.context(&mut below.core).forget(handle);
+            self.end_watch(&mut below.core, handle);
         }
         self.settle(below);
     }
@@ -205,6 +213,8 @@ impl Forwarding {
                 }
             }
             Event::Disconnect(link) => below.ask(Action::DisconnectPeer(link)),
+            Event::Handover(handover) => self.take_handover(&mut below.core, *handover),
+            Event::WatchChecked { client, reply } => self.spans.take_watch_reply(client, reply),
             Event::ViewInDoubt => self.peers.doubt(),
             Event::Notice(text) => below.notice(&format!("Forwarding: {text}")),
             Event::LinkLost { .. } | Event::SourceFailed(_) => {}

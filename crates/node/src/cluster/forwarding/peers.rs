@@ -89,14 +89,19 @@ pub(super) fn settings(config: &Config) -> Settings {
 /// The first requests on a connection. A forwarding port refuses READWRITE, so wrong addresses cannot cause a circle. If MULTI
 /// were refused later, a script would run without its restriction.
 pub(super) fn greeting(config: &Config) -> Vec<(Vec<u8>, Task)> {
-    let mut login: Vec<&[u8]> = vec![b"AUTH", &config.primary_user, &config.primary_auth];
-    login.retain(|word| !word.is_empty());
-    let login = (!config.primary_auth.is_empty()).then_some(login);
     let checks = ["READWRITE", "MULTI", "DISCARD"].map(|name| vec![name.as_bytes()]);
     let needed = |words: Vec<&[u8]>| (encoded(&words), Task::Usual);
     // The user may lack this right.
     let name = (encoded(&["CLIENT", "SETNAME", LINK_NAME]), Task::Ignored);
-    login.map(needed).into_iter().chain([name]).chain(checks.map(needed)).collect()
+    let trials = (encoded(&["CLIENT", "CAPA", "trials"]), Task::Ignored);
+    login(config).map(needed).into_iter().chain([name, trials]).chain(checks.map(needed)).collect()
+}
+
+/// The words of AUTH for other nodes, if they need it.
+pub(crate) fn login(config: &Config) -> Option<Vec<&[u8]>> {
+    let mut login: Vec<&[u8]> = vec![b"AUTH", &config.primary_user, &config.primary_auth];
+    login.retain(|word| !word.is_empty());
+    (!config.primary_auth.is_empty()).then_some(login)
 }
 
 /// The address for nodes of the node that an address means. Redirections name the addresses for clients. No other server may
@@ -115,7 +120,7 @@ pub(super) fn find(view: &ClusterView, config: &Config, address: &Address) -> Op
 }
 
 /// A node that has not met another one does not know its own host.
-fn address_of(view: &ClusterView, config: &Config, node: &NodeFacts) -> (String, u16) {
+pub(crate) fn address_of(view: &ClusterView, config: &Config, node: &NodeFacts) -> (String, u16) {
     let host = match config.bind.0.first().map(|bound| bound.trim_start_matches('-')) {
         _ if node.key != view.myself || !node.host.is_empty() => &node.host,
         None | Some("*" | "0.0.0.0") => "127.0.0.1",

@@ -1,6 +1,7 @@
 //! The way of a request on the forwarding port: its checks, and the choice between this node and the relay.
 
 use super::Forwarding;
+use super::spans::can_return;
 use crate::base::{Base, Below};
 use crate::cluster::RequestKeys;
 use crate::cluster::routing::{Router, has_one_key};
@@ -31,7 +32,13 @@ pub(super) fn routes() -> Routes {
             Id::ClusterConfig => Some(Route::Here),
             _ if is_for_clusters(command) => None,
             // They need the writes or the replies of one node.
-            Id::Wait | Id::Waitaof | Id::ClientReply | Id::ClientUnblock | Id::Migrate | Id::Restrict => None,
+            Id::Wait
+            | Id::Waitaof
+            | Id::ClientReply
+            | Id::ClientUnblock
+            | Id::Migrate
+            | Id::Restrict
+            | Id::Span => None,
             // They would show only a part of the data.
             Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
             Id::Pfdebug => Some(Route::Keys),
@@ -57,6 +64,7 @@ impl Forwarding {
     ) -> Place {
         self.has_new_output = true;
         let place = self.choose_place(below, (router, is_holding), client, (known, request));
+        self.end_watch(&mut below.core, client);
         self.settle(below);
         place
     }
@@ -169,7 +177,12 @@ impl Forwarding {
         if let Some(status) = context.check_order(call) {
             return Place::Elsewhere(status);
         }
-        let status = if context.is_for_transaction(&call) {
+        let is_for_transaction = context.is_for_transaction(&call);
+        let ordered = self.order(below, &call, command);
+        let mut context = self.context(&mut below.core);
+        let status = if let Some(status) = ordered {
+            status
+        } else if is_for_transaction {
             let status = context.run_in_transaction(call);
             if context.relay.queued_bytes(client) as u64 > context.core.config.client_query_buffer_limit_bytes
             {
@@ -194,13 +207,28 @@ impl Forwarding {
             if slot.is_some_and(|slot| self.is_local(below, conditions, client, &keys, slot)) {
                 return Place::Here(command);
             }
-            match slot.filter(|_| has_one_key(command, &request)) {
-                Some(slot) => self.context(&mut below.core).run_at(call, slot.into()),
-                None => self.context(&mut below.core).run_by_route(call),
-            }
+            self.send(below, call, slot.filter(|_| has_one_key(command, &request)))
         };
         below.stats.forwarded_requests += u64::from(status != RequestStatus::Deferred);
         Place::Elsewhere(status)
+    }
+
+    /// Gives the relay a request outside of a transaction. `slot` is that of its only key.
+    fn send(&mut self, base: &mut Base, call: Call<'_>, slot: Option<u16>) -> RequestStatus {
+        let mut context = self.context(&mut base.core);
+        let status = match slot {
+            Some(slot) => context.run_at(call, slot.into()),
+            None => context.run_by_route(call),
+        };
+        if call.command.is_some_and(|command| can_return(base, command, &call.request)) {
+            self.upstream.wait_for_replies(call.client);
+        }
+        // A replica keeps the scripts that it has coordinated, and gets no such request itself.
+        if call.id() == Some(CommandId::ScriptFlush) && base.is_replica() && !base.pauses.is_script_running()
+        {
+            base.dataset.scripts.flush();
+        }
+        status
     }
 
     /// Checks the command and the rights. Returns the command, its route and [`Call::restriction`].

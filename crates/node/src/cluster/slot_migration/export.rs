@@ -33,6 +33,10 @@ const TOO_MANY_CHANGES: &str = "Too many changes came while the keys were sent";
 const TARGET_IS_FULL: &str =
     "The slots do not fit into the maxmemory of the target node. Raise it, or move fewer slots";
 
+const SLOTS_ARE_LOCKED: &str = "A transaction across shards keeps the slots. It may wait for a failed node";
+/// The time between two looks at such transactions.
+const DRAIN_LOOK_MS: u64 = 2;
+
 const NO_EPOCH: &str = "The machine of the cluster does not say its epoch";
 
 /// The size of the blocks in which changes wait.
@@ -60,6 +64,8 @@ pub(super) struct ExportJob {
     slowed_until: Option<Monotonic>,
     /// The commands on these slots that must wait.
     hold: Option<Hold>,
+    /// The pause waits for transactions across shards: since when, and until the next look.
+    draining: Option<(Monotonic, Monotonic)>,
     /// The cluster state machine must give up the slots.
     wants_grant: bool,
     /// The cluster state machine was told to claim the granted slots again.
@@ -108,6 +114,7 @@ impl ExportJob {
             has_child: false,
             slowed_until: None,
             hold: None,
+            draining: None,
             wants_grant: false,
             is_reclaiming: false,
             has_ended: false,
@@ -150,7 +157,13 @@ impl ExportJob {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        [self.machine.next_deadline(), self.slowed_until].into_iter().flatten().min()
+        let look_at = self.draining.map(|(_, look_at)| look_at);
+        [self.machine.next_deadline(), self.slowed_until, look_at].into_iter().flatten().min()
+    }
+
+    /// Whether no transaction across shards may lock this slot, so that the earlier ones end.
+    pub fn drains(&self, slot: u16) -> bool {
+        self.draining.is_some() && self.facts.set.contains(slot)
     }
 
     pub fn take_command(&mut self, may_grant: impl Fn(&SlotSet) -> bool) -> Option<ClusterCommand> {
@@ -206,8 +219,18 @@ impl ExportJob {
         self.carry_out(below, outputs);
         if self.is_over_limit {
             self.input(below, ExportInput::Abort(TOO_MANY_CHANGES));
-        } else if let Some(waiting) = waiting {
-            self.input(below, ExportInput::Waiting(waiting));
+        } else if self.waits_for_output()
+            && below.dataset.spans.pinned().iter().any(|slot| self.facts.set.contains(slot))
+        {
+            let now = below.now.monotonic;
+            let since = self.draining.map_or(now, |(since, _)| since);
+            self.draining = Some((since, now.plus_ms(DRAIN_LOOK_MS)));
+            if now.ms_since(since) > below.core.config.cluster_slot_migration_write_pause_timeout_ms {
+                self.input(below, ExportInput::Abort(SLOTS_ARE_LOCKED));
+            }
+        } else {
+            self.draining = None;
+            waiting.into_iter().for_each(|waiting| self.input(below, ExportInput::Waiting(waiting)));
         }
     }
 

@@ -195,6 +195,11 @@ impl Migrations {
         count + self.with_invitations(below, |invitations, below| invitations.cancel(below, is_meant))
     }
 
+    /// See [`ExportJob::drains`].
+    pub fn drains(&self, slot: u16) -> bool {
+        self.exports.iter().any(|job| job.drains(slot))
+    }
+
     /// The time at which [`Migrations::tick`] must run next.
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let urgent = self.is_urgent.then_some(Monotonic(0));

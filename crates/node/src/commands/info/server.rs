@@ -86,6 +86,9 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
     if let Some(forwarding) = &facts.node.cluster.forwarding {
         forwarding.info(&facts.node.base, lines);
     }
+    if facts.node.base.is_cluster() {
+        crate::spanning::info(&facts.node.base, lines);
+    }
     if let Some(healing) = &facts.node.cluster.healing {
         let (state, detail) = healing.coordination.state(facts.now.monotonic);
         lines.field("cluster_goal_state", state.word());

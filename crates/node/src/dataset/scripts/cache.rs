@@ -2,7 +2,7 @@
 //! are evicted when there are too many.
 
 use super::flags::{ScriptFlags, Shebang};
-use super::new_interpreter;
+use super::{names_all_keys, new_interpreter};
 use shoal_protocol::ErrorReply;
 use shoal_script::{Compiled, Environment, Interpreter, Invocation, MemoryLimit};
 use std::collections::{BTreeMap, VecDeque};
@@ -134,6 +134,13 @@ impl ScriptCache {
         self.scripts.get(digest).map(|script| &*script.text)
     }
 
+    /// Like [`ScriptCache::text`], and marks the script as used.
+    pub fn use_text(&mut self, digest: &Digest) -> Option<&[u8]> {
+        let script = self.scripts.get_mut(digest)?;
+        script.is_recent = true;
+        Some(&script.text)
+    }
+
     /// Compiles a script if it is not in the cache. With `is_loaded`, the script is never evicted.
     ///
     /// # Errors
@@ -154,6 +161,7 @@ impl ScriptCache {
         let compiled = interpreter.compile(&text[length..], c"@user_script").map_err(|message| {
             ErrorReply::with_words("ERR Error compiling script (new function): {}", &[&message])
         })?;
+        let flags = if names_all_keys(text) { flags.with(ScriptFlags::NAMES_ALL_KEYS) } else { flags };
         let script = Script { compiled, flags, text: text.into(), is_loaded, is_recent: false };
         self.bytes += text.len();
         self.scripts.insert(digest, script);

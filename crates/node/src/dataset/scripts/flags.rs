@@ -21,6 +21,13 @@ impl ScriptFlags {
     /// The script has no shebang line. Each of its commands is checked separately.
     pub const UNDECLARED: Self = Self(1 << 5);
 
+    /// The text of the script shows that it uses only the keys that its caller declares.
+    pub const NAMES_ALL_KEYS: Self = Self(1 << 6);
+
+    pub const fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
     pub const fn contains(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }

@@ -77,6 +77,11 @@ impl Libraries {
         self.libraries.get(name).map(|library| &library.code[..])
     }
 
+    /// The code of the library of a function.
+    pub fn code_of(&self, function: &Function) -> Option<&[u8]> {
+        self.code(&function.library)
+    }
+
     /// The name in the first line of a library.
     pub fn name_in(code: &[u8]) -> Option<Vec<u8>> {
         read_first_line(code).ok().map(|(name, _)| name)

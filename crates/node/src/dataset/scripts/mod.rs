@@ -3,10 +3,12 @@
 mod cache;
 mod flags;
 mod libraries;
+mod reach;
 
 pub(crate) use cache::{Digest, ScriptCache, digest_of, digest_text, parse_digest};
 pub(crate) use flags::{ScriptFlags, Shebang};
 pub(crate) use libraries::{Function, Joining, Libraries, Library, log_of_script};
+pub(crate) use reach::names_all_keys;
 
 use shoal_config::Config;
 use shoal_protocol::ErrorReply;

@@ -55,12 +55,12 @@ impl Nodes {
 }
 
 /// One key of each primary.
-fn keys() -> [String; 3] {
+pub(super) fn keys() -> [String; 3] {
     [0, 1, 2].map(|index| key_of(index, 3, 0))
 }
 
 #[track_caller]
-fn check(client: &mut Connection, cases: &[(&str, &str)]) {
+pub(super) fn check(client: &mut Connection, cases: &[(&str, &str)]) {
     for (line, start) in cases {
         let reply = client.text(&line.split(' ').collect::<Vec<_>>());
         assert!(reply.starts_with(start) && reply.is_empty() == start.is_empty(), "{line}: {reply}");
@@ -85,10 +85,7 @@ fn primaries_and_replicas_look_like_one_server() {
                 (&format!("MGET {c} {a} {b}"), "3\n1\n2"),
                 (&format!("EXISTS {a} {b} none"), "2"),
                 ("DBSIZE", "3"),
-                (
-                    &format!("RENAME {a} {b}"),
-                    "CROSSSLOT Keys in request don't hash to the same slot. Give keys",
-                ),
+                (&format!("COPY {a} {b}"), "0"),
                 (&format!("DEL {a} {c}"), "2"),
                 ("KEYS *", &b),
                 ("CLUSTER SLOTS", "ERR This instance has cluster support disabled"),
@@ -132,10 +129,7 @@ fn transactions_scripts_and_waiting_work_within_a_slot() {
         );
         check(&mut other, &[(&format!("EVALSHA {digest} 1 {key}"), "2")]);
         check(&mut client, &[("MULTI", "OK"), (&increment, "QUEUED"), ("EXEC", "")]);
-        check(
-            &mut client,
-            &[("MULTI", "OK"), (&increment, "QUEUED"), (&format!("INCR {}", keys[2]), "CROSSSLOT")],
-        );
+        check(&mut client, &[("MULTI", "OK"), (&increment, "QUEUED"), ("SCRIPT FLUSH", "CROSSSLOT")]);
         check(&mut client, &[("EXEC", "EXECABORT"), (&format!("EVALSHA {digest} 1 {key}"), "3")]);
     }
     let list = format!("{{{}}}list", keys[0]);

@@ -1,0 +1,261 @@
+//! The requests on the forwarding port that have keys of several slots. The node's coordinator takes them from here.
+//!
+//! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait for it.
+
+use super::Forwarding;
+use crate::base::{Base, Below};
+use crate::dataset::{ScriptFlags, names_all_keys, parse_digest};
+use shoal_protocol::command::Properties;
+use shoal_protocol::request::Limits;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, CommandId, OutputBuffer, Reply, Request, RequestReader, keys};
+use shoal_server_core::{ClientCore, Handle, RequestStatus};
+use shoal_spanning::plans::reads_other_keys;
+use shoal_state_machine::Now;
+use shoal_upstream::replies::Answer;
+use shoal_upstream::{Call, Expected, Handover, MISSING_SCRIPT, Route, Shape, WatchCheck};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OrderKind {
+    Command,
+    Transaction,
+    /// WATCH for other keys than those of the relay's connection.
+    Watch,
+}
+
+#[derive(Debug)]
+pub(crate) struct Order {
+    pub client: Handle,
+    pub client_id: u64,
+    pub kind: OrderKind,
+    pub requests: Vec<(&'static Command, Vec<Vec<u8>>)>,
+    /// The slot of the keys that the relay watches for the transaction.
+    pub watched_slot: Option<u16>,
+    /// A node did not know one of the scripts.
+    pub lacks_script: bool,
+    /// The client caches the keys that it reads.
+    pub is_tracking: bool,
+    expected: Expected,
+}
+
+impl Order {
+    pub fn is_transaction(&self) -> bool {
+        self.kind == OrderKind::Transaction
+    }
+}
+
+/// Work for the coordinator.
+#[derive(Debug)]
+pub(crate) enum SpanInput {
+    Order(Box<Order>),
+    /// The watches of a client have ended.
+    Unwatch(Handle),
+    /// The reply to [`Forwarding::check_watch`].
+    WatchChecked(Handle, Vec<u8>),
+}
+
+/// Each client has at most one order, and one input of each other kind for each of its requests.
+#[derive(Debug, Default)]
+pub(super) struct Spans {
+    /// The orders that wait for earlier replies.
+    waiting: Vec<Order>,
+    inputs: Vec<SpanInput>,
+    /// The clients for which the coordinator watches keys.
+    watchers: BTreeSet<Handle>,
+}
+
+impl Spans {
+    pub fn take_watch_reply(&mut self, client: Handle, reply: Vec<u8>) {
+        self.inputs.push(SpanInput::WatchChecked(client, reply));
+    }
+}
+
+impl Forwarding {
+    pub fn has_span_inputs(&self, core: &ClientCore) -> bool {
+        !self.spans.inputs.is_empty()
+            || self.spans.waiting.iter().any(|order| self.upstream.is_next(core, &order.expected))
+    }
+
+    pub fn take_span_inputs(&mut self, core: &ClientCore) -> Vec<SpanInput> {
+        let due = self.spans.waiting.extract_if(.., |order| self.upstream.is_next(core, &order.expected));
+        self.spans.inputs.extend(due.map(|order| SpanInput::Order(Box::new(order))));
+        std::mem::take(&mut self.spans.inputs)
+    }
+
+    /// Asks the node of [`Order::watched_slot`] whether the keys are unchanged.
+    pub fn check_watch(&mut self, below: &mut Below<'_>, client: Handle, request: &[u8]) -> WatchCheck {
+        let now = below.now;
+        self.context(&mut below.core).check_watch(now, client, request)
+    }
+
+    /// Gives a client the reply to its order. No node tracks the keys that it has read, so it must not cache them.
+    pub fn end_order(&mut self, below: &mut Below<'_>, order: &Order, reply: &[u8], read_keys: &[Vec<u8>]) {
+        let (client, now) = (order.client, below.now);
+        let session = below.core.clients.session(client).filter(|session| session.id == order.client_id);
+        let Some(session) = session else { return };
+        let (database, is_resp3) = (session.database, session.is_resp3);
+        self.upstream.answer(&mut below.core, &order.expected, Answer::Reply(reply));
+        if is_resp3 && !read_keys.is_empty() {
+            let mut message = OutputBuffer::new();
+            let mut push = Reply::new(&mut message, true);
+            push.push(2);
+            push.bulk(b"invalidate");
+            push.bulks(read_keys);
+            self.upstream.enqueue(&mut below.core, client, &message.to_vec());
+        }
+        if order.kind == OrderKind::Transaction {
+            self.context(&mut below.core).discard(now, client);
+            self.upstream.select(client, database as u32);
+            self.upstream.follow_session(&mut below.core, now, client);
+            self.end_watch(&mut below.core, client);
+        }
+        self.has_new_output = true;
+        self.settle(below);
+    }
+
+    /// Takes a script that this node has tried for its own client, with the verdict of the trial.
+    pub fn take_back(
+        &mut self,
+        below: &mut Below<'_>,
+        client: Handle,
+        command: &'static Command,
+        request: &Request<'_>,
+        verdict: &[u8],
+    ) {
+        self.order_request(below.now, &mut below.base.core, client, OrderKind::Command, command, request);
+        self.spans
+            .waiting
+            .last_mut()
+            .into_iter()
+            .for_each(|order| order.lacks_script = verdict == MISSING_SCRIPT);
+    }
+
+    /// Orders a request outside of a transaction, if it needs the coordinator.
+    pub(super) fn order(
+        &mut self,
+        base: &mut Base,
+        call: &Call<'_>,
+        command: &'static Command,
+    ) -> Option<RequestStatus> {
+        let Call { now, client, route, request, .. } = *call;
+        let is_watch = command.id == CommandId::Watch;
+        if !is_watch && !matches!(route, Route::Keys | Route::Waiting | Route::Split(_)) {
+            return None;
+        }
+        let context = self.context(&mut base.core);
+        let mut slot = context.watched_home(client).filter(|_| is_watch);
+        let mut is_split = reads_other_keys(command, &request);
+        keys::for_each(command, &request, |key| {
+            let own = usize::from(key_slot(key));
+            is_split |= *slot.get_or_insert(own) != own;
+        });
+        if !is_split
+            || context.is_collecting(client)
+            || matches!(route, Route::Split(_)) && self.splits(base, client)
+        {
+            return None;
+        }
+        if is_watch {
+            self.context(&mut base.core).keep_for_owner(client);
+            self.spans.watchers.insert(client);
+        }
+        let kind = if is_watch { OrderKind::Watch } else { OrderKind::Command };
+        self.order_request(now, &mut base.core, client, kind, command, &request);
+        Some(RequestStatus::Done)
+    }
+
+    pub(super) fn take_handover(&mut self, core: &mut ClientCore, handover: Handover) {
+        let Handover { client, expected, is_transaction, lacks_script, .. } = handover;
+        let limits = Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
+        let mut reader = RequestReader::new();
+        reader.feed(&handover.requests);
+        let mut requests = Vec::new();
+        while let Ok(Some(request)) = reader.next(&limits) {
+            let is_frame = |command: &&Command| {
+                matches!(command.id, CommandId::Multi | CommandId::Restrict | CommandId::Exec)
+            };
+            let command = core.names.find(&request).ok().filter(|command| !is_frame(command));
+            requests.extend(command.map(|command| (command, words_of(&request))));
+        }
+        let kind = if is_transaction { OrderKind::Transaction } else { OrderKind::Command };
+        let watched_slot =
+            self.context(core).watched_home(client).filter(|_| is_transaction).map(|home| home as u16);
+        let order = self.new_order(core, client, kind, expected, requests);
+        self.spans.waiting.push(Order { watched_slot, lacks_script, ..order });
+    }
+
+    /// Tells the coordinator if the transaction of a client has ended.
+    #[inline]
+    pub(super) fn end_watch(&mut self, core: &mut ClientCore, client: Handle) {
+        if self.spans.watchers.contains(&client) && !self.context(core).has_transaction(client) {
+            self.spans.watchers.remove(&client);
+            self.spans.inputs.push(SpanInput::Unwatch(client));
+        }
+    }
+
+    /// Whether MGET and similar commands are split without locks.
+    fn splits(&self, base: &Base, client: Handle) -> bool {
+        base.core.config.cluster_forwarding_split
+            || self.upstream.is_tracking(client)
+            || base.view().is_some_and(|view| view.nodes.iter().any(|node| node.lacks_spans))
+    }
+
+    fn order_request(
+        &mut self,
+        now: Now,
+        core: &mut ClientCore,
+        client: Handle,
+        kind: OrderKind,
+        command: &'static Command,
+        request: &Request<'_>,
+    ) {
+        let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
+        self.upstream.wait_for_replies(client);
+        if self.routes.find(command, request) == Some(Route::Waiting) {
+            self.upstream.block(now, client, Some(command.id), request);
+        }
+        let order = self.new_order(core, client, kind, expected, vec![(command, words_of(request))]);
+        self.spans.waiting.push(order);
+    }
+
+    fn new_order(
+        &self,
+        core: &ClientCore,
+        client: Handle,
+        kind: OrderKind,
+        expected: Expected,
+        requests: Vec<(&'static Command, Vec<Vec<u8>>)>,
+    ) -> Order {
+        let client_id = core.clients.session(client).map_or(0, |session| session.id);
+        let is_tracking = self.upstream.is_tracking(client);
+        Order {
+            client,
+            client_id,
+            kind,
+            requests,
+            watched_slot: None,
+            lacks_script: false,
+            is_tracking,
+            expected,
+        }
+    }
+}
+
+/// Whether a node can give a request back. Later requests of its client must not overtake it then.
+pub(super) fn can_return(base: &Base, command: &Command, request: &Request<'_>) -> bool {
+    let source = request.argument(1);
+    let is_simple = match command.id {
+        _ if !command.has(Properties::SCRIPT) => true,
+        CommandId::Eval | CommandId::EvalRo => names_all_keys(source),
+        CommandId::Evalsha | CommandId::EvalshaRo => parse_digest(source)
+            .and_then(|digest| base.dataset.scripts.flags(&digest))
+            .is_some_and(|flags| flags.contains(ScriptFlags::NAMES_ALL_KEYS)),
+        _ => false,
+    };
+    !is_simple
+}
+
+fn words_of(request: &Request<'_>) -> Vec<Vec<u8>> {
+    request.iter().map(<[u8]>::to_vec).collect()
+}

@@ -1,0 +1,68 @@
+//! Begins and ends the [`Trial`] of a forwarded script or transaction.
+
+use super::pubsub;
+use crate::base::{Base, Trial, Withheld};
+use crate::context::NodeContext;
+use crate::key_observers::publish_events;
+use shoal_protocol::reply::Mark;
+use shoal_protocol::{Outcome, errors};
+use shoal_upstream::MISSING_SCRIPT;
+
+pub(super) fn begin(base: &mut Base) {
+    base.trial = base.is_cluster().then(Box::<Trial>::default);
+}
+
+/// Whether the running script or transaction must end, because it will be undone.
+#[inline]
+pub(super) fn has_failed(base: &Base) -> bool {
+    base.trial.as_ref().is_some_and(|trial| trial.verdict.is_some())
+}
+
+/// Answers the call of an unknown script. A forwarding node can find it on another shard.
+pub(super) fn miss_script(context: &mut NodeContext<'_>) -> Outcome {
+    let base = &mut context.node.base;
+    let can_return = context.session.takes_trials() && base.is_cluster();
+    match &mut base.trial {
+        Some(trial) => trial.verdict = Some(MISSING_SCRIPT),
+        None if can_return => give_back(context, MISSING_SCRIPT),
+        None => return Err(errors::NO_SCRIPT),
+    }
+    Ok(())
+}
+
+/// Passes on the effects of a script or transaction, or undoes them. Its reply begins at `mark`.
+#[inline]
+pub(super) fn close_transaction(context: &mut NodeContext<'_>, mark: Mark) {
+    if let Some(trial) = context.node.base.trial.take() {
+        end(context, *trial, mark);
+    }
+    context.node.base.changes.close_transaction();
+}
+
+fn end(context: &mut NodeContext<'_>, trial: Trial, mark: Mark) {
+    if let Some(verdict) = trial.verdict {
+        trial.undo(&mut context.node.base.dataset);
+        context.node.base.changes.discard_collected();
+        context.session.output.truncate(mark);
+        return give_back(context, verdict);
+    }
+    for withheld in trial.withheld {
+        match withheld {
+            Withheld::Events(events) => {
+                let mut own = Some((context.handle, &mut *context.session));
+                publish_events(&mut context.node.base.core, &mut own, &events);
+            }
+            Withheld::Message { channel, message, is_sharded } => {
+                _ = pubsub::send(context, &channel, &message, is_sharded)
+            }
+        }
+    }
+}
+
+fn give_back(context: &mut NodeContext<'_>, verdict: &'static [u8]) {
+    if context.session.identity.is_forwarding {
+        context.node.scripts.given_back = Some(verdict);
+    } else {
+        context.session.output.extend(verdict);
+    }
+}

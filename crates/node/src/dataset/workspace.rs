@@ -1,0 +1,185 @@
+//! The private copies of the keys that a transaction across shards has changed before its commit.
+
+use shoal_protocol::number::parse_i64;
+use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::{
+    Arguments, Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, errors, keys,
+};
+use shoal_spanning::Step;
+use shoal_spanning::plans::{array_reply, integer, integer_reply};
+use shoal_state_machine::{Now, Rng};
+use shoal_store::context::Propagation;
+use shoal_store::{Access, Effects, KeyContext, Keyspace, Layout, StoreOptions};
+use std::collections::BTreeSet;
+
+#[derive(Debug)]
+pub(crate) struct Workspace {
+    /// The time for all commands of the transaction.
+    pub began: Now,
+    copies: Option<Box<Copies>>,
+}
+
+#[derive(Debug)]
+struct Copies {
+    keys: Keyspace,
+    /// The keys for which the copies count, by database. They can be missing there.
+    names: Vec<BTreeSet<Vec<u8>>>,
+    /// The databases that were emptied. Only their copies count.
+    is_flushed: Vec<bool>,
+}
+
+/// The things that a handler needs beside its keys.
+pub(crate) struct Conditions<'a> {
+    pub now: Now,
+    pub options: &'a StoreOptions,
+    pub rng: &'a mut Rng,
+    pub access: Access,
+}
+
+impl Workspace {
+    pub fn new(began: Now) -> Self {
+        Self { began, copies: None }
+    }
+
+    /// Whether a command must see the copies.
+    pub fn concerns(&self, command: &Command, database: usize, request: &Request<'_>) -> bool {
+        let Some(copies) = &self.copies else { return false };
+        let mut is_copied = copies.is_flushed[database];
+        keys::for_each(command, request, |key| is_copied |= copies.names[database].contains(key));
+        is_copied
+    }
+
+    /// Runs a command on copies of its keys. Returns its reply, and the commands that repeat its effects.
+    pub fn run(
+        &mut self,
+        source: &Keyspace,
+        conditions: Conditions<'_>,
+        command: &'static Command,
+        step: Step,
+    ) -> (Vec<u8>, Vec<Step>) {
+        let copies = self.copies.get_or_insert_with(|| Box::new(Copies::new(source)));
+        let owned = OwnedRequest::new(&step.words);
+        let request = owned.as_request();
+        let targets =
+            keys::target_databases(command, &request).filter_map(|at| parse_i64(request.argument(at)));
+        let targets = targets.filter_map(|index| usize::try_from(index).ok());
+        for database in targets.filter(|&index| index < source.database_count()).chain([step.database]) {
+            keys::for_each(command, &request, |key| copies.take(source, database, key));
+        }
+        let mut effects = Effects::default();
+        let reply = run_privately(&mut copies.keys, conditions, &mut effects, command, &step);
+        let deletions = std::mem::take(&mut effects.expired_deletions).into_iter();
+        let mut steps: Vec<Step> =
+            deletions.map(|(database, request)| Step::new(database, request.as_request().iter())).collect();
+        if effects.dirty > 0 {
+            match command.id {
+                CommandId::Flushall => copies.is_flushed.fill(true),
+                CommandId::Flushdb => copies.is_flushed[step.database] = true,
+                _ => {}
+            }
+            match effects.propagation {
+                Propagation::Verbatim => steps.push(step),
+                Propagation::Instead(requests) => {
+                    steps.extend(
+                        requests.iter().map(|request| Step::new(step.database, request.as_request().iter())),
+                    );
+                }
+            }
+        }
+        (reply, steps)
+    }
+
+    /// Adapts the reply that KEYS, SCAN, DBSIZE or RANDOMKEY has got from `source` to the copies.
+    pub fn correct(
+        &mut self,
+        source: &Keyspace,
+        conditions: Conditions<'_>,
+        command: &'static Command,
+        step: &Step,
+        reply: Vec<u8>,
+    ) -> Vec<u8> {
+        let Some(copies) = self.copies.as_mut().filter(|_| !reply.starts_with(b"-")) else { return reply };
+        let mut whole = step.clone();
+        if command.id == CommandId::Scan {
+            whole.words[1] = b"0".to_vec();
+            whole.words.extend([b"COUNT".to_vec(), u32::MAX.to_string().into_bytes()]);
+        }
+        let own = run_privately(&mut copies.keys, conditions, &mut Effects::default(), command, &whole);
+        let (names, is_flushed) = (&copies.names[step.database], copies.is_flushed[step.database]);
+        let is_hidden = |key: &[u8]| is_flushed || bulk(key).is_none_or(|key| names.contains(key));
+        let merge = |keys: &[u8], own: &[u8]| {
+            let kept = elements(keys).into_iter().flatten().filter(|key| !is_hidden(key));
+            array_reply(&kept.chain(elements(own).into_iter().flatten()).collect::<Vec<_>>())
+        };
+        match command.id {
+            CommandId::Dbsize if is_flushed => own,
+            CommandId::Dbsize => {
+                let copied = names.iter().filter(|key| source.database(step.database).find(key).is_some());
+                integer_reply(integer(&reply) - copied.count() as i64 + integer(&own))
+            }
+            CommandId::Keys => merge(&reply, &own),
+            // The copies follow with the last page.
+            CommandId::Scan => match (elements(&reply).as_deref(), elements(&own).as_deref()) {
+                (Some(&[cursor, keys]), Some(&[_, own])) => {
+                    array_reply(&[cursor, &merge(keys, if bulk(cursor) == Some(b"0") { own } else { b"" })])
+                }
+                _ => reply,
+            },
+            _ if is_hidden(&reply) => own,
+            _ => reply,
+        }
+    }
+}
+
+impl Copies {
+    fn new(source: &Keyspace) -> Self {
+        let count = source.database_count();
+        Self {
+            keys: Keyspace::new(count, Layout::Single, source.hasher()),
+            names: vec![BTreeSet::new(); count],
+            is_flushed: vec![false; count],
+        }
+    }
+
+    fn take(&mut self, source: &Keyspace, database: usize, key: &[u8]) {
+        if !self.is_flushed[database] && !self.names[database].contains(key) {
+            self.names[database].insert(key.to_vec());
+            self.keys.put_copy(database, key, source.copy_of(database, key));
+        }
+    }
+}
+
+/// Runs a data command on keys that no client sees. Returns its reply.
+pub(crate) fn run_privately(
+    keys: &mut Keyspace,
+    conditions: Conditions<'_>,
+    effects: &mut Effects,
+    command: &'static Command,
+    step: &Step,
+) -> Vec<u8> {
+    let mut output = OutputBuffer::new();
+    let mut reply = Reply::new(&mut output, step.is_resp3);
+    let request = OwnedRequest::new(&step.words);
+    let handler =
+        shoal_store::commands::handler(command.id).filter(|_| step.database < keys.database_count());
+    let outcome = handler.ok_or(errors::DB_OUT_OF_RANGE).and_then(|handler| {
+        let mut context = KeyContext {
+            now: conditions.now,
+            keyspace: keys.into(),
+            database_index: step.database,
+            reply: &mut reply,
+            effects: effects.into(),
+            access: Access { deny_blocking: true, ..conditions.access },
+            options: conditions.options,
+            rng: conditions.rng,
+        };
+        handler(
+            &mut context,
+            Arguments::new(request.as_request(), if command.parent.is_some() { 2 } else { 1 }),
+        )
+    });
+    if let Err(error) = outcome {
+        reply.error(&error);
+    }
+    output.to_vec()
+}

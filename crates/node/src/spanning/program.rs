@@ -1,0 +1,271 @@
+//! The commands of one attempt, and their replies.
+//!
+//! Commands that do not need the replies of earlier ones go to the participants in the same round. Those without keys run on this
+//! node after the commit, so an attempt that fails leaves no trace.
+
+use super::script::{Interpreters, Script, Turned};
+use super::{Surroundings, error_reply, find_command, first_slots};
+use crate::base::{Base, Below};
+use crate::cluster::{Order, OrderKind, selected_by};
+use crate::dataset::{Conditions, run_privately};
+use shoal_protocol::command::Properties;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, ErrorReply, OwnedRequest, keys};
+use shoal_server_core::Session;
+use shoal_spanning::plans::{self, Next, Plan, Scratch, Scratched, Wait, array_reply};
+use shoal_spanning::{Call, Slots, Step};
+use shoal_state_machine::Now;
+use shoal_store::context::EventClass;
+use shoal_store::{Access, Effects, Keyspace, Layout};
+
+/// The next need of a program.
+pub(super) enum Want {
+    /// With `is_last`, the program needs the replies only after the commit.
+    Calls { calls: Vec<Call>, is_last: bool },
+    /// A script must wait for the first locks.
+    Locks,
+    /// A script needs all slots.
+    AllSlots,
+    /// A script lets other clients run.
+    Pause,
+}
+
+enum Item {
+    Data(Box<Plan>),
+    Script(&'static Command, Step),
+    /// It runs after the commit.
+    Here(&'static Command, Step),
+    Done(Vec<u8>),
+}
+
+pub(super) struct Program {
+    items: Vec<Item>,
+    /// The first item that may need further calls.
+    next: usize,
+    /// The items whose calls have no replies yet, with the number of these calls.
+    open: Vec<(usize, usize)>,
+    script: Option<Box<Script>>,
+    /// A copy of the client's session, for the checks of rights.
+    session: Box<Session>,
+    pub results: Results,
+}
+
+/// The things that commands and scripts leave for the end.
+#[derive(Default)]
+pub(super) struct Results {
+    /// The PUBLISH commands of scripts, with the place of the script.
+    pub messages: Vec<(usize, Step)>,
+    /// The keys, if the client caches them.
+    pub keys: Vec<Vec<u8>>,
+    /// The words for the next attempt of a blocking command.
+    pub retry: Option<Vec<Vec<u8>>>,
+}
+
+impl Program {
+    /// Returns the program and the slots that it names.
+    ///
+    /// # Errors
+    /// The client may not use one of the commands any more.
+    pub fn new(
+        below: &mut Below<'_>,
+        order: &Order,
+        mut session: Box<Session>,
+    ) -> Result<(Self, Slots), ErrorReply> {
+        let mut slots = Slots::default();
+        let mut results = Results::default();
+        let mut items = Vec::new();
+        for (command, words) in &order.requests {
+            let owned = OwnedRequest::new(words);
+            let request = owned.as_request();
+            below.base.core.check_rights(below.now, &session, command, &request)?;
+            let step = Step { is_resp3: session.is_resp3, ..Step::new(session.database, words) };
+            session.database =
+                selected_by(below.dataset.keys(), command, &request).unwrap_or(session.database);
+            items.push(if command.has(Properties::SCRIPT) {
+                keys::for_each(command, &request, |key| slots.insert(key_slot(key)));
+                Item::Script(command, step)
+            } else if let Some(plan) = Plan::new(command, step.clone()) {
+                slots.add(&plan.slots());
+                results.keys.extend(plan.keys().filter(|_| order.is_tracking).map(<[u8]>::to_vec));
+                Item::Data(Box::new(plan))
+            } else {
+                Item::Here(command, step)
+            });
+        }
+        Ok((Self { items, next: 0, open: Vec::new(), script: None, session, results }, slots))
+    }
+
+    /// The wait of a blocking command outside of a transaction.
+    pub fn wait(&self, order: &Order) -> Option<Wait> {
+        match self.items.as_slice() {
+            [Item::Data(plan)] if order.kind == OrderKind::Command => plan.wait(),
+            _ => None,
+        }
+    }
+
+    /// The reply of the only command, if it is known.
+    pub fn only_reply(&self) -> Option<&[u8]> {
+        if let [Item::Done(reply)] = self.items.as_slice() { Some(reply) } else { None }
+    }
+
+    /// Takes the replies to the last calls.
+    pub fn feed(&mut self, below: &mut Below<'_>, replies: Vec<Vec<u8>>) {
+        if let Some(script) = &mut self.script {
+            return script.feed(replies);
+        }
+        let mut replies = replies.into_iter();
+        for (index, count) in std::mem::take(&mut self.open) {
+            if let Item::Data(plan) = &mut self.items[index] {
+                let own: Vec<Vec<u8>> = replies.by_ref().take(count).collect();
+                if !plan.has_reply() && own.iter().any(Vec::is_empty) {
+                    continue;
+                }
+                plan.feed(own);
+            }
+            if index < self.next {
+                self.follow_plan(below, index);
+            }
+        }
+    }
+
+    /// `locked` has the slots that the attempt has locked first, as soon as it has them.
+    pub fn advance(
+        &mut self,
+        node: &mut dyn Surroundings,
+        interpreters: &mut Interpreters,
+        order: &Order,
+        locked: Option<&Slots>,
+    ) -> Want {
+        let mut batch = Vec::new();
+        while let Some(item) = self.items.get(self.next) {
+            if let Item::Script(..) = item {
+                let Some(locked) = locked.filter(|_| batch.is_empty()) else {
+                    return if batch.is_empty() {
+                        Want::Locks
+                    } else {
+                        Want::Calls { calls: batch, is_last: false }
+                    };
+                };
+                if let Some(want) = self.run_script(node, interpreters, order, locked) {
+                    return want;
+                }
+            } else if let Some((calls, is_last)) = self.follow_plan(&mut node.below(), self.next) {
+                self.open.push((self.next, calls.len()));
+                batch.extend(calls);
+                if !is_last {
+                    return Want::Calls { calls: batch, is_last };
+                }
+            }
+            self.next += 1;
+        }
+        Want::Calls { calls: batch, is_last: true }
+    }
+
+    /// Runs the commands without keys, after the commit. Returns the reply for the client, unless a part of it was lost.
+    pub fn finish(&mut self, node: &mut dyn Surroundings, order: &Order) -> Option<Vec<u8>> {
+        let mut messages = std::mem::take(&mut self.results.messages).into_iter().peekable();
+        let mut replies = Vec::new();
+        for (index, item) in std::mem::take(&mut self.items).into_iter().enumerate() {
+            while let Some((_, message)) = messages.next_if(|(place, _)| *place == index) {
+                node.run_here(order, shoal_protocol::CommandId::Publish.row(), &message);
+            }
+            replies.push(match item {
+                Item::Done(reply) => reply,
+                Item::Here(command, step) => node.run_here(order, command, &step),
+                // Their replies were lost.
+                Item::Data(_) | Item::Script(..) => Vec::new(),
+            });
+        }
+        let is_complete = !replies.iter().any(Vec::is_empty);
+        is_complete.then(|| if order.is_transaction() { array_reply(&replies) } else { replies.concat() })
+    }
+
+    /// Ends a running script.
+    pub fn cancel(&mut self, interpreters: &mut Interpreters) {
+        self.script.take().into_iter().for_each(|script| script.cancel(interpreters));
+    }
+
+    /// Returns the next calls of an item, and whether they are its last ones.
+    fn follow_plan(&mut self, below: &mut Below<'_>, index: usize) -> Option<(Vec<Call>, bool)> {
+        let Item::Data(plan) = &mut self.items[index] else { return None };
+        let next = next_of(below, &self.session, plan);
+        self.results.retry = plan.take_retry();
+        match next {
+            Next::Calls { calls, is_last } => Some((calls, is_last)),
+            Next::Reply(reply) => {
+                self.items[index] = Item::Done(reply);
+                None
+            }
+        }
+    }
+
+    /// Returns `None` at the end of the script.
+    fn run_script(
+        &mut self,
+        node: &mut dyn Surroundings,
+        interpreters: &mut Interpreters,
+        order: &Order,
+        locked: &Slots,
+    ) -> Option<Want> {
+        let Item::Script(command, step) = &self.items[self.next] else { return None };
+        let script = match self.script.take() {
+            Some(script) => Ok(script),
+            None if interpreters.are_taken() => return Some(Want::Pause),
+            None => Script::begin(&mut node.below(), interpreters, command, step, self.next),
+        };
+        let turned = script.map(|script| {
+            script.run(node, interpreters, order, &mut self.session, locked, &mut self.results)
+        });
+        self.items[self.next] = Item::Done(match turned {
+            Ok(Turned::Waits(script, want)) => {
+                self.script = Some(script);
+                return Some(want);
+            }
+            Ok(Turned::Ended(reply)) => reply,
+            Err(error) => error_reply(&error),
+        });
+        None
+    }
+}
+
+/// Continues a plan for the user of this session.
+pub(super) fn next_of(below: &mut Below<'_>, session: &Session, plan: &mut Plan) -> Next {
+    let view = below.view().cloned();
+    let mut scratch = EmptyKeys { now: below.now, base: below.base, session, keys: None };
+    plan.next(&mut plans::Surroundings { shards: &|| first_slots(view.as_deref()), scratch: &mut scratch })
+}
+
+struct EmptyKeys<'a> {
+    now: Now,
+    base: &'a mut Base,
+    session: &'a Session,
+    keys: Option<Keyspace>,
+}
+
+impl Scratch for EmptyKeys<'_> {
+    fn clear(&mut self) {
+        self.keys = None;
+    }
+
+    fn run(&mut self, step: &Step) -> Scratched {
+        let Base { core, dataset, rng, .. } = self.base;
+        let request = OwnedRequest::new(&step.words);
+        let Some(command) = find_command(core, &request.as_request()) else { return Scratched::default() };
+        let own = dataset.keys();
+        let keys = self
+            .keys
+            .get_or_insert_with(|| Keyspace::new(own.database_count(), Layout::Single, own.hasher()));
+        let reads_other_keys = plans::reads_other_keys(command, &request.as_request());
+        let denies_other_keys =
+            reads_other_keys && !core.allows_every_key(self.session, command, &request.as_request());
+        let access = Access { denies_other_keys, in_script: self.session.is_script, ..Access::default() };
+        let mut effects = Effects::default();
+        effects.skip_propagation = true;
+        effects.track_changed_keys = true;
+        effects.track_events = reads_other_keys;
+        let conditions = Conditions { now: self.now, options: dataset.options(), rng, access };
+        let reply = run_privately(keys, conditions, &mut effects, command, step);
+        let misses = effects.events.into_iter().filter(|event| event.class == EventClass::KeyMiss);
+        Scratched { reply, changed: effects.changed_keys, missed: misses.map(|event| event.key).collect() }
+    }
+}

@@ -1,0 +1,325 @@
+//! A script that the coordinator runs. It waits on its own stack for each command, so each has an interpreter of its own.
+
+use super::program::{Results, Want, next_of};
+use super::{Surroundings, error_reply};
+use crate::base::Below;
+use crate::cluster::{Order, RequestKeys, selected_by};
+use crate::dataset::{
+    Joining, Libraries, ScriptCache, ScriptFlags, configured_limit, digest_of, log_of_script, parse_digest,
+};
+use crate::scripts::{NOT_IN_SCRIPTS, ScriptName, check_permission, take_key_count, unknown_call};
+use shoal_protocol::command::Flags;
+use shoal_protocol::{
+    Arguments, Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, errors,
+};
+use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
+use shoal_server_core::Session;
+use shoal_spanning::plans::{Next, Plan, integer_reply, uses_all_keys};
+use shoal_spanning::{Slots, Step};
+
+/// The maximum number of scripts that run at a time. Further ones wait.
+const RUNNING_MAX: usize = 64;
+/// The number of unused interpreters that are kept.
+const SPARE_MAX: usize = 16;
+/// The time for which a script runs before other clients have their turn.
+const SLICE_US: u64 = 2000;
+
+const NO_FUNCTION: ErrorReply = ErrorReply::new("ERR Function not found");
+const WRITES_IN_READ_ONLY: ErrorReply =
+    ErrorReply::new("ERR Can not execute a script with write flag using *_ro command.");
+
+/// The interpreters of one running script, with what they have compiled.
+struct Compiler {
+    scripts: ScriptCache,
+    libraries: Libraries,
+}
+
+#[derive(Default)]
+pub(super) struct Interpreters {
+    spare: Vec<Compiler>,
+    running: usize,
+}
+
+pub(super) struct Script {
+    compiler: Compiler,
+    interpreter: Box<Interpreter>,
+    name: ScriptName,
+    state: State,
+}
+
+struct State {
+    /// The place of the script in its transaction.
+    place: usize,
+    database: usize,
+    is_read_only: bool,
+    /// The script has written, or has the flag `allow-oom`.
+    ignores_memory: bool,
+    /// The command for which the script waits.
+    plan: Option<Plan>,
+}
+
+pub(super) enum Turned {
+    Waits(Box<Script>, Want),
+    Ended(Vec<u8>),
+}
+
+impl Interpreters {
+    pub fn are_taken(&self) -> bool {
+        self.running >= RUNNING_MAX
+    }
+
+    fn put_back(&mut self, compiler: Compiler) {
+        self.running -= 1;
+        if self.spare.len() < SPARE_MAX {
+            self.spare.push(compiler);
+        }
+    }
+}
+
+impl Script {
+    /// # Errors
+    /// The reply for a script that cannot begin.
+    pub fn begin(
+        below: &mut Below<'_>,
+        interpreters: &mut Interpreters,
+        command: &Command,
+        step: &Step,
+        place: usize,
+    ) -> Result<Box<Self>, ErrorReply> {
+        let version = || below.core.config.reported_redis_version.clone();
+        let new = || Compiler { scripts: ScriptCache::new(version()), libraries: Libraries::new(version()) };
+        let mut compiler = interpreters.spare.pop().unwrap_or_else(new);
+        interpreters.running += 1;
+        match compiler.begin(below, command, step) {
+            Ok((interpreter, name, flags)) => {
+                let is_declared = !flags.contains(ScriptFlags::UNDECLARED);
+                let state = State {
+                    place,
+                    database: step.database,
+                    is_read_only: command.flags.contains(Flags::READONLY)
+                        || is_declared && flags.contains(ScriptFlags::NO_WRITES),
+                    ignores_memory: flags.contains(ScriptFlags::ALLOW_OOM),
+                    plan: None,
+                };
+                Ok(Box::new(Self { compiler, interpreter, name, state }))
+            }
+            Err(error) => {
+                interpreters.put_back(compiler);
+                Err(error)
+            }
+        }
+    }
+
+    pub fn feed(&mut self, replies: Vec<Vec<u8>>) {
+        // A script that has paused waits for no replies.
+        if let Some(plan) = self.state.plan.as_mut().filter(|_| !replies.is_empty()) {
+            plan.feed(replies);
+        }
+    }
+
+    /// Runs the script until it needs something. `session` has the user of the client.
+    pub fn run(
+        mut self: Box<Self>,
+        node: &mut dyn Surroundings,
+        interpreters: &mut Interpreters,
+        order: &Order,
+        session: &mut Session,
+        locked: &Slots,
+        results: &mut Results,
+    ) -> Turned {
+        let deadline_us = node.below().host.stopwatch_us() + SLICE_US;
+        let state = &mut self.state;
+        let mut server =
+            Serving { node, order, session, locked, results, state, deadline_us, want: Want::Pause };
+        if self.interpreter.run(&mut server) == Progress::Waits {
+            let want = server.want;
+            return Turned::Waits(self, want);
+        }
+        let mut reply = OutputBuffer::new();
+        self.interpreter.finish(|| self.name.text(), &mut reply);
+        self.end(interpreters);
+        Turned::Ended(reply.to_vec())
+    }
+
+    pub fn cancel(mut self: Box<Self>, interpreters: &mut Interpreters) {
+        if self.interpreter.cancel() {
+            self.end(interpreters);
+        } else {
+            interpreters.running -= 1;
+        }
+    }
+
+    fn end(mut self, interpreters: &mut Interpreters) {
+        match self.name {
+            ScriptName::Script(_) => self.compiler.scripts.put_back(self.interpreter),
+            ScriptName::Function(_) => self.compiler.libraries.put_back(self.interpreter),
+        }
+        interpreters.put_back(self.compiler);
+    }
+}
+
+impl Compiler {
+    fn begin(
+        &mut self,
+        below: &mut Below<'_>,
+        command: &Command,
+        step: &Step,
+    ) -> Result<(Box<Interpreter>, ScriptName, ScriptFlags), ErrorReply> {
+        let request = OwnedRequest::new(&step.words);
+        let mut arguments = Arguments::new(request.as_request(), 1);
+        let (name, flags) = self.compile(below, command, arguments.take()?)?;
+        let key_count = take_key_count(&name, &mut arguments)?;
+        let writes = !flags.contains(ScriptFlags::UNDECLARED) && !flags.contains(ScriptFlags::NO_WRITES);
+        if writes && command.flags.contains(Flags::READONLY) {
+            return Err(WRITES_IN_READ_ONLY);
+        }
+        let words = arguments.rest();
+        let invocation = Invocation {
+            keys: words.clone().take(key_count),
+            arguments: words.skip(key_count),
+            is_resp3: step.is_resp3,
+        };
+        let limit = configured_limit(&below.core.config);
+        let begun = match &name {
+            ScriptName::Script(digest) => self.scripts.begin(digest, invocation, limit),
+            ScriptName::Function(name) => self.libraries.begin(name, invocation, limit),
+        };
+        Ok((begun.ok_or(errors::NO_SCRIPT)?, name, flags))
+    }
+
+    /// Takes a script or the library of a function from the node.
+    fn compile(
+        &mut self,
+        below: &mut Below<'_>,
+        command: &Command,
+        source: &[u8],
+    ) -> Result<(ScriptName, ScriptFlags), ErrorReply> {
+        let dataset = &mut below.base.dataset;
+        let digest = match command.id {
+            CommandId::Eval | CommandId::EvalRo => {
+                let digest = digest_of(source);
+                dataset.scripts.add(digest, source, false)?;
+                digest
+            }
+            CommandId::Evalsha | CommandId::EvalshaRo => parse_digest(source).ok_or(errors::NO_SCRIPT)?,
+            _ => {
+                let function = dataset.libraries.function(source).ok_or(NO_FUNCTION)?;
+                let code = dataset.libraries.code_of(function).ok_or(NO_FUNCTION)?;
+                if self.libraries.function(source).and_then(|own| self.libraries.code_of(own)) != Some(code) {
+                    let limit = Some(configured_limit(&below.base.core.config));
+                    let codes = [code.to_vec()];
+                    // An older library can have a function of the same name.
+                    if self.libraries.restore(below.host, &codes, Joining::Replace, limit).is_err() {
+                        self.libraries.restore(below.host, &codes, Joining::Flush, limit)?;
+                    }
+                }
+                return Ok((ScriptName::Function(function.name.clone()), function.flags));
+            }
+        };
+        self.scripts.add(digest, dataset.scripts.use_text(&digest).ok_or(errors::NO_SCRIPT)?, false)?;
+        Ok((ScriptName::Script(digest), self.scripts.flags(&digest).ok_or(errors::NO_SCRIPT)?))
+    }
+}
+
+/// Serves a running script.
+struct Serving<'a> {
+    node: &'a mut dyn Surroundings,
+    order: &'a Order,
+    session: &'a mut Session,
+    locked: &'a Slots,
+    results: &'a mut Results,
+    state: &'a mut State,
+    deadline_us: u64,
+    want: Want,
+}
+
+impl Serving<'_> {
+    /// Returns the reply, or `None` if the command has a plan now.
+    fn begin_command(&mut self, request: Request<'_>, is_resp3: bool) -> Result<Option<Vec<u8>>, ErrorReply> {
+        let Below { base, now, .. } = self.node.below();
+        let command =
+            base.core.names.find(&request).map_err(|(command, _)| unknown_call(command.is_some()))?;
+        // Other writes without keys would change only this node.
+        let is_for_node =
+            command.flags.contains(Flags::WRITE) && command.key_specs.is_empty() && !uses_all_keys(command);
+        if command.flags.contains(Flags::NOSCRIPT) || is_for_node {
+            return Err(NOT_IN_SCRIPTS);
+        }
+        self.session.database = self.state.database;
+        let line = if base.core.is_unrestricted(self.session) {
+            Vec::new()
+        } else {
+            base.core.line_for_log(now, self.session)
+        };
+        let keys = RequestKeys::new(command, request);
+        check_permission(&mut base.core, now, self.session, &keys, self.state.is_read_only, &line)?;
+        let ignores_memory = self.state.ignores_memory;
+        let step = Step { is_resp3, ignores_memory, ..Step::new(self.state.database, request.iter()) };
+        if let Some(database) = selected_by(base.dataset.keys(), command, &request) {
+            self.state.database = database;
+            return Ok(Some(b"+OK\r\n".to_vec()));
+        }
+        if command.id == CommandId::Publish {
+            self.results.messages.push((self.state.place, step));
+            return Ok(Some(integer_reply(base.core.count_receivers(request.argument(1), false) as i64)));
+        }
+        self.state.plan = Plan::new(command, step.clone());
+        let Some(plan) = &self.state.plan else {
+            return Ok(Some(self.node.run_here(self.order, command, &step)));
+        };
+        self.results.keys.extend(plan.keys().filter(|_| self.order.is_tracking).map(<[u8]>::to_vec));
+        self.state.ignores_memory |= command.flags.contains(Flags::WRITE);
+        Ok(None)
+    }
+
+    /// Returns the reply to the command that has a plan, or notes what it needs.
+    fn continue_command(&mut self) -> Option<Vec<u8>> {
+        let plan = self.state.plan.as_mut()?;
+        if plan.keys().next().is_none() && *self.locked != Slots::all() {
+            self.want = Want::AllSlots;
+            return None;
+        }
+        match next_of(&mut self.node.below(), self.session, plan) {
+            Next::Calls { calls, .. } => {
+                self.want = Want::Calls { calls, is_last: false };
+                None
+            }
+            Next::Reply(reply) => {
+                self.state.plan = None;
+                Some(reply)
+            }
+        }
+    }
+}
+
+impl Server for Serving<'_> {
+    fn call(&mut self, asked: &mut shoal_script::Command) -> Turn {
+        let begun = match self.state.plan {
+            Some(_) => None,
+            None => self
+                .begin_command(asked.request.as_request(), asked.is_resp3)
+                .unwrap_or_else(|error| Some(error_reply(&error))),
+        };
+        let Some(reply) = begun.or_else(|| self.continue_command()) else { return Turn::Again };
+        asked.reply.extend(&reply);
+        self.pause()
+    }
+
+    fn may_run(&mut self, request: &Request<'_>) -> Option<bool> {
+        let below = self.node.below();
+        let command = below.core.names.find(request).map_or_else(|(command, _)| command, Some)?;
+        Some(below.core.find_denial(self.session, command, request).is_none())
+    }
+
+    fn log(&mut self, level: u8, text: &[u8]) {
+        log_of_script(self.node.below().host, level, text);
+    }
+
+    fn clock_seconds(&mut self) -> f64 {
+        self.node.below().host.stopwatch_us() as f64 / 1e6
+    }
+
+    fn pause(&mut self) -> Turn {
+        if self.node.below().host.stopwatch_us() >= self.deadline_us { Turn::Wait } else { Turn::Continue }
+    }
+}

@@ -1,0 +1,342 @@
+//! Transactions, scripts and commands across shards, on the forwarding port.
+
+use super::forwarding::{Nodes, check, keys};
+use crate::support::connection::{text_of, words};
+use crate::support::{Cluster, Connection, Kind, LATER, Server, wait_for};
+use shoal_protocol::slot::key_slot;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Requests without hash tags. `;` separates them, and `~` is a space inside a word.
+const CASES: &[&str] = &[
+    "MSET a 1 b 2 c 3; MGET c none a b a; EXISTS a b none a; MSETNX c 9 d 9; MSETNX d 4 e 5; TOUCH a d; DEL a e none; MSET a 1 b",
+    "MSETEX 2 a 1 b 2 EX 100; TTL b; MSETEX 2 a 3 c 4 XX; MSETEX 2 a 3 b 4 XX KEEPTTL; TTL a; MSETEX 2 a 1 b 2 EX x; MGET a b c",
+    "SET a 1 EX 100; RENAME a b; TTL b; GET a; RENAME a b; SET c 2; RENAMENX b c; COPY b d; COPY b c DB 3; SELECT 3; GET c",
+    "RPUSH a 1 2 3; LMOVE a b LEFT RIGHT; RPOPLPUSH a b; LRANGE b 0 -1; SET c x; LMOVE a c LEFT LEFT; LMOVE c a LEFT LEFT; \
+     LMOVE d c LEFT LEFT; LMOVE a b UP LEFT; BLMOVE a b RIGHT RIGHT 0; BRPOPLPUSH a b 0.01; BLMOVE a b LEFT LEFT -1",
+    "RPUSH b 1 2; RPUSH c 3; BLPOP a b c 0; LMPOP 3 a c b RIGHT COUNT 5; BLMPOP 0 2 a b LEFT; BRPOP a b c 0.01; LMPOP 2 a b LEFT; \
+     SET a x; BLPOP b a 0; BLPOP b c x; ZADD c 1 m 2 n; BZPOPMAX b c 0; ZMPOP 2 b c MIN",
+    "SADD a 1 2 3; SADD b 2 3 4; SINTER a b; SDIFF a b; SUNIONSTORE c a b; SMEMBERS c; SINTERCARD 2 a b; SMOVE a b 1; \
+     SMOVE a b 1; SET d x; SMOVE a d 2; SMOVE e d 2; SINTERSTORE d a e; EXISTS d; SUNION a b",
+    "ZADD a 1 x 2 y; ZADD b 5 y; ZUNIONSTORE c 2 a b WEIGHTS 2 1; ZRANGE c 0 -1 WITHSCORES; ZINTER 2 a b WITHSCORES; \
+     ZRANGESTORE d a 0 0; ZDIFF 2 a d; SET e ab; SET f bc; LCS e f; BITOP XOR g e f; GET g; PFADD h 1; PFADD i 2; PFCOUNT h i",
+    "RPUSH a 1 2; MSET w1 9 w2 3 v1 x v2 y; SORT a BY w* GET v* GET #; SORT a BY w* STORE a; LRANGE a 0 -1",
+    "XADD a 1-1 f v; XADD b 2-1 f w; XREAD STREAMS a c b 0 0 0; XREAD BLOCK 10 STREAMS a b $ $; XGROUP CREATE a g 0; \
+     XREADGROUP GROUP g me STREAMS a b > >; XGROUP CREATE b g 0; XREADGROUP GROUP g me STREAMS a b > x; \
+     XREADGROUP GROUP g me BLOCK 10 STREAMS a b > >; XREADGROUP GROUP g you BLOCK 10 STREAMS a b > >; XPENDING b g",
+    "MULTI; SET a 1; INCR b; SELECT 2; SET c x; INCR c; MGET a c; PUBLISH news x; PING; DBSIZE; EXEC; GET c; SELECT 0; GET a",
+    "MULTI; RPUSH a 1 2; LMOVE a b LEFT LEFT; RENAME b c; LRANGE c 0 -1; BLPOP d e 0; DBSIZE; FLUSHDB; SET f 1; KEYS *; EXEC",
+    "WATCH a b; WATCH c; SET b 1; MULTI; SET d 1; EXEC; WATCH a; WATCH b c; MULTI; SET d 2; EXEC; WATCH a; SET a 1; \
+     MULTI; SET b 2; SET c 2; EXEC; WATCH a b; SET a 2; UNWATCH; MULTI; GET a; GET d; EXEC",
+    "EVAL redis.call('set',KEYS[1],1)~return~redis.call('incrby',KEYS[2],redis.call('get',KEYS[1])+1) 2 a b; MGET a b; \
+     EVAL redis.call('incr',KEYS[1])~for~i=1,9~do~redis.call('incr','n'..i)~end~return~redis.call('dbsize') 1 a; GET a; \
+     EVAL for~_,key~in~ipairs(redis.call('keys','n*'))~do~redis.call('del',key)~end~return~#redis.call('keys','*') 0; \
+     EVAL redis.call('set','c',1)~redis.call('set','d',1)~redis.call('lpush','c',1) 0; MGET c d; \
+     EVAL_RO return~redis.pcall('set',KEYS[2],1) 2 a b; EVAL redis.call('select',1)~return~redis.call('mset','a',5,'b',6) 0; GET a",
+    "SET old 1; EVAL redis.call('del','old')~redis.call('mset','a',1,'b',2)~local~c,n='0',0~repeat~local~r=redis.call('scan',c)~\
+     c=r[1]~n=n+#r[2]~until~c=='0'~return~n 0; MULTI; SET c 1; EVAL return~redis.call('incr','d')+redis.call('get','c') 1 c; EXEC",
+    "EVAL return~{KEYS[1]} 1 a; EVALSHA 2b4a1a2bcb6c2bdeb2e5e2ad2b6e4b5b0c1f3d8a 1 b; \
+     FUNCTION LOAD REPLACE #!lua~name=lib\nredis.register_function('f',function(k)~return~redis.call('incr',k[1])+redis.call('incr','z')~end); \
+     FCALL f 1 a; FCALL f 2 a b; FCALL none 2 a b",
+];
+
+fn request(line: &str) -> Vec<String> {
+    line.trim().split(' ').map(|word| word.replace('~', " ")).collect()
+}
+
+fn call(client: &mut Connection, line: &str) -> String {
+    client.pipeline(&[request(line)]).concat()
+}
+
+/// Sends a message of a coordinator that the test plays.
+fn span(connection: &mut Connection, verb: &str, rest: &str) -> String {
+    call(connection, format!("SPAN {verb} a-1 {rest}").trim())
+}
+
+fn slot(key: &str) -> u16 {
+    key_slot(key.as_bytes())
+}
+
+/// Begins the branch of a span that sets a key to `new`.
+fn begin_branch(node: &Server, key: &str) -> Connection {
+    let mut connection = node.connect();
+    wait_for("the slot is locked", LATER, || span(&mut connection, "LOCK", &slot(key).to_string()) == "OK");
+    assert_eq!(span(&mut connection, "QUEUE", &format!("0 0 3 SET {key} new")), "OK");
+    connection
+}
+
+fn wait_until_free(cluster: &Cluster) {
+    for node in cluster.running().map(|index| &cluster.nodes[index]) {
+        for field in ["span_locked_slots", "span_prepared", "span_decisions"] {
+            node.wait_for_info("cluster", field, "0");
+        }
+    }
+}
+
+#[test]
+fn a_cluster_replies_like_one_server() {
+    let (nodes, server) = (Nodes::start(6, "cluster-databases 16"), Server::shoal(""));
+    for (index, protocol) in [(0, "2"), (4, "3")] {
+        for case in CASES {
+            let mut clients = [server.connect(), nodes.connect(index)];
+            for client in &mut clients {
+                client.call(&["HELLO", protocol]);
+                assert_eq!(client.text(&["FLUSHALL"]), "OK");
+            }
+            for line in case.split(';') {
+                let words = request(line);
+                let words: Vec<&str> = words.iter().map(String::as_str).collect();
+                let [expected, found] = clients.each_mut().map(|client| client.call(&words));
+                assert_eq!(found, expected, "{line} at node {index}");
+                if line.contains("FUNCTION LOAD") {
+                    wait_for("the replica has it", LATER, || {
+                        nodes.cluster.nodes[index].call(&["FUNCTION", "LIST"]).contains("lib")
+                    });
+                }
+            }
+        }
+    }
+    wait_until_free(&nodes.cluster);
+}
+
+#[test]
+fn fifty_clients_keep_the_sum_of_the_same_keys_while_slots_move() {
+    const TRANSFER: &str = "redis.call('decr', KEYS[1]) return redis.call('incr', ARGV[1])";
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    let is_done = AtomicBool::new(false);
+    let work = |number: usize| {
+        let mut client = nodes.connect(number % 3);
+        let mut rounds = 0;
+        while rounds < 5 || !is_done.load(Ordering::Relaxed) {
+            rounds += 1;
+            let reply = match number % 2 {
+                0 => client
+                    .pipeline(&[
+                        words(&["MULTI"]),
+                        words(&["DECR", &b]),
+                        words(&["INCR", &a]),
+                        words(&["EXEC"]),
+                    ])
+                    .remove(3),
+                _ => client.text(&["EVAL", TRANSFER, "1", &a, &b]),
+            };
+            assert!(reply.lines().all(|line| line.parse::<i64>().is_ok()), "{reply}");
+            let both = client.text(&["MGET", &a, &b]);
+            assert_eq!(both.lines().map(|line| line.parse::<i64>().unwrap()).sum::<i64>(), 0, "{both}");
+        }
+        if number.is_multiple_of(2) { rounds } else { -rounds }
+    };
+    let moved: i64 = std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..50).map(|number| scope.spawn(move || work(number))).collect();
+        [(0, 2), (2, 1), (1, 0)].into_iter().for_each(|(from, to)| nodes.move_slot(&a, from, to));
+        is_done.store(true, Ordering::Relaxed);
+        workers.into_iter().map(|worker| worker.join().unwrap()).sum()
+    });
+    assert_eq!(nodes.connect(0).text(&["GET", &a]), moved.to_string());
+    wait_until_free(&nodes.cluster);
+}
+
+#[test]
+fn a_script_that_needs_another_shard_acts_once_and_keeps_its_place() {
+    const SCRIPT: &str =
+        "redis.call('incr', KEYS[1]) redis.call('publish', 'news', 'x') return redis.call('incr', ARGV[1])";
+    let (nodes, [a, b, _]) = (Nodes::start(6, "notify-keyspace-events K$"), keys());
+    let mut subscriber = nodes.cluster.nodes[0].connect();
+    subscriber.call(&["SUBSCRIBE", &format!("__keyspace@0__:{a}")]);
+    subscriber.call(&["SUBSCRIBE", "news"]);
+    for (index, count) in [(0, "1"), (2, "2")] {
+        let requests = [words(&["EVAL", SCRIPT, "1", &a, &b]), words(&["GET", &b]), words(&["GET", &a])];
+        assert_eq!(nodes.connect(index).pipeline(&requests), [count; 3]);
+        assert!(text_of(&subscriber.read()).ends_with("incrby"));
+        assert_eq!(text_of(&subscriber.read()), "message\nnews\nx");
+    }
+    assert_eq!(subscriber.text(&["PING"]), "pong\n");
+    let mut replica = nodes.cluster.nodes[3].connect();
+    replica.call(&["READONLY"]);
+    wait_for("the replica has the value", LATER, || replica.text(&["GET", &a]) == "2");
+}
+
+#[test]
+fn a_script_is_known_on_all_shards_after_its_first_eval() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let text = "return redis.call('incr', KEYS[1])";
+    let digest = Server::shoal("").call(&["SCRIPT", "LOAD", text]);
+    assert_eq!(nodes.connect(0).text(&["EVAL", text, "1", &b]), "1");
+    for key in [&a, &c] {
+        assert_eq!(nodes.connect(0).text(&["EVALSHA", &digest, "1", key]), "1");
+    }
+    check(&mut nodes.connect(2), &[("SCRIPT FLUSH", "OK"), (&format!("EVALSHA {digest} 1 {a}"), "NOSCRIPT")]);
+}
+
+#[test]
+fn blocked_clients_get_each_element_once() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut workers: Vec<Connection> = (0..6).map(|number| nodes.connect(number % 3)).collect();
+    workers[..5].iter_mut().for_each(|worker| worker.send(&["BLPOP", &a, &b, "0"]));
+    workers[5].send(&["XREAD", "BLOCK", "0", "STREAMS", "stream", &c, "$", "$"]);
+    let mut client = nodes.connect(0);
+    check(&mut client, &[(&format!("RPUSH {b} 1 2 3"), "3"), (&format!("RPUSH {a} 4 5 6"), "3")]);
+    let mut taken: Vec<String> = workers[..5].iter_mut().map(|worker| text_of(&worker.read())).collect();
+    taken.push(client.text(&["BLPOP", &a, &b, "0"]));
+    let mut taken: Vec<&str> = taken.iter().filter_map(|reply| reply.lines().last()).collect();
+    taken.sort_unstable();
+    assert_eq!(taken, ["1", "2", "3", "4", "5", "6"]);
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            wait_for("the reader wakes", LATER, || {
+                client.text(&["XADD", &c, "*", "f", "v"]).is_empty() || is_done.load(Ordering::Relaxed)
+            })
+        });
+        assert!(text_of(&workers[5].read()).starts_with(&c));
+        is_done.store(true, Ordering::Relaxed);
+    });
+}
+
+#[test]
+fn a_span_has_the_rights_of_its_client() {
+    let nodes = Nodes::of(vec![Cluster::setup(Kind::Shoal).password("secret"); 3], None);
+    nodes.cluster.nodes[0].call(&["ACL", "SETUSER", "app", "on", ">word", "~a", "~b", "+@all"]);
+    let mut client = nodes.connect(0);
+    check(
+        &mut client,
+        &[
+            ("AUTH app word", "OK"),
+            ("MSET a 1 c 1", "NOPERM"),
+            ("RPUSH a c", "1"),
+            ("SORT a GET * STORE b", "ERR GET option of SORT denied"),
+            (
+                "EVAL return(redis.call('set','b',1)and(redis.call('set','c',1))) 1 a",
+                "ERR ACL failure in script",
+            ),
+            ("GET b", "1"),
+            ("SPAN LOCK a-1 1", "ERR unsupported command"),
+        ],
+    );
+    check(&mut nodes.cluster.nodes[0].connect(), &[("AUTH app word", "OK"), ("SPAN LOCK a-1 1", "NOPERM")]);
+}
+
+#[test]
+fn a_full_shard_refuses_the_whole_transaction() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    nodes.cluster.nodes[1].call(&["CONFIG", "SET", "maxmemory", "1"]);
+    check(
+        &mut nodes.connect(2),
+        &[
+            ("MULTI", "OK"),
+            (&format!("SET {a} 1"), "QUEUED"),
+            (&format!("SET {b} 1"), "QUEUED"),
+            ("EXEC", "EXECABORT Transaction discarded because of: OOM"),
+            (&format!("EXISTS {a} {b}"), "0"),
+        ],
+    );
+}
+
+#[test]
+fn a_locked_slot_neither_expires_nor_moves_nor_is_flushed() {
+    let (nodes, [a, ..]) = (Nodes::start(3, ""), keys());
+    let node = &nodes.cluster.nodes[0];
+    node.call(&["SET", &a, "old", "PX", "1000"]);
+    let mut branch = begin_branch(node, &a);
+    let target = nodes.cluster.id(1);
+    let mut waiting = [(); 3].map(|()| node.connect());
+    waiting[0].send(&["GET", &a]);
+    waiting[1].send(&["CLUSTER", "SETSLOT", &slot(&a).to_string(), "MIGRATING", &target]);
+    let other = format!("{{{}}}", crate::support::cluster::key_of(0, 3, 1));
+    node.call(&["SET", &other, "later", "PX", "1100"]);
+    wait_for("the other key expires", LATER, || {
+        span(&mut branch, "ALIVE", "") == "OK" && node.call(&["DBSIZE"]) != "2"
+    });
+    assert_eq!(node.call(&["DBSIZE"]), "1");
+    assert!(!node.call(&["CLUSTER", "NODES"]).contains("->-"));
+    assert_eq!(branch.text(&["SPAN", "DECIDE", "a-1", "2", ""]), "OK");
+    assert_eq!([0, 1].map(|index| text_of(&waiting[index].read())), ["new", "OK"]);
+    node.call(&["CLUSTER", "SETSLOT", &slot(&a).to_string(), "STABLE"]);
+    let mut branch = begin_branch(node, &a);
+    waiting[2].send(&["FLUSHALL"]);
+    wait_for("FLUSHALL has arrived", LATER, || node.call(&["CLIENT", "LIST"]).contains("cmd=flushall"));
+    assert_eq!(branch.text(&["SPAN", "DECIDE", "a-1", "2", ""]), "OK");
+    assert_eq!(text_of(&waiting[2].read()), "OK");
+    assert_eq!(node.call(&["DBSIZE"]), "0");
+}
+
+#[test]
+fn promoted_replicas_finish_or_abort_the_span_of_a_lost_coordinator() {
+    for (is_decided, expected) in [(true, "new\nnew"), (false, "old\nold")] {
+        let (mut nodes, [a, b, _]) = (Nodes::start(6, ""), keys());
+        check(&mut nodes.connect(2), &[(&format!("MSET {a} old {b} old"), "OK")]);
+        wait_until_free(&nodes.cluster);
+        let mut home = begin_branch(&nodes.cluster.nodes[0], &a);
+        let mut other = begin_branch(&nodes.cluster.nodes[1], &b);
+        assert_eq!(span(&mut other, "PREPARE", &format!("2 {}", slot(&a))), "PREPARED");
+        if is_decided {
+            assert_eq!(span(&mut home, "DECIDE", &format!("2 {}", slot(&b))), "OK");
+        }
+        assert_eq!(
+            [&mut home, &mut other].map(|connection| connection.text(&["WAIT", "1", "0"])),
+            ["1", "1"]
+        );
+        let lost = usize::from(!is_decided);
+        nodes.cluster.nodes[1 - lost].kill();
+        nodes.cluster.wait_for_promotion(4 - lost);
+        nodes.cluster.nodes[lost].kill();
+        assert_eq!(nodes.connect(2).text(&["MGET", &a, &b]), expected);
+        wait_until_free(&nodes.cluster);
+    }
+}
+
+#[test]
+fn a_prepared_branch_survives_in_each_kind_of_file() {
+    for (lines, command) in [
+        ("save 3600 1", "SAVE"),
+        ("appendonly yes\nappendfsync always", "PING"),
+        ("appendonly yes\naof-use-rdb-preamble no", "BGREWRITEAOF"),
+    ] {
+        let (mut nodes, [a, b, _]) = (Nodes::start(3, lines), keys());
+        let mut home = begin_branch(&nodes.cluster.nodes[0], &a);
+        let mut other = begin_branch(&nodes.cluster.nodes[1], &b);
+        assert_eq!(span(&mut other, "PREPARE", &format!("2 {}", slot(&a))), "PREPARED");
+        assert_eq!(span(&mut home, "DECIDE", &format!("2 {}", slot(&b))), "OK");
+        // Without the home, the branch stays prepared.
+        nodes.cluster.nodes[0].signal("STOP");
+        nodes.cluster.nodes[1].call(&[command]);
+        nodes.cluster.nodes[1].wait_for_info("persistence", "aof_rewrite_in_progress", "0");
+        nodes.cluster.nodes[1].kill();
+        nodes.cluster.nodes[1].start();
+        nodes.cluster.nodes[1].wait_for_info("cluster", "span_prepared", "1");
+        nodes.cluster.nodes[0].signal("CONT");
+        assert_eq!(nodes.connect(2).text(&["MGET", &a, &b]), "new\nnew", "{lines}");
+        wait_until_free(&nodes.cluster);
+    }
+}
+
+#[test]
+fn the_slow_log_and_info_show_what_spans_shards() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, "slowlog-log-slower-than 0"), keys());
+    let mut client = nodes.connect(2);
+    client.pipeline(&[words(&["MULTI"]), words(&["INCR", &a]), words(&["INCR", &b]), words(&["EXEC"])]);
+    let node = &nodes.cluster.nodes[2];
+    assert!(node.call(&["SLOWLOG", "GET"]).contains(&format!("EXEC\n{a}\n{b}\n... (across 2 shards)")));
+    assert_eq!(node.info("cluster", "span_commits").unwrap(), "1");
+    node.call(&["CONFIG", "SET", "cluster-forwarding-split", "yes"]);
+    check(&mut client, &[(&format!("MGET {a} {b}"), "1\n1")]);
+    assert_eq!(node.info("cluster", "span_commits").unwrap(), "1");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_redis_node_takes_no_part_and_the_error_says_so() {
+    let (nodes, [a, b, c]) =
+        (Nodes::of(vec![Cluster::setup(Kind::Shoal); 2], Some(Cluster::setup(Kind::Redis))), keys());
+    check(
+        &mut nodes.connect(0),
+        &[
+            (&format!("MSET {a} 1 {c} 3"), "OK"),
+            (&format!("RENAME {a} {b}"), "OK"),
+            (
+                &format!("RENAME {b} {c}"),
+                "CROSSSLOT Keys in request don't hash to the same slot, and one of their nodes runs Redis",
+            ),
+            (&format!("MGET {b} {c}"), "1\n3"),
+        ],
+    );
+}
