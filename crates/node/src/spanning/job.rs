@@ -380,7 +380,8 @@ impl Job {
                     });
                 }
                 words.dedup();
-                (CommandId::Exec.row(), words)
+                // The row of EXEC keeps it out of the slow log.
+                (CommandId::Multi.row(), words)
             }
         };
         words.truncate(LOGGED_KEYS_MAX);
