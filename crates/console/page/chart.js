@@ -9,9 +9,12 @@ const SPAN_MAX_MS = 300_000;
 /** A longer time between two samples interrupts the line. */
 const GAP_MS = 5000;
 
+/** Marks a series whose figure is shown only while it has values. */
+const RARE = true;
+
 /** The first series of a chart gives its large figure. */
 const CHARTS = [
-  { title: 'Requests per second', format: count, axis: compact, series: [['requests_per_s']] },
+  { title: 'Requests per second', format: count, axis: compact, series: [['requests_per_s'], ['spans_per_s', 'across shards', RARE]] },
   { title: 'Latency in the server', format: micros, series: [['latency_p99_us', 'p99'], ['latency_mean_us', 'mean']] },
   { title: 'Memory', format: bytes, base: 1024, series: [['memory_bytes']] },
   { title: 'Hit rate', format: percent, top: 100, series: [['hit_percent']] },
@@ -77,7 +80,7 @@ function chart({ title, format, axis = format, base, top: fixedTop, series }, sa
   };
   return h('section.card.chart', { 'aria-label': title },
     h('h2', title),
-    h('div.values', series.map(value)),
+    h('div.values', series.filter(([field, , isRare]) => !isRare || shown[field] != null).map(value)),
     h('div.plot', plot,
       h('span.axis', axis(top)),
       h('svg', { viewBox: '0 0 100 100', preserveAspectRatio: 'none' },

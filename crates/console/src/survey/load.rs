@@ -8,9 +8,9 @@ use shoal_protocol::info::{info_field, info_fields, info_number, property};
 use shoal_protocol::value::Value;
 
 /// The commands of consoles, Sentinels and replicas. They are not requests of applications.
-const OVERHEAD: [&str; 14] = [
+const OVERHEAD: [&str; 15] = [
     "auth", "client", "cluster", "command", "config", "hello", "info", "latency", "memory", "monitor",
-    "ping", "psync", "replconf", "slowlog",
+    "ping", "psync", "replconf", "slowlog", "span",
 ];
 /// Bucket `n` of the latencies counts the commands that took about 2^n microseconds, and more than half of that.
 const BUCKETS: usize = 32;
@@ -19,6 +19,8 @@ const BUCKETS: usize = 32;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Load {
     pub requests: f64,
+    /// The transactions, scripts and commands across slots that the node has coordinated.
+    spans: f64,
     /// The time in which the requests ran.
     busy_us: f64,
     hits: f64,
@@ -35,6 +37,7 @@ impl Load {
         let number = |name| info_number(info, name) as f64;
         let mut load =
             Self { hits: number("keyspace_hits"), misses: number("keyspace_misses"), ..Self::default() };
+        load.spans = number("span_commits");
         let lines =
             info_fields(commands).filter_map(|(name, list)| Some((name.strip_prefix("cmdstat_")?, list)));
         for (_, list) in lines.filter(|(name, _)| is_request(name.as_bytes(), is_replica)) {
@@ -74,6 +77,7 @@ impl Load {
         let long_wait_us = percentile_us(&self.waits, 0.99).unwrap_or(0);
         json!({
             "requests_per_s": self.requests.round(),
+            "spans_per_s": (self.spans > 0.0).then(|| self.spans.round()),
             "latency_mean_us": ratio(self.busy_us + mean_wait_us * self.requests, self.requests),
             "latency_p99_us": percentile_us(&self.latencies, 0.99).map(|run_us| run_us + long_wait_us),
             "hit_percent": ratio(self.hits * 100.0, self.hits + self.misses),
@@ -83,6 +87,7 @@ impl Load {
     fn combine(&self, other: &Self, combine: impl Fn(f64, f64) -> f64) -> Self {
         Self {
             requests: combine(self.requests, other.requests),
+            spans: combine(self.spans, other.spans),
             busy_us: combine(self.busy_us, other.busy_us),
             hits: combine(self.hits, other.hits),
             misses: combine(self.misses, other.misses),
@@ -142,7 +147,7 @@ mod tests {
 
     #[test]
     fn rates_count_the_requests_of_applications() {
-        let info = "keyspace_hits:30\r\nkeyspace_misses:10\r\n";
+        let info = "keyspace_hits:30\r\nkeyspace_misses:10\r\nspan_commits:8\r\n";
         let commands = "cmdstat_get:calls=100,usec=300\r\ncmdstat_set:calls=100,usec=700\r\n\
                         cmdstat_cluster|nodes:calls=9,usec=9000\r\n";
         let histograms =
@@ -151,7 +156,9 @@ mod tests {
         let rate = |is_replica| {
             Load::read(info, commands, &histograms, is_replica).rate_since(&Load::default(), 2000)
         };
-        let expected = json!({"requests_per_s": 100.0, "latency_mean_us": 5.0, "latency_p99_us": 64, "hit_percent": 75.0});
+        let expected = json!({
+            "requests_per_s": 100.0, "spans_per_s": 4.0, "latency_mean_us": 5.0, "latency_p99_us": 64, "hit_percent": 75.0,
+        });
         assert_eq!(rate(false).to_json(), expected);
         assert_eq!((rate(true).requests, percentile_us(&rate(true).latencies, 0.99)), (50.0, Some(2)));
         let after_reset = Load::default().rate_since(&rate(false), 0);
