@@ -42,6 +42,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "nodes_conf", run: nodes_conf },
     Target { name: "coordination", run: shoal_cluster::coordination::fuzz_coordination },
     Target { name: "shared_settings", run: shoal_cluster::sharing::fuzz_settings },
+    Target { name: "span", run: span },
     Target { name: "redis_conf", run: redis_conf },
     Target { name: "replication", run: replication },
     Target { name: "replication_link", run: shoal_simulator::fuzz_link },
@@ -57,6 +58,25 @@ pub const TARGETS: &[Target] = &[
     Target { name: "tls_directives", run: crate::tls::directives },
     Target { name: "secret_line", run: crate::secret_line::secret_line },
 ];
+
+/// Reads the records and messages of transactions across shards. What is accepted must survive its encoding.
+fn span(data: &[u8]) {
+    use shoal_spanning::{Answer, Ledger, Message, Record};
+    drop(Answer::parse(data));
+    for record in Ledger::records_in(data).into_iter().flatten().chain(Record::parse(data)) {
+        assert_eq!(Record::parse(&record.encode()), Some(record));
+    }
+    let read = |bytes: &[u8]| {
+        let mut reader = RequestReader::new();
+        reader.feed(bytes);
+        Message::parse(&reader.next(&Limits::default()).ok()??)
+    };
+    if let Some(message) = read(data) {
+        let mut bytes = Vec::new();
+        message.encode(&mut bytes);
+        assert_eq!(read(&bytes), Some(message));
+    }
+}
 
 /// Reads the requests of a client. The first byte is the length of the pieces.
 fn requests(data: &[u8]) {
