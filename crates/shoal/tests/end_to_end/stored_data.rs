@@ -248,6 +248,20 @@ fn joined_nodes_start_again_with_their_saved_goal() {
     assert_eq!(launched.get(0, "a"), "1");
 }
 
+/// The node has no slots, so it cannot end the records by itself.
+#[test]
+fn records_of_transactions_across_shards_open() {
+    for appendonly in ["no", "yes"] {
+        let lines = format!("cluster-enabled yes\nappendonly {appendonly}");
+        let mut server = server(&source("stored/format-12/spans"), &lines);
+        server.start();
+        server.wait_for_info("cluster", "span_prepared", "1");
+        assert_eq!(server.info("cluster", "span_decisions").unwrap(), "1");
+        assert_eq!(server.call(&["SPAN", "COMMIT", "a-1", "15495"]), "OK");
+        assert_eq!(server.call(&["KEYS", "*"]), "a");
+    }
+}
+
 /// Nodes of `shoal up` in a copy of their directory, with reserved ports. Dropping the value stops them.
 struct Launched {
     directory: TempDir,
