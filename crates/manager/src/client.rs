@@ -41,6 +41,8 @@ pub(crate) struct Cluster {
     pub unreachable_primaries: usize,
     /// The other nodes that the first member knows. They refuse connections, hang, have failed or have no address.
     pub unreachable: Vec<Node>,
+    /// The connections to those of these nodes that answer, although the cluster says that they have failed.
+    pub failed_members: Vec<Member>,
 }
 
 /// The reason why a call to a member failed.
@@ -386,6 +388,7 @@ impl Cluster {
         let others = first.load()?;
         let mut members = vec![first];
         let (mut unreachable, mut unreachable_primaries) = (Vec::new(), 0);
+        let mut failed_members = Vec::new();
         for other in others {
             if other.host.is_empty() || other.port == 0 {
                 unreachable.push(other);
@@ -396,11 +399,13 @@ impl Cluster {
                 reached => {
                     unreachable_primaries +=
                         usize::from(reached.is_none() && other.has_flag("master") && !other.slots.is_empty());
+                    failed_members.extend(reached.filter(|member| member.node.id == other.id));
                     unreachable.push(other);
                 }
             }
         }
-        let mut cluster = Self { members, style: options.style, unreachable_primaries, unreachable };
+        let mut cluster =
+            Self { members, style: options.style, unreachable_primaries, unreachable, failed_members };
         cluster.count_replicas();
         Ok(cluster)
     }

@@ -11,8 +11,8 @@ use crate::moving::MoveOptions;
 use crate::node::{describe, format_slots};
 use crate::operator::{self, Level, log, out};
 use crate::options::Options;
-use crate::serving;
 use crate::value_types::able_owner;
+use crate::{serving, stranded_keys};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +32,12 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut is_sound = findings.consistent;
     check::print_agreement(&findings);
     check::print_open_slots(&findings);
+    // Otherwise the refusal of `redis-cli` follows.
+    let may_repair = cluster.unreachable_primaries == 0 || options.fix_with_unreachable_primaries;
+    if may_repair && !findings.uncovered.is_empty() {
+        stranded_keys::require_none(&mut cluster, &findings.uncovered)?;
+        stranded_keys::require_replicas(&cluster, options)?;
+    }
     let mut are_open_fixed = true;
     for slot in findings.open_slots() {
         require_reachable(&cluster, "open slots", options)?;

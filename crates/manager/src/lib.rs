@@ -58,6 +58,7 @@ mod saved_keys;
 mod secret;
 mod serving;
 pub mod snapshot;
+mod stranded_keys;
 mod timeouts;
 mod value_types;
 

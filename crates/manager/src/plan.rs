@@ -11,7 +11,7 @@ use crate::names::ADVICE;
 use crate::node::{Node, parse_address, ranges};
 use crate::operator::{self, log, out};
 use crate::options::Options;
-use crate::{drain, failover, import, membership, rebalance, reshard, restore};
+use crate::{drain, failover, import, membership, rebalance, reshard, restore, stranded_keys};
 use serde_json::{Value as Json, json};
 use shoal_planner::plans::repair::{Party, SlotState, repairs};
 use shoal_planner::plans::slots::Transfer;
@@ -83,6 +83,7 @@ pub(crate) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Clu
         "restore" => restore::planned(&mut cluster, word(1)?, options)?,
         "import" => import::planned(&mut cluster, options)?,
         "fix" => {
+            stranded_keys::require_none(&mut cluster, &findings.uncovered)?;
             let open = Vec::from_iter(findings.open_slots());
             let mut closed = findings.uncovered;
             closed.retain(|slot| open.binary_search(slot).is_err());

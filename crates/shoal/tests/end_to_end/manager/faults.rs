@@ -375,3 +375,50 @@ fn a_replaced_primary_stays_in_its_shard() {
         })
     });
 }
+
+/// Returns a cluster whose node 0 is dead. Its replica, node 3, has the only copy of the returned key.
+fn with_stranded_key() -> (Cluster, String) {
+    let mut cluster = cluster(4, "cluster-replica-no-failover yes");
+    cluster.join(3);
+    let key = key_of(0, 3, 0);
+    assert_eq!(cluster.nodes[0].call(&["SET", &key, "kept"]), "OK");
+    wait_for("the copy", LATER, || cluster.nodes[3].call(&["DBSIZE"]) == "1");
+    cluster.nodes[0].kill();
+    (cluster, key)
+}
+
+fn forget_first_node(cluster: &Cluster) {
+    let id = cluster.line(3, 3).unwrap().primary;
+    (1..3).for_each(|index| assert_eq!(cluster.nodes[index].call(&["CLUSTER", "FORGET", &id]), "OK"));
+}
+
+#[track_caller]
+fn assert_refused(line: &str, reason: &str) {
+    let (refused, code) = OURS.run(&line.split(' ').collect::<Vec<_>>(), "yes\n");
+    assert!(code == 1 && refused.contains(reason) && !refused.contains("Covering"), "{refused}");
+}
+
+#[test]
+fn fix_keeps_the_keys_that_only_a_replica_has() {
+    let (cluster, key) = with_stranded_key();
+    let address = cluster.nodes[1].address();
+    let reason = format!("{}, a replica of a lost master, has 1 keys", cluster.nodes[3].address());
+    assert_refused(&format!("--cluster fix {address} --cluster-fix-with-unreachable-masters"), &reason);
+    forget_first_node(&cluster);
+    assert_refused(&format!("--cluster fix {address}"), &reason);
+    assert_refused(&format!("--cluster plan fix {address}"), &reason);
+    assert_eq!(cluster.nodes[3].call(&["CLUSTER", "FAILOVER", "TAKEOVER"]), "OK");
+    wait_for("the replica serves the key", LATER, || cluster.nodes[3].call(&["GET", &key]) == "kept");
+}
+
+#[test]
+fn fix_gives_up_a_stopped_replica_only_if_told() {
+    let (mut cluster, _) = with_stranded_key();
+    forget_first_node(&cluster);
+    cluster.nodes[3].kill();
+    let address = cluster.nodes[1].address();
+    assert_refused(&format!("--cluster fix {address}"), "may have keys of the uncovered slots");
+    let (asked, _) =
+        OURS.run(&["--cluster", "fix", &address, "--cluster-fix-with-unreachable-masters"], "no\n");
+    assert!(asked.contains("Fix these slots by covering with a random node?"), "{asked}");
+}
