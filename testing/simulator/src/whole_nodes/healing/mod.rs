@@ -12,7 +12,7 @@ mod fleet;
 mod goal;
 mod plan;
 
-use super::ballast::Ballast;
+use super::ballast::{Ballast, check_evictions};
 use super::clients::{Clients, TIMEOUT_US};
 use super::cluster::Cluster;
 use super::history::Promise;
@@ -63,6 +63,8 @@ pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report
         plan,
     };
     let result = world.run_episodes();
+    // An eviction explains all later failures.
+    let result = check_evictions(&mut world.operator, &mut world.cluster).and(result);
     if result.is_err() && keeps_log {
         world.record_states();
     }

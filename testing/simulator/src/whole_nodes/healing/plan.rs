@@ -91,7 +91,7 @@ impl Plan {
             Promise::Asynchronous => Durability::Async,
             Promise::Linearizable => pick(rng, &[Durability::Disk, Durability::Disk, Durability::Replicated]),
         };
-        let settings = Settings {
+        let mut settings = Settings {
             durability,
             // WAIT promises nothing while the members change, so the clients ask for more than exist.
             replicas: REPLICAS_MAX.into(),
@@ -109,7 +109,11 @@ impl Plan {
         for episode in &mut episodes {
             episode.deeds.sort_by_key(|(at_us, _)| *at_us);
         }
-        Self { settings, promise, size, has_one_name: rng.chance(2, 3), episodes }
+        let has_one_name = rng.chance(2, 3);
+        if rng.chance(1, 3) {
+            settings.values = Values::NearLimit;
+        }
+        Self { settings, promise, size, has_one_name, episodes }
     }
 }
 
