@@ -29,6 +29,8 @@ pub struct Progress {
     pub has_keys: bool,
     /// The time for which the node has been loading, catching up, moving slots or failing over.
     pub busy_for_ms: Option<u64>,
+    /// The node imports or migrates a slot key by key. Only an operator ends that.
+    pub has_open_slots: bool,
     /// The node is a durable primary, and a lost member may have writes that it lacks.
     pub needs_lost_members: bool,
     /// The node is a durable primary, and takes no writes without its only other member.

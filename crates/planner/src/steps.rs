@@ -6,7 +6,7 @@
 //! 1. Nothing happens without a majority of the primaries, or while a running node is silent.
 //! 2. A lost node is forgotten after its grace time, if all shards are whole without it. A durable pair
 //!    does not wait that long.
-//! 3. A step waits for the end of the previous one. Only a repair overtakes work that lasts long.
+//! 3. A step waits for the end of the previous one. Only a repair overtakes open slots, and work that lasts long.
 //! 4. A shard gets its new member before the old one leaves.
 //! 5. A new shard gets its replicas before its slots. The first one takes all slots, and so founds the cluster.
 //! 6. Primaries and members spread over zones and machines.
@@ -118,6 +118,7 @@ pub fn next<'a>(goal: &Goal, layout: &'a Layout) -> Next<'a> {
         return repair.unwrap_or(Next::Wait(needy.map_or(Obstacle::Busy(busy), Obstacle::NeedsMembers)));
     }
     (members::repair(&shards))
+        .or_else(|| shards.with_open_slots().map(|node| Next::Wait(Obstacle::Busy(node))))
         .or_else(|| owner_obstacle(layout).map(Next::Wait))
         .or_else(|| members::hand_over(&shards))
         .or_else(|| members::release(&shards))

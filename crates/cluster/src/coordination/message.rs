@@ -23,6 +23,8 @@ pub struct Work {
     pub has_keys: bool,
     /// The node loads, catches up, moves slots, fails over or shuts down.
     pub is_busy: bool,
+    /// The node imports or migrates a slot key by key.
+    pub has_open_slots: bool,
     /// The node answers CLUSTERDOWN.
     pub is_down: bool,
     pub quorum: Standing,
@@ -198,6 +200,7 @@ impl Report {
             work: Work {
                 has_keys: fields.value("keys")?,
                 is_busy: fields.value("busy")?,
+                has_open_slots: fields.value("open").unwrap_or(false),
                 is_down: fields.value("down")?,
                 quorum: Standing::ALL.into_iter().find(|known| known.word() == fields.text("quorum"))?,
             },
@@ -222,6 +225,7 @@ impl fmt::Display for Report {
                 ("slots", &self.slot_count),
                 ("keys", &self.work.has_keys),
                 ("busy", &self.work.is_busy),
+                ("open", &self.work.has_open_slots),
                 ("down", &self.work.is_down),
                 ("quorum", &self.work.quorum.word()),
                 ("line", &self.line),

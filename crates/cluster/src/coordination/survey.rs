@@ -108,6 +108,7 @@ fn progress(now: Monotonic, node: &NodeFacts, entry: Option<&Entry>) -> Progress
     Progress {
         is_silent: entry.is_none(),
         has_keys: work.has_keys,
+        has_open_slots: work.has_open_slots,
         busy_for_ms: entry.and_then(|entry| entry.busy_since).map(|since| now.ms_since(since)),
         needs_lost_members: work.quorum == Standing::NeedsMembers,
         lacks_partner: work.quorum == Standing::LacksPartner,

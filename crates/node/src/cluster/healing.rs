@@ -145,6 +145,7 @@ pub(crate) fn heal(
     let work = Work {
         has_keys: !below.dataset.keys().is_empty() || below.dataset.is_loading(),
         is_busy: is_stopping || is_departing || is_busy(below, cluster, replication, &view),
+        has_open_slots: has_open_slots(&view),
         is_down: !view.is_ok,
         quorum: replication.quorum.standing(&below.core.config),
     };
@@ -214,12 +215,14 @@ fn primary_of(view: &ClusterView) -> Option<NodeKey> {
     view.my_facts()?.primary
 }
 
+fn has_open_slots(view: &ClusterView) -> bool {
+    !view.migrating.is_empty() || !view.importing.is_empty()
+}
+
 fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication, view: &ClusterView) -> bool {
-    let has_open_slots = !view.migrating.is_empty() || !view.importing.is_empty();
     below.dataset.is_loading()
         || view.manual_failover
         || view.restart == RestartStage::Comparing
-        || has_open_slots
         || cluster.migrations.running_count() > 0
         || cluster.migrations.has_keys_to_drop()
         || replication.upstream().is_some_and(|upstream| !upstream.is_up())
@@ -262,7 +265,7 @@ fn move_slots(
         return Err("The roles or slots have changed.".to_owned());
     }
     // The coordinator repeats the order after the present work.
-    if is_busy(below, cluster, replication, &view) {
+    if has_open_slots(&view) || is_busy(below, cluster, replication, &view) {
         return Ok(());
     }
     let name = JobName::random(&mut below.rng);

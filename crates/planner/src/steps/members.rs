@@ -121,7 +121,8 @@ pub(super) fn use_extra_node<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
 
 /// Chooses the best placed node for a shard: a spare, an extra member, or the member of a shard without slots.
 fn fill<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>, cause: Cause) -> Option<Next<'a>> {
-    let others = || shards.all().filter(|other| other.primary.id != shard.primary.id && other.is_at_rest());
+    let may_give = |other: &&Shard<'_>| other.is_at_rest() && !other.primary.progress.has_open_slots;
+    let others = || shards.all().filter(|other| other.primary.id != shard.primary.id).filter(may_give);
     let spares = shards.spares.iter().filter(|spare| spare.id != shard.primary.id).map(|&spare| (spare, 0));
     // A shard that gives up a well placed member keeps a badly placed one.
     let extra_members = others().filter(|other| has_extra_member(shards, other)).flat_map(|other| {

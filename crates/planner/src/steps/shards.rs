@@ -15,7 +15,7 @@ pub(super) struct Shards<'goal, 'a> {
     pub extra: Vec<Shard<'a>>,
     /// The running nodes without slots, replicas and keys, except those that leave.
     pub spares: Vec<&'a Node>,
-    /// The running primaries that have keys, but no slots.
+    /// The running primaries that have keys or import some, but own no slots.
     pub strays: Vec<&'a Node>,
     /// The running replicas of a node that is unknown, is a replica, or is lost and has no slots.
     pub orphans: Vec<&'a Node>,
@@ -91,11 +91,20 @@ impl<'goal, 'a> Shards<'goal, 'a> {
         shard.running().filter(|node| self.stays(node))
     }
 
-    /// The nodes whose work must end before the next step. The replicas of a lost primary cannot end theirs.
+    /// The nodes whose work must end before the next step.
     pub fn busy_nodes(&self) -> impl Iterator<Item = &'a Node> {
+        self.able_nodes().filter(|node| node.progress.busy_for_ms.is_some())
+    }
+
+    pub fn with_open_slots(&self) -> Option<&'a Node> {
+        self.able_nodes().find(|node| node.progress.has_open_slots)
+    }
+
+    /// The nodes that can end their work. The replicas of a lost primary cannot.
+    fn able_nodes(&self) -> impl Iterator<Item = &'a Node> {
         let members = self.all().filter(|shard| !shard.primary.is_lost()).flat_map(Shard::running);
         let others = self.spares.iter().chain(&self.strays).copied();
-        members.chain(others).filter(|node| node.progress.busy_for_ms.is_some())
+        members.chain(others)
     }
 
     /// Chooses the spare that is the primary of the next shard.
@@ -116,7 +125,7 @@ impl<'goal, 'a> Shards<'goal, 'a> {
             self.wanted.push(shard);
         } else if has_replicas {
             self.extra.push(shard);
-        } else if primary.progress.has_keys {
+        } else if primary.progress.has_keys || primary.progress.has_open_slots {
             self.strays.push(primary);
         } else if self.stays(primary) {
             self.spares.push(primary);

@@ -203,6 +203,20 @@ fn only_a_repair_overtakes_work_that_is_stuck() {
 }
 
 #[test]
+fn open_slots_delay_no_repair_and_stop_all_other_steps() {
+    let mut layout = founded("abcd", &goal(2, 1));
+    start(&mut layout, "ef");
+    let primary = layout.owners().next().unwrap().clone();
+    let replica = layout.replicas(&primary).next().unwrap().id.clone();
+    node(&mut layout, &replica).lost_for_ms = Some(REPLACE_MS);
+    for id in [&*primary.id, "e0"] {
+        node(&mut layout, id).progress.has_open_slots = true;
+    }
+    assert_eq!(walk(&goal(2, 1), &mut layout), [format!("f0 becomes a replica of {}", primary.id)]);
+    assert!(matches!(next(&goal(1, 1), &layout), Next::Wait(Obstacle::Busy(_))));
+}
+
+#[test]
 fn a_node_with_keys_is_not_a_spare() {
     let mut layout = founded("ab", &goal(1, 0));
     layout.nodes[1].progress.has_keys = true;

@@ -1,7 +1,7 @@
 //! Clusters that found and heal themselves. `docs/healing.md` describes them.
 
 use crate::support::fleet::{Fleet, SECRET};
-use crate::support::{Cluster, Kind, Server};
+use crate::support::{Cluster, Kind, LATER, Server, wait_for};
 use std::fs;
 
 #[test]
@@ -178,6 +178,26 @@ fn wiped_nodes_found_no_cluster_beside_the_rest_of_theirs() {
     for index in 2..4 {
         assert_eq!(fleet.call(index, "CLUSTER FAILOVER TAKEOVER"), "OK");
     }
+    fleet.wait_for_goal();
+    fleet.assert_keys();
+}
+
+#[test]
+fn a_shard_with_an_open_slot_gets_a_new_member() {
+    let mut fleet = Fleet::start(5, "cluster-shards 2\ncluster-replicas 1");
+    let primary = fleet.cluster.owner("key:0");
+    let id = fleet.cluster.id(primary);
+    let lines: Vec<_> = (0..5).map(|index| fleet.cluster.line(index, index).unwrap()).collect();
+    let replica = lines.iter().position(|line| line.primary == id).unwrap();
+    let other = (0..5).find(|&index| index != primary && !lines[index].slots.is_empty()).unwrap();
+    let spare = lines.iter().position(|line| line.has("master") && line.slots.is_empty()).unwrap();
+    let slot = fleet.call(primary, "CLUSTER KEYSLOT key:0");
+    let opening = format!("CLUSTER SETSLOT {slot} MIGRATING {}", fleet.cluster.id(other));
+    assert_eq!(fleet.call(primary, &opening), "OK");
+    fleet.cluster.nodes[replica].kill();
+    wait_for("the spare follows", LATER, || fleet.cluster.line(spare, spare).unwrap().primary == id);
+    fleet.wait_for_detail(primary, "has slots that move or are open");
+    assert_eq!(fleet.call(primary, &format!("CLUSTER SETSLOT {slot} STABLE")), "OK");
     fleet.wait_for_goal();
     fleet.assert_keys();
 }
