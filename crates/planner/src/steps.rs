@@ -97,6 +97,12 @@ pub enum Obstacle<'a> {
         present: usize,
         wanted: usize,
     },
+    /// This number of running nodes is leaving, and too few others are left.
+    TooFewStay {
+        leaving: usize,
+        staying: usize,
+        wanted: usize,
+    },
 }
 
 /// Returns the next step, or the reason why there is none.
@@ -217,9 +223,12 @@ fn lack<'a>(shards: &Shards<'_, 'a>) -> Option<Obstacle<'a>> {
         let mut primaries = wanted.iter().map(|shard| shard.primary);
         return primaries.find(|primary| !shards.stays(primary)).map(Obstacle::NoSuccessor);
     }
-    let usable = |node: &&Node| !node.is_lost() && shards.stays(node);
-    let too_few =
-        Obstacle::TooFewNodes { present: layout.nodes.iter().filter(usable).count(), wanted: goal.nodes() };
+    let running = || layout.nodes.iter().filter(|node| !node.is_lost());
+    let staying = running().filter(|node| shards.stays(node)).count();
+    let too_few = match running().count() - staying {
+        0 => Obstacle::TooFewNodes { present: staying, wanted: goal.nodes() },
+        leaving => Obstacle::TooFewStay { leaving, staying, wanted: goal.nodes() },
+    };
     let mut members = wanted.iter().flat_map(|shard| &shard.replicas).copied();
     let lost = members.find(|node| node.is_lost() && shards.has_place(node)).map(Obstacle::Lost);
     lost.or(shards.strays.first().copied().map(Obstacle::HasKeys)).or(Some(too_few))

@@ -217,6 +217,15 @@ fn open_slots_delay_no_repair_and_stop_all_other_steps() {
 }
 
 #[test]
+fn leaving_nodes_count_as_present() {
+    let layout = founded("abc", &goal(3, 0));
+    let goal = Goal { leaving: ["a0".to_owned()].into(), ..goal(3, 0) };
+    let Next::Wait(obstacle) = next(&goal, &layout) else { panic!("no obstacle") };
+    let expected = "The goal needs 3 nodes that stay. Of 3 present nodes, it names 1 as leaving.";
+    assert!(obstacle.to_string().starts_with(expected), "{obstacle}");
+}
+
+#[test]
 fn a_node_with_keys_is_not_a_spare() {
     let mut layout = founded("ab", &goal(1, 0));
     layout.nodes[1].progress.has_keys = true;

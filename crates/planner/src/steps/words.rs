@@ -84,6 +84,12 @@ impl fmt::Display for Obstacle<'_> {
                     "{present} of {wanted} nodes are present. Start empty nodes with the same line."
                 )
             }
+            Self::TooFewStay { leaving, staying, wanted } => write!(
+                formatter,
+                "The goal needs {wanted} nodes that stay. Of {} present nodes, it names {leaving} as leaving. \
+                 Start empty nodes with the same line, or change the goal.",
+                staying + leaving
+            ),
         }
     }
 }
