@@ -11,7 +11,7 @@ use crate::node::ranges;
 use crate::operator::{self, log, out};
 use crate::options::Options;
 use serde_json::json;
-use shoal_planner::plans::slots::{Transfer, level};
+use shoal_planner::plans::slots::{Transfer, advise_whole_move, level};
 
 /// Loads, checks, plans, asks and carries the plan out.
 pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
@@ -34,7 +34,10 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     if !slots.is_empty() && !operator::confirm("Do you want to move these slots?", options) {
         return Ok(1);
     }
-    atomic_moves::move_all(&mut cluster, &transfers, !is_json, options)?;
+    atomic_moves::move_all(&mut cluster, &transfers, !is_json, options).map_err(|mut error| {
+        error.text = advise_whole_move(&error.text);
+        error
+    })?;
     let is_deleted = options.delete && delete(&cluster, source, &transfers, options)? == 0;
     if is_json {
         operator::answer(

@@ -182,7 +182,7 @@ impl Coordination {
 
     /// Records why the last [`Action`] has failed.
     pub fn record_trouble(&mut self, reason: &str) {
-        self.last_order.1 = reason.to_owned();
+        self.last_order.1 = shoal_planner::plans::slots::advise_whole_move(reason);
     }
 
     /// Changes the goal of the whole cluster.

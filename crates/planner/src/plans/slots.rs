@@ -150,6 +150,11 @@ pub fn level(source: usize, slots: &[u16], others: &[(usize, usize)]) -> Vec<Tra
     transfers
 }
 
+/// Corrects the advice in the error of a move that cannot be smaller, such as the drain of a shard.
+pub fn advise_whole_move(error: &str) -> String {
+    error.replace("move fewer slots", "use more shards")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

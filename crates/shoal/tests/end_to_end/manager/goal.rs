@@ -71,3 +71,20 @@ fn wrong_changes_are_refused() {
     let (text, code) = Driver::OURS.run(&["--cluster", "goal", &plain.address(), "--cluster-wait"], "");
     assert!(code == 1 && text.contains("Start it with cluster-join"), "{text}");
 }
+
+#[test]
+fn a_drain_that_does_not_fit_advises_memory_or_shards() {
+    let fleet = Fleet::start(2, "cluster-shards 2\ncluster-replicas 0");
+    let request = |number| vec!["SET".to_owned(), format!("large:{number}"), "x".repeat(100_000)];
+    fleet.cluster.write(&(0..200).map(request).collect::<Vec<_>>());
+    for (index, node) in fleet.cluster.nodes.iter().enumerate() {
+        let used_bytes: u64 = node.info("memory", "used_memory").unwrap().parse().unwrap();
+        assert_eq!(fleet.call(index, &format!("CONFIG SET maxmemory {}", used_bytes + 2_000_000)), "OK");
+    }
+    let advice = "Raise it, or use more shards";
+    let address = fleet.cluster.nodes[0].address();
+    let (text, code) = Driver::OURS.run(&["--cluster", "drain", &address, &address, "--cluster-yes"], "");
+    assert!(code == 1 && text.contains(advice), "{text}");
+    assert_eq!(fleet.call(0, "CLUSTER GOAL SET SHARDS 1"), "OK");
+    fleet.wait_for_detail(0, advice);
+}
