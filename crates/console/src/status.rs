@@ -5,6 +5,7 @@ use crate::survey::{Finding, Form, Level, Picture, Row, Watch, state};
 use crate::text::escape;
 use shoal_client::{io_error_text, wait_for};
 use shoal_planner::Layout;
+use shoal_planner::facts::Facts;
 use shoal_planner::findings::domains;
 use shoal_planner::plans::step::shown_bytes;
 use std::io::{Write, stdout};
@@ -79,12 +80,7 @@ fn cells(row: &Row<'_>) -> [String; 9] {
     let indent = if row.shard == member.id { "" } else { "  " };
     [
         Some(format!("{indent}{}", member.address)),
-        Some(
-            member
-                .group
-                .as_ref()
-                .map_or_else(|| member.role.name().to_owned(), |(name, _)| format!("primary of {name}")),
-        ),
+        Some(role(row)),
         Some(row.state().to_owned()),
         row.has_slots().then(|| member.slot_count().to_string()),
         facts.map(|facts| facts.keys().to_string()),
@@ -94,6 +90,17 @@ fn cells(row: &Row<'_>) -> [String; 9] {
         Some(member.id.chars().take(SHORT_ID_LENGTH).collect()),
     ]
     .map(|cell| printable(cell.as_deref().unwrap_or("-")))
+}
+
+fn role(row: &Row<'_>) -> String {
+    let is_unused = |facts: &Facts| facts.link.is_none() && facts.followers.is_empty() && facts.keys() == 0;
+    let is_spare =
+        !row.has_slots() && row.facts.is_some_and(|facts| facts.goal.is_some() && is_unused(facts));
+    match &row.member.group {
+        Some((name, _)) => format!("primary of {name}"),
+        None if is_spare => "spare".to_owned(),
+        None => row.member.role.name().to_owned(),
+    }
 }
 
 /// The lines about the goal, and about the machines and zones that the cluster can lose.

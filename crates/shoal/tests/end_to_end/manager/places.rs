@@ -2,6 +2,7 @@
 
 use super::schema::assert_valid;
 use crate::support::driver::{Driver, run, text};
+use crate::support::fleet::Fleet;
 use crate::support::{Cluster, LATER, SHOAL, wait_for};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -63,4 +64,15 @@ fn a_lost_zone_is_one_problem() {
     let (checked, _) = Driver::OURS.run(&["--cluster", "check", &address], "");
     assert_eq!(checked.matches("[WARNING]").count(), 1, "{checked}");
     assert!(checked.contains("[WARNING] The zone z2 is lost"), "{checked}");
+}
+
+#[test]
+fn status_names_a_spare() {
+    let fleet = Fleet::start(3, "cluster-shards 1\ncluster-replicas 1");
+    let (shown, _) = status_with(&fleet.cluster.nodes[0].address(), " spare ");
+    assert_eq!(
+        ["  primary  ", "  replica  ", "  spare  "].map(|role| shown.matches(role).count()),
+        [1; 3],
+        "{shown}"
+    );
 }
