@@ -7,9 +7,11 @@ use crate::operator::{hint, log};
 use crate::options::{ManagerStyle, Options};
 use crate::timeouts::{Deadline, milliseconds, reply_limit, shown};
 use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
+use shoal_planner::layout::is_login_error;
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::number::leading_integer;
 use shoal_protocol::value::Value;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time for a reply of a node that the cluster suspects of a failure.
@@ -43,6 +45,8 @@ pub(crate) struct Cluster {
     pub unreachable: Vec<Node>,
     /// The connections to those of these nodes that answer, although the cluster says that they have failed.
     pub failed_members: Vec<Member>,
+    /// The errors of those of these nodes that refuse the user or the password, by ID.
+    pub login_errors: BTreeMap<String, String>,
 }
 
 /// The reason why a call to a member failed.
@@ -293,21 +297,21 @@ impl Member {
     }
 
     /// Connects to a node that this one knows, and loads it. Prints the reason of a failure.
-    fn reach(&mut self, node: &Node, options: &Options) -> Option<Self> {
+    fn reach(&mut self, node: &Node, options: &Options) -> Step<Self> {
         let mut options = options.clone();
         if self.sees_hang_of(node, &options) {
             hint(&format!("Node {} seems to hang, so it gets little more time.", node.address()));
             let limit_ms = &mut options.reply_timeout_ms;
             *limit_ms = (*limit_ms).min(SUSPECT_REPLY_LIMIT.as_millis() as i64);
         }
-        let mut member = Self::connect(node.clone(), &options).inspect_err(Error::report).ok()?;
-        if member.load().inspect_err(Error::report).is_err() {
+        let mut member = Self::connect(node.clone(), &options).map_err(Error::reported)?;
+        if let Err(error) = member.load().map_err(Error::reported) {
             log!(Error, "[ERR] Unable to load info for node {}\n", node.address());
-            return None;
+            return Err(error);
         }
         member.limits = self.limits;
         member.limit_waiting(self.limits.0);
-        Some(member)
+        Ok(member)
     }
 
     /// Whether a node accepts a connection, but gives no reply. The wait ends early when this node suspects it of a failure.
@@ -386,28 +390,36 @@ impl Cluster {
         })?;
         first.require_cluster_mode()?;
         let others = first.load()?;
-        let mut members = vec![first];
-        let (mut unreachable, mut unreachable_primaries) = (Vec::new(), 0);
-        let mut failed_members = Vec::new();
-        for other in others {
-            if other.host.is_empty() || other.port == 0 {
-                unreachable.push(other);
-                continue;
-            }
-            match members[0].reach(&other, options) {
-                Some(member) if !other.has_flag("noaddr") && !other.has_flag("fail") => members.push(member),
-                reached => {
-                    unreachable_primaries +=
-                        usize::from(reached.is_none() && other.has_flag("master") && !other.slots.is_empty());
-                    failed_members.extend(reached.filter(|member| member.node.id == other.id));
-                    unreachable.push(other);
-                }
-            }
-        }
-        let mut cluster =
-            Self { members, style: options.style, unreachable_primaries, unreachable, failed_members };
+        let mut cluster = Self {
+            members: vec![first],
+            style: options.style,
+            unreachable_primaries: 0,
+            unreachable: Vec::new(),
+            failed_members: Vec::new(),
+            login_errors: BTreeMap::new(),
+        };
+        others.into_iter().for_each(|other| cluster.add(other, options));
         cluster.count_replicas();
         Ok(cluster)
+    }
+
+    /// Adds a node that the first member knows.
+    fn add(&mut self, node: Node, options: &Options) {
+        if node.host.is_empty() || node.port == 0 {
+            return self.unreachable.push(node);
+        }
+        match self.members[0].reach(&node, options) {
+            Ok(member) if !node.has_flag("noaddr") && !node.has_flag("fail") => {
+                return self.members.push(member);
+            }
+            Ok(member) => self.failed_members.extend((member.node.id == node.id).then_some(member)),
+            Err(error) => {
+                self.unreachable_primaries += usize::from(node.has_flag("master") && !node.slots.is_empty());
+                let reply = error.text.lines().find(|line| is_login_error(line) && !node.has_flag("fail"));
+                self.login_errors.extend(reply.map(|reply| (node.id.clone(), reply.to_owned())));
+            }
+        }
+        self.unreachable.push(node);
     }
 
     /// The node with this id, if it cannot be reached.

@@ -74,8 +74,11 @@ impl<'a> Health<'a> {
         }
     }
 
-    fn absence(&self, Node { id, address, .. }: &Node) -> String {
+    fn absence(&self, absent @ Node { id, address, .. }: &Node) -> String {
         match self.unreachable.iter().find(|node| node.id == *id) {
+            _ if absent.refuses_login() => {
+                format!("Node {address} refuses the login. Give all nodes the same user and password.")
+            }
             Some(node) if node.port == 0 || node.has_flag("noaddr") => {
                 format!(
                     "Node {id} has lost its address. Remove it with `--cluster del-node`, and add its successor."

@@ -12,7 +12,8 @@ pub(crate) fn collect(cluster: &mut Cluster) -> Layout {
     let has_zones = nodes.iter().any(|node| !node.place.zone.is_empty());
     let zones = if has_zones && !cluster.unreachable.is_empty() { zones(cluster) } else { BTreeMap::new() };
     for absent in cluster.unreachable.iter().filter(|node| !node.has_flag("handshake")) {
-        let mut node = convert(absent, Err("it cannot be reached".to_owned()));
+        let reason = cluster.login_errors.get(&absent.id).map_or("it cannot be reached", String::as_str);
+        let mut node = convert(absent, Err(reason.to_owned()));
         node.place.zone = zones.get(&node.id).cloned().unwrap_or_default();
         nodes.push(node);
     }

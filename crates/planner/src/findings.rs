@@ -141,7 +141,7 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
     });
     let mut found = Vec::new();
     for node in layout.nodes.iter().chain(&layout.sentinels) {
-        if node.is_lost() && is_at_goal {
+        if node.is_lost() && is_at_goal && !node.refuses_login() {
             found.push(Problem::Replaced(node).at(Level::Note));
         } else if node.is_lost() {
             found.push(Problem::Absent(node).at(Level::critical_if(layout.serves(node))));
@@ -227,7 +227,8 @@ fn cluster<'a>(layout: &'a Layout) -> Vec<Finding<'a>> {
     let usual = usual_digest(layout);
     add(Level::Warning, Problem::OtherSettings, &|node| digest(node).is_some_and(|own| Some(own) != usual));
     add(if layout.has_replicas() { Level::Warning } else { Level::Note }, Problem::NoReplica, &|node| {
-        node.has_slots() && !node.is_unreachable() && layout.replicas(node).all(Node::is_unreachable)
+        let is_down = |replica: &Node| replica.is_unreachable() && !replica.refuses_login();
+        node.has_slots() && !node.is_unreachable() && layout.replicas(node).all(is_down)
     });
     let has_spares = layout.goal().is_some();
     add(Level::Note, Problem::Empty, &|node| !has_spares && node.is_empty() && node.facts().is_some());

@@ -160,6 +160,11 @@ impl Node {
         self.silence().is_some()
     }
 
+    /// Whether the node runs, but does not accept the user or the password of the observer.
+    pub fn refuses_login(&self) -> bool {
+        self.observed.standing == Standing::Trusted && self.silence().is_some_and(is_login_error)
+    }
+
     pub fn durability(&self) -> Option<&Durability> {
         self.facts()?.durability.as_ref()
     }
@@ -188,4 +193,9 @@ impl Node {
     pub fn is_lost(&self) -> bool {
         self.lost_for_ms.is_some()
     }
+}
+
+/// Whether a text contains the error of a server about a user or a password.
+pub fn is_login_error(text: &str) -> bool {
+    ["NOAUTH", "WRONGPASS", "NOPERM", "ERR AUTH"].iter().any(|code| text.contains(code))
 }

@@ -110,6 +110,12 @@ fn absence(layout: &Layout, node: &Node) -> (String, String) {
             format!("The {role} {id} has lost its address to a new node."),
             "Remove it with `shoal cli --cluster del-node`, and add the new node with `add-node`.",
         ),
+        Some(cause) if node.refuses_login() => {
+            return (
+                format!("The {role} {address} refuses the login. {}.", cause.trim_end_matches('.')),
+                remedy(cause).to_owned(),
+            );
+        }
         Some(cause) => (format!("The {role} {address} does not answer. {cause}."), remedy(cause)),
         None => (
             format!("Other nodes cannot reach the {role} {address}."),

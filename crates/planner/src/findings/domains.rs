@@ -53,7 +53,7 @@ impl Kind {
 
 impl Domain<'_> {
     pub fn is_lost(&self) -> bool {
-        self.nodes.iter().all(|node| node.is_lost())
+        self.nodes.iter().all(|node| node.is_lost() && !node.refuses_login())
     }
 
     /// Says that the domain is lost.
@@ -137,8 +137,11 @@ pub fn domains(layout: &Layout) -> Vec<Domain<'_>> {
 }
 
 /// Each zone and machine that still works, with the harm that its loss would do now. Empty before any node
-/// has slots.
+/// has slots, and while a node refuses the login.
 pub fn losses(layout: &Layout) -> Vec<(Domain<'_>, Option<Harm<'_>>)> {
+    if layout.nodes.iter().any(Node::refuses_login) {
+        return Vec::new();
+    }
     let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
     let working = domains(layout).into_iter().filter(|domain| !domain.is_lost() && !shards.is_empty());
     let with_harm = |domain| {

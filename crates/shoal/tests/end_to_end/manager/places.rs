@@ -76,3 +76,18 @@ fn status_names_a_spare() {
         "{shown}"
     );
 }
+
+#[test]
+fn a_wrong_password_is_not_a_lost_zone() {
+    let cluster = created();
+    let address = cluster.nodes[0].address();
+    for node in &cluster.nodes[4..] {
+        assert_eq!(node.call(&["CONFIG", "SET", "requirepass", "another"]), "OK");
+    }
+    let (shown, code) = status_with(&address, "Not all is well.");
+    assert_eq!(code, 1, "{shown}");
+    for text in [shown, Driver::OURS.run(&["--cluster", "check", &address], "").0] {
+        assert_eq!(text.matches("refuses the login").count(), 2, "{text}");
+        assert!(["lost", "can lose", "take over"].iter().all(|words| !text.contains(words)), "{text}");
+    }
+}
