@@ -6,6 +6,7 @@ use super::Failure;
 use super::plan::Plan;
 use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
+use super::repair::{POLL_INTERVAL, wait};
 use shoal_client::{Client, ClientError};
 use shoal_protocol::info::info_field;
 
@@ -13,9 +14,6 @@ use shoal_protocol::info::info_field;
 const MEET_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between introductions. On a busy machine, a handshake can expire.
 const MEET_INTERVAL: Duration = Duration::from_secs(8);
-/// The time limit for retries of a command that fails for a temporary reason.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Assigns slots to the primaries, connects all nodes, and attaches the replicas.
 pub(super) fn form(plan: &Plan, progress: &mut Progress, interrupt: &mut Interrupt) -> Result<(), Failure> {
@@ -92,19 +90,14 @@ fn connect(port: u16) -> Result<Client, Failure> {
 /// Sends a command that changes the cluster. A node can refuse it while its bus starts, or while it does not know another
 /// node yet. So the function retries for a limited time.
 fn call(port: u16, arguments: &[&str], interrupt: &mut Interrupt) -> Result<(), Failure> {
-    let start = Instant::now();
-    loop {
-        let error = match connect(port)?.run(arguments) {
-            Ok(_) => return Ok(()),
-            Err(error) => error,
-        };
-        let may_pass = matches!(&error, ClientError::Refused(text)
-            if text.starts_with("CLUSTERDOWN") || text.starts_with("ERR Unknown node"));
-        if !may_pass || start.elapsed() > RETRY_TIMEOUT {
-            return Err(format!("node 127.0.0.1:{port} refuses `{}`: {error}", arguments.join(" ")));
-        }
-        interrupt.pause(POLL_INTERVAL)?;
-    }
+    let mut client = connect(port)?;
+    let mut answer = Ok(());
+    wait(interrupt, || {
+        answer = client.run(arguments).map(drop);
+        !matches!(&answer, Err(ClientError::Refused(text))
+            if text.starts_with("CLUSTERDOWN") || text.starts_with("ERR Unknown node"))
+    })?;
+    answer.map_err(|error| format!("node 127.0.0.1:{port} refuses `{}`: {error}", arguments.join(" ")))
 }
 
 fn refused(port: u16, error: &ClientError) -> Failure {

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use super::directory::DataDirectory;
 use super::plan::Plan;
+use super::repair::POLL_INTERVAL;
 use super::{Failure, connect};
 use shoal_protocol::value::Value;
 
 /// The time limit for the end of cancelled migrations. A migration that was already granted completes instead.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Gives all primaries equal shares of the slots, and none to those on the ports in `drained`.
 pub(super) fn rebalance(

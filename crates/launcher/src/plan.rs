@@ -1,15 +1,14 @@
 //! The layout of a cluster, which assigns roles and slots to nodes. This module has no side effects.
 
+pub(super) use shoal_cluster::config::BUS_PORT_OFFSET;
 use std::fmt;
 
-pub(super) const SLOT_COUNT: u32 = 16384;
-/// The difference between the bus port and the client port of a node.
-pub(super) const BUS_PORT_OFFSET: u16 = 10000;
+pub(super) const SLOT_COUNT: u32 = shoal_protocol::slot::SLOT_COUNT as u32;
 /// The difference between the port for plain clients and the client port of a node.
 const FORWARDING_PORT_OFFSET: u16 = 1000;
 /// The minimum number of primaries. With fewer primaries, only durable shards can elect a replica after the
 /// loss of one.
-pub(super) const PRIMARIES_MIN: u16 = 3;
+pub(super) const PRIMARIES_MIN: u16 = shoal_planner::plans::create::PRIMARIES_MIN as u16;
 /// The maximum number of nodes. A larger number on one machine is probably a typing error.
 const NODES_MAX: u16 = 1000;
 

@@ -20,7 +20,7 @@ use shoal_protocol::info::info_field;
 
 /// The time limit for each step of a repair.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a running node says about itself and the others.
 #[derive(Clone, Debug, PartialEq, Eq)]

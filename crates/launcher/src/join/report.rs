@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use shoal_protocol::info::info_field;
 
 use super::machine::Machine;
 
@@ -97,8 +98,7 @@ impl Report {
 impl Node {
     /// A field of INFO, or an empty text.
     fn field(&self, name: &str) -> &str {
-        let mut lines = self.info.iter().flat_map(|info| info.lines());
-        lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap_or_default().trim_end()
+        self.info.iter().find_map(|info| info_field(info, name)).unwrap_or_default()
     }
 
     fn role(&self) -> &'static str {
