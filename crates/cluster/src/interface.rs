@@ -177,6 +177,8 @@ pub enum NodeMessage {
     Meet(Contact),
     /// Give the cluster this mark, unless it has one.
     Mark(u64),
+    /// Whether the members of a durable shard include this node. Only nodes with `cluster-join` send it.
+    Membership(bool),
     /// The executor has stopped writes, as [`MachineMessage::PauseWrites`] requested. The replication stream ends here until
     /// writes resume. It does not even contain a PING.
     Paused {

@@ -385,6 +385,7 @@ impl ClusterMachine {
                 self.send(links, self.header(), Body::Coordination(bytes));
             }
             NodeMessage::Meet(contact) => self.begin_meeting(contact),
+            NodeMessage::Membership(is_member) => self.election.record_membership(is_member),
             NodeMessage::Mark(mark) => {
                 self.mark.adopt(state, mark);
                 state.when_safe(Action::BroadcastPong);

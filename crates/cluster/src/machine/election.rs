@@ -60,6 +60,8 @@ pub(super) struct Election {
     cannot_failover: BTreeMap<&'static str, Monotonic>,
     /// Whether this replica does not have the data of its primary. It has received none since it began to follow this primary.
     never_synced: bool,
+    /// Whether the executor has said that this node is not a member of a durable shard.
+    is_outsider: bool,
     /// The time of the last status of the executor.
     status_at: Monotonic,
     /// The primary that this node has replaced, until one of the two becomes a replica.
@@ -138,6 +140,7 @@ impl Election {
             quick_retries: 0,
             cannot_failover: BTreeMap::new(),
             never_synced: saved.is_some_and(|saved| saved.never_synced),
+            is_outsider: false,
             status_at: state.now(),
             replaced: None,
             voter: Voter::new(state, saved),
@@ -247,6 +250,10 @@ impl Election {
         }
         self.status_at = state.now();
         state.request(Check::ManualFailover);
+    }
+
+    pub fn record_membership(&mut self, is_member: bool) {
+        self.is_outsider = !is_member;
     }
 
     /// Records that this node is about to follow `primary`.
@@ -400,6 +407,10 @@ impl Election {
             return Err(
                 "This replica lacks recent data, so the master gets 'cluster-node-timeout' to return.",
             );
+        }
+        // The survivor of a pair cannot elect it, and would lose its own lead.
+        if self.is_outsider && status.members > 1 {
+            return Err("This replica is not a member of its shard yet. See 'durability'.");
         }
         if ranking::working_replicas(state) < status.members.div_ceil(2) {
             return Err("Too few members of the shard are up to elect this replica. See 'durability'.");

@@ -27,6 +27,8 @@ pub(crate) struct Healing {
     export: Option<JobName>,
     lacks_members_since: Option<Monotonic>,
     departure: Option<Departure>,
+    /// The last [`NodeMessage::Membership`].
+    is_member: Option<bool>,
 }
 
 /// A step that drops the data of a durable member. It waits until the other members have all confirmed
@@ -50,7 +52,13 @@ impl Healing {
             return None;
         }
         let coordination = Coordination::new(seeds, file.as_deref());
-        Some(Box::new(Self { coordination, export: None, lacks_members_since: None, departure: None }))
+        Some(Box::new(Self {
+            coordination,
+            export: None,
+            lacks_members_since: None,
+            departure: None,
+            is_member: None,
+        }))
     }
 
     /// Lets `input` use the facts of this node. Returns `None` before the first view.
@@ -116,6 +124,12 @@ impl Healing {
         None
     }
 
+    fn report_membership(&mut self, below: &mut Below<'_>, is_member: bool) {
+        if self.is_member.replace(is_member) != Some(is_member) {
+            below.host.cluster_bus().notify(NodeMessage::Membership(is_member));
+        }
+    }
+
     /// Members that a spare had in an earlier shard must not keep it from its next one.
     fn review_empty_shard(&mut self, below: &Below<'_>, replication: &mut Replication, view: &ClusterView) {
         let now = below.now.monotonic;
@@ -150,6 +164,7 @@ pub(crate) fn heal(
         quorum: replication.quorum.standing(&below.core.config),
     };
     let Some(healing) = &mut cluster.healing else { return };
+    healing.report_membership(below, replication.quorum.is_member());
     healing.review_empty_shard(below, replication, &view);
     let export = healing.export.and_then(|name| cluster.migrations.find(below.dataset.keys(), (name, false)));
     if let Some(facts) = export.filter(|facts| facts.state == Outcome::Failed.word()) {

@@ -97,6 +97,17 @@ fn old_data_and_configuration_prevent_an_election() {
     }
 }
 
+#[test]
+fn only_a_member_of_a_durable_shard_starts_an_election() {
+    for (members, is_member, stands) in [(2, true, true), (2, false, false), (0, false, true)] {
+        let mut bench = Bench::new(3);
+        bench.tell(NodeMessage::Membership(is_member));
+        bench.tell(NodeMessage::Status(NodeStatus { members, ..just_cut_off(1) }));
+        bench.fail(0);
+        assert_eq!(elections(&bench.after(1100)) > 0, stands, "{members} {is_member}");
+    }
+}
+
 /// Nodes 3 and 4 are replicas of node 0, and the state machine is node 3. `priorities` and `offsets` are those of nodes 3
 /// and 4.
 fn siblings(priorities: [u32; 2], offsets: [u64; 2], is_shoal: bool) -> Bench {

@@ -201,3 +201,29 @@ fn a_shard_with_an_open_slot_gets_a_new_member() {
     fleet.wait_for_goal();
     fleet.assert_keys();
 }
+
+#[test]
+fn the_spare_of_a_durable_pair_does_not_replace_the_survivor() {
+    let mut fleet = Fleet::start(7, "cluster-shards 3\ncluster-replicas 1\ndurability disk");
+    let primary = fleet.cluster.owner("key:0");
+    let id = fleet.cluster.id(primary);
+    let lines: Vec<_> = (0..7).map(|index| fleet.cluster.line(index, index).unwrap()).collect();
+    let partner = lines.iter().position(|line| line.primary == id).unwrap();
+    let spare = lines.iter().position(|line| line.has("master") && line.slots.is_empty()).unwrap();
+    // The lost partner stays a member during the pause, so the spare cannot become one.
+    assert_eq!(fleet.call(primary, "CLUSTER GOAL PAUSE"), "OK");
+    (0..7).for_each(|index| fleet.wait_for_detail(index, "No step is needed"));
+    fleet.cluster.nodes[partner].kill();
+    assert_eq!(fleet.call(spare, &format!("CLUSTER REPLICATE {id}")), "OK");
+    wait_for("the copy", LATER, || {
+        let field = |name| fleet.cluster.nodes[spare].info("replication", name).unwrap_or_default();
+        field("master_link_status") == "up" && field("durability_members") == "2"
+    });
+    fleet.cluster.nodes[primary].signal("STOP");
+    fleet.cluster.nodes[spare].wait_for_log("not a member of its shard yet");
+    fleet.cluster.nodes[primary].signal("CONT");
+    assert_eq!(fleet.call(spare, "CLUSTER GOAL RESUME"), "OK");
+    fleet.wait_for_goal();
+    fleet.assert_keys();
+    fleet.write_keys();
+}
