@@ -75,7 +75,11 @@ impl Deputy {
     }
 
     fn begins(&mut self, state: &State, status: &NodeStatus, wish: Wish) -> bool {
+        // A founder may have taken all slots a moment ago. A deputy without slots would leave it without members.
+        let is_founded =
+            state.nodes().voters().next().is_some() || status.safe_slots.is_some_and(|safe| !safe.is_empty);
         let is_ready = wish == Wish::OfMajority
+            && is_founded
             && status.follows_member
             && state.config().stands_by_itself()
             && !state.is_silent()

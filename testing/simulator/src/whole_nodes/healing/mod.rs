@@ -275,6 +275,11 @@ mod tests {
     }
 
     #[test]
+    fn a_founder_that_is_cut_off_keeps_its_members() {
+        Simulation::Healing.passes(56..57, Options { promise: Promise::Linearizable, ..Options::default() });
+    }
+
+    #[test]
     fn a_seed_always_gives_the_same_events() {
         assert!(Simulation::Healing.repeats(1).contains("founds the cluster"));
     }
