@@ -72,6 +72,15 @@ enum Phase {
     Ended(Option<Failure>),
 }
 
+/// The way in which an attempt takes its first locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Locking {
+    Alone,
+    Shared,
+    /// All nodes are asked at once. Without an order, none of them may wait.
+    SharedAtOnce,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     New,
@@ -111,6 +120,7 @@ pub struct Attempt {
     id: SpanId,
     phase: Phase,
     branches: Vec<Branch>,
+    locking: Locking,
     /// No calls follow the unsent ones, so these can be queued.
     has_all_calls: bool,
     /// [`Attempt::commit`] was called.
@@ -132,6 +142,7 @@ impl Attempt {
             id,
             phase: if failure.is_some() { Phase::Ended(failure) } else { Phase::Locking },
             branches: branches.collect(),
+            locking: Locking::Alone,
             has_all_calls: false,
             is_committing: false,
             is_incomplete: false,
@@ -181,6 +192,16 @@ impl Attempt {
                 self.branches[index].stage = Stage::Locked;
                 self.send(index, Verb::Try(slots), Awaited::Lock);
             }
+        }
+    }
+
+    /// Lets other readers have the slots too, if the attempt has all its calls and none can write. With `at_once`, it saves
+    /// round trips, but can end with [`Failure::Conflict`]. It must precede [`Attempt::proceed`].
+    pub fn share(&mut self, at_once: bool) {
+        let mut calls = self.branches.iter().flat_map(|branch| &branch.unsent);
+        if self.has_all_calls && calls.all(|(_, call)| !call.may_write) {
+            self.locking =
+                if at_once && self.branches.len() > 1 { Locking::SharedAtOnce } else { Locking::Shared };
         }
     }
 
@@ -297,13 +318,25 @@ impl Attempt {
             self.phase = Phase::Running;
             return;
         };
-        self.branches[index].stage = Stage::Locked;
-        self.send(index, Verb::Lock(self.branches[index].slots.clone()), Awaited::Lock);
-        self.send_calls(index);
+        if self.locking == Locking::SharedAtOnce {
+            return (0..self.branches.len()).for_each(|index| self.lock(index));
+        }
+        self.lock(index);
         // The last lock completes the set, so its branch need not wait for another round.
         if self.is_committing && index + 1 == self.branches.len() && self.home() != Some(index) {
             self.prepare_branch(index);
         }
+    }
+
+    fn lock(&mut self, index: usize) {
+        let slots = self.branches[index].slots.clone();
+        let verb = match self.locking {
+            Locking::Alone => Verb::Lock(slots),
+            locking => Verb::Share { slots, waits: locking == Locking::Shared },
+        };
+        self.branches[index].stage = Stage::Locked;
+        self.send(index, verb, Awaited::Lock);
+        self.send_calls(index);
     }
 
     fn send_calls(&mut self, index: usize) {

@@ -1,6 +1,7 @@
 //! The words of the command `SPAN`, and its replies.
 
 use crate::slots::Slots;
+use crate::waiters::Need;
 use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Reply, Request};
@@ -38,6 +39,11 @@ pub enum Verb {
     Lock(Slots),
     /// Begins or extends a branch. It ends the branch if one of the slots is locked.
     Try(Slots),
+    /// Begins a branch that only reads, and shares its slots with other readers. Unless it `waits`, it fails at once.
+    Share {
+        slots: Slots,
+        waits: bool,
+    },
     /// Runs commands on private copies.
     Run(Vec<Step>),
     /// Stores commands for the commit.
@@ -98,6 +104,7 @@ impl Message {
         words.push(b"SPAN").push(self.verb.name().as_bytes()).text(self.id);
         match &self.verb {
             Verb::Lock(slots) | Verb::Try(slots) => words.text(slots),
+            Verb::Share { slots, waits } => words.text(slots).text(waits),
             Verb::Run(steps) | Verb::Queue(steps) => words.steps(steps),
             Verb::Prepare { steps, home } => words.text(steps).text(home),
             Verb::Decide { steps, others } => words.text(steps).text(others),
@@ -118,6 +125,7 @@ impl Message {
         let verb = match name {
             b"LOCK" => Verb::Lock(words.slots()?),
             b"TRY" => Verb::Try(words.slots()?),
+            b"SHARE" => Verb::Share { slots: words.slots()?, waits: words.value()? },
             b"RUN" => Verb::Run(words.steps()?),
             b"QUEUE" => Verb::Queue(words.steps()?),
             b"PREPARE" => Verb::Prepare { steps: words.value()?, home: words.slot()? },
@@ -139,9 +147,14 @@ impl Message {
         words.next().is_none().then_some(Self { id, verb })
     }
 
-    /// The slots for which a request waits, if it is `SPAN LOCK`.
-    pub fn awaited_slots(request: &Request<'_>) -> Option<Slots> {
-        (request.argument(1) == b"LOCK").then(|| Slots::parse(request.argument(3)))?
+    /// The slots for which a request waits, if it is such a message.
+    pub fn awaited_slots(request: &Request<'_>) -> Option<(Need, Slots)> {
+        let need = match request.argument(1) {
+            b"LOCK" => Need::Lock,
+            b"SHARE" if request.argument(4) == b"true" => Need::Share,
+            _ => return None,
+        };
+        Some((need, Slots::parse(request.argument(3))?))
     }
 }
 
@@ -150,6 +163,7 @@ impl Verb {
         match self {
             Self::Lock(_) => "LOCK",
             Self::Try(_) => "TRY",
+            Self::Share { .. } => "SHARE",
             Self::Run(_) => "RUN",
             Self::Queue(_) => "QUEUE",
             Self::Prepare { .. } => "PREPARE",

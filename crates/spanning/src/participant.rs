@@ -54,6 +54,8 @@ pub struct Commit<W> {
 pub struct Branch<W> {
     id: SpanId,
     slots: Slots,
+    /// It only reads, so other readers can have its slots too.
+    is_shared: bool,
     /// The number of locks and commands. It shows a missed message, and a branch that TRY has begun again.
     steps: usize,
     changes: Changes,
@@ -122,6 +124,9 @@ impl<W> Branch<W> {
     }
 
     fn add(&mut self, steps: Vec<Step>) -> Result<(), Refusal> {
+        if self.is_shared && !steps.is_empty() {
+            return Err(Refusal::Lost);
+        }
         self.changes_bytes += steps.iter().map(Step::size_bytes).sum::<usize>();
         self.changes.steps.extend(steps);
         if self.changes_bytes > CHANGES_MAX_BYTES { Err(Refusal::TooLarge) } else { Ok(()) }
@@ -142,28 +147,26 @@ impl<W> Participant<W> {
         slots: &Slots,
         begin: impl FnOnce() -> W,
     ) -> Result<(), Refusal> {
-        let old = self.branches.remove(&connection);
-        self.has_room |= old.is_some();
-        if self.is_held(Need::Lock, slots) {
+        self.take_slots(now, connection, id, Need::Lock, slots, begin)
+    }
+
+    /// Handles SHARE. If it has not waited, it lets all waiting writers go first.
+    ///
+    /// # Errors
+    /// As for [`Participant::lock`].
+    pub fn share(
+        &mut self,
+        now: Monotonic,
+        connection: Connection,
+        id: SpanId,
+        slots: &Slots,
+        has_waited: bool,
+        begin: impl FnOnce() -> W,
+    ) -> Result<(), Refusal> {
+        if !has_waited && self.waiters.is_behind(self.waiters.len(), Need::Share, slots) {
             return Err(Refusal::Locked);
         }
-        if self.branches.len() + self.ledger.len() >= SPANS_MAX || self.ledger.find(id).is_some() {
-            return Err(Refusal::Full);
-        }
-        let mut branch = old.filter(|old| old.id == id).unwrap_or_else(|| Branch {
-            id,
-            slots: Slots::default(),
-            steps: 0,
-            changes: Changes::default(),
-            changes_bytes: 0,
-            work: Some(begin()),
-            kept: None,
-            heard_at: now,
-        });
-        branch.slots.add(slots);
-        branch.steps += 1;
-        self.branches.insert(connection, branch);
-        Ok(())
+        self.take_slots(now, connection, id, Need::Share, slots, begin)
     }
 
     /// The branch for RUN and QUEUE.
@@ -262,6 +265,42 @@ impl<W> Participant<W> {
         self.branches.get_mut(&connection).into_iter().for_each(|branch| branch.heard_at = now);
     }
 
+    fn take_slots(
+        &mut self,
+        now: Monotonic,
+        connection: Connection,
+        id: SpanId,
+        need: Need,
+        slots: &Slots,
+        begin: impl FnOnce() -> W,
+    ) -> Result<(), Refusal> {
+        let old = self.branches.remove(&connection);
+        self.has_room |= old.is_some();
+        if self.is_held(need, slots) {
+            return Err(Refusal::Locked);
+        }
+        if self.branches.len() + self.ledger.len() >= SPANS_MAX || self.ledger.find(id).is_some() {
+            return Err(Refusal::Full);
+        }
+        let is_shared = need == Need::Share;
+        let mut branch =
+            old.filter(|old| old.id == id && old.is_shared == is_shared).unwrap_or_else(|| Branch {
+                id,
+                slots: Slots::default(),
+                is_shared,
+                steps: 0,
+                changes: Changes::default(),
+                changes_bytes: 0,
+                work: Some(begin()),
+                kept: None,
+                heard_at: now,
+            });
+        branch.slots.add(slots);
+        branch.steps += 1;
+        self.branches.insert(connection, branch);
+        Ok(())
+    }
+
     fn complete_branch(
         &mut self,
         connection: Connection,
@@ -289,7 +328,7 @@ impl<W> Participant<W> {
     }
 
     pub fn is_locked(&self, slot: u16) -> bool {
-        self.locks().any(|slots| slots.contains(slot))
+        self.locks(true).any(|slots| slots.contains(slot))
     }
 
     /// The slots that must not move now.
@@ -301,14 +340,14 @@ impl<W> Participant<W> {
 
     pub fn locked(&self) -> Slots {
         let mut all = Slots::default();
-        self.locks().for_each(|slots| all.add(slots));
+        self.locks(true).for_each(|slots| all.add(slots));
         all
     }
 
     /// Returns true if a request must wait. [`Participant::wake`] then names its connection later.
     pub fn must_wait(&mut self, connection: Connection, need: Need, slots: Slots) -> bool {
         // The connection has given up its earlier span.
-        if need == Need::Lock && self.branches.remove(&connection).is_some() {
+        if need.is_lock() && self.branches.remove(&connection).is_some() {
             self.has_room = true;
         }
         let is_held = self.is_held(need, &slots);
@@ -339,15 +378,17 @@ impl<W> Participant<W> {
         std::mem::take(&mut self.waiters).wake_all()
     }
 
-    fn locks(&self) -> impl Iterator<Item = &Slots> {
+    /// The slots of all spans, or only of those that can write.
+    fn locks(&self, with_readers: bool) -> impl Iterator<Item = &Slots> {
         let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
-        self.branches.values().map(|branch| &branch.slots).chain(prepared)
+        let branches = self.branches.values().filter(move |branch| with_readers || !branch.is_shared);
+        branches.map(|branch| &branch.slots).chain(prepared)
     }
 
     fn is_held(&self, need: Need, wanted: &Slots) -> bool {
         match need {
-            Need::Use | Need::Lock => self.locks().any(|slots| slots.intersects(wanted)),
             Need::Move => self.pinned().intersects(wanted),
+            _ => self.locks(!need.only_reads()).any(|slots| slots.intersects(wanted)),
         }
     }
 }

@@ -106,6 +106,37 @@ fn a_slot_on_the_way_is_only_tried() {
 }
 
 #[test]
+fn reads_of_three_shards_need_two_rounds() {
+    let mut attempt = Attempt::new(ID, &owner, &[5, 105, 205].into_iter().collect());
+    attempt.call(&owner, [5, 105, 205].map(|slot| call(slot, false)).into(), true);
+    attempt.share(true);
+    attempt.commit();
+    assert_eq!(sent(&mut attempt), "2SHARE 2RUN 1SHARE 1RUN 0SHARE 0RUN");
+    (0..3).for_each(|node| answer(&mut attempt, node, &[Answer::Done, replies(":1")]));
+    assert_eq!(sent(&mut attempt), "2PREPARE 1PREPARE 0PREPARE");
+    (0..3).for_each(|node| answer(&mut attempt, node, &[Answer::Released]));
+    assert_eq!(attempt.proceed(), Progress::Committed);
+}
+
+#[test]
+fn readers_share_a_slot_until_a_writer_waits() {
+    let mut participant = Participant::default();
+    let slot = Slots::one(5);
+    assert_eq!(participant.share(Monotonic(0), 1, ID, &slot, false, || ()), Ok(()));
+    assert_eq!(participant.share(Monotonic(0), 2, OTHER, &slot, false, || ()), Ok(()));
+    assert!(participant.must_wait(3, Need::Use, slot.clone()));
+    assert!(!participant.must_wait(4, Need::Read, slot.clone()));
+    assert!(participant.must_wait(4, Need::Share, slot.clone()));
+    assert_eq!(participant.share(Monotonic(0), 5, OTHER, &slot, false, || ()), Err(Refusal::Locked));
+    assert_eq!(
+        participant.branch(1, ID).unwrap().add_run(vec![Step::new(0, ["DEL", "a"])]),
+        Err(Refusal::Lost)
+    );
+    [1, 2].into_iter().for_each(|connection| participant.end_connection(connection));
+    assert_eq!(participant.wake(), [3]);
+}
+
+#[test]
 fn a_branch_that_has_missed_a_message_does_not_prepare() {
     let mut participant = Participant::default();
     participant.lock(Monotonic(0), 1, ID, &Slots::one(5), || ()).unwrap();
@@ -157,6 +188,7 @@ fn messages_survive_their_encoding() {
         Verb::Prepare { steps: 3, home: 16383 },
         Verb::Decide { steps: 1, others: Slots::default() },
         Verb::Observe { database: 1, takes: true, keys: vec![b"a".to_vec()] },
+        Verb::Share { slots: Slots::one(1), waits: false },
         Verb::Await,
     ] {
         let message = Message { id: ID, verb };

@@ -8,9 +8,23 @@ use crate::slots::Slots;
 pub enum Need {
     /// An ordinary command. It keeps nothing, so it may pass waiting requests.
     Use,
+    /// Such a command that only reads.
+    Read,
     Lock,
+    /// A lock that other readers can have too.
+    Share,
     /// The request begins to move the slot, so decisions count too.
     Move,
+}
+
+impl Need {
+    pub(crate) fn only_reads(self) -> bool {
+        matches!(self, Self::Read | Self::Share)
+    }
+
+    pub(crate) fn is_lock(self) -> bool {
+        matches!(self, Self::Lock | Self::Share)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -63,7 +77,7 @@ impl Waiters {
         for place in 0..self.0.len() {
             let Waiter { connection, need, slots, state } = &self.0[place];
             if *state == State::Waiting && !self.is_behind(place, *need, slots) && !is_held(*need, slots) {
-                woken.push((*need == Need::Lock, *connection));
+                woken.push((need.is_lock(), *connection));
                 self.0[place].state = State::Woken;
             }
         }
@@ -83,7 +97,11 @@ impl Waiters {
         woken.for_each(|waiter| waiter.state = State::Late);
     }
 
-    fn is_behind(&self, place: usize, need: Need, slots: &Slots) -> bool {
-        need == Need::Lock && self.0[..place].iter().any(|earlier| earlier.slots.intersects(slots))
+    /// Whether a lock must let one of the requests before this place go first.
+    pub fn is_behind(&self, place: usize, need: Need, slots: &Slots) -> bool {
+        let conflicts = |earlier: &Waiter| {
+            !(need.only_reads() && earlier.need.only_reads()) && earlier.slots.intersects(slots)
+        };
+        need.is_lock() && self.0[..place].iter().any(conflicts)
     }
 }

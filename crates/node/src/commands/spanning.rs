@@ -4,6 +4,7 @@ use super::transaction::has_expired_watch;
 use crate::base::{Base, Hold, may_write};
 use crate::context::{Caller, NodeContext, Source};
 use crate::dataset::{Conditions, Workspace};
+use crate::node::Node;
 use crate::spanning::{error_reply, find_command};
 use shoal_cluster::view::ViewRole;
 use shoal_protocol::command::Flags;
@@ -35,7 +36,7 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     let Message { id, verb } = Message::parse(&arguments.request()).ok_or(errors::SYNTAX)?;
     let sentries = &mut context.node.base.observers.sentries;
     let ends_sentry = sentries.is_awaited(context.handle)
-        || matches!(verb, Verb::Observe { .. } | Verb::Lock(_) | Verb::Try(_));
+        || matches!(verb, Verb::Observe { .. } | Verb::Lock(_) | Verb::Try(_) | Verb::Share { .. });
     if ends_sentry && sentries.remove(context.handle) {
         context.session.reply().ok();
     }
@@ -72,16 +73,26 @@ pub(super) fn echo(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
 
 fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
     let connection = context.handle.0;
+    let now = context.now;
     let base = &mut context.node.base;
     match verb {
         Verb::Lock(slots) | Verb::Try(slots) => {
-            if slots.iter().any(|slot| context.node.cluster.migrations.drains(slot)) {
-                return Err(NOT_SERVED);
-            }
-            check_slots(base, context.now, &slots)?;
-            base.dataset
+            check_new_slots(context.node, now, &slots)?;
+            context
+                .node
+                .base
+                .dataset
                 .spans
-                .lock(context.now.monotonic, connection, id, &slots, || Workspace::new(context.now))?;
+                .lock(now.monotonic, connection, id, &slots, || Workspace::new(now))?;
+        }
+        Verb::Share { slots, waits } => {
+            check_new_slots(context.node, now, &slots)?;
+            context
+                .node
+                .base
+                .dataset
+                .spans
+                .share(now.monotonic, connection, id, &slots, waits, || Workspace::new(now))?;
         }
         Verb::Run(steps) => {
             let replies = steps.into_iter().map(|step| run(context, id, step));
@@ -109,10 +120,10 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
         }
         Verb::Commit(slot) => return commit(context, id, slot),
         Verb::Abort => {
-            base.dataset.spans.abort(id).into_iter().for_each(|end| write_record(base, &end.encode()))
+            base.dataset.spans.abort(id).into_iter().for_each(|end| write_record(base, &end.encode()));
         }
         Verb::Forget => {
-            base.dataset.spans.forget(id).into_iter().for_each(|end| write_record(base, &end.encode()))
+            base.dataset.spans.forget(id).into_iter().for_each(|end| write_record(base, &end.encode()));
         }
         Verb::Ask(slot) => {
             check_owner(base, context.now, slot)?;
@@ -298,6 +309,13 @@ fn check_owner(base: &Base, now: Now, slot: u16) -> Outcome {
     let is_owner =
         base.view().is_some_and(|view| view.is_ok && !view.is_stale(now.monotonic) && view.owns(slot));
     if is_owner && base.pauses.hold_of(slot) != Some(Hold::All) { Ok(()) } else { Err(NOT_SERVED) }
+}
+
+fn check_new_slots(node: &Node, now: Now, slots: &Slots) -> Outcome {
+    if slots.iter().any(|slot| node.cluster.migrations.drains(slot)) {
+        return Err(NOT_SERVED);
+    }
+    check_slots(&node.base, now, slots)
 }
 
 /// Checks that this node has all keys of these slots, and that they are not about to move.

@@ -1,6 +1,6 @@
 //! Lets commands wait for the slots that transactions across shards have locked.
 
-use crate::base::Base;
+use crate::base::{Base, may_write};
 use crate::cluster::RequestKeys;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
@@ -15,9 +15,9 @@ pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys
     let mut slots = Slots::default();
     let need = match command.id {
         CommandId::Span => {
-            let Some(awaited) = Message::awaited_slots(request) else { return false };
+            let Some((need, awaited)) = Message::awaited_slots(request) else { return false };
             slots = awaited;
-            Need::Lock
+            need
         }
         // Queued commands are checked at EXEC.
         _ if session.transaction.is_some() && command.id != CommandId::Exec => return false,
@@ -34,7 +34,11 @@ pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys
         }
         _ => {
             add_slots(&mut slots, session, command, request);
-            Need::Use
+            if may_write(command, command.flags) || command.has(Properties::SCRIPT) {
+                Need::Use
+            } else {
+                Need::Read
+            }
         }
     };
     base.dataset.spans.must_wait(handle.0, need, slots)

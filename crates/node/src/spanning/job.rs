@@ -233,7 +233,9 @@ impl Job {
         if let Some(watch) = tools.watches.of(self.order.client).filter(|_| self.order.is_transaction()) {
             slots.add(&watch.slots);
         }
-        State::Running(Box::new(Run::begin(node, tools, self.owner, &self.order, program, slots)))
+        let mut run = Run::begin(node, tools, self.owner, &self.order, program, slots);
+        run.attempt.share(self.conflicts == 0);
+        State::Running(Box::new(run))
     }
 
     fn run(
@@ -376,7 +378,7 @@ impl Job {
                 let mut words = vec![b"EXEC".to_vec()];
                 for (command, own) in requests {
                     keys::for_each(command, &OwnedRequest::new(own).as_request(), |key| {
-                        words.push(key.to_vec())
+                        words.push(key.to_vec());
                     });
                 }
                 words.dedup();
