@@ -32,9 +32,9 @@ const FIGURES: [(&str, &str, f64); 3] = [
     ("GET on the ordinary port", "× without forwarding", LOCAL_RATIO),
 ];
 
-struct Node {
-    server: Server,
-    forwarding: Port,
+pub struct Node {
+    pub server: Server,
+    pub forwarding: Port,
 }
 
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
@@ -118,7 +118,7 @@ fn cpu_us(server: &Server, port: u16, test: &Test<'_>, other: impl Fn() -> Durat
     Ok(own_us + other().saturating_sub(before).as_secs_f64() * 1e6 / test.requests as f64)
 }
 
-fn start(binary: &str, core: Core) -> Outcome<Node> {
+pub fn start(binary: &str, core: Core) -> Outcome<Node> {
     let forwarding = Port::reserve()?;
     let port = forwarding.number().to_string();
     let options =

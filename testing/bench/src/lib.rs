@@ -42,6 +42,7 @@ mod server;
 mod settings;
 mod sizes;
 mod snapshots;
+mod spans;
 mod speed;
 mod stalls;
 mod sweep;
@@ -171,7 +172,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 33] = [
+const PARTS: [(&str, Measure, Peers); 34] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -195,6 +196,7 @@ const PARTS: [(&str, Measure, Peers); 33] = [
     ("durability", Measure::One(durability::measure), Peers::Servers(&[Kind::Redis8])),
     ("proxy", Measure::One(proxy::measure), Peers::Twemproxy),
     ("forwarding", Measure::One(forwarding::measure), NONE),
+    ("spans", Measure::One(spans::measure), NONE),
     ("threads", Measure::One(threads::measure), NEWEST),
     ("settings", Measure::One(settings::measure), NEWEST),
     ("commands", Measure::One(sweep::measure), NEWEST),
