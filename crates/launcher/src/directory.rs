@@ -317,7 +317,9 @@ impl DataDirectory {
     /// Creates the directories and configurations of all nodes, and the state file of a cluster that is not formed yet.
     pub(super) fn prepare(&self, plan: &Plan) -> Result<(), Failure> {
         self.save(&State::new(plan, false))?;
-        let level = promise::config_line(plan, &[]);
+        let mut level = promise::config_line(plan, &[]);
+        // Programs for one Redis expect its databases. Later nodes copy this line.
+        level.extend(plan.services.is_forwarding.then_some("cluster-databases 16\n"));
         plan.ports().try_for_each(|port| self.prepare_node(plan, port, None, &level))
     }
 

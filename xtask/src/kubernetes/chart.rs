@@ -19,6 +19,7 @@ const RENDERED: &[(&str, &[&str])] = &[
             "replicas: 9",
             "maxmemory 75%",
             "durability disk",
+            "cluster-databases 16",
             "cluster-join a-shoal-nodes.b.svc.cluster.local:6379",
             "publishNotReadyAddresses: true",
             "maxUnavailable: 1",
@@ -39,7 +40,7 @@ const RENDERED: &[(&str, &[&str])] = &[
         "tls.existingSecret=own,tls.requireClientCertificates=true",
         &["port 0", "tls-auth-clients yes", "- --tls", "secret: {secretName: \"own\"}"],
     ),
-    ("forwarding.enabled=false", &["!forwarding"]),
+    ("forwarding.enabled=false", &["!forwarding", "!cluster-databases"]),
     (
         "metrics.podMonitor=true,metrics.prometheusRule=true,metrics.labels.team=x",
         &["kind: PodMonitor", "kind: PrometheusRule", "- alert: ShoalNodeDown", "team: x"],

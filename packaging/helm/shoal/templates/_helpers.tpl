@@ -78,6 +78,11 @@ cluster-shared-settings yes
 {{- if .Values.forwarding.enabled }}
 cluster-forwarding yes
 {{- end }}
+{{- /* An installation keeps its number of databases, also if forwarding is turned on or off later. */ -}}
+{{- $old := lookup "v1" "ConfigMap" .Release.Namespace (include "shoal.name" .) | dig "data" "shoal.conf" "" -}}
+{{- if ternary .Values.forwarding.enabled (contains "cluster-databases 16" $old) (empty $old) }}
+cluster-databases 16
+{{- end }}
 {{- if .Values.tls.existingSecret }}
 port 0
 tls-port 6379

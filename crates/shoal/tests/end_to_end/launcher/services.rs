@@ -97,6 +97,10 @@ fn forwarding_is_passed_printed_and_remembered() {
                 is_on
             );
         }
+        assert!(
+            place.cli(0, "config get cluster-databases").ends_with("\n1"),
+            "the cluster keeps its number"
+        );
         place.succeed("down");
     }
 }
@@ -119,6 +123,7 @@ fn a_plain_client_uses_the_keys_of_all_shards() {
     assert!(place.cli(3, "config get timeout").ends_with("600"));
     assert_eq!(plain(3).text(&["AUTH", "alice", "secret"]), "OK");
     assert_eq!(keys.map(|key| plain(3).text(&["GET", key])), keys);
+    assert_eq!([0, 3].map(|index| plain(index).text(&["SELECT", "15"])), ["OK", "OK"]);
 
     assert_eq!(plain(0).text(&["CLUSTER", "CONFIG", "SET", "requirepass", "x", "primaryauth", "x"]), "OK");
     fails(&place, "--nodes 3 --yes", "REDISCLI_AUTH");
