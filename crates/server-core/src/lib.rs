@@ -37,6 +37,7 @@ pub use latency::{LatencyEvent, LatencyMonitor};
 pub use limits::{LINK_BUFFER_MAX_BYTES, UNCHECKED_OUTPUT_BYTES, is_over_limit};
 pub use names::Names;
 pub use places::{LINK_NAME, Place};
+pub use publish::FEED_NAME;
 pub use requests::{check_subscriber, not_for_subscribers};
 pub use service::{ClientService, LinkFailure, RequestStatus, ShutdownRequest};
 pub use session::{

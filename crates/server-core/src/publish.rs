@@ -2,6 +2,7 @@
 
 use crate::client_core::ClientCore;
 use crate::clients::Handle;
+use crate::places::Place;
 use crate::session::Session;
 use crate::subscriptions::Channel;
 use shoal_protocol::{OutputBuffer, Reply, SharedBytes};
@@ -11,6 +12,34 @@ const SHARED_FROM_BYTES: usize = 1024;
 /// A subscriber with this many waiting blocks gets copies in large blocks, because measuring its memory visits each block.
 const SHARING_BLOCKS_MAX: usize = 128;
 
+/// The name of a link on which a forwarding node receives key events for all its subscribers.
+pub const FEED_NAME: &str = "shoal-node-events";
+
+/// The kinds of output for subscribers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum News {
+    Message,
+    ShardMessage,
+    KeyEvent { is_replica: bool },
+}
+
+impl News {
+    /// Messages reach each node on the bus. Key events reach a forwarding port through the feeds of the
+    /// primaries. So each subscriber has one source for both.
+    fn reaches(self, session: &Session) -> bool {
+        match self {
+            Self::Message | Self::ShardMessage => !is_feed(session),
+            Self::KeyEvent { is_replica } => {
+                !(session.identity.is_forwarding || is_replica && is_feed(session))
+            }
+        }
+    }
+}
+
+fn is_feed(session: &Session) -> bool {
+    session.place == Place::Link && session.name == FEED_NAME.as_bytes()
+}
+
 impl ClientCore {
     /// Delivers a message to the subscribers. `own` is the client whose command is running. Returns the number of receivers.
     pub fn deliver(
@@ -18,13 +47,63 @@ impl ClientCore {
         channel: &[u8],
         message: &[u8],
         is_sharded: bool,
+        own: Option<(Handle, &mut Session)>,
+    ) -> usize {
+        self.spread(if is_sharded { News::ShardMessage } else { News::Message }, channel, message, own)
+    }
+
+    /// Delivers an event of this node's keys to the subscribers.
+    pub fn deliver_key_event(
+        &mut self,
+        channel: &[u8],
+        message: &[u8],
+        is_replica: bool,
+        own: Option<(Handle, &mut Session)>,
+    ) {
+        self.spread(News::KeyEvent { is_replica }, channel, message, own);
+    }
+
+    /// The number of clients with a subscription to exactly this name. Feeds are not clients.
+    pub(crate) fn client_count(&self, kind: Channel, name: &[u8]) -> usize {
+        if !self.config.cluster_enabled {
+            return self.subscribers.listener_count(kind, name);
+        }
+        self.audience(News::Message, self.subscribers.listeners(kind, name), None).len()
+    }
+
+    /// The number of clients that a message would reach.
+    pub fn count_receivers(&self, channel: &[u8], is_sharded: bool) -> usize {
+        if is_sharded {
+            return self.client_count(Channel::Shard, channel);
+        }
+        let count = |(_, clients)| self.audience(News::Message, clients, None).len();
+        let by_pattern: usize = self.subscribers.matching(channel).into_iter().map(count).sum();
+        self.client_count(Channel::Plain, channel) + by_pattern
+    }
+
+    fn audience(&self, news: News, mut clients: Vec<Handle>, own: Option<&Session>) -> Vec<Handle> {
+        if self.config.cluster_enabled {
+            // Only the client of the running command is missing in the table.
+            let session = |client| self.clients.session(client).or(own);
+            clients.retain(|&client| session(client).is_none_or(|session| news.reaches(session)));
+        }
+        clients
+    }
+
+    fn spread(
+        &mut self,
+        news: News,
+        channel: &[u8],
+        message: &[u8],
         mut own: Option<(Handle, &mut Session)>,
     ) -> usize {
         if self.subscribers.is_empty() {
             return 0;
         }
+        let is_sharded = news == News::ShardMessage;
         let kind = if is_sharded { Channel::Shard } else { Channel::Plain };
         let listeners = self.subscribers.listeners(kind, channel);
+        let listeners = self.audience(news, listeners, own.as_ref().map(|(_, session)| &**session));
         let mut count = listeners.len();
         let word: &[u8] = if is_sharded { b"smessage" } else { b"message" };
         self.push_to_all(listeners, &mut own, &[word, channel, message]);
@@ -38,20 +117,11 @@ impl ClientCore {
             .map(|(pattern, clients)| (pattern.to_vec(), clients))
             .collect();
         for (pattern, clients) in matching {
+            let clients = self.audience(news, clients, own.as_ref().map(|(_, session)| &**session));
             count += clients.len();
             self.push_to_all(clients, &mut own, &[b"pmessage", &pattern, channel, message]);
         }
         count
-    }
-
-    /// The number of clients that a message would reach.
-    pub fn count_receivers(&self, channel: &[u8], is_sharded: bool) -> usize {
-        if is_sharded {
-            return self.subscribers.listeners(Channel::Shard, channel).len();
-        }
-        let matching: usize =
-            self.subscribers.matching(channel).iter().map(|(_, clients)| clients.len()).sum();
-        self.subscribers.listeners(Channel::Plain, channel).len() + matching
     }
 
     /// Writes a message to several clients. It is encoded once for each version of the protocol.

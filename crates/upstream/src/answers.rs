@@ -141,6 +141,10 @@ impl Upstream {
                 return Some(Origin::Feed { client, link: index });
             }
             (Purpose::Private, Some(client)) if reply[0] == b'>' => return Some(Origin::Tracking(client)),
+            (Purpose::Aside, _) if link.expected.is_empty() => {
+                self.events.push_back(Event::Aside { link: link.id(index), frame: reply.to_vec() });
+                return None;
+            }
             _ => {}
         }
         if link.expected.front().is_some_and(|first| link.batch.skip(first.skipped, reply)) {
@@ -181,6 +185,7 @@ impl Upstream {
         if expected.to.is_none() && self.settings.dialect.repeats_requests {
             self.links[index].kept.consume(expected.request_bytes as usize);
         }
+        let is_refused = reply[0] == b'-' && expected.task != Task::Ignored;
         if expected.to.is_some() {
             self.pass_on(core, now, index, expected, reply);
         } else if expected.task == Task::Trial {
@@ -200,9 +205,10 @@ impl Upstream {
         } else if let Some(server) = self.links[index].server.filter(|_| expected.task == Task::ReplicaCheck)
         {
             self.take_replica_check(server, reply);
-        } else if let Some(server) =
-            self.links[index].server.filter(|_| reply[0] == b'-' && expected.task != Task::Ignored)
-        {
+        } else if is_refused && self.links[index].purpose == Purpose::Aside {
+            self.fail_open_link(core, now, index, BAD_REPLY);
+            return None;
+        } else if let Some(server) = self.links[index].server.filter(|_| is_refused) {
             let text = String::from_utf8_lossy(&reply[1..]);
             let text = format!("refuses a request of {}: {}", self.settings.dialect.owner, text.trim_end());
             self.notice(server, &text);

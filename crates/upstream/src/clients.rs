@@ -127,6 +127,11 @@ impl Upstream {
         self.client(client).is_some_and(|state| state.tracking.is_some())
     }
 
+    /// Whether a request of a client is on its way to a server, or waits for its next attempt.
+    pub fn has_requests_out(&self, client: Handle) -> bool {
+        self.client(client).is_some_and(|state| state.sent > 0 || !state.held.is_empty())
+    }
+
     /// Whether a client has as many open requests as this part of the limits allows.
     #[inline]
     pub fn has_enough(&self, client: Handle, limit_divisor: usize) -> bool {

@@ -14,9 +14,11 @@
 //! which requests may run, and finds out which servers exist. It must take the [`Event`]s before it handles its next input.
 
 mod answers;
+mod asides;
 mod clients;
 mod dialect;
 mod handover;
+mod key_events;
 mod latency;
 pub mod layout;
 mod links;
@@ -44,6 +46,7 @@ pub use answers::{Input, Origin};
 pub use clients::{OPEN_REQUESTS, Shape};
 pub use dialect::{FailureText, LinkDialect, RelayDialect};
 pub use handover::{CROSS_SHARD, Handover, MISSING_SCRIPT};
+pub use key_events::{has_key_events, is_key_event};
 pub use latency::{LatencyMonitor, Steps};
 pub use links::{Expected, LinkId, Task};
 pub use own_links::{Binding, Fault};

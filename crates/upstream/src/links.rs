@@ -153,6 +153,8 @@ pub(crate) enum Purpose {
     Private,
     /// The questions of the proxy about the present servers.
     Discovery,
+    /// See `asides.rs`.
+    Aside,
 }
 
 /// The state that the clients of a connection share.
@@ -193,6 +195,17 @@ pub(crate) struct Link {
 }
 
 impl Link {
+    /// The latest attempt at the place with this index.
+    pub fn id(&self, index: usize) -> LinkId {
+        LinkId { index: index as u32, attempt: self.attempt }
+    }
+
+    pub fn begin_attempt(&mut self, index: usize) -> LinkId {
+        self.state = State::Opening;
+        self.attempt = self.attempt.wrapping_add(1);
+        self.id(index)
+    }
+
     /// The earliest time limit of a request.
     pub fn deadline(&self) -> Option<Monotonic> {
         let oldest = self.expected.front().and_then(Expected::deadline);
@@ -254,7 +267,7 @@ impl Upstream {
 
     /// Opens the connections to a server that most clients will need. Returns the first one.
     pub(crate) fn connect_shared(&mut self, server: usize) -> usize {
-        let kind = LinkKind { database: self.settings.database, is_resp3: false };
+        let kind = LinkKind { database: self.settings.database, ..LinkKind::default() };
         let known = self.pool.servers[server].links.iter().find(|(other, _)| *other == kind);
         let links = known.map(|(_, links)| links.clone()).unwrap_or_else(|| self.add_links(server, kind));
         links.iter().for_each(|&index| self.connect(index));
@@ -286,7 +299,7 @@ impl Upstream {
     /// Closes the connection to a server that has left the pool, if it has no requests.
     pub(crate) fn end_if_retired(&mut self, core: &mut ClientCore, index: usize) {
         let link = &self.links[index];
-        let is_unused = link.expected.is_empty() && link.owner.is_none();
+        let is_unused = link.expected.is_empty() && link.owner.is_none() && link.purpose != Purpose::Aside;
         if link.server.is_none() && link.state != State::Closed && is_unused {
             self.disconnect(core, index);
             self.reset(core, index);
@@ -372,9 +385,7 @@ impl Upstream {
     pub(crate) fn connect(&mut self, index: usize) {
         let link = &mut self.links[index];
         let Some(server) = link.server.filter(|_| link.state == State::Closed) else { return };
-        link.state = State::Opening;
-        link.attempt = link.attempt.wrapping_add(1);
-        let id = LinkId { index: index as u32, attempt: link.attempt };
+        let id = link.begin_attempt(index);
         let address = self.pool.servers[server].address.clone();
         self.pool.servers[server].report.attempts += 1;
         self.events.push_back(Event::Connect { link: id, address });
@@ -590,7 +601,7 @@ impl Upstream {
         if let State::Open(handle) = link.state {
             core.clients.remove(handle);
         }
-        self.events.push_back(Event::Disconnect(LinkId { index: index as u32, attempt: link.attempt }));
+        self.events.push_back(Event::Disconnect(link.id(index)));
     }
 
     /// Forgets the state of a closed connection. Returns the requests without a reply.
@@ -609,6 +620,9 @@ impl Upstream {
         let kept_server = server.filter(|_| purpose == Purpose::Shared);
         let new = Link { server: kept_server, attempt, kind, ..Link::default() };
         let old = std::mem::replace(&mut self.links[index], new);
+        if purpose == Purpose::Aside {
+            self.events.push_back(Event::AsideEnded(old.id(index)));
+        }
         if let Some(server) = server {
             let open = &mut self.pool.servers[server].open_requests;
             *open = open.saturating_sub(old.expected.len() as u32);

@@ -63,6 +63,12 @@ pub enum Event {
         client: Handle,
         reply: Vec<u8>,
     },
+    /// A reply or a message has arrived on a connection of [`Upstream::open_aside`].
+    Aside {
+        link: LinkId,
+        frame: Vec<u8>,
+    },
+    AsideEnded(LinkId),
     /// A line for the log.
     Notice(String),
 }

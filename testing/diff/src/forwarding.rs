@@ -152,7 +152,7 @@ impl Nodes {
 pub fn must_differ(words: &[Vec<u8>]) -> bool {
     let has = |wanted: &str| words.iter().any(|word| word.eq_ignore_ascii_case(wanted.as_bytes()));
     match words.first().map(|name| name.to_ascii_lowercase()).as_deref() {
-        // A key can change its encoding when it moves, and CONFIG concerns one node.
+        // A key can change its encoding when it moves, and Redis 7.2 has other directives.
         Some(b"object" | b"config") => true,
         Some(b"sort" | b"sort_ro") => has("by") || has("get"),
         // Redis 7.2 takes some indexes of more than 32 bits for valid ones.

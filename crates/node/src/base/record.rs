@@ -190,9 +190,10 @@ impl Base {
     }
 
     fn pass_on_events(&mut self, mut own: Own<'_>) {
+        let is_replica = self.is_replica();
         match &mut self.trial {
             Some(trial) => trial.withheld.push(Withheld::Events(std::mem::take(&mut self.effects.events))),
-            None => publish_events(&mut self.core, &mut own, &self.effects.events),
+            None => publish_events(&mut self.core, &mut own, &self.effects.events, is_replica),
         }
         self.effects.events.clear();
     }

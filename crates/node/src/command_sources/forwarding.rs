@@ -1,7 +1,7 @@
 //! The requests on the forwarding port that the short paths have not served.
 
 use crate::base::Base;
-use crate::cluster::{Knowledge, Place, UNINFORMED, has_one_key};
+use crate::cluster::{Knowledge, Place, Question, UNINFORMED, has_one_key};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
 use crate::node::Node;
@@ -33,6 +33,7 @@ impl Node {
         let known = self.requests.fast_path_command(&core.names, &request);
         let needs_no_checks = self.cluster.knowledge() == Knowledge::Informed
             && session.place().is_granted()
+            && session.subscriptions.is_empty()
             && core.is_admitted(&session)
             && core.is_unrestricted(&session);
         let plain = known.filter(|command| needs_no_checks && has_one_key(command, &request));
@@ -87,6 +88,9 @@ impl Node {
                 return status;
             }
         };
+        if let Some(question) = Question::of(&self.base.core.config, command, &request) {
+            return self.run_and_ask(now, host, handle, request, question);
+        }
         let earlier_output = forwarding.begin_here(&mut self.base, handle);
         let status = self.run_here(now, host, handle, request);
         if let Some(forwarding) = &mut self.cluster.forwarding {
@@ -111,6 +115,27 @@ impl Node {
             forwarding.take_back(&mut self.base.below(now, host), handle, command, request, verdict);
             self.requests.leave_short_paths();
         }
+    }
+
+    /// Runs a request whose reply needs the answers of the other nodes too.
+    fn run_and_ask(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        handle: Handle,
+        request: Request<'_>,
+        question: Question,
+    ) -> RequestStatus {
+        let earlier = self.base.core.output_mut(handle).map(std::mem::take).unwrap_or_default();
+        let status = self.run_here(now, host, handle, request);
+        if let Some(output) = self.base.core.output_mut(handle)
+            && let Some(forwarding) = &mut self.cluster.forwarding
+        {
+            let own = std::mem::replace(output, earlier).to_vec();
+            forwarding.ask_others(&mut self.base.below(now, host), handle, question, &own);
+        }
+        self.requests.leave_short_paths();
+        status
     }
 
     fn run_here(

@@ -1,5 +1,6 @@
 //! CONFIG: reads, changes and saves the configuration.
 
+use super::cluster_wide_config;
 use crate::base::NodeStats;
 use crate::context::NodeContext;
 use crate::node::Parts;
@@ -13,7 +14,10 @@ pub(super) fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
     let patterns: Vec<&[u8]> = arguments.rest().collect();
     context.session.choices.knows_databases |=
         patterns.iter().any(|name| name.eq_ignore_ascii_case(b"cluster-databases"));
-    let found = context.node.base.core.config.matching(&patterns);
+    let mut found = context.node.config().matching(&patterns);
+    if context.session.identity.is_forwarding {
+        cluster_wide_config::show_as_one_server(context.node.config(), &mut found);
+    }
     let mut reply = context.reply();
     reply.map(found.len());
     for (name, value) in &found {
@@ -24,6 +28,14 @@ pub(super) fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
 }
 
 pub(super) fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
+    if context.session.identity.is_forwarding {
+        cluster_wide_config::set(context, arguments)
+    } else {
+        set_here(context, arguments)
+    }
+}
+
+pub(super) fn set_here(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     change(context, &arguments.rest().collect::<Vec<_>>())?;
     context.reply().ok();
     Ok(())

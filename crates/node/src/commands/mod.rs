@@ -5,6 +5,7 @@ mod client;
 mod cluster;
 mod cluster_goal;
 mod cluster_insight;
+mod cluster_wide_config;
 mod config;
 mod connection;
 mod debug;

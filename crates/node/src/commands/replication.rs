@@ -134,6 +134,15 @@ fn describe(context: &NodeContext<'_>, words: usize) -> String {
 }
 
 pub(super) fn role(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+    // A forwarding port takes all writes. A client must not leave it for another node.
+    if context.session.identity.is_forwarding {
+        let mut reply = context.session.reply();
+        reply.array(3);
+        reply.bulk(b"master");
+        reply.integer(context.node.base.changes.stream.offset().cast_signed());
+        reply.array(0);
+        return Ok(());
+    }
     context.node.replication.reply_role(&context.node.base, &mut context.session.reply());
     Ok(())
 }

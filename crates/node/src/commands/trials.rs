@@ -50,7 +50,8 @@ fn end(context: &mut NodeContext<'_>, trial: Trial, mark: Mark) {
         match withheld {
             Withheld::Events(events) => {
                 let mut own = Some((context.handle, &mut *context.session));
-                publish_events(&mut context.node.base.core, &mut own, &events);
+                let is_replica = context.node.base.is_replica();
+                publish_events(&mut context.node.base.core, &mut own, &events, is_replica);
             }
             Withheld::Message { channel, message, is_sharded } => {
                 _ = pubsub::send(context, &channel, &message, is_sharded)

@@ -6,33 +6,47 @@ use shoal_server_core::{Channel, ClientCore};
 use shoal_store::context::{EventClass, KeyEvent};
 
 /// Publishes the events that `notify-keyspace-events` chooses.
-pub(crate) fn publish_events(core: &mut ClientCore, own: &mut Own<'_>, events: &[KeyEvent]) {
+pub(crate) fn publish_events(
+    core: &mut ClientCore,
+    own: &mut Own<'_>,
+    events: &[KeyEvent],
+    is_replica: bool,
+) {
     if [Channel::Plain, Channel::Pattern].into_iter().all(|kind| core.subscribers.name_count(kind) == 0) {
         return;
     }
     let (wanted, mut digits) = (core.config.notify_keyspace_events, itoa::Buffer::new());
+    let mut publish = |channel: &[u8], message: &[u8]| {
+        core.deliver_key_event(channel, message, is_replica, reborrow(own));
+    };
     for event in events.iter().filter(|event| wanted.contains(class_bit(event.class))) {
         let KeyEvent { database, key, name, .. } = event;
         let (database, name) = (digits.format(*database).as_bytes(), name.as_bytes());
         if wanted.contains(KeyspaceEvents::KEYSPACE) {
-            core.deliver(&[b"__keyspace@", database, b"__:", key].concat(), name, false, reborrow(own));
+            publish(&[b"__keyspace@", database, b"__:", key].concat(), name);
         }
         if wanted.contains(KeyspaceEvents::KEYEVENT) {
-            core.deliver(&[b"__keyevent@", database, b"__:", name].concat(), key, false, reborrow(own));
+            publish(&[b"__keyevent@", database, b"__:", name].concat(), key);
         }
         if !event.fields.is_empty() {
-            publish_fields(core, own, database, event);
+            publish_fields(wanted, database, event, &mut publish);
         }
     }
 }
 
 /// Publishes an event on the channels that name its fields.
-fn publish_fields(core: &mut ClientCore, own: &mut Own<'_>, database: &[u8], event: &KeyEvent) {
-    let (wanted, name, key) = (core.config.notify_keyspace_events, event.name.as_bytes(), &event.key[..]);
+fn publish_fields(
+    wanted: KeyspaceEvents,
+    database: &[u8],
+    event: &KeyEvent,
+    mut deliver: impl FnMut(&[u8], &[u8]),
+) {
+    let name = event.name.as_bytes();
+    let key = &event.key[..];
     let with_length = |text: &[u8]| [itoa::Buffer::new().format(text.len()).as_bytes(), b":", text].concat();
     let fields = event.fields.iter().map(|field| with_length(field)).collect::<Vec<_>>().join(&b',');
     let mut publish = |kind: &[u8], subject: &[u8], message: &[u8]| {
-        core.deliver(&[b"__", kind, b"@", database, b"__:", subject].concat(), message, false, reborrow(own));
+        deliver(&[b"__", kind, b"@", database, b"__:", subject].concat(), message);
     };
     if wanted.contains(KeyspaceEvents::SUBKEYSPACE) {
         publish(b"subkeyspace", key, &[name, b"|", &fields].concat());

@@ -444,6 +444,12 @@ impl Replication {
         self.quorum.info(below, text);
     }
 
+    /// The section for a forwarding port. It takes all writes, so no client should leave it.
+    pub fn info_as_one_server(&self, base: &Base, text: &mut String) {
+        text.push_str("role:master\r\nconnected_slaves:0\r\n");
+        info::stream_info(base, &self.primary, "no-failover", text);
+    }
+
     pub fn reply_role(&self, base: &Base, reply: &mut Reply<'_>) {
         match self.followed() {
             Some(upstream) => upstream.reply_role(base, reply),

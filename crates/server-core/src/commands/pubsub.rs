@@ -1,7 +1,7 @@
 //! Pub/Sub: subscribes clients, and lists the subscriptions.
 
 use crate::context::ConnectionContext;
-use crate::{Channel, ReplyMode};
+use crate::{Channel, ClientCore, Place, ReplyMode};
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::{Arguments, Outcome, Reply};
 
@@ -79,7 +79,26 @@ fn end(context: &mut ConnectionContext<'_>, kind: Channel, arguments: Arguments<
 }
 
 pub(super) fn channels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    names(context, Channel::Plain, arguments)
+    // A forwarding node needs these two answers to speak for the whole cluster. Only links get them.
+    let is_question = context.session.place == Place::Link && arguments.remaining() == 2;
+    let request = arguments.request();
+    match request.argument(3) {
+        b"RECEIVERS" if is_question => {
+            let count = context.core.count_receivers(request.argument(2), false);
+            context.reply().integer(count as i64);
+        }
+        b"PATTERNS" if is_question => {
+            let patterns: Vec<&[u8]> = used_names(context.core, Channel::Pattern).collect();
+            context.session.reply().bulks(patterns);
+        }
+        _ => return names(context, Channel::Plain, arguments),
+    }
+    Ok(())
+}
+
+/// The names to which a client has subscribed.
+fn used_names(core: &ClientCore, kind: Channel) -> impl Iterator<Item = &[u8]> {
+    core.subscribers.names(kind).filter(move |name| core.client_count(kind, name) > 0)
 }
 
 pub(super) fn shardchannels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
@@ -95,7 +114,7 @@ fn names(context: &mut ConnectionContext<'_>, kind: Channel, mut arguments: Argu
     let ConnectionContext { core, session, .. } = context;
     let is_wanted =
         |name: &&[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, Case::Sensitive));
-    let found: Vec<&[u8]> = core.subscribers.names(kind).filter(is_wanted).collect();
+    let found: Vec<&[u8]> = used_names(core, kind).filter(is_wanted).collect();
     session.reply().bulks(found);
     Ok(())
 }
@@ -115,13 +134,18 @@ fn counts(context: &mut ConnectionContext<'_>, kind: Channel, arguments: Argumen
     reply.array(arguments.remaining() * 2);
     for name in arguments.rest() {
         reply.bulk(name);
-        reply.integer(core.subscribers.listener_count(kind, name) as i64);
+        reply.integer(core.client_count(kind, name) as i64);
     }
     Ok(())
 }
 
 pub(super) fn numpat(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
-    let count = context.core.subscribers.name_count(Channel::Pattern);
+    let core = &*context.core;
+    let count = if core.config.cluster_enabled {
+        used_names(core, Channel::Pattern).count()
+    } else {
+        core.subscribers.name_count(Channel::Pattern)
+    };
     context.reply().integer(count as i64);
     Ok(())
 }

@@ -7,6 +7,8 @@ mod create;
 mod databases;
 mod failover;
 mod forwarding;
+mod forwarding_pubsub;
+mod forwarding_server;
 mod healing;
 mod newer_commands;
 mod newer_servers;

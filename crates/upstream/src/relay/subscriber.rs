@@ -1,5 +1,6 @@
 //! The subscriptions of one client, and the part of them that each server has.
 
+use crate::key_events::{has_key_events, is_key_event};
 use crate::layout::Address;
 use crate::replies::{Redirection, bulk, elements};
 use shoal_protocol::value::encode_request;
@@ -13,8 +14,6 @@ const NAMES: [[&str; 3]; 2] =
     [["subscribe", "psubscribe", "ssubscribe"], ["unsubscribe", "punsubscribe", "sunsubscribe"]];
 const PATTERN: usize = 1;
 const SHARD: usize = 2;
-/// The beginnings of the channels on which each server reports only its own keys.
-const KEY_EVENTS: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
 /// The time for which a command waits for servers that it can do without.
 const OPTIONAL_MS: u64 = 1000;
 
@@ -42,11 +41,8 @@ impl Topic {
 
     /// Whether events of keys can arrive for it.
     pub fn has_key_events(&self) -> bool {
-        let special = self.name.iter().position(|byte| self.kind == PATTERN && b"*?[\\".contains(byte));
-        let fits = |start: &&[u8]| {
-            self.name.starts_with(start) || special.is_some_and(|at| start.starts_with(&self.name[..at]))
-        };
-        self.kind != SHARD && KEY_EVENTS.iter().any(fits)
+        let (kind, name) = self.parts();
+        has_key_events(kind, name)
     }
 }
 
@@ -240,8 +236,7 @@ impl Subscriber {
             let (topic, channel) =
                 (Topic { kind, name: word(1).to_vec() }, word(if kind == PATTERN { 2 } else { 1 }));
             // All nodes of a cluster have the other messages.
-            let is_unique =
-                is_main || kind == SHARD || KEY_EVENTS.iter().any(|start| channel.starts_with(start));
+            let is_unique = is_main || kind == SHARD || is_key_event(channel);
             let is_ending = self.change.as_ref().is_some_and(|change| change.added.is_empty());
             if is_unique && (is_ending || self.topics.contains(&topic)) {
                 let early = self.change.as_mut().filter(|change| change.added.contains(&topic));

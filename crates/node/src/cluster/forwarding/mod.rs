@@ -8,18 +8,24 @@
 //! This node is one of the servers of its own upstream. So its parts of split requests, its transactions and its waiting commands
 //! move with their slots like all others. The ordinary port never forwards, so no request is forwarded twice.
 
+mod feeds;
 mod peers;
+mod pubsub;
+mod questions;
 mod requests;
 mod spans;
+mod surveys;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use peers::{address_of, login};
+pub(crate) use questions::Question;
 pub(crate) use requests::Place;
 pub(crate) use spans::{Order, OrderKind, SpanInput};
 
 use crate::base::{Base, Below};
 use crate::host::Action;
+use feeds::Feeds;
 use peers::Peers;
 use shoal_config::Config;
 use shoal_protocol::OutputBuffer;
@@ -29,6 +35,7 @@ use shoal_server_core::{ClientCore, ClientKind, Handle, Identity, Session, UNCHE
 use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::{Event, LinkId, Relay, RelayContext, RelayDialect, Routes, Upstream};
 use spans::Spans;
+use surveys::Surveys;
 
 /// The time between two looks at clients that wait for a reply. It is shorter than any `timeout`.
 const AWAKE_MS: u64 = 250;
@@ -47,6 +54,8 @@ pub(crate) struct Forwarding {
     routes: Routes,
     peers: Peers,
     spans: Spans,
+    feeds: Feeds,
+    surveys: Surveys,
     /// An empty buffer for the reply of a request that runs here while earlier ones are open.
     spare_output: OutputBuffer,
     /// Clients may have got output whose size was not checked yet.
@@ -70,6 +79,8 @@ impl Forwarding {
                 routes: requests::routes(),
                 peers: Peers::default(),
                 spans: Spans::default(),
+                feeds: Feeds::default(),
+                surveys: Surveys::default(),
                 spare_output: OutputBuffer::new(),
                 has_new_output: false,
                 awake_at: now.monotonic,
@@ -84,7 +95,8 @@ impl Forwarding {
     }
 
     pub fn wake_at(&self) -> Option<Monotonic> {
-        self.relay.wake_at(&self.upstream)
+        let times = [self.relay.wake_at(&self.upstream), self.feeds.wake_at(), self.surveys.wake_at()];
+        times.into_iter().flatten().min()
     }
 
     pub fn has_work(&self, base: &Base) -> bool {
@@ -97,6 +109,8 @@ impl Forwarding {
         self.follow_view(below, false);
         self.context(&mut below.core).work(now);
         self.upstream.send_due(&mut below.core, now);
+        self.feeds.work(below, &mut self.upstream);
+        self.surveys.work(below, &mut self.upstream);
         self.settle(below);
         let (upstream, mut resumed) = (&self.upstream, Vec::new());
         self.relay.resume(
@@ -113,6 +127,12 @@ impl Forwarding {
             self.awake_at = now.monotonic.plus_ms(AWAKE_MS);
             self.keep_awake(&mut below.core, now);
         }
+    }
+
+    /// Joins the `output` of a command on this node with the answers of the other nodes.
+    pub fn ask_others(&mut self, below: &mut Below<'_>, client: Handle, question: Question, output: &[u8]) {
+        self.surveys.begin(below, &mut self.upstream, client, question, output);
+        self.settle(below);
     }
 
     pub fn link_opened(&mut self, below: &mut Below<'_>, link: LinkId, identity: Identity) -> Option<Handle> {
@@ -215,6 +235,14 @@ impl Forwarding {
             Event::Disconnect(link) => below.ask(Action::DisconnectPeer(link)),
             Event::Handover(handover) => self.take_handover(&mut below.core, *handover),
             Event::WatchChecked { client, reply } => self.spans.take_watch_reply(client, reply),
+            Event::Aside { link, frame } => {
+                self.feeds.hear(below, link, &frame);
+                self.surveys.hear(&mut below.core, &mut self.upstream, link, &frame);
+            }
+            Event::AsideEnded(link) => {
+                self.feeds.lose(below.now.monotonic, link);
+                self.surveys.lose(below, &mut self.upstream, link);
+            }
             Event::ViewInDoubt => self.peers.doubt(),
             Event::Notice(text) => below.notice(&format!("Forwarding: {text}")),
             Event::LinkLost { .. } | Event::SourceFailed(_) => {}

@@ -1,9 +1,10 @@
 //! The nodes that get forwarded requests: their addresses, and the beginning of each connection to them.
 
+use crate::base::Base;
 use crate::change_log::encoded;
 use crate::cluster::endpoint;
 use shoal_cluster::view::{NodeFacts, NodeKey, SlotOwners};
-use shoal_cluster::{ClientNetwork, ClusterView};
+use shoal_cluster::{ClientNetwork, ClusterView, NodeFlags};
 use shoal_config::Config;
 use shoal_server_core::LINK_NAME;
 use shoal_upstream::layout::{Address, Layout, ReadPolicy, ServersConfig, ShardsConfig};
@@ -59,6 +60,51 @@ impl Peers {
             Some((first, last, NamedShard { name: key.0.to_string(), primary, replicas: Vec::new() }))
         });
         Some(View::Slots(rows.collect()))
+    }
+}
+
+/// A node of the cluster, with or without slots.
+#[derive(Clone)]
+pub(super) struct Member {
+    pub key: NodeKey,
+    /// Its ordinary port.
+    pub address: Address,
+    pub is_myself: bool,
+    pub is_primary: bool,
+    pub has_slots: bool,
+    pub is_failing: bool,
+}
+
+/// All nodes of the latest view.
+#[derive(Default)]
+pub(super) struct Members {
+    version: Option<u64>,
+    all: Vec<Member>,
+}
+
+impl Members {
+    /// Returns true if the view is new.
+    pub fn follow(&mut self, base: &Base) -> bool {
+        let Some(view) = base.view().filter(|view| self.version != Some(view.version)) else { return false };
+        let member = |node: &NodeFacts| {
+            let (host, port) = address_of(view, &base.core.config, node);
+            Member {
+                key: node.key,
+                address: Address::Tcp { host, port },
+                is_myself: node.key == view.myself,
+                is_primary: node.flags.has(NodeFlags::PRIMARY),
+                has_slots: !node.slots.is_empty(),
+                is_failing: node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED),
+            }
+        };
+        let is_known = |node: &&NodeFacts| !node.flags.has(NodeFlags::HANDSHAKE | NodeFlags::NO_ADDRESS);
+        self.all = view.nodes.iter().filter(is_known).map(member).collect();
+        self.version = Some(view.version);
+        true
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Member> {
+        self.all.iter()
     }
 }
 

@@ -1,6 +1,7 @@
 //! The way of a request on the forwarding port: its checks, and the choice between this node and the relay.
 
 use super::Forwarding;
+use super::pubsub::is_pubsub;
 use super::spans::can_return;
 use crate::base::{Base, Below};
 use crate::cluster::RequestKeys;
@@ -10,7 +11,7 @@ use shoal_config::Durability;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Request};
-use shoal_server_core::{ClientCore, Handle, RequestStatus, Session};
+use shoal_server_core::{ClientCore, Handle, RequestStatus, Session, check_subscriber};
 use shoal_state_machine::Now;
 use shoal_upstream::replies::JoinKind;
 use shoal_upstream::{Call, PauseCause, Route, Routes};
@@ -190,6 +191,8 @@ impl Forwarding {
                 return Place::Elsewhere(RequestStatus::Blocked);
             }
             status
+        } else if is_pubsub(command, route) {
+            return self.place_pubsub(below, command, call);
         } else if matches!(route, Route::Here | Route::Any) {
             // Such a command can wait, close the connection or change it.
             if context.upstream.owes_replies(client) {
@@ -246,7 +249,8 @@ impl Forwarding {
         let allowed = core
             .check_place(&mut session, command, request)
             .and_then(|()| core.check_login(&session, command.flags))
-            .and_then(|()| core.check_rights(now, &session, command, request));
+            .and_then(|()| core.check_rights(now, &session, command, request))
+            .and_then(|()| check_subscriber(&session, command));
         let may_run_scripts = command.has(Properties::SCRIPT) || command.id == CommandId::Exec;
         let restriction = if may_run_scripts { restriction_of(core, &session) } else { Vec::new() };
         session.last_command = Some(command);

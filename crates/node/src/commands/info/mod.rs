@@ -119,6 +119,9 @@ pub(crate) fn info(
 }
 
 fn replication(facts: &mut Facts<'_>, lines: &mut Lines) {
+    if facts.session.identity.is_forwarding {
+        return facts.node.replication.info_as_one_server(&facts.node.base, &mut lines.0);
+    }
     facts.node.replication.info(&facts.node.base.below(facts.now, facts.host), &mut lines.0);
 }
 

@@ -1,0 +1,224 @@
+//! Commands that run on the client's node, and whose reply then gets the answers of the other nodes.
+//!
+//! ```text
+//!  client ─▶ runs here ─▶ question to each node ─▶ all answers, or the time limit ─▶ joined reply
+//! ```
+//!
+//! The questions have their own connection to each node, so they never wait behind data. A node that is late
+//! or has failed gets no further questions, so it delays clients only once.
+
+use super::peers::{Member, Members};
+use super::questions::{Answers, Question};
+use crate::base::Below;
+use shoal_protocol::scanner::ReplyScanner;
+use shoal_server_core::{ClientCore, Handle};
+use shoal_state_machine::Monotonic;
+use shoal_upstream::layout::Address;
+use shoal_upstream::replies::Answer;
+use shoal_upstream::{Expected, LinkId, Shape, Upstream};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The longest time that a client waits for the answers.
+const WAIT_MS: u64 = 1000;
+/// A connection with a question of this age is replaced.
+const SILENT_MS: u64 = 10_000;
+/// The pause after a connection has ended without its answers.
+const RETRY_MS: u64 = 250;
+
+#[derive(Default)]
+pub(super) struct Surveys {
+    members: Members,
+    lines: Vec<Line>,
+    /// By their numbers, which have the order of their deadlines. The limits of clients bound the list.
+    open: BTreeMap<u64, Survey>,
+    last_number: u64,
+}
+
+/// The connection to another node.
+struct Line {
+    address: Address,
+    link: Option<LinkId>,
+    /// The numbers of the surveys that lack the answer, and their times. None is added after [`WAIT_MS`].
+    asked: VecDeque<(u64, Monotonic)>,
+    retry_at: Monotonic,
+}
+
+struct Survey {
+    client: Handle,
+    expected: Expected,
+    question: Question,
+    answers: Answers,
+    /// The messages that the client has got with its own reply.
+    pushes: Vec<u8>,
+    /// The nodes whose answers can still arrive.
+    awaited: Vec<Member>,
+    deadline: Monotonic,
+}
+
+impl Surveys {
+    /// Asks the other nodes. `output` is what the command has written on this node.
+    pub fn begin(
+        &mut self,
+        below: &mut Below<'_>,
+        upstream: &mut Upstream,
+        client: Handle,
+        question: Question,
+        output: &[u8],
+    ) {
+        let (own, pushes) = split_pushes(output);
+        // A deferred request has no reply yet.
+        if own.is_empty() || own.starts_with(b"-") {
+            return upstream.enqueue(&mut below.core, client, output);
+        }
+        self.follow_view(below, upstream);
+        self.last_number += 1;
+        let now = below.now;
+        let mut answers = Answers::new(own, below.is_replica());
+        let mut awaited = Vec::new();
+        for (member, line) in self.members.iter().zip(&mut self.lines) {
+            if !question.concerns(member) {
+                continue;
+            }
+            let link = line.usable_link(&mut below.core, upstream, now.monotonic, member);
+            if let Some(link) = link {
+                upstream.send_aside(&mut below.core, link, question.request());
+                line.asked.push_back((self.last_number, now.monotonic));
+                awaited.push(member.clone());
+            } else {
+                answers.others.push((member.clone(), None));
+            }
+        }
+        let expected = upstream.expect(&below.core, now, client, None, Shape::Whole);
+        let deadline = now.monotonic.plus_ms(WAIT_MS);
+        let survey = Survey { client, expected, question, answers, pushes, awaited, deadline };
+        if survey.awaited.is_empty() {
+            survey.end(&mut below.core, upstream);
+        } else {
+            self.open.insert(self.last_number, survey);
+        }
+    }
+
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        self.open.first_key_value().map(|(_, survey)| survey.deadline)
+    }
+
+    /// Ends the surveys whose time is over.
+    pub fn work(&mut self, below: &mut Below<'_>, upstream: &mut Upstream) {
+        while let Some(oldest) = self.open.first_entry()
+            && oldest.get().deadline <= below.now.monotonic
+        {
+            oldest.remove().end(&mut below.core, upstream);
+        }
+    }
+
+    /// Takes an answer. Ignores other connections.
+    pub fn hear(&mut self, core: &mut ClientCore, upstream: &mut Upstream, link: LinkId, frame: &[u8]) {
+        let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
+        if let Some((number, _)) = line.asked.pop_front() {
+            let address = line.address.clone();
+            self.record(core, upstream, number, &address, Some(frame.to_vec()));
+        }
+    }
+
+    /// Handles the end of a connection. Ignores other connections.
+    pub fn lose(&mut self, below: &mut Below<'_>, upstream: &mut Upstream, link: LinkId) {
+        let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
+        line.link = None;
+        let address = line.address.clone();
+        if !line.asked.is_empty() {
+            line.retry_at = below.now.monotonic.plus_ms(RETRY_MS);
+        }
+        for (number, _) in std::mem::take(&mut line.asked) {
+            self.record(&mut below.core, upstream, number, &address, None);
+        }
+    }
+
+    fn record(
+        &mut self,
+        core: &mut ClientCore,
+        upstream: &mut Upstream,
+        number: u64,
+        address: &Address,
+        answer: Option<Vec<u8>>,
+    ) {
+        let Some(survey) = self.open.get_mut(&number) else { return };
+        if let Some(place) = survey.awaited.iter().position(|member| member.address == *address) {
+            survey.answers.others.push((survey.awaited.swap_remove(place), answer));
+        }
+        if survey.awaited.is_empty()
+            && let Some(survey) = self.open.remove(&number)
+        {
+            survey.end(core, upstream);
+        }
+    }
+
+    /// Gives each member a line at the same index.
+    fn follow_view(&mut self, below: &mut Below<'_>, upstream: &mut Upstream) {
+        if !self.members.follow(below) {
+            return;
+        }
+        let mut former = std::mem::take(&mut self.lines);
+        for Member { address, .. } in self.members.iter() {
+            self.lines.push(match former.iter().position(|line| line.address == *address) {
+                Some(place) => former.swap_remove(place),
+                None => Line {
+                    address: address.clone(),
+                    link: None,
+                    asked: VecDeque::new(),
+                    retry_at: Monotonic(0),
+                },
+            });
+        }
+        for link in former.into_iter().filter_map(|line| line.link) {
+            upstream.close_aside(&mut below.core, link);
+        }
+    }
+}
+
+impl Line {
+    /// Returns `None` if the node would probably not answer in time.
+    fn usable_link(
+        &mut self,
+        core: &mut ClientCore,
+        upstream: &mut Upstream,
+        now: Monotonic,
+        member: &Member,
+    ) -> Option<LinkId> {
+        let waited_ms = self.asked.front().map_or(0, |&(_, since)| now.ms_since(since));
+        if let Some(link) = self.link.filter(|_| waited_ms >= SILENT_MS) {
+            upstream.close_aside(core, link);
+        }
+        let is_usable = waited_ms < WAIT_MS && self.retry_at <= now && !member.is_failing;
+        is_usable.then(|| *self.link.get_or_insert_with(|| upstream.open_aside(self.address.clone())))
+    }
+}
+
+impl Survey {
+    fn end(mut self, core: &mut ClientCore, upstream: &mut Upstream) {
+        self.answers.others.extend(self.awaited.into_iter().map(|member| (member, None)));
+        let mut reply = self.question.join(&self.answers);
+        reply.extend(self.pushes);
+        // The reply shows no keys, so it does not wait for the majority of this node's shard.
+        let is_free = core.output_mut(self.client).is_some_and(|output| output.is_approved());
+        upstream.answer(core, &self.expected, Answer::Reply(&reply));
+        if let Some(output) = core.output_mut(self.client).filter(|_| is_free) {
+            output.approve_new();
+        }
+    }
+}
+
+/// Returns the reply in some output, and the push messages around it.
+fn split_pushes(mut output: &[u8]) -> (&[u8], Vec<u8>) {
+    let mut reply: &[u8] = &[];
+    let mut pushes = Vec::new();
+    while let Ok(Some(length)) = ReplyScanner::default().end(output) {
+        let (frame, rest) = output.split_at(length);
+        if reply.is_empty() && !frame.starts_with(b">") {
+            reply = frame;
+        } else {
+            pushes.extend_from_slice(frame);
+        }
+        output = rest;
+    }
+    (reply, pushes)
+}
