@@ -123,6 +123,10 @@ impl Upstream {
         if link.expected.is_empty() && link.expected.capacity() > 4 * KEPT_REQUESTS {
             link.expected.shrink_to(KEPT_REQUESTS);
         }
+        let is_clogged = link.purpose == Purpose::Shared && self.lanes.is_large(link.partial.len());
+        if std::mem::replace(&mut link.is_clogged, is_clogged) != is_clogged {
+            self.review_lanes();
+        }
         self.end_if_unneeded(core, index);
         None
     }

@@ -41,6 +41,8 @@ pub(crate) struct Client {
     reply_bytes: Option<usize>,
     /// The version of the pool that has chosen the servers of the open requests.
     version: u64,
+    /// See `lanes.rs`.
+    pub lane: u8,
     /// The next request runs after the last reply.
     pub waits_for_replies: bool,
     /// The last request waits for data on a server.
@@ -179,11 +181,23 @@ impl Upstream {
         state.waits_for_replies |= std::mem::replace(&mut state.version, version) != version;
         if state.replies.is_empty() {
             state.used_servers = 0;
+            state.lane = self.lanes.choose(state.reply_bytes());
             if state.waits_for_replies {
                 (state.waits_for_replies, state.wait) = (false, None);
             }
+        } else {
+            state.waits_for_replies |= self.lanes.must_leave(state.lane, state.reply_bytes());
         }
         (state.waits_for_replies || changes_link) && !state.replies.is_empty()
+    }
+
+    /// Announces the next command of a client, after [`Upstream::must_wait`] has returned false.
+    #[inline]
+    pub(crate) fn adapt_lane(&mut self, client: Handle, command: Option<&Command>) {
+        let state = &mut self.clients[client.0 as usize];
+        if let Some(command) = command.filter(|_| state.replies.is_empty()) {
+            state.lane = self.lanes.adapt(state.lane, command);
+        }
     }
 
     /// Whether the owner can run a request for this home itself. It would overtake no open request, and no server has to track

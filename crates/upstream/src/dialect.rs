@@ -12,6 +12,8 @@ pub struct LinkDialect {
     pub needs_setup: bool,
     /// Whether a connection with a password selects its database.
     pub selects_with_password: bool,
+    /// Whether large replies get further shared connections (`lanes.rs`).
+    pub has_lanes: bool,
     pub failure_text: FailureText,
     /// The error while the server of a key is away. `None` names the server.
     pub away_text: Option<&'static str>,
@@ -37,6 +39,7 @@ impl LinkDialect {
         fatal_errors: &[],
         needs_setup: true,
         selects_with_password: true,
+        has_lanes: false,
         failure_text: FailureText::Explained,
         away_text: None,
         no_server_text: "the proxy knows no server for this request",

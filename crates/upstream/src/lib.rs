@@ -19,6 +19,7 @@ mod clients;
 mod dialect;
 mod handover;
 mod key_events;
+mod lanes;
 mod latency;
 pub mod layout;
 mod links;

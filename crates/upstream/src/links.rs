@@ -162,6 +162,8 @@ pub(crate) enum Purpose {
 pub(crate) struct LinkKind {
     pub database: u32,
     pub is_resp3: bool,
+    /// See `lanes.rs`. Only shared connections differ in it.
+    pub lane: u8,
 }
 
 /// A place for a connection to a server.
@@ -192,6 +194,8 @@ pub(crate) struct Link {
     pub scanner: ReplyScanner,
     /// The begin of an incomplete reply.
     pub partial: Vec<u8>,
+    /// The incomplete reply is large, and other clients would wait behind it.
+    pub is_clogged: bool,
 }
 
 impl Link {
@@ -314,7 +318,7 @@ impl Upstream {
         {
             return link;
         }
-        let kind = self.link_kind(core, client);
+        let kind = LinkKind { lane: self.clients[client.0 as usize].lane, ..self.link_kind(core, client) };
         match self.pool.servers[server].links.iter().find(|(other, _)| *other == kind) {
             Some((_, links)) => links[client.0 as usize % links.len()],
             None => {
@@ -329,7 +333,7 @@ impl Upstream {
     pub(crate) fn link_kind(&self, core: &ClientCore, client: Handle) -> LinkKind {
         let is_resp3 = core.clients.session(client).is_some_and(|session| session.is_resp3);
         let database = self.clients[client.0 as usize].database.unwrap_or(self.settings.database);
-        LinkKind { database, is_resp3 }
+        LinkKind { database, is_resp3, lane: 0 }
     }
 
     /// Closes a connection that is not needed any more.
@@ -622,6 +626,9 @@ impl Upstream {
         let old = std::mem::replace(&mut self.links[index], new);
         if purpose == Purpose::Aside {
             self.events.push_back(Event::AsideEnded(old.id(index)));
+        }
+        if old.is_clogged {
+            self.review_lanes();
         }
         if let Some(server) = server {
             let open = &mut self.pool.servers[server].open_requests;

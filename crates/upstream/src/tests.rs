@@ -21,10 +21,14 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
+        Self::with_dialect(LinkDialect::SHOAL)
+    }
+
+    fn with_dialect(dialect: LinkDialect) -> Self {
         let (now, layout) = (Now::default(), Layout::Cluster { nodes: Vec::new() });
         let reading = ReadPolicy { primary: 1, ..ReadPolicy::default() };
         let settings = Settings {
-            dialect: LinkDialect::SHOAL,
+            dialect,
             servers: ServersConfig::Shards(ShardsConfig { layout, reading, refresh_ms: 1000 }),
             has_views: true,
             password: None,
@@ -235,4 +239,31 @@ fn writes_that_are_sent_to_different_servers_follow_each_other() {
     assert!(fixture.output(3) == "SET k1 a" && !fixture.links.contains_key(&4));
     fixture.answer(3, "+OK\r\n");
     assert_eq!(fixture.output(4), "SET k1 b");
+}
+
+#[test]
+fn no_request_joins_a_large_reply_of_another_client() {
+    let mut fixture = Fixture::with_dialect(LinkDialect { has_lanes: true, ..LinkDialect::SHOAL });
+    let reader = fixture.client;
+    let session = fixture.core.new_session(fixture.now, Identity::default());
+    let other = fixture.core.clients.insert(session);
+    fixture.upstream.admit(other);
+    let link_of = |fixture: &mut Fixture, client| {
+        assert!(!fixture.upstream.must_wait(client, false));
+        let server = fixture.upstream.primary_of(b"k1").unwrap();
+        fixture.upstream.choose_link(&mut fixture.core, server, client)
+    };
+    let usual = link_of(&mut fixture, other);
+    assert_eq!(link_of(&mut fixture, reader), usual);
+    fixture.ask("GET k1");
+    fixture.ask("GET k1");
+    let half = "x".repeat(300_000);
+    fixture.answer(2, &format!("$600000\r\n{half}"));
+    assert_ne!(link_of(&mut fixture, other), usual, "the large reply is arriving");
+    assert_eq!(link_of(&mut fixture, reader), usual, "its client keeps its order");
+    fixture.answer(2, &format!("{half}\r\n"));
+    assert_eq!(link_of(&mut fixture, other), usual);
+    assert!(fixture.upstream.must_wait(reader, false), "the pipeline drains before its lane changes");
+    fixture.answer(2, "+small\r\n");
+    assert_ne!(link_of(&mut fixture, reader), usual, "further large replies are probable");
 }

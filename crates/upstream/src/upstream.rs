@@ -3,6 +3,7 @@
 use crate::clients::Client;
 use crate::dialect::LinkDialect;
 use crate::handover::Handover;
+use crate::lanes::Lanes;
 use crate::latency::{LatencyMonitor, SlowLines, Steps};
 use crate::layout::{Address, ServersConfig};
 use crate::links::Task;
@@ -93,6 +94,7 @@ pub struct Upstream {
     /// `None` if the servers never change.
     pub(crate) views: Option<Views>,
     pub(crate) links: Vec<Link>,
+    pub(crate) lanes: Lanes,
     /// By the handles of the clients.
     pub(crate) clients: Vec<Client>,
     /// The clients with held requests, and the size of these.
@@ -112,6 +114,7 @@ impl Upstream {
     pub fn new(now: Now, settings: Settings, seed: u64) -> Self {
         let mut upstream = Self {
             pool: Pool::new(&settings.servers, settings.has_views, Rng::new(seed)),
+            lanes: Lanes::new(settings.dialect.has_lanes),
             settings,
             greeting: Vec::new(),
             users_version: 0,

@@ -126,6 +126,7 @@ impl RelayContext<'_> {
             let link = self.upstream.open_tunnel(self.core, call.now, client, server);
             return self.pass_through_tunnel(client, link, &request);
         }
+        self.upstream.adapt_lane(client, call.command);
         let link = self.upstream.choose_link(self.core, server, client);
         if self.upstream.is_full_for(self.core, client, link, 1) {
             return self.pause(client, PauseCause::Link(link));

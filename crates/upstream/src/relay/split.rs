@@ -53,6 +53,7 @@ impl RelayContext<'_> {
         homes: impl Iterator<Item = usize>,
     ) -> Result<Vec<Way>, RequestStatus> {
         let is_read = self.suits_replica(&call);
+        self.upstream.adapt_lane(call.client, call.command);
         let mut links = Vec::new();
         for home in homes {
             let server = self.upstream.reach(home, is_read);

@@ -115,6 +115,7 @@ pub(super) fn settings(config: &Config) -> Settings {
     let limit_ms = config.cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS);
     Settings {
         dialect: LinkDialect {
+            has_lanes: true,
             no_server_text: "no node serves the slot of this request",
             owner: "the forwarding node",
             ..LinkDialect::SHOAL

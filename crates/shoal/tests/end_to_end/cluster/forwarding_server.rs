@@ -90,3 +90,19 @@ fn client_list_has_the_clients_of_all_nodes() {
     let id = line.split([' ', '=']).nth(1).unwrap();
     assert!(id.parse::<u64>().unwrap() > u64::from(u32::MAX), "no client of this node has the id: {line}");
 }
+
+#[test]
+fn large_replies_have_their_own_links() {
+    let nodes = Nodes::start(3, "");
+    let [_, key, _] = keys();
+    let [mut reader, mut other] = [0, 0].map(|index| nodes.connect(index));
+    check(&mut other, &[(&format!("SETRANGE {key} 999999 x"), "1000000")]);
+    for _ in 0..2 {
+        assert_eq!(reader.text(&["GET", &key]).len(), 1_000_000);
+    }
+    check(&mut other, &[(&format!("GETRANGE {key} -1 -1"), "x"), (&format!("STRLEN {key}"), "1000000")]);
+    let links = nodes.cluster.nodes[1].call(&["CLIENT", "LIST"]);
+    for last_command in [" cmd=get ", " cmd=getrange ", " cmd=strlen "] {
+        assert!(links.contains(last_command), "{last_command}: {links}");
+    }
+}
