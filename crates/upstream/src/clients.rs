@@ -1,14 +1,13 @@
 //! The open requests of each client, and the way of their answers to its output.
 
-use crate::links::{Expected, Recipient, Task};
+use crate::links::{Expected, Recipient};
 use crate::own_links::{Binding, Tracking};
 use crate::replies::{Answer, Join, ReplyQueue};
-use crate::retries::Held;
 use crate::upstream::{Event, Upstream};
 use crate::wait::Wait;
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_server_core::{ClientCore, Close, Handle};
-use shoal_state_machine::{Monotonic, Now};
+use shoal_state_machine::Now;
 
 /// The number of unanswered requests from which a client waits. Within the range, the size of its replies decides.
 pub const OPEN_REQUESTS: std::ops::RangeInclusive<usize> = 4..=16 * 1024;
@@ -63,9 +62,6 @@ pub(crate) struct Client {
     pub used_servers: u64,
     /// The number of the latest request that can change data.
     pub last_write: u64,
-    /// Requests that wait for their next attempt, in their order.
-    pub held: Vec<Held>,
-    pub retry_at: Monotonic,
 }
 
 /// Several servers can share a bit.
@@ -75,10 +71,6 @@ pub(crate) fn server_bit(server: usize) -> u64 {
 }
 
 impl Client {
-    pub fn awaits_trial(&self) -> bool {
-        self.held.iter().rev().any(|held| held.expected.task == Task::Trial)
-    }
-
     #[inline]
     fn reply_bytes(&self) -> usize {
         self.reply_bytes.unwrap_or(FIRST_REPLY_BYTES)
@@ -98,7 +90,7 @@ impl Upstream {
     pub fn forget(&mut self, core: &mut ClientCore, client: Handle) {
         self.admit(client);
         self.end_own_links(core, client);
-        self.drop_held(client);
+        self.holds.forget(client);
         self.clients[client.0 as usize] = Client::default();
     }
 
@@ -131,7 +123,7 @@ impl Upstream {
 
     /// Whether a request of a client is on its way to a server, or waits for its next attempt.
     pub fn has_requests_out(&self, client: Handle) -> bool {
-        self.client(client).is_some_and(|state| state.sent > 0 || !state.held.is_empty())
+        self.client(client).is_some_and(|state| state.sent > 0) || !self.holds.of(client).is_empty()
     }
 
     /// Whether a client has as many open requests as this part of the limits allows.

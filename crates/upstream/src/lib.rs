@@ -18,6 +18,7 @@ mod asides;
 mod clients;
 mod dialect;
 mod handover;
+mod holds;
 mod key_events;
 mod lanes;
 mod latency;

@@ -8,9 +8,10 @@
 //!    has only read the key, it is held too.
 //! 4. Held requests of one home leave together only for the same connection. The others follow after their replies.
 
+use crate::holds::Held;
 use crate::layout::Address;
 use crate::links::{Expected, Recipient, Task};
-use crate::retries::{ACCEPTED, Held, UNSETTLED};
+use crate::retries::{ACCEPTED, UNSETTLED};
 use crate::upstream::Upstream;
 use shoal_protocol::{RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle};
@@ -55,7 +56,7 @@ impl Upstream {
             let mut open = self.links[link].expected.iter().rev().filter_map(|expected| expected.to);
             !checked.insert(link) || open.all(|to| to.client != client)
         };
-        !state.awaits_trial() && (state.sent == 0 || state.held.iter().all(is_free))
+        !self.holds.awaits_trial(client) && (state.sent == 0 || self.holds.of(client).iter().all(is_free))
     }
 
     /// A server has run a request whose client may have held ones. Returns true if the request is held now, and its reply is void.
@@ -68,7 +69,7 @@ impl Upstream {
     ) -> bool {
         let (Some(to), Some(home)) = (expected.to, home) else { return false };
         let keys = keys_of(core, request);
-        if !self.clients[to.client.0 as usize].held.iter().any(|held| precedes(held, &to, home, &keys)) {
+        if !self.holds.of(to.client).iter().any(|held| precedes(held, &to, home, &keys)) {
             return false;
         }
         let is_repeated = !expected.may_write()
@@ -98,8 +99,7 @@ impl Upstream {
         home: usize,
         keys: &BTreeSet<Vec<u8>>,
     ) {
-        let held = &mut self.clients[to.client.0 as usize].held;
-        let overtaken = held.extract_if(.., |held| precedes(held, to, home, keys)).collect();
+        let overtaken = self.holds.extract(to.client, |held| precedes(held, to, home, keys));
         self.end_held(core, overtaken);
     }
 }

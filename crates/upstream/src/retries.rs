@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! -MOVED, -ASK ──────────────────────────────────────────▶ the named server, at once
-//! -LOADING, -TRYAGAIN, no connection … ──▶ Client::held ──▶ the server of the key, until the time limit
+//! -LOADING, -TRYAGAIN, no connection … ──▶ holds.rs ──────▶ the server of the key, until the time limit
 //! ```
 //!
 //! `order.rs` keeps the requests of a client from overtaking each other meanwhile.
 
+use crate::holds::Held;
 use crate::links::{Expected, Recipient, Task};
 use crate::order::{Named, keys_of};
 use crate::replicas::needs_primary;
@@ -19,12 +20,10 @@ use shoal_protocol::request::Limits;
 use shoal_protocol::{CommandId, RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::{Monotonic, Now};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The time that a request waits for a server if the pool has no time limit.
 pub const HOLD_LIMIT_MS: u64 = 10_000;
-/// The maximum size of all held requests. Others get their error at once.
-const HELD_MAX_BYTES: usize = 256 * 1024 * 1024;
 /// The time until the next attempt is half of the time that the request has waited, within these limits.
 const PAUSE_MS: std::ops::RangeInclusive<u64> = 10..=250;
 /// The number of servers that a request is sent to without a pause.
@@ -40,42 +39,9 @@ const PLACE_LOST: &[u8] =
 pub(crate) const ACCEPTED: Limits =
     Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
 
-/// A request that waits for its next attempt.
-#[derive(Debug)]
-pub(crate) struct Held {
-    pub expected: Expected,
-    pub home: usize,
-    pub is_read: bool,
-    pub request: Vec<u8>,
-    /// The reply if the time is over.
-    pub error: Vec<u8>,
-    pub keys: BTreeSet<Vec<u8>>,
-    /// `None` if the pool chooses the server.
-    pub named: Option<Named>,
-}
-
-impl Held {
-    pub fn new(expected: Expected, (home, is_read): (usize, bool), request: Vec<u8>, error: &[u8]) -> Self {
-        Self { expected, home, is_read, request, error: error.to_vec(), keys: BTreeSet::new(), named: None }
-    }
-
-    pub fn place(&self) -> (u64, u32) {
-        self.expected.to.map_or((0, 0), |to| (to.number, to.part))
-    }
-
-    fn ends_at(&self) -> Monotonic {
-        self.expected.deadline().unwrap_or_else(|| self.expected.since.plus_ms(HOLD_LIMIT_MS))
-    }
-}
-
 /// The error for a client whose request cannot be sent again.
 fn shown(reply: &[u8]) -> &[u8] {
     if reply.starts_with(b"-MOVED ") || reply.starts_with(b"-ASK ") { UNSETTLED } else { reply }
-}
-
-/// Each held request ends once. A second end would run it twice, or answer it twice.
-fn release(held_bytes: &mut usize, bytes: usize) {
-    *held_bytes = held_bytes.checked_sub(bytes).expect("a held request ends twice");
 }
 
 impl Upstream {
@@ -92,7 +58,7 @@ impl Upstream {
     /// Whether the client of this request has held requests.
     #[inline]
     pub(crate) fn is_held(&self, to: &Recipient) -> bool {
-        !self.clients[to.client.0 as usize].held.is_empty()
+        !self.holds.of(to.client).is_empty()
     }
 
     /// Handles a reply after which the request may be sent again. Returns false if the client must get the reply.
@@ -128,7 +94,7 @@ impl Upstream {
             if redirection == Redirection::Later { scripts::may_write } else { scripts::is_script };
         // Later requests take the same way, so that they stay behind the script.
         let needs_trial = expected.command.is_some_and(is_doubtful)
-            || (!self.links[index].trials.is_empty() && self.clients[to.client.0 as usize].awaits_trial());
+            || (!self.links[index].trials.is_empty() && self.holds.awaits_trial(to.client));
         if !needs_trial || expected.task != Task::Usual {
             return self.follow(core, now, index, expected, (redirection, reply), (home, is_read, request));
         }
@@ -153,12 +119,16 @@ impl Upstream {
     /// Takes the reply to the oldest trial on a connection. The reply is empty if the connection has failed.
     pub(crate) fn take_trial(&mut self, core: &mut ClientCore, now: Now, index: usize, reply: &[u8]) {
         let Some(to) = self.links[index].trials.pop_front() else { return };
-        let all = &mut self.clients[to.client.0 as usize].held;
-        let Some(place) = all.iter().position(|held| held.expected.to == Some(to)) else { return };
-        all[place].expected.task = Task::Usual;
-        if let Some(redirection) = Redirection::read(reply) {
-            let Held { expected, home, is_read, request, error, .. } = all.remove(place);
-            release(&mut self.held_bytes, request.len());
+        let Some(held) = self.holds.end_trial(to) else { return };
+        let redirection = Redirection::read(reply);
+        if redirection.is_none() && !held.expected.command.is_some_and(scripts::is_script) {
+            return;
+        }
+        let Some(held) = self.holds.extract(to.client, |held| held.expected.to == Some(to)).pop() else {
+            return;
+        };
+        if let Some(redirection) = redirection {
+            let Held { expected, home, is_read, request, error, .. } = held;
             if self.is_temporary(&redirection, reply) {
                 self.follow(
                     core,
@@ -171,8 +141,7 @@ impl Upstream {
             } else {
                 self.answer(core, &expected, Answer::Reply(&error));
             }
-        } else if all[place].expected.command.is_some_and(scripts::is_script) {
-            let held = all.remove(place);
+        } else {
             self.end_overtaken(core, &to, held.home, &held.keys);
             self.end_held(core, vec![held]);
         }
@@ -216,7 +185,9 @@ impl Upstream {
         let named = named.filter(|_| expected.redirections < REDIRECTIONS_MAX);
         let expected = Expected { redirections: named.map_or(0, |_| expected.redirections + 1), ..*expected };
         let client = &mut self.clients[to.client.0 as usize];
-        if let Some((server, is_asking)) = named.filter(|_| client.sent == 0 && client.held.is_empty()) {
+        if let Some((server, is_asking)) =
+            named.filter(|_| client.sent == 0 && self.holds.of(to.client).is_empty())
+        {
             client.waits_for_replies = true;
             self.send_encoded(core, now, server, expected, request, is_asking);
             return true;
@@ -277,15 +248,15 @@ impl Upstream {
     /// The client gets the errors of these requests.
     pub(crate) fn end_held(&mut self, core: &mut ClientCore, ended: Vec<Held>) {
         for held in ended {
-            release(&mut self.held_bytes, held.request.len());
             self.refuse(core, &held.expected, &held.error);
         }
     }
 
     /// The servers are others now, so no held request can find its server.
     pub(crate) fn end_all_held(&mut self, core: &mut ClientCore) {
-        for client in std::mem::take(&mut self.holding) {
-            let held = std::mem::take(&mut self.clients[client.0 as usize].held);
+        for client in self.holds.begin_round() {
+            let held = self.holds.extract(client, |_| true);
+            self.holds.end_visit(client);
             self.end_held(core, held);
         }
     }
@@ -296,33 +267,22 @@ impl Upstream {
         if let Some(wait) = &mut self.clients[to.client.0 as usize].wait {
             held.expected = wait.interrupt(now.monotonic, held.expected);
         }
-        let size = held.request.len();
-        if held.ends_at() <= now.monotonic || self.held_bytes + size > HELD_MAX_BYTES {
+        if held.ends_at() <= now.monotonic || !self.holds.has_room_for(&held) {
             return false;
         }
-        self.held_bytes += size;
         if held.keys.is_empty() {
             held.keys = keys_of(core, &held.request);
         }
-        let client = &mut self.clients[to.client.0 as usize];
-        client.waits_for_replies = true;
+        self.wait_for_replies(to.client);
         if held.named.is_none() && held.expected.task != Task::Trial {
             let waited = now.monotonic.ms_since(held.expected.since);
-            client.retry_at = now.monotonic.plus_ms((waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end()));
-        } else if client.held.is_empty() {
-            client.retry_at = now.monotonic;
+            let pause_ms = (waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end());
+            self.holds.set_retry_at(to.client, now.monotonic.plus_ms(pause_ms));
+        } else if !self.is_held(&to) {
+            self.holds.set_retry_at(to.client, now.monotonic);
         }
-        self.keep(to.client, held);
+        self.holds.insert(to.client, held);
         true
-    }
-
-    /// Puts a request among the held ones of its client.
-    fn keep(&mut self, client: Handle, held: Held) {
-        let all = &mut self.clients[client.0 as usize].held;
-        if all.is_empty() && !self.holding.contains(&client) {
-            self.holding.push(client);
-        }
-        all.insert(all.partition_point(|other| other.place() < held.place()), held);
     }
 
     /// Lets an encoded request wait for a server of its home. It gets the error if the pool will know no better server.
@@ -384,31 +344,20 @@ impl Upstream {
 
     /// The next time at which held requests need attention.
     pub(crate) fn retry_at(&self) -> Option<Monotonic> {
-        let times = self.holding.iter().flat_map(|&client| {
-            let state = &self.clients[client.0 as usize];
-            state.held.iter().map(Held::ends_at).chain(self.may_send_again(client).then_some(state.retry_at))
+        let times = self.holds.clients().iter().flat_map(|&client| {
+            let retry_at = self.may_send_again(client).then(|| self.holds.retry_at(client));
+            self.holds.of(client).iter().map(Held::ends_at).chain(retry_at)
         });
         times.min()
     }
 
-    /// Tries all held requests now, because the servers have changed.
-    pub(crate) fn retry_now(&mut self, now: Now) {
-        for client in &self.holding {
-            self.clients[client.0 as usize].retry_at = now.monotonic;
-        }
-    }
-
     /// Sends the held requests whose time has come.
     pub(crate) fn retry_held(&mut self, core: &mut ClientCore, now: Now) {
-        for client in std::mem::take(&mut self.holding) {
-            let state = &mut self.clients[client.0 as usize];
-            let late: Vec<Held> = state.held.extract_if(.., |held| held.ends_at() <= now.monotonic).collect();
-            let is_due = state.retry_at <= now.monotonic && self.may_send_again(client);
-            let state = &mut self.clients[client.0 as usize];
-            let due = if is_due { std::mem::take(&mut state.held) } else { Vec::new() };
-            if !state.held.is_empty() {
-                self.holding.push(client);
-            }
+        for client in self.holds.begin_round() {
+            let late = self.holds.extract(client, |held| held.ends_at() <= now.monotonic);
+            let is_due = self.holds.retry_at(client) <= now.monotonic && self.may_send_again(client);
+            let due = self.holds.extract(client, |_| is_due);
+            self.holds.end_visit(client);
             self.end_held(core, late);
             // The way of the first request of each home. `None` after a request of the home has stayed.
             let mut ways = BTreeMap::new();
@@ -420,7 +369,7 @@ impl Upstream {
                 } else {
                     *first = None;
                     held.named.iter_mut().for_each(|named| named.on_link = None);
-                    self.keep(client, held);
+                    self.holds.insert(client, held);
                 }
             }
         }
@@ -435,7 +384,6 @@ impl Upstream {
     }
 
     fn retry(&mut self, core: &mut ClientCore, now: Now, held: Held, way: Option<(usize, bool)>) {
-        release(&mut self.held_bytes, held.request.len());
         let expected = held.expected;
         let may_wait = match way {
             Some((server, is_asking)) => {
@@ -457,12 +405,5 @@ impl Upstream {
         if !(may_wait && self.hold(core, now, Held { named: None, ..held })) {
             self.refuse(core, &expected, &error);
         }
-    }
-
-    /// A client has left.
-    pub(crate) fn drop_held(&mut self, client: Handle) {
-        let held = std::mem::take(&mut self.clients[client.0 as usize].held);
-        release(&mut self.held_bytes, held.iter().map(|held| held.request.len()).sum::<usize>());
-        self.holding.retain(|other| *other != client);
     }
 }

@@ -36,8 +36,8 @@ impl Upstream {
 
     /// Takes a waiting command back. Its server forgets it when the connection ends.
     fn take_wait(&mut self, core: &mut ClientCore, client: Handle) -> Option<Expected> {
-        if let Some(expected) = self.client(client)?.held.last().map(|held| held.expected) {
-            self.drop_held(client);
+        if let Some(expected) = self.holds.of(client).last().map(|held| held.expected) {
+            self.holds.forget(client);
             return Some(expected);
         }
         let is_meant = |expected: &&Expected| {

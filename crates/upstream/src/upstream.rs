@@ -3,6 +3,7 @@
 use crate::clients::Client;
 use crate::dialect::LinkDialect;
 use crate::handover::Handover;
+use crate::holds::Holds;
 use crate::lanes::Lanes;
 use crate::latency::{LatencyMonitor, SlowLines, Steps};
 use crate::layout::{Address, ServersConfig};
@@ -97,9 +98,7 @@ pub struct Upstream {
     pub(crate) lanes: Lanes,
     /// By the handles of the clients.
     pub(crate) clients: Vec<Client>,
-    /// The clients with held requests, and the size of these.
-    pub(crate) holding: Vec<Handle>,
-    pub(crate) held_bytes: usize,
+    pub(crate) holds: Holds,
     /// Whether a client with too many unread replies is disconnected.
     pub(crate) limits_unread: bool,
     pub(crate) slow_lines: SlowLines,
@@ -121,8 +120,7 @@ impl Upstream {
             views: None,
             links: Vec::new(),
             clients: Vec::new(),
-            holding: Vec::new(),
-            held_bytes: 0,
+            holds: Holds::default(),
             limits_unread: true,
             slow_lines: SlowLines::default(),
             replica_check_at: None,
@@ -310,7 +308,7 @@ impl Upstream {
     pub(crate) fn server_returned(&mut self, now: Now, server: usize) {
         if !self.pool.is_ring() {
             self.readmit(server, "answers again");
-            self.retry_now(now);
+            self.holds.hurry(now.monotonic);
         }
     }
 

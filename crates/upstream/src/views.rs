@@ -65,7 +65,7 @@ impl Upstream {
         self.pool.learn_view(view);
         let has_marked = self.mark_replaced(core, now, primaries);
         self.forget_unnamed(core);
-        self.retry_now(now);
+        self.holds.hurry(now.monotonic);
         has_marked
     }
 
