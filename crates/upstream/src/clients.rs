@@ -30,7 +30,7 @@ pub enum Shape {
     Parts(Join),
 }
 
-/// The requests of a client that are not finished.
+/// The requests of a client that are not finished. The fields that keep their order are private.
 #[derive(Debug, Default)]
 pub(crate) struct Client {
     replies: ReplyQueue,
@@ -41,9 +41,9 @@ pub(crate) struct Client {
     /// The version of the pool that has chosen the servers of the open requests.
     version: u64,
     /// See `lanes.rs`.
-    pub lane: u8,
+    lane: u8,
     /// The next request runs after the last reply.
-    pub waits_for_replies: bool,
+    waits_for_replies: bool,
     /// The last request waits for data on a server.
     pub wait: Option<Wait>,
     pub binding: Option<Binding>,
@@ -57,20 +57,51 @@ pub(crate) struct Client {
     /// The connection that carries all bytes in both directions.
     pub tunnel: Option<usize>,
     /// The number of requests and parts that are on their way to a server.
-    pub sent: u32,
+    sent: u32,
     /// The [`server_bit`]s of the servers that have got requests since the client last had all replies.
-    pub used_servers: u64,
+    used_servers: u64,
     /// The number of the latest request that can change data.
-    pub last_write: u64,
+    last_write: u64,
 }
 
 /// Several servers can share a bit.
 #[inline]
-pub(crate) fn server_bit(server: usize) -> u64 {
+fn server_bit(server: usize) -> u64 {
     1 << (server % 64)
 }
 
 impl Client {
+    /// Records that a request or a part has left for a server.
+    #[inline]
+    pub fn record_sent(&mut self, server: Option<usize>, to: &Recipient, may_write: bool) {
+        self.sent += 1;
+        self.used_servers |= server.map_or(0, server_bit);
+        if may_write {
+            self.last_write = self.last_write.max(to.number);
+        }
+    }
+
+    /// Records that a server has answered a request, or has lost it.
+    #[inline]
+    pub fn record_return(&mut self) {
+        self.sent = self.sent.saturating_sub(1);
+    }
+
+    /// Whether a request is on its way to a server.
+    pub fn has_sent(&self) -> bool {
+        self.sent > 0
+    }
+
+    /// Whether a request that can change data has left after this one.
+    pub fn has_written_after(&self, to: &Recipient) -> bool {
+        self.last_write > to.number
+    }
+
+    #[inline]
+    pub fn lane(&self) -> u8 {
+        self.lane
+    }
+
     #[inline]
     fn reply_bytes(&self) -> usize {
         self.reply_bytes.unwrap_or(FIRST_REPLY_BYTES)

@@ -1,6 +1,5 @@
 //! The connections to servers.
 
-use crate::clients::server_bit;
 use crate::replies::Batch;
 use crate::servers::{Role, ServerReport};
 use crate::upstream::{Event, Settings, Upstream};
@@ -318,7 +317,7 @@ impl Upstream {
         {
             return link;
         }
-        let kind = LinkKind { lane: self.clients[client.0 as usize].lane, ..self.link_kind(core, client) };
+        let kind = LinkKind { lane: self.clients[client.0 as usize].lane(), ..self.link_kind(core, client) };
         match self.pool.servers[server].links.iter().find(|(other, _)| *other == kind) {
             Some((_, links)) => links[client.0 as usize % links.len()],
             None => {
@@ -421,12 +420,7 @@ impl Upstream {
             write(&mut link.kept);
         }
         if let Some(to) = &expected.to {
-            let client = &mut self.clients[to.client.0 as usize];
-            client.sent += 1;
-            client.used_servers |= link.server.map_or(0, server_bit);
-            if expected.may_write() {
-                client.last_write = client.last_write.max(to.number);
-            }
+            self.clients[to.client.0 as usize].record_sent(link.server, to, expected.may_write());
         }
         link.expected.push_back(Expected { request_bytes, ..expected });
         if let Some(server) = link.server.map(|server| &mut self.pool.servers[server]) {

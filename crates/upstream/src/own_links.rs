@@ -223,8 +223,8 @@ impl Upstream {
 
     /// Announces EXEC. The next request waits for its reply. If it succeeds, the server of the channels gets these messages.
     pub(crate) fn await_exec(&mut self, client: Handle, messages: Messages) {
-        let state = &mut self.clients[client.0 as usize];
-        (state.messages, state.waits_for_replies) = (messages, true);
+        self.clients[client.0 as usize].messages = messages;
+        self.wait_for_replies(client);
     }
 
     /// Sends the messages of a transaction to the server of the channels, if EXEC has succeeded on another one.

@@ -85,7 +85,7 @@ impl Upstream {
         let Some(to) = expected.to.filter(|to| self.is_connected(core, to)) else { return false };
         let (Some(home), _) = self.read_again(core, to.client, request) else { return false };
         let Ok(primary) = self.reach(home, false) else { return false };
-        if self.clients[to.client.0 as usize].last_write > to.number {
+        if self.clients[to.client.0 as usize].has_written_after(&to) {
             return false;
         }
         self.send_encoded(core, now, primary, Expected { redirections: 1, ..*expected }, request, false);

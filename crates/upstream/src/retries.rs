@@ -50,8 +50,7 @@ impl Upstream {
     pub(crate) fn sent_ended(&mut self, core: &ClientCore, to: &Recipient) {
         // The handle may belong to another client now.
         if self.is_connected(core, to) {
-            let client = &mut self.clients[to.client.0 as usize];
-            client.sent = client.sent.saturating_sub(1);
+            self.clients[to.client.0 as usize].record_return();
         }
     }
 
@@ -184,11 +183,8 @@ impl Upstream {
         }
         let named = named.filter(|_| expected.redirections < REDIRECTIONS_MAX);
         let expected = Expected { redirections: named.map_or(0, |_| expected.redirections + 1), ..*expected };
-        let client = &mut self.clients[to.client.0 as usize];
-        if let Some((server, is_asking)) =
-            named.filter(|_| client.sent == 0 && self.holds.of(to.client).is_empty())
-        {
-            client.waits_for_replies = true;
+        if let Some((server, is_asking)) = named.filter(|_| !self.has_requests_out(to.client)) {
+            self.wait_for_replies(to.client);
             self.send_encoded(core, now, server, expected, request, is_asking);
             return true;
         }
