@@ -1,11 +1,12 @@
 //! The replies of servers: each one finds its client. If a connection fails, its requests get an error or another server.
 
 use crate::dialect::FailureText;
-use crate::links::{Expected, Link, LinkId, Purpose, State, Task};
+use crate::link::{Link, LinkId};
+use crate::links::{Expected, Purpose, Task};
 use crate::replies::{Answer, Redirection, error, only_result};
 use crate::servers::Data;
 use crate::upstream::{Event, Upstream};
-use shoal_protocol::{CommandId, OutputBuffer};
+use shoal_protocol::CommandId;
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::Now;
 use std::borrow::Cow;
@@ -18,14 +19,11 @@ const HUNG_UP: &str = "unknown";
 
 /// The time until a replica that has closed a connection is asked for its data.
 const RECHECK_MS: u64 = 50;
-/// The capacity that a connection without requests keeps.
-const KEPT_REQUESTS: usize = 1024;
 
 /// Received bytes of a connection, behind the incomplete reply before them.
 #[derive(Debug)]
 pub struct Input<'a> {
-    index: usize,
-    attempt: u32,
+    link: LinkId,
     bytes: Cow<'a, [u8]>,
     /// The end of the replies that were handled.
     at: usize,
@@ -40,19 +38,6 @@ pub enum Origin {
     Tracking(Handle),
     /// That of [`Upstream::choose_source`].
     Source,
-}
-
-/// Removes the first bytes of a buffer.
-fn take_front(buffer: &mut OutputBuffer, count: usize) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(count);
-    for slice in buffer.slices(usize::MAX) {
-        bytes.extend_from_slice(&slice[..slice.len().min(count - bytes.len())]);
-        if bytes.len() == count {
-            break;
-        }
-    }
-    buffer.consume(bytes.len());
-    bytes
 }
 
 /// Whether each of these requests may have changed data, or comes before such a request of the same client. Sent again, it would
@@ -76,14 +61,7 @@ impl Upstream {
     #[inline]
     pub fn input<'a>(&mut self, link: LinkId, bytes: &'a [u8]) -> Option<Input<'a>> {
         let index = self.index_of(link)?;
-        let mut partial = std::mem::take(&mut self.links[index].partial);
-        let bytes = if partial.is_empty() {
-            Cow::Borrowed(bytes)
-        } else {
-            partial.extend_from_slice(bytes);
-            Cow::Owned(partial)
-        };
-        Some(Input { index, attempt: self.links[index].attempt, bytes, at: 0 })
+        Some(Input { link, bytes: self.links[index].begin_input(bytes), at: 0 })
     }
 
     /// Passes replies to their clients, up to the next one that the owner must handle.
@@ -93,18 +71,19 @@ impl Upstream {
         now: Now,
         input: &'a mut Input<'_>,
     ) -> Option<(Origin, &'a [u8])> {
-        let Input { index, attempt, .. } = *input;
+        let id = input.link;
+        let index = id.index();
         // A reply can end the use of its connection.
-        let has_ended = |link: &Link| link.state == State::Closed || link.attempt != attempt;
+        let has_ended = |link: &Link| !link.is_current(id);
         while input.at < input.bytes.len() {
             let (start, rest) = (input.at, &input.bytes[input.at..]);
             if has_ended(&self.links[index]) || self.deliver_from_tunnel(core, index, rest) {
                 return None;
             }
-            let length = match self.links[index].scanner.end(rest) {
+            let length = match self.links[index].scan(rest) {
                 Ok(Some(length)) => length,
                 Ok(None) => break,
-                Err(_) => {
+                Err(()) => {
                     self.fail_open_link(core, now, index, BAD_REPLY);
                     return None;
                 }
@@ -116,15 +95,11 @@ impl Upstream {
         }
         let link = Some(&mut self.links[index]).filter(|link| !has_ended(link))?;
         // The buffer of a large reply is freed at its end.
-        link.partial = match input.at {
+        let partial = match input.at {
             0 => std::mem::take(&mut input.bytes).into_owned(),
             at => input.bytes[at..].to_vec(),
         };
-        if link.expected.is_empty() && link.expected.capacity() > 4 * KEPT_REQUESTS {
-            link.expected.shrink_to(KEPT_REQUESTS);
-        }
-        let is_clogged = link.purpose == Purpose::Shared && self.lanes.is_large(link.partial.len());
-        if std::mem::replace(&mut link.is_clogged, is_clogged) != is_clogged {
+        if link.end_input(partial, self.lanes) {
             self.review_lanes();
         }
         self.end_if_unneeded(core, index);
@@ -141,25 +116,25 @@ impl Upstream {
         }
         let link = &mut self.links[index];
         match (link.purpose, link.owner) {
-            (Purpose::Feed, Some(client)) if link.expected.is_empty() => {
+            (Purpose::Feed, Some(client)) if link.requests().is_empty() => {
                 return Some(Origin::Feed { client, link: index });
             }
             (Purpose::Private, Some(client)) if reply[0] == b'>' => return Some(Origin::Tracking(client)),
-            (Purpose::Aside, _) if link.expected.is_empty() => {
+            (Purpose::Aside, _) if link.requests().is_empty() => {
                 self.events.push_back(Event::Aside { link: link.id(index), frame: reply.to_vec() });
                 return None;
             }
             _ => {}
         }
-        if link.expected.front().is_some_and(|first| link.batch.skip(first.skipped, reply)) {
+        if link.skip(reply) {
             return None;
         }
         // A reply without a request: no later reply would reach its client.
-        let Some(expected) = link.expected.pop_front() else {
+        let Some(expected) = link.take_request() else {
             self.fail_open_link(core, now, index, BAD_REPLY);
             return None;
         };
-        let cause = if expected.skipped > 0 { link.batch.finish(reply) } else { None };
+        let cause = if expected.skipped > 0 { link.end_batch(reply) } else { None };
         self.take_expected(core, now, index, &expected, cause.as_deref().unwrap_or(reply))
     }
 
@@ -174,8 +149,7 @@ impl Upstream {
         reply: &[u8],
     ) -> Option<Origin> {
         let link = &mut self.links[index];
-        let is_setup = link.setup_missing > 0;
-        link.setup_missing = link.setup_missing.saturating_sub(1);
+        let is_setup = link.count_setup();
         let is_discovery = link.purpose == Purpose::Discovery;
         if let Some(server) = link.server {
             let place = &mut self.pool.servers[server];
@@ -187,7 +161,7 @@ impl Upstream {
             }
         }
         if expected.to.is_none() && self.settings.dialect.repeats_requests {
-            self.links[index].kept.consume(expected.request_bytes as usize);
+            self.links[index].drop_copy(expected);
         }
         let is_refused = reply[0] == b'-' && expected.task != Task::Ignored;
         if expected.to.is_some() {
@@ -195,7 +169,7 @@ impl Upstream {
         } else if expected.task == Task::Trial {
             self.take_trial(core, now, index, reply);
         } else if expected.task == Task::StreamEnd {
-            let reader = self.links[index].expected.back().and_then(|last| last.to);
+            let reader = self.links[index].requests().back().and_then(|last| last.to);
             if let Some(wait) = reader.and_then(|to| self.clients[to.client.0 as usize].wait.as_mut()) {
                 wait.streams.take_answer(reply);
             }
@@ -223,7 +197,7 @@ impl Upstream {
             }
         }
         if is_setup {
-            self.send_waiting(core, index);
+            self.links[index].send_waiting(core);
         }
         None
     }
@@ -234,16 +208,14 @@ impl Upstream {
         let Some(to) = &expected.to else { return };
         let duration_us = now.monotonic.0.saturating_sub(expected.since.0);
         if self.settings.dialect.repeats_requests {
-            let count = expected.request_bytes as usize;
             let redirection = if reply[0] == b'-' { Redirection::read(reply) } else { None };
             let is_slow = self.slow_lines.from_us.is_some_and(|from_us| duration_us >= from_us);
             self.sent_ended(core, to);
             let is_miss = self.is_miss_of_replica(index, expected, reply);
             let must_look =
                 reply[0] == b'!' || is_miss || redirection.is_some() || is_slow || self.is_held(to);
-            let kept = &mut self.links[index].kept;
             if must_look {
-                let request = take_front(kept, count);
+                let request = self.links[index].take_copy(expected);
                 if self.take_back(core, expected, reply, &request)
                     || is_miss && self.read_from_primary(core, now, expected, &request)
                     || self.redirect(core, now, index, expected, (redirection, reply), &request)
@@ -254,7 +226,7 @@ impl Upstream {
                     self.record_slow_request(core, now, index, to, &request, duration_us);
                 }
             } else {
-                kept.consume(count);
+                self.links[index].drop_copy(expected);
             }
         }
         if expected.command.is_some_and(|command| command.id == CommandId::Exec)
@@ -271,17 +243,10 @@ impl Upstream {
     /// request.
     pub(crate) fn check_deadlines(&mut self, core: &mut ClientCore, now: Now) {
         for index in 0..self.links.len() {
-            if self.links[index].deadline().is_none_or(|deadline| deadline > now.monotonic) {
+            if !self.links[index].check_deadline(now.monotonic) {
                 continue;
             }
-            let link = &mut self.links[index];
-            let earliest = link.expected.iter().filter_map(Expected::deadline).min();
-            if earliest.is_none_or(|deadline| deadline > now.monotonic) {
-                // The redirected request already has its reply.
-                link.redirected_deadline = earliest;
-                continue;
-            }
-            if let Some(server) = link.server {
+            if let Some(server) = self.links[index].server {
                 self.pool.servers[server].report.timeouts += 1;
             }
             self.fail_open_link(core, now, index, TIMED_OUT);
@@ -290,7 +255,7 @@ impl Upstream {
 
     /// The other side has closed a connection.
     pub fn link_ended(&mut self, core: &mut ClientCore, now: Now, handle: Handle) {
-        let Some(index) = self.links.iter().position(|link| link.state == State::Open(handle)) else {
+        let Some(index) = self.links.iter().position(|link| link.handle() == Some(handle)) else {
             return;
         };
         if let Some(server) = self.links[index].server {
@@ -298,7 +263,7 @@ impl Upstream {
             self.pool.servers[server].data = Data::Unknown;
             self.replica_check_at = self.replica_check_at.map(|at| at.min(now.monotonic.plus_ms(RECHECK_MS)));
         }
-        if self.links[index].expected.is_empty() {
+        if self.links[index].requests().is_empty() {
             // A healthy server can close connections that it finds idle. A new one shows whether it still works.
             let is_shared = self.links[index].purpose == Purpose::Shared;
             self.reset(core, index);
@@ -333,19 +298,14 @@ impl Upstream {
             self.server_failed(now, server, reason);
         }
         let error = error(&self.error_text(server, reason));
-        while !self.links[index].trials.is_empty() {
+        while self.links[index].has_trials() {
             self.take_trial(core, now, index, b"");
         }
-        let mut kept = std::mem::take(&mut self.links[index].kept);
+        let copies = self.links[index].take_copies();
         let expected = self.reset(core, index);
         // The server has read none of the requests if the connection was not ready.
         let is_lost = if was_ready { cannot_repeat(&expected) } else { vec![false; expected.len()] };
-        for (expected, is_lost) in expected.into_iter().zip(is_lost) {
-            let request = if self.settings.dialect.repeats_requests {
-                take_front(&mut kept, expected.request_bytes as usize)
-            } else {
-                Vec::new()
-            };
+        for ((expected, request), is_lost) in expected.into_iter().zip(copies).zip(is_lost) {
             let Some(to) = expected.to else { continue };
             self.sent_ended(core, &to);
             let wait = self.clients[to.client.0 as usize]

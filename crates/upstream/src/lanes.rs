@@ -68,7 +68,7 @@ impl Upstream {
     /// Must follow the begin and the end of a large reply.
     #[cold]
     pub(crate) fn review_lanes(&mut self) {
-        let is_clogged = |lane| self.links.iter().any(|link| link.is_clogged && link.kind.lane == lane);
+        let is_clogged = |lane| self.links.iter().any(|link| link.is_clogged() && link.kind.lane == lane);
         let first_free =
             |lanes: Range<u8>| lanes.clone().find(|&lane| !is_clogged(lane)).unwrap_or(lanes.start);
         self.lanes.usual = first_free(USUAL);

@@ -23,6 +23,7 @@ mod key_events;
 mod lanes;
 mod latency;
 pub mod layout;
+mod link;
 mod links;
 mod order;
 mod own_links;
@@ -50,7 +51,8 @@ pub use dialect::{FailureText, LinkDialect, RelayDialect};
 pub use handover::{CROSS_SHARD, Handover, MISSING_SCRIPT};
 pub use key_events::{has_key_events, is_key_event};
 pub use latency::{LatencyMonitor, Steps};
-pub use links::{Expected, LinkId, Task};
+pub use link::LinkId;
+pub use links::{Expected, Task};
 pub use own_links::{Binding, Fault};
 pub use pool::Pool;
 pub use relay::{

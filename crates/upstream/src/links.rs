@@ -1,30 +1,16 @@
-//! The connections to servers.
+//! The choice among the connections to servers, and the requests that go there.
 
-use crate::replies::Batch;
-use crate::servers::{Role, ServerReport};
+use crate::link::{Link, LinkId};
+use crate::servers::Role;
 use crate::upstream::{Event, Settings, Upstream};
 use shoal_protocol::command::Flags;
-use shoal_protocol::scanner::ReplyScanner;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, OutputBuffer};
 use shoal_server_core::{ClientCore, ClientKind, Close, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
 use std::collections::VecDeque;
 
-/// The maximum number of unanswered requests on a connection. Clients with further ones wait.
-const LINK_REQUESTS_MAX: usize = 64 * 1024;
-/// The maximum size of the requests that wait to be sent, or that may have to be sent again.
-const LINK_OUTPUT_MAX_BYTES: usize = 16 * 1024 * 1024;
-
 pub const ASKING: &[u8] = b"*1\r\n$6\r\nASKING\r\n";
-
-/// An attempt to connect to a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LinkId {
-    index: u32,
-    /// The number of earlier attempts at this place.
-    attempt: u32,
-}
 
 /// The client, request and part to which a reply belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,14 +116,6 @@ impl Expected {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum State {
-    #[default]
-    Closed,
-    Opening,
-    Open(Handle),
-}
-
 /// Who uses a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -165,87 +143,11 @@ pub(crate) struct LinkKind {
     pub lane: u8,
 }
 
-/// A place for a connection to a server.
-#[derive(Debug, Default)]
-pub(crate) struct Link {
-    /// `None` after the server has left the pool. The connection then ends with its last reply.
-    pub server: Option<usize>,
-    pub kind: LinkKind,
-    pub purpose: Purpose,
-    /// The client that uses the connection alone now.
-    pub owner: Option<Handle>,
-    pub attempt: u32,
-    pub state: State,
-    pub expected: VecDeque<Expected>,
-    /// Copies of the requests in `expected`, if they may have to be sent again.
-    pub kept: OutputBuffer,
-    /// The earliest time limit among the requests that have been redirected to this connection.
-    pub redirected_deadline: Option<Monotonic>,
-    /// The number of missing replies to the requests that prepare the connection.
-    pub setup_missing: usize,
-    /// Requests that wait until the connection is open and prepared.
-    pub waiting: OutputBuffer,
-    /// The time at which the proxy has learned that the server is no longer a primary.
-    pub replaced_at: Option<Monotonic>,
-    pub batch: Batch,
-    /// The held requests to which the trials in `expected` belong.
-    pub trials: VecDeque<Recipient>,
-    pub scanner: ReplyScanner,
-    /// The begin of an incomplete reply.
-    pub partial: Vec<u8>,
-    /// The incomplete reply is large, and other clients would wait behind it.
-    pub is_clogged: bool,
-}
-
-impl Link {
-    /// The latest attempt at the place with this index.
-    pub fn id(&self, index: usize) -> LinkId {
-        LinkId { index: index as u32, attempt: self.attempt }
-    }
-
-    pub fn begin_attempt(&mut self, index: usize) -> LinkId {
-        self.state = State::Opening;
-        self.attempt = self.attempt.wrapping_add(1);
-        self.id(index)
-    }
-
-    /// The earliest time limit of a request.
-    pub fn deadline(&self) -> Option<Monotonic> {
-        let oldest = self.expected.front().and_then(Expected::deadline);
-        oldest.into_iter().chain(self.redirected_deadline).min()
-    }
-
-    /// Whether the connection waits for the next client that needs its own.
-    pub fn is_spare(&self) -> bool {
-        self.purpose == Purpose::Own && self.owner.is_none() && self.expected.is_empty()
-    }
-
-    /// Whether the server can have received the requests.
-    pub fn is_ready(&self) -> bool {
-        matches!(self.state, State::Open(_)) && self.setup_missing == 0
-    }
-
-    /// Adds the present numbers of this connection to those of its server.
-    pub fn count(&self, report: &mut ServerReport) {
-        let requests = self.expected.len() as u64;
-        let bytes: u64 = self.expected.iter().map(|expected| u64::from(expected.request_bytes)).sum();
-        let (count, size) = match self.state {
-            State::Open(_) => {
-                report.connections += 1;
-                (&mut report.unanswered, &mut report.unanswered_bytes)
-            }
-            _ => (&mut report.waiting, &mut report.waiting_bytes),
-        };
-        *count += requests;
-        *size += bytes;
-    }
-}
-
 impl Upstream {
     /// Asks a failed server for a sign of life.
     pub(crate) fn probe(&mut self, core: &mut ClientCore, now: Now, server: usize, limit_ms: u32) {
         let link = self.connect_shared(server);
-        if self.links[link].expected.is_empty() {
+        if self.links[link].requests().is_empty() {
             self.send(core, link, Expected::unanswered(now, limit_ms), |output| {
                 output.extend(b"*1\r\n$4\r\nPING\r\n");
             });
@@ -292,7 +194,7 @@ impl Upstream {
 
     /// A place for another connection.
     pub(crate) fn unused_link(&mut self) -> usize {
-        let unused = self.links.iter().position(|link| link.server.is_none() && link.state == State::Closed);
+        let unused = self.links.iter().position(|link| link.server.is_none() && link.is_closed());
         unused.unwrap_or_else(|| {
             self.links.push(Link::default());
             self.links.len() - 1
@@ -302,8 +204,8 @@ impl Upstream {
     /// Closes the connection to a server that has left the pool, if it has no requests.
     pub(crate) fn end_if_retired(&mut self, core: &mut ClientCore, index: usize) {
         let link = &self.links[index];
-        let is_unused = link.expected.is_empty() && link.owner.is_none() && link.purpose != Purpose::Aside;
-        if link.server.is_none() && link.state != State::Closed && is_unused {
+        let is_unused = link.requests().is_empty() && link.owner.is_none() && link.purpose != Purpose::Aside;
+        if link.server.is_none() && !link.is_closed() && is_unused {
             self.disconnect(core, index);
             self.reset(core, index);
         }
@@ -345,15 +247,7 @@ impl Upstream {
     /// Whether a connection has as many requests as this part of the limits allows.
     #[inline]
     pub fn is_full(&self, core: &ClientCore, index: usize, limit_divisor: usize) -> bool {
-        let link = &self.links[index];
-        let output_bytes = match link.state {
-            State::Open(handle) if link.setup_missing == 0 => {
-                core.clients.session(handle).map_or(0, |session| session.output.len())
-            }
-            _ => link.waiting.len(),
-        };
-        link.expected.len() >= LINK_REQUESTS_MAX / limit_divisor
-            || output_bytes.max(link.kept.len()) >= LINK_OUTPUT_MAX_BYTES / limit_divisor
+        self.links[index].is_full(core, limit_divisor)
     }
 
     /// Whether a client must wait for a shared connection. A client without open requests has not filled it.
@@ -372,22 +266,18 @@ impl Upstream {
     /// The place of a connection, or `None` if it was given up.
     #[inline]
     pub fn index_of(&self, link: LinkId) -> Option<usize> {
-        let index = link.index as usize;
-        self.links
-            .get(index)
-            .filter(|place| place.attempt == link.attempt && place.state != State::Closed)?;
-        Some(index)
+        self.links.get(link.index()).is_some_and(|place| place.is_current(link)).then_some(link.index())
     }
 
     /// Whether a client would notice the end of a connection.
     pub fn is_busy(&self, link: LinkId) -> bool {
         let link = self.index_of(link).map(|index| &self.links[index]);
-        link.is_some_and(|link| !link.expected.is_empty() || link.owner.is_some())
+        link.is_some_and(|link| !link.requests().is_empty() || link.owner.is_some())
     }
 
     pub(crate) fn connect(&mut self, index: usize) {
         let link = &mut self.links[index];
-        let Some(server) = link.server.filter(|_| link.state == State::Closed) else { return };
+        let Some(server) = link.server.filter(|_| link.is_closed()) else { return };
         let id = link.begin_attempt(index);
         let address = self.pool.servers[server].address.clone();
         self.pool.servers[server].report.attempts += 1;
@@ -404,34 +294,16 @@ impl Upstream {
         write: impl Fn(&mut OutputBuffer),
     ) {
         let link = &mut self.links[index];
-        let open = match link.state {
-            State::Open(handle) if link.setup_missing == 0 => {
-                core.clients.session_mut(handle).map(|session| (handle, session))
-            }
-            _ => None,
-        };
-        let handle = open.as_ref().map(|(handle, _)| *handle);
-        let output = open.map_or(&mut link.waiting, |(_, session)| &mut session.output);
-        let before = output.len();
-        write(output);
-        let bytes = output.len() - before;
-        let request_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        if self.settings.dialect.repeats_requests {
-            write(&mut link.kept);
-        }
+        let bytes = link.send(core, expected, self.settings.dialect.repeats_requests, write);
         if let Some(to) = &expected.to {
             self.clients[to.client.0 as usize].record_sent(link.server, to, expected.may_write());
         }
-        link.expected.push_back(Expected { request_bytes, ..expected });
         if let Some(server) = link.server.map(|server| &mut self.pool.servers[server]) {
             server.open_requests += 1;
             server.report.requests += 1;
             server.report.request_bytes += bytes as u64;
         }
-        if let Some(handle) = handle {
-            core.clients.mark_pending(handle);
-        }
-        if link.state == State::Closed {
+        if link.is_closed() {
             self.connect(index);
         }
     }
@@ -469,9 +341,7 @@ impl Upstream {
         if is_asking {
             self.send_ignored(core, now, index, ASKING);
         }
-        let link = &mut self.links[index];
-        let deadlines = link.redirected_deadline.into_iter().chain(expected.deadline());
-        link.redirected_deadline = deadlines.min();
+        self.links[index].respect_deadline(&expected);
         self.send(core, index, expected, |output| output.extend(rewritten.as_deref().unwrap_or(request)));
         if expected.task == Task::Waiting {
             self.free_own_link(core, index);
@@ -520,8 +390,7 @@ impl Upstream {
         index: usize,
         write: impl FnOnce(&mut OutputBuffer),
     ) {
-        write(&mut self.links[index].waiting);
-        self.send_waiting(core, index);
+        self.links[index].send_stream(core, write);
         self.connect(index);
     }
 
@@ -539,33 +408,12 @@ impl Upstream {
         session.is_authenticated = true;
         let setup = self.setup_requests(index);
         let link = &mut self.links[index];
-        // The server must answer these in the time of the requests behind them.
-        let limits = link.expected.front().map(|first| (first.since, first.limit_ms));
-        let (since, limit_ms) = limits.unwrap_or((now.monotonic, 0));
-        for (place, (request, task)) in setup.iter().enumerate() {
-            session.output.extend(request);
-            link.expected
-                .insert(place, Expected { since, task: *task, ..Expected::unanswered(now, limit_ms) });
-        }
         if let Some(server) = link.server {
             let server = &mut self.pool.servers[server];
             server.report.opened += 1;
             server.open_requests += setup.len() as u32;
         }
-        let handle = core.clients.insert(session);
-        (link.state, link.setup_missing) = (State::Open(handle), setup.len());
-        self.send_waiting(core, index);
-        Some(handle)
-    }
-
-    /// Sends the requests that have waited, if the connection is prepared.
-    pub(crate) fn send_waiting(&mut self, core: &mut ClientCore, index: usize) {
-        let link = &mut self.links[index];
-        let State::Open(handle) = link.state else { return };
-        if let Some(session) = core.clients.session_mut(handle).filter(|_| link.setup_missing == 0) {
-            session.output.append(&mut link.waiting);
-        }
-        core.clients.mark_pending(handle);
+        Some(link.open(core, now, session, &setup))
     }
 
     /// The requests that prepare a connection.
@@ -596,7 +444,7 @@ impl Upstream {
 
     pub(crate) fn disconnect(&mut self, core: &mut ClientCore, index: usize) {
         let link = &self.links[index];
-        if let State::Open(handle) = link.state {
+        if let Some(handle) = link.handle() {
             core.clients.remove(handle);
         }
         self.events.push_back(Event::Disconnect(link.id(index)));
@@ -604,7 +452,7 @@ impl Upstream {
 
     /// Forgets the state of a closed connection. Returns the requests without a reply.
     pub(crate) fn reset(&mut self, core: &mut ClientCore, index: usize) -> VecDeque<Expected> {
-        let Link { server, attempt, kind, purpose, owner, .. } = self.links[index];
+        let Link { server, purpose, owner, .. } = self.links[index];
         if let Some(client) = owner {
             let state = &mut self.clients[client.0 as usize];
             state.binding.iter_mut().for_each(|binding| binding.lose_link(index));
@@ -616,18 +464,18 @@ impl Upstream {
         }
         // Only shared connections have a fixed place.
         let kept_server = server.filter(|_| purpose == Purpose::Shared);
-        let new = Link { server: kept_server, attempt, kind, ..Link::default() };
-        let old = std::mem::replace(&mut self.links[index], new);
+        let was_clogged = self.links[index].is_clogged();
+        let unanswered = self.links[index].reset(kept_server);
         if purpose == Purpose::Aside {
-            self.events.push_back(Event::AsideEnded(old.id(index)));
+            self.events.push_back(Event::AsideEnded(self.links[index].id(index)));
         }
-        if old.is_clogged {
+        if was_clogged {
             self.review_lanes();
         }
         if let Some(server) = server {
             let open = &mut self.pool.servers[server].open_requests;
-            *open = open.saturating_sub(old.expected.len() as u32);
+            *open = open.saturating_sub(unanswered.len() as u32);
         }
-        old.expected
+        unanswered
     }
 }

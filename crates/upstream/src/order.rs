@@ -53,7 +53,7 @@ impl Upstream {
         let mut checked = BTreeSet::new();
         let is_free = |held: &Held| {
             let Some(link) = held.named.as_ref().and_then(|named| named.on_link) else { return false };
-            let mut open = self.links[link].expected.iter().rev().filter_map(|expected| expected.to);
+            let mut open = self.links[link].requests().iter().rev().filter_map(|expected| expected.to);
             !checked.insert(link) || open.all(|to| to.client != client)
         };
         !self.holds.awaits_trial(client) && (!state.has_sent() || self.holds.of(client).iter().all(is_free))

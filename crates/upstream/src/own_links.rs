@@ -1,7 +1,8 @@
 //! Connections that one client has for itself: for a transaction, a command that waits, subscriptions or client-side caching.
 
 use crate::clients::Messages;
-use crate::links::{Expected, Link, LinkKind, Purpose, State, Task};
+use crate::link::Link;
+use crate::links::{Expected, LinkKind, Purpose, Task};
 use crate::replies::{Answer, error};
 use crate::upstream::Upstream;
 use shoal_protocol::CommandId;
@@ -114,7 +115,7 @@ impl Upstream {
         for index in 0..self.links.len() {
             let link = &self.links[index];
             let waits = link.purpose == Purpose::Own
-                && link.expected.iter().any(|expected| expected.to.is_some_and(|to| to.client == client));
+                && link.requests().iter().any(|expected| expected.to.is_some_and(|to| to.client == client));
             if link.owner == Some(client) || waits {
                 self.end_private_link(core, index);
             }
@@ -159,11 +160,9 @@ impl Upstream {
             self.send_own(core, now, index, &request, 0);
         }
         // If the server refuses SELECT, the next requests would run in the old database. So they wait for its reply.
-        if old.database != new.database && matches!(self.links[index].state, State::Open(_)) {
+        if old.database != new.database {
             // The client has no open requests, so only those of the proxy can still wait here.
-            self.links[index].setup_missing = 0;
-            self.send_waiting(core, index);
-            self.links[index].setup_missing = self.links[index].expected.len();
+            self.links[index].prepare_again(core);
         }
     }
 

@@ -105,7 +105,7 @@ impl Upstream {
             self.pool.servers.iter().filter(|(_, server)| server.is_replica() && !server.health.is_away());
         for server in replicas.map(|(index, _)| index).collect::<Vec<_>>() {
             let link = self.connect_shared(server);
-            if self.links[link].expected.iter().any(|expected| expected.task == Task::ReplicaCheck) {
+            if self.links[link].requests().iter().any(|expected| expected.task == Task::ReplicaCheck) {
                 self.pool.servers[server].data = self.pool.servers[server].data.min(Data::Old);
                 continue;
             }

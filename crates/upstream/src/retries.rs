@@ -93,14 +93,14 @@ impl Upstream {
             if redirection == Redirection::Later { scripts::may_write } else { scripts::is_script };
         // Later requests take the same way, so that they stay behind the script.
         let needs_trial = expected.command.is_some_and(is_doubtful)
-            || (!self.links[index].trials.is_empty() && self.holds.awaits_trial(to.client));
+            || (self.links[index].has_trials() && self.holds.awaits_trial(to.client));
         if !needs_trial || expected.task != Task::Usual {
             return self.follow(core, now, index, expected, (redirection, reply), (home, is_read, request));
         }
         let expected = Expected { task: Task::Trial, ..*expected };
         let held = home.map(|home| Held::new(expected, (home, is_read), request.to_vec(), shown(reply)));
         if held.is_some_and(|held| self.hold(core, now, held)) {
-            self.links[index].trials.push_back(to);
+            self.links[index].begin_trial(to);
             self.send_question(
                 core,
                 now,
@@ -117,7 +117,7 @@ impl Upstream {
 
     /// Takes the reply to the oldest trial on a connection. The reply is empty if the connection has failed.
     pub(crate) fn take_trial(&mut self, core: &mut ClientCore, now: Now, index: usize, reply: &[u8]) {
-        let Some(to) = self.links[index].trials.pop_front() else { return };
+        let Some(to) = self.links[index].end_trial() else { return };
         let Some(held) = self.holds.end_trial(to) else { return };
         let redirection = Redirection::read(reply);
         if redirection.is_none() && !held.expected.command.is_some_and(scripts::is_script) {

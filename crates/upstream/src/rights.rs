@@ -45,7 +45,7 @@ impl Upstream {
         };
         let mut links = self.links.iter().enumerate();
         let (index, expected) =
-            links.find_map(|(index, link)| Some((index, *link.expected.iter().find(is_meant)?)))?;
+            links.find_map(|(index, link)| Some((index, *link.requests().iter().find(is_meant)?)))?;
         self.drop_link(core, index);
         self.sent_ended(core, &expected.to?);
         Some(expected)

@@ -1,7 +1,7 @@
 //! Clients with a connection to the only server of a pool for themselves. MONITOR and the synchronization of
 //! replicas need it, because the server then sends more than one reply for each request.
 
-use crate::links::LinkId;
+use crate::link::LinkId;
 use crate::upstream::Upstream;
 use shoal_protocol::value::encode_request;
 use shoal_server_core::{ClientCore, Handle};
@@ -38,7 +38,7 @@ impl Upstream {
 
     /// Passes bytes on to the client of a tunnel. Returns false if the connection is none.
     pub(crate) fn deliver_from_tunnel(&mut self, core: &mut ClientCore, index: usize, bytes: &[u8]) -> bool {
-        let Some(client) = self.client_of_tunnel(index).filter(|_| self.links[index].expected.is_empty())
+        let Some(client) = self.client_of_tunnel(index).filter(|_| self.links[index].requests().is_empty())
         else {
             return false;
         };

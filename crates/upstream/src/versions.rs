@@ -78,6 +78,6 @@ impl Upstream {
     }
 
     fn awaits_version(&self, link: usize) -> bool {
-        self.links[link].expected.iter().any(|expected| expected.task == Task::Version)
+        self.links[link].requests().iter().any(|expected| expected.task == Task::Version)
     }
 }

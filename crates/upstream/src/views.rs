@@ -3,7 +3,7 @@
 //! Clients must leave a primary that was replaced. A frozen server closes no connection, so they would wait for ever.
 
 use crate::layout::{Address, ServerAddress};
-use crate::links::{Expected, LinkKind, Purpose, State};
+use crate::links::{Expected, LinkKind, Purpose};
 use crate::replies::Redirection;
 use crate::servers::Role;
 use crate::upstream::{Event, Upstream};
@@ -134,7 +134,7 @@ impl Upstream {
         for index in 0..self.links.len() {
             let link = &mut self.links[index];
             let Some(server) = link.server.filter(|server| servers.contains(server)) else { continue };
-            if link.purpose == Purpose::Discovery || link.state == State::Closed {
+            if link.purpose == Purpose::Discovery || link.is_closed() {
                 continue;
             }
             (link.replaced_at, has_marked) = (Some(now.monotonic), true);
@@ -156,7 +156,7 @@ impl Upstream {
             else {
                 continue;
             };
-            if link.owner.is_some() || link.expected.front().is_some_and(|oldest| oldest.since <= at) {
+            if link.owner.is_some() || link.requests().front().is_some_and(|oldest| oldest.since <= at) {
                 self.fail_open_link(core, now, index, REPLACED);
             }
         }
