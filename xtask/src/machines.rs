@@ -154,7 +154,8 @@ impl Site {
         let failovers_before = self.failovers();
         let mut command = Command::new(&self.binary);
         command.args(["benchmark", "--cluster", "-h", "10.0.0.1", "-p", &PORT.to_string(), "-a", PASSWORD]);
-        command.args("-l -q -t set,get,incr -c 150 -P 16 -d 256 -r 100000 -n 300000".split(' '));
+        // Each slot gets this number of keys of each kind. More would fill the memory within an hour.
+        command.args("-l -q -t set,get,incr -c 150 -P 16 -d 256 -r 10 -n 300000".split(' '));
         let mut benchmark = Daemon::spawn(&mut command, &self.directory.join("benchmark"))?;
         if wait_for("the end of the load", duration, || benchmark.status().is_some()).is_ok() {
             return Err(format!("the load has ended early:\n{}", benchmark.log_end()));
