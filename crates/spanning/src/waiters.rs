@@ -90,7 +90,7 @@ impl Waiters {
         waiting.map(|waiter| waiter.connection).collect()
     }
 
-    /// Removes the requests that were woken and have not returned. They were refused, or have gone to another node.
+    /// Removes the requests that were woken and have not returned. They were refused, or were sent to another node.
     pub fn drop_absent(&mut self) {
         self.0.retain(|waiter| waiter.state != State::Late);
         let woken = self.0.iter_mut().filter(|waiter| waiter.state == State::Woken);

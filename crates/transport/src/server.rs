@@ -282,7 +282,7 @@ impl Io<Node> for NodeIo {
                 connect(&mut self.sockets, NodeLink::Span(ticket), &host, port);
             }
             Action::DisconnectSpan(ticket) => {
-                self.sockets.drop_links(|other| other == NodeLink::Span(ticket))
+                self.sockets.drop_links(|other| other == NodeLink::Span(ticket));
             }
             Action::DelaySmallPackets(handle) => self.sockets.delay_small_packets(handle),
             Action::DisconnectPrimary => self.sockets.drop_links(is_to_primary),

@@ -54,7 +54,7 @@ fn end(context: &mut NodeContext<'_>, trial: Trial, mark: Mark) {
                 publish_events(&mut context.node.base.core, &mut own, &events, is_replica);
             }
             Withheld::Message { channel, message, is_sharded } => {
-                _ = pubsub::send(context, &channel, &message, is_sharded)
+                _ = pubsub::send(context, &channel, &message, is_sharded);
             }
         }
     }

@@ -250,7 +250,7 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
             Action::ConnectPeer { link, host, .. } => self.open(NodeLink::Peer(link), &host),
             Action::ConnectSpan { ticket, host, .. } => self.open(NodeLink::Span(ticket), &host),
             Action::DisconnectSpan(ticket) => {
-                self.wiring().drop_links(|other| other == NodeLink::Span(ticket))
+                self.wiring().drop_links(|other| other == NodeLink::Span(ticket));
             }
             Action::DisconnectPeer(link) => self.wiring().drop_links(|other| other == NodeLink::Peer(link)),
             Action::DisconnectPrimary => self.drop_links_to_primary(),

@@ -110,7 +110,7 @@ fn a_write_waits_for_the_forwarded_one_when_the_slot_arrives() {
 
 #[test]
 fn a_write_stays_behind_the_own_part_of_a_split_request() {
-    let mut peers = Peers::new(&[]);
+    let mut peers = Peers::new(&[("cluster-forwarding-split", "yes")]);
     peers.ask("MSET k1 a k2 b");
     peers.ask("SET k2 c");
     assert_eq!([OWN, OTHER].map(|port| peers.sent(port)), ["MSET k2 b SET k2 c", "MSET k1 a"]);
@@ -136,7 +136,10 @@ fn commands_for_all_keys_leave_the_fast_path() {
 fn only_nodes_of_the_cluster_get_the_password() {
     let mut peers = Peers::new(&[("primaryuser", "node"), ("primaryauth", "secret")]);
     peers.ask("GET k1");
-    assert_eq!(peers.greeting, "AUTH node secret CLIENT SETNAME shoal-node READWRITE MULTI DISCARD");
+    assert_eq!(
+        peers.greeting,
+        "AUTH node secret CLIENT SETNAME shoal-node CLIENT CAPA trials READWRITE MULTI DISCARD"
+    );
     peers.answer(OTHER, "-ASK 12706 127.0.0.1:7002\r\n");
     assert_eq!(Vec::from_iter(peers.links.keys()), [&OTHER]);
 }

@@ -25,9 +25,9 @@ pub(crate) fn names_all_keys(text: &[u8]) -> bool {
             (
                 b"redis" | b"server",
                 [b".", b"call" | b"pcall", b"(", b"'" | b"\"", name, _, b",", key @ ..],
-            ) if has_one_key(name) => match key {
-                [b"KEYS", b"[", _, b"]", b"," | b")", rest @ ..] => rest,
-                [name, b"," | b")", rest @ ..] if aliases.contains(name) => rest,
+            ) => match key {
+                [b"KEYS", b"[", _, b"]", end, rest @ ..] if has_one_key(name, end) => rest,
+                [alias, end, rest @ ..] if aliases.contains(alias) && has_one_key(name, end) => rest,
                 _ => return false,
             },
             (b"redis" | b"server", [b".", name, ..]) if !name.ends_with(b"call") => after,
@@ -41,9 +41,11 @@ pub(crate) fn names_all_keys(text: &[u8]) -> bool {
     true
 }
 
-fn has_one_key(name: &[u8]) -> bool {
+/// Whether the first argument of a command is its only key. `end` is the word after that argument.
+fn has_one_key(name: &[u8], end: &[u8]) -> bool {
     Command::lookup(name).is_some_and(|command| {
-        (command.first_key, command.last_key) == (1, 1) && !command.flags.contains(Flags::MOVABLEKEYS)
+        let has_no_other = end == b")" || end == b"," && command.last_key == 1;
+        command.first_key == 1 && has_no_other && !command.flags.contains(Flags::MOVABLEKEYS)
     })
 }
 

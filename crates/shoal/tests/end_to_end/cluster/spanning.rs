@@ -185,7 +185,7 @@ fn blocked_clients_get_each_element_once() {
         scope.spawn(|| {
             wait_for("the reader wakes", LATER, || {
                 client.text(&["XADD", &c, "*", "f", "v"]).is_empty() || is_done.load(Ordering::Relaxed)
-            })
+            });
         });
         assert!(text_of(&workers[5].read()).starts_with(&c));
         is_done.store(true, Ordering::Relaxed);
