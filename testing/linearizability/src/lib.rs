@@ -5,6 +5,10 @@
 //! operations in order. It keeps all possible states of the register and of the running operations. At the end of an
 //! operation, it drops the states in which the operation has not happened. If no state remains, the history is not
 //! linearizable.
+//!
+//! The module [`transactions`] checks histories over several keys.
+
+pub mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 

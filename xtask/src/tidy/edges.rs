@@ -21,7 +21,7 @@ const fn shell(name: &'static str, may_use: &'static [&'static str]) -> Layer {
 }
 
 /// The crates for tools that run the server as a process. They link none of its own crates.
-const TOOLS: &[&str] = &["state-machine", "protocol", "client", "tls", "harness", "linearizability"];
+const TOOLS: &[&str] = &["state-machine", "protocol", "client", "tls", "harness", "linearizability", "bank"];
 
 /// All crates of this project. A new crate needs a line here.
 const LAYERS: &[Layer] = &[
@@ -107,6 +107,7 @@ const LAYERS: &[Layer] = &[
             "node",
             "simulator",
             "linearizability",
+            "bank",
             "tls",
         ],
     ),
@@ -151,6 +152,7 @@ const LAYERS: &[Layer] = &[
             "proxy",
             "node",
             "linearizability",
+            "bank",
         ],
     ),
     shell(
@@ -186,6 +188,7 @@ const LAYERS: &[Layer] = &[
     shell("client", &["protocol", "tls"]),
     shell("harness", TOOLS),
     shell("linearizability", &[]),
+    shell("bank", &["state-machine", "protocol", "linearizability"]),
     shell("bench", TOOLS),
     shell("chaos", TOOLS),
     shell("conformance", TOOLS),
