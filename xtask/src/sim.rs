@@ -29,6 +29,9 @@ pub struct Options {
     /// Simulate a cluster of whole nodes with clients on their forwarding ports
     #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
     forwarding: bool,
+    /// Simulate a cluster of whole nodes with transactions, scripts and commands across shards
+    #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
+    spanning: bool,
     /// Simulate a cluster of whole nodes that founds and heals itself
     #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
     healing: bool,
@@ -113,6 +116,7 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo.args(options.whole_nodes.then_some("--whole-nodes"));
     cargo.args(options.whole_group.then_some("--whole-group"));
     cargo.args(options.forwarding.then_some("--forwarding"));
+    cargo.args(options.spanning.then_some("--spanning"));
     cargo.args(options.healing.then_some("--healing"));
     cargo.args(options.linearizable.then_some("--linearizable"));
     cargo.args(options.without.as_ref().map(|rule| format!("--without={rule}")));

@@ -26,6 +26,8 @@ struct Arguments {
     #[arg(long)]
     forwarding: bool,
     #[arg(long)]
+    spanning: bool,
+    #[arg(long)]
     healing: bool,
     #[arg(long)]
     linearizable: bool,
@@ -55,6 +57,7 @@ impl Arguments {
             (self.whole_nodes, Simulation::WholeNodes),
             (self.whole_group, Simulation::WholeGroup),
             (self.forwarding, Simulation::Forwarding),
+            (self.spanning, Simulation::Spanning),
             (self.healing, Simulation::Healing),
             (self.replication, Simulation::Replication),
             (self.sentinels, Simulation::Sentinels),

@@ -21,6 +21,8 @@ pub enum Simulation {
     WholeGroup,
     /// A cluster of whole nodes that also has clients on its forwarding ports.
     Forwarding,
+    /// The same, with transactions, scripts and commands across shards.
+    Spanning,
     /// A cluster of whole nodes that founds and heals itself.
     Healing,
     Replication,
@@ -89,6 +91,7 @@ impl Simulation {
             Self::WholeNodes => whole_nodes::run(seed, Topology::Cluster, options.promise, options.log),
             Self::WholeGroup => whole_nodes::run(seed, Topology::Sentinels, options.promise, options.log),
             Self::Forwarding => whole_nodes::run_forwarding(seed, options.promise, options.log),
+            Self::Spanning => whole_nodes::run_spanning(seed, options.promise, options.log),
             Self::Healing => whole_nodes::healing::run(seed, options.promise, options.log),
             Self::Replication => replication::run(seed),
             Self::Sentinels => sentinel::run(seed),

@@ -11,6 +11,7 @@ use super::keys::{Key, numbers_in};
 use super::network::{Actor, Network, node_at};
 use super::pipelines::{Load, PIPELINES, Pipeline};
 use super::plan::Settings;
+use super::tellers::{TELLERS, Tellers};
 use super::watcher::GROUP;
 use shoal_node::testing::show;
 use shoal_protocol::value::Value;
@@ -45,6 +46,7 @@ pub(super) const REFUSALS: [&str; 10] = [
 
 pub(super) struct Clients {
     pub history: History,
+    pub tellers: Tellers,
     clients: Vec<Client>,
     pipelines: Vec<Pipeline>,
     keys: Vec<Key>,
@@ -124,6 +126,7 @@ impl Clients {
         };
         Self {
             history: History::default(),
+            tellers: Tellers::new(),
             clients: (0..Self::COUNT).map(client).collect(),
             pipelines: PIPELINES
                 .filter(|_| settings.forwards())
@@ -170,6 +173,9 @@ impl Clients {
 
     pub fn run(&mut self, index: usize, network: &mut Network, journal: &mut Journal) {
         let now_us = network.now_us();
+        if TELLERS.contains(&index) {
+            return self.tellers.run(index, &self.nodes, network, journal);
+        }
         if let Some(place) = index.checked_sub(PIPELINES.start) {
             let pause_max_us = if now_us < self.hurry_until_us { PIPELINE_PAUSE_US } else { 4 * PAUSE_US };
             let load = self.focus.map(|focus| Load {

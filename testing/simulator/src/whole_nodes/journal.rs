@@ -14,6 +14,12 @@ const NUMBERS: &[&str] = &[
     // Clients of forwarding ports have got these confirmations and errors.
     "forwarded writes",
     "forwarding errors",
+    "applied bank requests",
+    "refused bank requests",
+    "unanswered bank requests",
+    "judged banks",
+    "ambushes",
+    "longest lock after a failover in ms",
     "MOVED",
     "ASK",
     "NOREPLICAS",

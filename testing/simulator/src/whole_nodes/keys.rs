@@ -14,7 +14,7 @@ const DIGITS: usize = 6;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub slot: u16,
-    tag: u32,
+    pub tag: u32,
     is_list: bool,
 }
 

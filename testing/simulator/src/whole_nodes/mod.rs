@@ -33,10 +33,12 @@
 //! 7. Data that fit into the memory limit are not evicted, and values that no client changes stay the same.
 //! 8. A shard with a healthy majority confirms writes again within a bound, while the fault still lasts.
 //! 9. A half moved slot stays open on the primaries of both shards, and each of them names the other.
+//! 10. Transactions across shards keep the rules of `shoal_bank`, except in an episode with a takeover. Their locks are free
+//!     within 2 seconds after a failover. No settled node keeps a lock or a record.
 //!
 //! MIGRATE does not wait for replicas either. So a takeover while it runs may lose whole keys.
 //!
-//! With [`Promise::Linearizable`], the nodes are durable, and the first two rules have no exceptions. A settled shard must then
+//! With [`Promise::Linearizable`], the nodes are durable, and the rules have no exceptions. A settled shard must then
 //! have all members in step, and confirm a write. Seeds combine all faults after which the promise holds.
 
 mod ballast;
@@ -60,6 +62,10 @@ mod rule_tests;
 mod sabotage;
 mod sockets;
 #[cfg(test)]
+mod span_tests;
+mod spans;
+mod tellers;
+#[cfg(test)]
 mod tests;
 mod users;
 mod watcher;
@@ -75,6 +81,11 @@ use world::World;
 /// Runs one seed of a cluster whose nodes forward.
 pub(crate) fn run_forwarding(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report, Failure> {
     World::new(seed, Plan::forwarding(seed, promise), keeps_log).run()
+}
+
+/// Runs one seed of a cluster with transactions across shards.
+pub(crate) fn run_spanning(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report, Failure> {
+    World::new(seed, Plan::spanning(seed, promise), keeps_log).run()
 }
 
 /// Runs one seed on the calling thread.

@@ -16,6 +16,8 @@ const SLOW_NODE_US: u64 = 60_000;
 const START_US: u64 = 1_000_000;
 /// The place of the first client in [`Partitions`]. The place of a node is its index.
 const FIRST_CLIENT_PLACE: usize = 1000;
+/// The name of the command that carries the messages of a span.
+const SPAN: &[u8] = b"$4\r\nSPAN\r\n";
 
 /// A thread or a program that runs when it is woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +81,15 @@ pub(super) struct Network {
     backlogs: BTreeMap<Actor, Flow<Socket>>,
     /// The time until which the machine of a node has no power.
     dark_until_us: BTreeMap<usize, u64>,
+    tap: Option<Tap>,
+}
+
+/// Counts the packets on connections that have carried the command SPAN.
+#[derive(Default)]
+struct Tap {
+    /// The ends that have sent it.
+    ends: BTreeSet<usize>,
+    packets: u64,
 }
 
 impl Network {
@@ -93,6 +104,7 @@ impl Network {
             ends: Vec::new(),
             backlogs: BTreeMap::new(),
             dark_until_us: BTreeMap::new(),
+            tap: None,
         }
     }
 
@@ -165,6 +177,10 @@ impl Network {
             return;
         }
         let _charging = Account::OUTSIDE.charge();
+        if let Some(tap) = &mut self.tap {
+            tap.ends.extend(bytes.windows(SPAN.len()).any(|window| window == SPAN).then_some(socket.0));
+            tap.packets += u64::from(tap.ends.contains(&socket.0) || tap.ends.contains(&socket.peer().0));
+        }
         let is_slow = self.slow_nodes.contains(&self.peer_of(socket).place());
         let split_at = if self.rng.chance(1, 16) { self.rng.index(bytes.len()) } else { 0 };
         let (first, rest) = bytes.split_at(split_at);
@@ -172,6 +188,19 @@ impl Network {
             let at_us = self.arrival_us() + if is_slow { self.rng.below(SLOW_NODE_US) } else { 0 };
             self.deliver(socket.peer(), at_us, Packet::Bytes(part.to_vec()));
         }
+    }
+
+    /// Begins to count the requests and replies of spans.
+    pub fn count_span_packets(&mut self) {
+        self.tap = Some(Tap::default());
+    }
+
+    pub fn span_packets(&self) -> u64 {
+        self.tap.as_ref().map_or(0, |tap| tap.packets)
+    }
+
+    pub fn stop_counting(&mut self) {
+        self.tap = None;
     }
 
     pub fn receive(&mut self, socket: Socket) -> Option<Packet> {

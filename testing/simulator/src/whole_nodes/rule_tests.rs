@@ -45,6 +45,7 @@ fn plan(topology: Topology, steps: &[Timed]) -> Plan {
         has_automatic_failover: true,
         values: Values::Small,
         has_slow_replicas: false,
+        has_banks: false,
         directives: Vec::new(),
         timeout_us: TIMEOUT_US,
         sabotage: Sabotage::None,

@@ -4,6 +4,7 @@ use super::executor::NodeHost;
 use super::heap::outside;
 use super::network::{Actor, Packet, Socket, node_at};
 use super::pipelines::PIPELINES;
+use super::tellers::FIRST_ORDINARY;
 use crate::addresses::address;
 use shoal_node::{ClientService, Handle, NodeLink, RequestStatus};
 use shoal_protocol::RequestReader;
@@ -132,8 +133,9 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             Actor::Executor(node) => address(node),
             _ => "10.0.1.1".into(),
         };
+        let peer = self.host.network().peer_of(socket);
         let forwards =
-            matches!(self.host.network().peer_of(socket), Actor::Client(index) if index >= PIPELINES.start);
+            matches!(peer, Actor::Client(index) if (PIPELINES.start..FIRST_ORDINARY).contains(&index));
         let local_address = format!("{}:{}", address(self.host.node()), if forwards { 7379 } else { 6379 });
         Identity { address: format!("{host}:50000"), local_address, ..Identity::default() }
     }

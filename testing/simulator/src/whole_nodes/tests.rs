@@ -12,7 +12,7 @@ const PRIMARY: Who = Who { shard: 0, rank: 0 };
 const REPLICA: Who = Who { shard: 0, rank: 1 };
 
 /// A plan with one step in the first shard, which must not lose anything although the nodes are not durable.
-fn plan_with(step: Step) -> Plan {
+pub(super) fn plan_with(step: Step) -> Plan {
     let settings = Settings {
         topology: Topology::Cluster,
         durability: Durability::Async,
@@ -22,6 +22,7 @@ fn plan_with(step: Step) -> Plan {
         has_automatic_failover: true,
         values: Values::Small,
         has_slow_replicas: false,
+        has_banks: false,
         directives: Vec::new(),
         timeout_us: TIMEOUT_US,
         sabotage: Sabotage::None,

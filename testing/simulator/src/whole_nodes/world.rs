@@ -3,11 +3,13 @@
 use super::ballast::{Ballast, check_evictions};
 use super::clients::{Clients, TIMEOUT_US};
 use super::cluster::Cluster;
-use super::history::{Outcome, Write};
+use super::history::{Outcome, Promise, Write};
 use super::journal::Journal;
 use super::keys::{Key, numbers_in};
 use super::operator::{Layout, Operator};
 use super::plan::{Durability, Episode, Fault, Plan, Step};
+use super::spans::{self, Spans};
+use super::tellers::Load;
 use super::users::Users;
 use crate::report::{Failure, Report};
 use shoal_state_machine::Rng;
@@ -24,6 +26,7 @@ pub(super) struct World {
     cluster: Cluster,
     operator: Operator,
     users: Users,
+    spans: Spans,
     ballast: Ballast,
     /// The layout and the time of the last settled cluster.
     layout: Layout,
@@ -50,6 +53,7 @@ impl World {
             cluster,
             operator,
             users: Users::default(),
+            spans: Spans::default(),
             ballast: Ballast::default(),
             layout: Layout::default(),
             settled_us: 0,
@@ -75,7 +79,9 @@ impl World {
         self.cluster.clients.rest();
         self.cluster.run_for(TIMEOUT_US)?;
         self.cluster.run_until(u64::MAX, |cluster| cluster.clients.are_pipelines_done().then_some(()));
-        let counts = self.check_keys()?;
+        let mut counts = self.check_keys()?;
+        self.spans.check(&mut self.cluster, &self.layout)?;
+        spans::count_keys(&mut self.operator, &mut self.cluster, &self.layout, &mut counts)?;
         self.check_copies(&counts)?;
         if self.plan.settings.forwards() { self.check_forwarding_ports(counts.iter().sum()) } else { Ok(()) }
     }
@@ -85,6 +91,7 @@ impl World {
         let shards = self.layout.shards.len();
         let mut operator = Operator::of_forwarding_ports(shards);
         let names = Key::all(shards).into_iter().map(|key| key.to_string()).chain(self.ballast.names());
+        let names = names.chain(spans::bank_keys(&self.cluster).into_iter().map(|(_, name)| name));
         let keys: String = names.map(|key| format!(" {key}")).collect();
         for &node in self.layout.shards.iter().flatten() {
             for line in ["DBSIZE".to_owned(), format!("EXISTS{keys}")] {
@@ -128,6 +135,12 @@ impl World {
         let Self { cluster, layout, .. } = self;
         cluster.record(|| format!("episode {episode:?} in {:?}, {:?}", layout.shards, layout.owners));
         cluster.back_up();
+        if let [(_, Step::Ambush(ambush))] = episode.steps[..] {
+            cluster.clients.rest();
+            let end_us = ambush.run(&mut self.operator, cluster, layout)?;
+            self.operator.wait_until(cluster, end_us)?;
+            return self.end_episode(episode, None);
+        }
         let begin_us = cluster.network.now_us();
         let slots: Vec<u16> = layout
             .owners
@@ -140,7 +153,12 @@ impl World {
         let slot = cluster.network.rng.choose(&slots).or(any).copied().ok_or("no slot has an owner")?;
         let last_us = episode.steps.iter().map(|(at_us, _)| *at_us).max().unwrap_or(0);
         let mut end_us = begin_us + last_us + HURRY_US;
-        cluster.clients.focus_on(&mut cluster.network, slot, end_us.min(begin_us + HURRY_MAX_US));
+        let hurry_until_us = end_us.min(begin_us + HURRY_MAX_US);
+        cluster.clients.focus_on(&mut cluster.network, slot, hurry_until_us);
+        if cluster.settings.has_banks {
+            spans::open_bank(cluster, layout, Some(slot));
+            cluster.clients.tellers.work(&mut cluster.network, Load::Mixed, hurry_until_us);
+        }
         for (at_us, step) in &episode.steps {
             if let Step::Fault { fault, nodes, for_us } = step {
                 let nodes = nodes.iter().map(|&who| layout.node(who)).collect();
@@ -183,6 +201,7 @@ impl World {
                 Step::Join => operator.add_node(cluster, layout, episode.shard),
                 Step::Leave(who) => operator.remove_node(cluster, layout, layout.node(who)),
                 Step::Fault { .. }
+                | Step::Ambush(_)
                 | Step::MoveSlot { .. }
                 | Step::MoveKeys { .. }
                 | Step::OpenSlot { .. } => {}
@@ -193,6 +212,10 @@ impl World {
 
     /// Waits until the cluster has settled, and records the takeovers.
     fn end_episode(&mut self, episode: &Episode, moved: Option<Move>) -> Result<(), String> {
+        if self.plan.settings.has_banks {
+            self.operator.settle(&mut self.cluster)?;
+            spans::close_bank(&mut self.operator, &mut self.cluster)?;
+        }
         let (layout, settled_us) = self.operator.settle(&mut self.cluster)?;
         check_evictions(&mut self.operator, &mut self.cluster)?;
         if self.plan.settings.shares_settings() {
@@ -215,6 +238,9 @@ impl World {
             nodes.iter().map(|node| node % layout.shards.len()).chain(forced).collect();
         self.cluster.journal.count("episodes with takeovers", u64::from(!shards.is_empty()));
         self.cluster.record(|| format!("settled at {settled_us}, with takeovers of the shards {shards:?}"));
+        if !shards.is_empty() && self.plan.promise == Promise::Asynchronous {
+            self.spans.excuse(&self.cluster);
+        }
         let migration = moved.as_ref().map(|moved| (moved.slot, moved.to));
         let owners = self.layout.owners.iter().map(|(&slot, &shard)| (slot, shard)).chain(migration);
         let slots: BTreeSet<u16> =

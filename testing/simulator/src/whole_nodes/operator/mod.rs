@@ -83,15 +83,16 @@ impl Operator {
         Self { caller: Caller::new(Actor::Client(PIPELINES.end)), ..Self::new(shards) }
     }
 
-    /// Sends a command, and waits for its reply. An error reply is an error.
+    /// Sends a command for each line, and waits for the last reply. An error reply is an error.
     pub fn ask(&mut self, cluster: &mut Cluster, node: usize, line: &str) -> Result<Value, String> {
         self.caller.open(&mut cluster.network, node);
         self.caller.select(&mut cluster.network, node, self.database);
         self.caller.send(&mut cluster.network, node, line);
         let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
-        match cluster
-            .run_until(deadline_us, |cluster| self.caller.receive(&mut cluster.network, node).transpose())
-        {
+        let mut receive = |cluster: &mut Cluster| self.caller.receive(&mut cluster.network, node).transpose();
+        // The caller keeps the replies to SELECT.
+        let answered = line.lines().filter(|line| !line.starts_with("SELECT "));
+        match answered.map(|_| cluster.run_until(deadline_us, &mut receive)).last().flatten() {
             Some(Ok(reply)) if reply.is_error() => Err(format!("n{node} {line:.100}: {}", show(&reply))),
             Some(Ok(reply)) => Ok(reply),
             _ => {

@@ -2,6 +2,7 @@
 
 mod forwarding;
 mod outages;
+mod spanning;
 mod varied;
 
 use super::ballast::LIMIT_BYTES;
@@ -9,6 +10,7 @@ use super::clients::{Clients, TIMEOUT_US};
 use super::history::Promise;
 use super::pipelines::USER;
 use super::sabotage::Sabotage;
+use super::spans::Ambush;
 use shoal_state_machine::Rng;
 use std::ops::Range;
 
@@ -63,6 +65,8 @@ pub(super) struct Settings {
     pub values: Values,
     /// All packets to the last node of each shard are late.
     pub has_slow_replicas: bool,
+    /// Each episode has a bank, whose clients send transactions across shards.
+    pub has_banks: bool,
     pub directives: Vec<(&'static str, &'static str)>,
     /// The time after which clients give up most requests.
     pub timeout_us: u64,
@@ -138,6 +142,8 @@ pub(super) enum Step {
     ExpectService,
     /// Changes or deletes a shared user on any node. It may fail.
     ChangeUser,
+    /// The only step of its episode, in which the other clients rest.
+    Ambush(Ambush),
     /// A spare node joins the shard of the episode.
     Join,
     /// A node ends permanently. In a cluster, the operator makes the others forget it.
@@ -210,6 +216,7 @@ impl Plan {
             has_automatic_failover: storage != Storage::Always || rng.chance(1, 2),
             values: pick(rng, &[Values::Small, Values::Uneven, Values::NearLimit]),
             has_slow_replicas: rng.chance(1, 5),
+            has_banks: false,
             directives: CHOICES.iter().map(|(name, values)| (*name, pick(rng, values))).collect(),
             timeout_us: TIMEOUT_US,
             sabotage: Sabotage::None,
