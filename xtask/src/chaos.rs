@@ -15,6 +15,9 @@ pub struct Options {
     /// Run shards of three members with this level, and allow no loss at a failover. Needs Go. The level async fails
     #[arg(long, value_name = "LEVEL", value_parser = ["async", "replicated", "disk"], conflicts_with = "proxy")]
     durability: Option<String>,
+    /// Also send transactions across shards, and check that they are strictly serializable. Needs Go
+    #[arg(long, conflicts_with_all = ["proxy", "experiment"])]
+    spanning: bool,
     /// Only cut a primary off with its client for 12 seconds, and count the lost writes. Needs redis-cli
     #[arg(long, conflicts_with_all = ["proxy", "seconds"])]
     experiment: bool,
@@ -37,7 +40,8 @@ pub struct Options {
 
 /// Runs one seed. Needs the rights of root.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { seconds, seed, durability, experiment, replicas, proxy, tls, keep, binary } = options;
+    let Options { seconds, seed, durability, spanning, experiment, replicas, proxy, tls, keep, binary } =
+        options;
     let binary = match binary {
         named @ Some(_) => workspace::program_or(named)?,
         None => workspace::program(true)?,
@@ -47,6 +51,7 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo
         .args(["--seed", &seed.to_string(), "--seconds", &seconds.to_string()])
         .args(durability.iter().flat_map(|level| ["--durability", level]))
+        .args(spanning.then_some("--spanning"))
         .args(experiment.then_some("--experiment"))
         .args(replicas.iter().flat_map(|count| ["--replicas", count]))
         .args(proxy.then_some("--proxy"))

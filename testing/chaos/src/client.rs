@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 /// The port on which the nodes listen.
 pub const PORT: u16 = 7000;
-const FORWARDING_PORT: u16 = PORT + 1000;
+pub const FORWARDING_PORT: u16 = PORT + 1000;
 const TIMEOUTS: Timeouts =
     Timeouts { connect: Some(Duration::from_millis(300)), reply: Some(Duration::from_millis(1000)) };
 const REDIRECTIONS_MAX: usize = 5;
@@ -38,10 +38,12 @@ fn connect(target: SocketAddr, timeouts: Timeouts) -> Option<Connection> {
 
 /// Opens a connection to the ordinary port of a node. Its replies may take longer than `durability-timeout`.
 pub fn open(node: usize) -> Option<Connection> {
-    connect(
-        SocketAddr::new(address(node).into(), PORT),
-        Timeouts { reply: Some(Duration::from_secs(7)), ..TIMEOUTS },
-    )
+    open_port(SocketAddr::new(address(node).into(), PORT))
+}
+
+/// Does the same for any port.
+pub fn open_port(target: SocketAddr) -> Option<Connection> {
+    connect(target, Timeouts { reply: Some(Duration::from_secs(7)), ..TIMEOUTS })
 }
 
 /// Sends one command to a node on a new connection. Returns `None` if the node does not answer.
@@ -228,7 +230,7 @@ impl ProxyClient {
 }
 
 /// Returns the address in a redirection error such as `MOVED 1234 10.77.0.1:7000`.
-fn redirection(error: &str) -> Option<SocketAddr> {
+pub(crate) fn redirection(error: &str) -> Option<SocketAddr> {
     let Redirection { host, port, .. } = Redirection::parse(error.as_bytes())?;
     Some(SocketAddr::new(host.parse().ok()?, port))
 }

@@ -13,14 +13,15 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 const USAGE: &str = "Usage: shoal-chaos --program PATH [--seed S] [--seconds N] [--nodes N] [--clients N] [--proxy] [--tls] [--keep]
-                   [--durability async|replicated|disk] [--experiment [--replicas 1|2]]
+                   [--durability async|replicated|disk] [--spanning] [--experiment [--replicas 1|2]]
 
 Runs a cluster of PATH, each node in a network namespace, under faults and load, and compares in the end. Takes root's
 rights for the namespaces. With --proxy, the clients use a proxy that knows the cluster. --keep leaves the nodes' files and logs, and says where.
 
 The seed chooses the settings of the nodes, and without --nodes and --proxy also their durability.
 With --durability, each shard has three members and no failover may lose a write. Porcupine also checks the history, which
-needs Go. --experiment only cuts a primary off with its client, and counts the lost writes. It needs redis-cli.";
+needs Go. --experiment only cuts a primary off with its client, and counts the lost writes. It needs redis-cli.
+--spanning adds transactions across shards to a run with durability, and checks that they are strictly serializable.";
 
 struct Arguments {
     settings: Settings,
@@ -57,6 +58,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             replicas: 0,
             durability: None,
             is_experiment: false,
+            has_banks: false,
             variety: Variety::default(),
             clients: 0,
             has_proxy: false,
@@ -78,6 +80,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--replicas" => replicas = Some(number(value()?)? as usize),
             "--durability" => settings.durability = Some(durability(value()?)?),
             "--experiment" => settings.is_experiment = true,
+            "--spanning" => settings.has_banks = true,
             "--clients" => clients = Some(number(value()?)? as usize),
             "--proxy" => settings.has_proxy = true,
             "--tls" => settings.uses_tls = true,
@@ -95,6 +98,10 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
     } else {
         let rng = &mut Rng::new(settings.seed).fork();
         settings.variety = Variety::draw(rng);
+        if settings.has_banks {
+            settings.variety.has_forwarding = true;
+            settings.durability.get_or_insert([Durability::Replicated, Durability::Disk][rng.index(2)]);
+        }
         if settings.durability.is_none() && nodes.is_none() && !settings.has_proxy {
             settings.durability = [None, Some(Durability::Replicated), Some(Durability::Disk)][rng.index(3)];
         }
@@ -117,6 +124,9 @@ fn check(settings: &Settings) -> Result<(), String> {
     }
     if settings.has_proxy && settings.durability.is_some() {
         return Err("--proxy does not work with --durability or --experiment".to_owned());
+    }
+    if settings.has_banks && settings.is_experiment {
+        return Err("--spanning does not work with --experiment".to_owned());
     }
     if !(1..=32).contains(&settings.clients) {
         return Err("--clients is a number from 1 to 32".to_owned());

@@ -36,6 +36,8 @@ pub struct Settings {
     pub durability: Option<Durability>,
     /// Whether the run is the [fixed scenario](strict::experiment).
     pub is_experiment: bool,
+    /// Whether a strict run also has transactions across shards.
+    pub has_banks: bool,
     pub variety: Variety,
     pub clients: usize,
     /// Whether the clients use a proxy in front of the cluster.

@@ -5,6 +5,7 @@
 //!
 //! The disks are in memory and survive their processes. So a missing sync is not visible here.
 
+mod banks;
 pub mod experiment;
 mod faults;
 mod harm;
@@ -16,6 +17,7 @@ use crate::cluster::Cluster;
 use crate::load::{self, Common, History};
 use crate::network::Network;
 use crate::run::{Settings, changed_slots, requests_line, wait_until_served, with_clients};
+use banks::{Banks, TELLERS};
 use faults::Fault;
 use shoal_linearizability::{self as linearizability, Before, Operation};
 use shoal_state_machine::Rng;
@@ -34,8 +36,19 @@ pub fn run(settings: &Settings, prefix: &str, directory: &Path, mut say: impl Fn
     let mut rng = Rng::new(settings.seed);
     let mut cluster = Cluster::start(settings, directory, prefix)?;
     let common = Common::default();
-    let (recovery, histories) = with_clients(settings, &mut rng, &common, |rng| {
-        break_things(settings, &mut cluster, &network, rng, &common, &mut say)
+    let banks = &Banks::new(settings, &common);
+    let (recovery, histories, told) = std::thread::scope(|scope| {
+        let start = |&port| {
+            let rng = rng.fork();
+            scope.spawn(move || banks.work(port, rng))
+        };
+        let tellers: Vec<_> = TELLERS.iter().filter(|_| settings.has_banks).map(start).collect();
+        let (recovery, histories) = with_clients(settings, &mut rng, &common, |rng| {
+            break_things(settings, &mut cluster, &network, rng, &common, &mut say)
+        });
+        let told =
+            tellers.into_iter().try_for_each(|teller| teller.join().map_err(|_| "a client has failed")?);
+        (recovery, histories, told)
     });
     let mut histories = histories?;
     say(&requests_line(&histories));
@@ -43,11 +56,14 @@ pub fn run(settings: &Settings, prefix: &str, directory: &Path, mut say: impl Fn
     // The history up to a failed recovery is still checked.
     let own_keys = recovery.and_then(|()| compare_data(&mut histories, &mut client, common.began));
     let registers = load::registers(&histories);
-    let verdicts = [
+    let mut verdicts = vec![
         ("recovery and data", own_keys),
         ("own checker", check_registers(&registers)),
         ("Porcupine", porcupine::check(directory, &registers)),
     ];
+    verdicts.extend(
+        settings.has_banks.then(|| ("transactions across shards", told.and_then(|()| banks.judge()))),
+    );
     let mut failed = Vec::new();
     for (name, verdict) in verdicts {
         failed.extend(verdict.is_err().then_some(name));
