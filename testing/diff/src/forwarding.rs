@@ -38,7 +38,7 @@ impl Nodes {
     pub fn start(binary: &str, choice: &Choice, seed: u64) -> Outcome<(Self, Peer)> {
         let threads = choice.io_threads.unwrap_or(1).to_string();
         let options = format!(
-            "--cluster-allow-replica-migration no --io-threads {threads} --io-threads-beyond-cores yes --reply-slice-size {}",
+            "--cluster-allow-replica-migration no --cluster-databases 16 --io-threads {threads} --io-threads-beyond-cores yes --reply-slice-size {}",
             choice.slice_size()
         );
         let command: Vec<&str> = [binary, "server"].into_iter().chain(options.split(' ')).collect();
@@ -157,6 +157,8 @@ pub fn must_differ(words: &[Vec<u8>]) -> bool {
         Some(b"sort" | b"sort_ro") => has("by") || has("get"),
         // Redis 7.2 takes some indexes of more than 32 bits for valid ones.
         Some(b"lset") => words.get(2).is_some_and(|index| index.len() >= 10),
+        // Redis 7.2 has another error for a database of more than 32 bits.
+        Some(b"copy") => has("db") && has("9999999999"),
         _ => false,
     }
 }

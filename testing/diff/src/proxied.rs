@@ -9,7 +9,7 @@ use super::compare::{UNEQUAL_DATA, Verdict, compare, is_named};
 use super::forwarding::{self, Nodes};
 use super::generate::{Choice, Generator, Operation, Reference, WAITER};
 use super::pair::{follow, let_shortest_expiry_pass};
-use super::peer::{Answer, CLIENTS, CONTROL, Peer};
+use super::peer::{Answer, CLIENTS, Peer};
 use super::shown::{short, shown};
 use shoal_harness::Outcome;
 use shoal_protocol::value::Value;
@@ -18,13 +18,10 @@ use std::path::Path;
 use std::time::Instant;
 
 /// The beginnings of errors with which the proxy refuses a command.
-const REFUSALS: [&str; 5] = [
-    "CROSSSLOT",
-    "ERR unsupported command",
-    "ERR the keys of",
-    "ERR a transaction can only have commands",
-    "ERR invalid cursor",
-];
+const REFUSALS: [&str; 2] = ["ERR unsupported command", "ERR invalid cursor"];
+/// The refusals for the places of keys. A forwarding node must serve such commands.
+const REFUSALS_FOR_KEYS: [&str; 3] =
+    ["CROSSSLOT", "ERR the keys of", "ERR a transaction can only have commands"];
 /// Commands whose effect is random, or which concern the whole server.
 const LEFT_OUT: [&str; 9] =
     ["spop", "client", "info", "hello", "reset", "swapdb", "quit", "function", "cluster"];
@@ -111,7 +108,7 @@ impl Sides {
         let may_lose_watch =
             self.nodes.as_mut().map_or(Ok(false), |nodes| nodes.prepare(operation, is_in_multi))?;
         let ours = self.proxy.call(*client, words);
-        if is_refusal(&ours) {
+        if is_refusal(&ours, &REFUSALS) || self.nodes.is_none() && is_refusal(&ours, &REFUSALS_FOR_KEYS) {
             self.refused += 1;
             self.history.push(format!("{} ──▶ refused", shown(operation)));
             if self.queued[*client].is_some() {
@@ -134,7 +131,7 @@ impl Sides {
             Verdict::Accepted(rule) => {
                 *self.accepted.entry(rule).or_default() += 1;
                 if UNEQUAL_DATA.contains(&rule) {
-                    ended.iter().chain([words]).flatten().for_each(|word| self.delete(word));
+                    ended.iter().chain([words]).flatten().for_each(|word| self.delete(*client, word));
                 }
             }
             // Servers also count expired keys that no command has found yet.
@@ -157,9 +154,9 @@ impl Sides {
         Ok(Some(theirs))
     }
 
-    fn delete(&mut self, key: &[u8]) {
+    fn delete(&mut self, client: usize, key: &[u8]) {
         for peer in [&mut self.proxy, &mut self.direct] {
-            peer.call(CONTROL, &[b"DEL".to_vec(), key.to_vec()]);
+            peer.call(client, &[b"DEL".to_vec(), key.to_vec()]);
         }
     }
 }
@@ -194,7 +191,7 @@ fn start(command: &[&str]) -> Outcome<Peer> {
     Ok(server)
 }
 
-fn is_refusal(answer: &Answer) -> bool {
+fn is_refusal(answer: &Answer, beginnings: &[&str]) -> bool {
     let Answer::Value(value) = answer else { return false };
-    value.as_error().is_some_and(|error| REFUSALS.iter().any(|start| error.starts_with(start)))
+    value.as_error().is_some_and(|error| beginnings.iter().any(|start| error.starts_with(start)))
 }

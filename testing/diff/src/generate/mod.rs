@@ -91,7 +91,7 @@ pub struct Choice {
     /// The other server. The commands have all its options.
     #[arg(long, value_enum, default_value_t)]
     pub peer: Reference,
-    /// Draw only commands of these groups. The default is all groups except `script`.
+    /// Draw only commands of these groups. The default is all groups, but `script` only with --forwarding.
     #[arg(long = "group", value_name = "G,G", value_delimiter = ',')]
     pub groups: Vec<String>,
     /// Do not draw these commands
@@ -127,7 +127,12 @@ impl Choice {
 
     /// Whether all connections use the first database. With users, the test corrects data on a connection of its own.
     fn has_one_database(&self) -> bool {
-        self.is_cluster || self.has_users || self.is_forwarded
+        self.is_cluster || self.has_users
+    }
+
+    /// Whether a number of keys must always be right, because a server extracts the keys before it runs the command.
+    fn needs_exact_keys(&self) -> bool {
+        self.has_one_database() || self.is_forwarded
     }
 }
 
@@ -153,6 +158,9 @@ pub struct Generator {
 impl Generator {
     pub fn new(seed: u64, choice: Choice, vocabulary: Vocabulary) -> Self {
         let mut families = families::families(&choice.groups, &vocabulary);
+        if choice.is_forwarded && choice.groups.is_empty() {
+            families.extend(families::families(&[families::SCRIPT_FAMILY.to_owned()], &vocabulary));
+        }
         // Shoal shortens long names in ACL LOG. Logins with usual names come from `user_operation`.
         let is_left_out = |name: &str| {
             choice.without.iter().any(|other| other == name) || choice.has_users && name == "auth"
@@ -163,7 +171,7 @@ impl Generator {
         Self {
             rng: Rng::new(seed),
             families,
-            is_exact: choice.has_one_database(),
+            is_exact: choice.needs_exact_keys(),
             choice,
             vocabulary,
             payloads: VecDeque::new(),
@@ -218,7 +226,7 @@ impl Generator {
                 words.extend(inner.split('|').map(|word| word.as_bytes().to_vec()));
                 self.is_exact = true;
                 self.syntax(inner, &mut words);
-                self.is_exact = self.choice.has_one_database();
+                self.is_exact = self.choice.needs_exact_keys();
                 if words.len() < 4 {
                     // 7.0 needs at least one argument after the name.
                     words.push(b"a".to_vec());

@@ -1,7 +1,7 @@
 //! Creates random Lua programs for EVAL from values, calculations, library functions and commands. Many of them fail, and
 //! the texts of the errors must be equal, too.
 
-use super::Generator;
+use super::{Generator, decimal};
 
 /// The beginning of every program. `text` shows only the type of a table, because its address differs between the servers.
 const PRELUDE: &str = "local a, b, t = 1, 'x', {1, 'two', 3.5}\n\
@@ -167,6 +167,19 @@ const COMMANDS: &[&str] = &[
     "'PING'",
     ">",
 ];
+/// More commands for a forwarding node. They name keys of any slot, and another database.
+const SPANNING_COMMANDS: &[&str] = &[
+    "'RPOPLPUSH', KEYS[1], KEYS[2]",
+    "'RENAME', KEYS[2], KEYS[1]",
+    "'COPY', KEYS[1], KEYS[2], 'REPLACE'",
+    "'MSET', KEYS[1], >, KEYS[2], >",
+    "'DEL', KEYS[1], KEYS[2]",
+    "'ZUNIONSTORE', <, 2, KEYS[1], KEYS[2]",
+    "'KEYS', <",
+    "'SELECT', 1",
+];
+/// Lets a program use both keys, however many of them are declared.
+const UNDECLARED_KEYS: &str = "local KEYS = {ARGV[3], ARGV[4]}\n";
 
 impl Generator {
     /// Draws the arguments of EVAL. These are a program, its keys and two arguments.
@@ -181,6 +194,12 @@ impl Generator {
             ]));
         }
         program.push_str(PRELUDE);
+        if self.choice.is_forwarded {
+            program.push_str(UNDECLARED_KEYS);
+            for _ in 0..self.rng.below(STATEMENTS_MAX) {
+                program.push_str(&format!("t[#t + 1] = text(redis.pcall({}))\n", self.command()));
+            }
+        }
         for _ in 0..self.rng.below(STATEMENTS_MAX) {
             let statement = self.statement();
             program.push_str(&statement);
@@ -189,9 +208,12 @@ impl Generator {
         let result = self.expression("X", DEPTH_MAX);
         program.push_str(&format!("return {result}"));
         let keys = [self.key(), self.key()];
-        words.extend([program.into_bytes(), b"2".to_vec()]);
-        words.extend(keys);
+        let declared_count =
+            if self.choice.is_forwarded { self.rng.index(keys.len() + 1) } else { keys.len() };
+        words.extend([program.into_bytes(), decimal(declared_count as i64)]);
+        words.extend_from_slice(&keys[..declared_count]);
         words.extend([self.element(), b"12".to_vec()]);
+        words.extend(keys.into_iter().filter(|_| self.choice.is_forwarded));
     }
 
     fn one_of(&mut self, choices: &[&str]) -> String {
@@ -256,7 +278,8 @@ impl Generator {
     }
 
     fn command(&mut self) -> String {
-        let command = self.one_of(COMMANDS);
+        let spans = self.choice.is_forwarded && self.rng.chance(1, 4);
+        let command = self.one_of(if spans { SPANNING_COMMANDS } else { COMMANDS });
         let key = self.one_of(&["KEYS[1]", "KEYS[2]"]);
         // Use only integers and texts, because 7.0 writes other numbers with more digits.
         let value = self.one_of(&["'v'", "1", "12", "'3'", "ARGV[2]", "''", "b", "t[2]"]);
