@@ -131,7 +131,10 @@ const LAYERS: &[Layer] = &[
             "replication",
         ],
     ),
-    shell("model", &["state-machine", "protocol", "formats", "replication", "cluster", "planner"]),
+    shell(
+        "model",
+        &["state-machine", "protocol", "formats", "replication", "cluster", "planner", "spanning"],
+    ),
     shell(
         "simulator",
         &[
