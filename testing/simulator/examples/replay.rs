@@ -4,8 +4,7 @@
 #![allow(clippy::print_stdout, reason = "a command-line tool prints its results")]
 
 use clap::Parser;
-use shoal_replication::quorum::Rule;
-use shoal_simulator::{CountingAllocator, Failure, Options, Promise, RULES, Report, Simulation};
+use shoal_simulator::{CountingAllocator, Failure, Options, Promise, Report, Simulation, Waiver};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::ExitCode;
@@ -31,8 +30,8 @@ struct Arguments {
     healing: bool,
     #[arg(long)]
     linearizable: bool,
-    #[arg(long, value_parser = rule_named)]
-    without: Option<Rule>,
+    #[arg(long)]
+    without: Option<Waiver>,
     #[arg(long)]
     replication: bool,
     #[arg(long)]
@@ -67,13 +66,6 @@ impl Arguments {
         ];
         choices.into_iter().find(|(is_chosen, _)| *is_chosen).map_or(Simulation::Model, |(_, chosen)| chosen)
     }
-}
-
-fn rule_named(name: &str) -> Result<Rule, String> {
-    RULES
-        .into_iter()
-        .find(|rule| format!("{rule:?}") == name)
-        .ok_or_else(|| format!("the rules are {RULES:?}"))
 }
 
 fn main() -> ExitCode {

@@ -46,7 +46,7 @@ pub use faults::{Fault, Loss, Relocation, TimedFault};
 pub use play::run;
 pub use replication::fuzz_link;
 pub use report::{Failure, Report};
-pub use runner::{Options, RULES, Simulation, Summary};
+pub use runner::{Options, Simulation, Summary, Waiver};
 pub use scale::{KillReport, ScaleOptions, ScaleProgress, ScaleReport, run_scale};
 pub use scenario::{FaultRates, Formation, Sabotage, Scenario};
 pub use steps::{Step, StepFault, StepFaultKind, Victim};

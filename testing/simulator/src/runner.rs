@@ -38,12 +38,18 @@ pub struct Options {
     pub log: bool,
     /// The promise that the simulations of whole nodes must keep.
     pub promise: Promise,
-    /// The safety rule of `durability` that the nodes ignore.
-    pub waived: Option<Rule>,
+    /// The safety rule that the nodes ignore.
+    pub waived: Option<Waiver>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiver {
+    Durability(Rule),
+    Spanning(shoal_spanning::Rule),
 }
 
 /// All safety rules of `durability`.
-pub const RULES: [Rule; 19] = [
+const RULES: [Rule; 19] = [
     Rule::HoldReplies,
     Rule::DropHeldReplies,
     Rule::Lease,
@@ -74,14 +80,30 @@ pub struct Summary {
     pub total: Report,
 }
 
+impl std::str::FromStr for Waiver {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let is_named = |rule: &dyn std::fmt::Debug| format!("{rule:?}") == name;
+        let of_durability = RULES.into_iter().find(|rule| is_named(rule)).map(Self::Durability);
+        let of_spans = shoal_spanning::Rule::ALL.into_iter().find(|rule| is_named(rule)).map(Self::Spanning);
+        of_durability
+            .or(of_spans)
+            .ok_or_else(|| format!("the rules are {RULES:?} and {:?}", shoal_spanning::Rule::ALL))
+    }
+}
+
 impl Simulation {
     /// Runs one seed. The same seed always gives the same events.
     ///
     /// # Errors
     /// An invariant is broken.
     pub fn run(self, seed: u64, options: Options) -> Result<Report, Failure> {
-        if let Some(rule) = options.waived {
-            return rule.without(|| self.run(seed, Options { waived: None, ..options }));
+        let run = || self.run(seed, Options { waived: None, ..options });
+        match options.waived {
+            Some(Waiver::Durability(rule)) => return rule.without(run),
+            Some(Waiver::Spanning(rule)) => return rule.without(run),
+            None => {}
         }
         let model = |scenario: Scenario| play::run(seed, &scenario, options.log);
         match self {
