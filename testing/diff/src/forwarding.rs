@@ -121,7 +121,7 @@ impl Nodes {
         Ok(())
     }
 
-    fn end_move(&mut self) -> Outcome<()> {
+    pub fn end_move(&mut self) -> Outcome<()> {
         let Some((range, target)) = self.moving.take() else { return Ok(()) };
         let source = &mut self.nodes[self.owners[range]].0;
         let state = wait_for("the move ends", LIMIT, || {

@@ -79,9 +79,9 @@ pub fn run(options: Options) -> Outcome<()> {
         None => workspace::program(false)?,
     };
     let summary = match proxied_servers {
-        Some(servers) => compare_proxy(seed, operations, &binary, &choice, servers)?,
+        Some(servers) => compare_proxy(seed, operations, &binary, &choice, servers, keep_going)?,
         None if exchange => exchange::exchange(seed, operations, &binary, &choice)?,
-        None if choice.is_forwarded => compare_forwarding(seed, operations, &binary, &choice)?,
+        None if choice.is_forwarded => compare_forwarding(seed, operations, &binary, &choice, keep_going)?,
         None => differential(seed, operations, &binary, &choice, keep_going)?,
     };
     println!("{summary}");
