@@ -117,7 +117,9 @@ impl RelayContext<'_> {
         let Err(refusal) = outcome else { return RequestStatus::Done };
         if is_collecting {
             self.upstream.fail_transaction(client, Fault::Refused);
-        } else if matches!(self.upstream.binding(client), Binding { link: None, fault: None, .. }) {
+        } else if matches!(self.upstream.binding(client), Binding { link: None, fault: None, .. })
+            && !self.transaction(client).is_for_owner
+        {
             self.discard(now, client);
         }
         self.refuse(client, &refusal)
