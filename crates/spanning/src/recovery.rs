@@ -15,8 +15,8 @@ pub enum Target {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Recovery {
     id: SpanId,
-    /// A slot of the prepared branch.
-    slot: u16,
+    /// A slot of the prepared branch. `None` for a decision.
+    slot: Option<u16>,
     /// The remaining messages, the next one last.
     messages: Vec<(Target, Verb)>,
 }
@@ -26,14 +26,16 @@ impl Recovery {
         Some(match record {
             Record::Prepared { id, home, slots, .. } => Self {
                 id: *id,
-                slot: slots.first()?,
+                slot: Some(slots.first()?),
                 messages: vec![(Target::OwnerOf(*home), Verb::Ask(*home))],
             },
             Record::Decided { id, home, others } => {
                 let commits = others.iter().filter(|_| Rule::CommitFirst.applies());
                 let commits = commits.map(|slot| (Target::OwnerOf(slot), Verb::Commit(slot)));
-                let messages = [(Target::Myself, Verb::Forget)].into_iter().chain(commits).collect();
-                Self { id: *id, slot: *home, messages }
+                let ask = Rule::ConfirmFirst.applies().then_some((Target::OwnerOf(*home), Verb::Ask(*home)));
+                let messages =
+                    [(Target::Myself, Verb::Forget)].into_iter().chain(commits).chain(ask).collect();
+                Self { id: *id, slot: None, messages }
             }
             Record::Ended(_) => return None,
         })
@@ -53,9 +55,12 @@ impl Recovery {
         let Some((_, verb)) = self.messages.pop() else { return };
         match (verb, answer) {
             (Verb::Ask(_), Answer::Committed) => {
-                self.messages.push((Target::Myself, Verb::Commit(self.slot)))
+                self.messages.extend(self.slot.map(|slot| (Target::Myself, Verb::Commit(slot))));
             }
-            (Verb::Ask(_), Answer::Aborted) => self.messages.push((Target::Myself, Verb::Abort)),
+            (Verb::Ask(_), Answer::Aborted) => {
+                let end = if self.slot.is_some() { Verb::Abort } else { Verb::Forget };
+                self.messages = vec![(Target::Myself, end)];
+            }
             (Verb::Commit(_), Answer::Done | Answer::Replies(_)) => {}
             _ => self.messages.clear(),
         }

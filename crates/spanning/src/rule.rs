@@ -9,6 +9,8 @@ pub enum Rule {
     KeepLocks,
     /// A home that is asked and has no decision drops its branch.
     AskAborts,
+    /// A home that ends a span itself first asks for its own decision, because only a reply waits for the majority.
+    ConfirmFirst,
     /// A decision is forgotten only after all participants have answered COMMIT.
     CommitFirst,
     /// A slot with a lock or a decision does not move.
@@ -21,8 +23,14 @@ thread_local! {
 }
 
 impl Rule {
-    pub const ALL: [Self; 5] =
-        [Self::PrepareFirst, Self::KeepLocks, Self::AskAborts, Self::CommitFirst, Self::PinSlots];
+    pub const ALL: [Self; 6] = [
+        Self::PrepareFirst,
+        Self::KeepLocks,
+        Self::AskAborts,
+        Self::ConfirmFirst,
+        Self::CommitFirst,
+        Self::PinSlots,
+    ];
 
     /// Always true, except inside [`Rule::without`].
     #[inline]

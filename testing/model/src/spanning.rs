@@ -1,8 +1,8 @@
 //! A model of spans for `stateright`, with the shipped [`Attempt`], [`Participant`] and [`Recovery`]. Only keys and connections
 //! are stand-ins.
 //!
-//! Node n has slot n at the start. The value of a slot is the list of the spans that have written it. Records are durable, so a
-//! failover keeps them. Silence is a fault, so no timeout can hide a deadlock.
+//! Node n has slot n at the start. The value of a slot is the list of the spans that have written it. A failover keeps the records
+//! whose reply can have left. Silence is a fault, so no timeout can hide a deadlock.
 
 use shoal_spanning::{
     Answer, Attempt, Call, Changes, Connection, Failure, Ledger, Message, Need, Participant, Peer, Progress,
@@ -87,6 +87,8 @@ struct Link {
 struct Node {
     participant: Participant<()>,
     recovery: Option<Recovery>,
+    /// The work of a replaced primary for a decision that its majority has not got. Its own replies never leave.
+    stale_recovery: Option<Recovery>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +98,7 @@ pub enum Event {
     Answer { span: usize, node: usize },
     BeginRecovery { node: usize, orphan: usize },
     ContinueRecovery(usize),
+    ContinueStaleRecovery(usize),
     Fault(Fault),
 }
 
@@ -114,6 +117,11 @@ pub enum Fault {
     Crash(usize),
     Silence(usize),
     Failover(usize),
+    /// The primary decides, but is replaced before its majority has the record.
+    LoseDecision {
+        span: usize,
+        node: usize,
+    },
     /// The slot moves to the next node.
     Move(u16),
 }
@@ -236,7 +244,8 @@ impl State {
                 events.extend((!link.answers.is_empty()).then_some(Event::Answer { span, node }));
             }
         }
-        for (node, Node { participant, recovery }) in self.nodes.iter().enumerate() {
+        for (node, Node { participant, recovery, stale_recovery }) in self.nodes.iter().enumerate() {
+            events.extend(stale_recovery.is_some().then_some(Event::ContinueStaleRecovery(node)));
             let orphans = 0..participant.orphans().count();
             match recovery {
                 Some(_) => events.push(Event::ContinueRecovery(node)),
@@ -255,6 +264,9 @@ impl State {
                 faults
                     .extend((is_running || !link.requests.is_empty()).then_some(Fault::Break { span, node }));
                 faults.extend(is_running.then_some(Fault::GiveUp { span, node }));
+                let decides =
+                    matches!(link.requests.front(), Some(Some(Message { verb: Verb::Decide { .. }, .. })));
+                faults.extend(decides.then_some(Fault::LoseDecision { span, node }));
             }
         }
         for node in 0..self.nodes.len() {
@@ -290,10 +302,21 @@ impl State {
                 }
             }
             Event::BeginRecovery { node, orphan } => {
-                let Node { participant, recovery } = &mut self.nodes[node];
+                let Node { participant, recovery, .. } = &mut self.nodes[node];
                 *recovery = participant.orphans().nth(orphan);
             }
-            Event::ContinueRecovery(node) => self.continue_recovery(node),
+            Event::ContinueRecovery(node) => {
+                let recovery = self.nodes[node].recovery.take();
+                self.nodes[node].recovery =
+                    recovery.and_then(|recovery| self.continue_recovery(node, recovery));
+            }
+            Event::ContinueStaleRecovery(node) => {
+                let recovery = self.nodes[node].stale_recovery.take().filter(|recovery| {
+                    recovery.next().is_some_and(|(target, _)| self.receiver(node, target) != node)
+                });
+                self.nodes[node].stale_recovery =
+                    recovery.and_then(|recovery| self.continue_recovery(node, recovery));
+            }
             Event::Fault(fault) => {
                 self.faults -= 1;
                 self.cause(fault);
@@ -315,6 +338,16 @@ impl State {
                 let snapshot = std::mem::take(&mut self.nodes[node]).participant.ledger().encode();
                 let records = Ledger::records_in(&snapshot).unwrap_or_default();
                 records.into_iter().for_each(|record| self.nodes[node].participant.apply(record));
+            }
+            Fault::LoseDecision { span, node } => {
+                let mut lost = self.clone();
+                lost.deliver_request(span, node);
+                lost.break_link(span, node);
+                self.cause(Fault::Failover(node));
+                self.nodes[node].stale_recovery = lost.nodes[node]
+                    .participant
+                    .orphans()
+                    .find(|recovery| recovery.id().number == span as u64);
             }
             Fault::Move(slot) if self.owner(slot).participant.pinned().contains(slot) => {}
             Fault::Move(slot) => {
@@ -365,16 +398,17 @@ impl State {
         }
     }
 
-    fn continue_recovery(&mut self, node: usize) {
-        let Some(mut recovery) = self.nodes[node].recovery.take() else { return };
-        let Some((target, message)) = recovery.next() else { return };
-        let receiver = match target {
+    /// Carries one message of a node's recovery. Returns `None` at its end.
+    fn continue_recovery(&mut self, node: usize, mut recovery: Recovery) -> Option<Recovery> {
+        let (target, message) = recovery.next()?;
+        recovery.receive(&self.answer(self.receiver(node, target), &message).ok()?);
+        recovery.next().map(|_| recovery)
+    }
+
+    fn receiver(&self, sender: usize, target: Target) -> usize {
+        match target {
             Target::OwnerOf(slot) => self.owners[usize::from(slot)],
-            Target::Myself => node,
-        };
-        if let Ok(answer) = self.answer(receiver, &message) {
-            recovery.receive(&answer);
-            self.nodes[node].recovery = recovery.next().map(|_| recovery);
+            Target::Myself => sender,
         }
     }
 
