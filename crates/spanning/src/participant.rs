@@ -255,9 +255,9 @@ impl<W> Participant<W> {
         is_committed
     }
 
-    /// Whether a span has a branch here.
-    pub fn has_branch(&self, id: SpanId) -> bool {
-        self.branches.values().any(|branch| branch.id == id)
+    /// The slots that the branch of a span has locked here.
+    pub fn slots_of(&self, id: SpanId) -> Option<&Slots> {
+        self.branches.values().find(|branch| branch.id == id).map(Branch::slots)
     }
 
     /// Must follow each message.
@@ -410,7 +410,7 @@ impl<W> Participant<W> {
 
     /// The work for the records that no coordinator cares for.
     pub fn orphans(&self) -> impl Iterator<Item = Recovery> {
-        self.ledger.iter().filter(|record| !self.has_branch(record.id())).filter_map(Recovery::of)
+        self.ledger.iter().filter(|record| self.slots_of(record.id()).is_none()).filter_map(Recovery::of)
     }
 
     pub fn ledger(&self) -> &Ledger {

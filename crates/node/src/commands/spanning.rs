@@ -131,7 +131,7 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
         }
         Verb::Observe { database, takes, keys } => {
             if !keys.is_empty()
-                && base.dataset.spans.has_branch(id)
+                && base.dataset.spans.slots_of(id).is_some()
                 && database < base.dataset.keys().database_count()
             {
                 let places = keys.into_iter().map(|key| (database, key)).collect();
@@ -143,10 +143,13 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
     Ok(Answer::Done)
 }
 
-/// Replies with the ID if the watches of this connection hold, while the transaction has its locks here.
+/// Replies with the ID if the watches of this connection hold, while the transaction has locked their keys here.
 fn check_watches(context: &mut NodeContext<'_>, id: SpanId) -> Outcome {
     let is_broken = context.session.watches.is_broken || has_expired_watch(context);
-    if !context.node.base.dataset.spans.has_branch(id) || is_broken {
+    // This node sees no changes of a key that has moved to another one.
+    let has_all =
+        |slots: &Slots| context.session.watches.keys.iter().all(|(_, key)| slots.contains(key_slot(key)));
+    if !context.node.base.dataset.spans.slots_of(id).is_some_and(has_all) || is_broken {
         context.reply().integer(0);
     } else {
         context.reply().simple(&id.to_string());

@@ -216,6 +216,17 @@ fn a_span_has_the_rights_of_its_client() {
 }
 
 #[test]
+fn a_watch_holds_only_where_its_slot_is_locked() {
+    let (nodes, [a, ..]) = (Nodes::start(3, ""), keys());
+    let [mut watcher, mut coordinator] = [(); 2].map(|()| nodes.cluster.nodes[0].connect());
+    assert_eq!(call(&mut watcher, &format!("WATCH {a}")), "OK");
+    for (locked, reply) in [(slot(&a) + 1, "0"), (slot(&a), "a-1")] {
+        assert_eq!(span(&mut coordinator, "LOCK", &locked.to_string()), "OK");
+        assert_eq!(span(&mut watcher, "WATCHED", ""), reply);
+    }
+}
+
+#[test]
 fn a_full_shard_refuses_the_whole_transaction() {
     let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
     nodes.cluster.nodes[1].call(&["CONFIG", "SET", "maxmemory", "1"]);
