@@ -383,8 +383,13 @@ impl State {
         let Some(message) = link.requests.pop_front().flatten() else {
             return participant.end_connection(span as Connection);
         };
-        if let Verb::Lock(slots) = &message.verb
-            && participant.must_wait(span as Connection, Need::Lock, slots.clone())
+        let awaited = match &message.verb {
+            Verb::Lock(slots) => Some((Need::Lock, slots.clone())),
+            Verb::Share { slots, waits: true } => Some((Need::Share, slots.clone())),
+            _ => None,
+        };
+        if let Some((need, slots)) = awaited
+            && participant.must_wait(span as Connection, need, slots)
         {
             link.is_waiting = true;
             return link.requests.push_front(Some(message));
@@ -420,6 +425,9 @@ impl State {
         match verb {
             Verb::Lock(slots) | Verb::Try(slots) if slots.iter().all(owns) => {
                 participant.lock(NOW, connection, id, slots, || ())?;
+            }
+            Verb::Share { slots, waits } if slots.iter().all(owns) => {
+                participant.share(NOW, connection, id, slots, *waits, || ())?;
             }
             Verb::Run(steps) => {
                 for step in steps {
@@ -533,6 +541,8 @@ impl Work {
         let mut attempt = Attempt::new(SpanId { process: 0, number: span as u64 }, &peers(owners), &slots);
         let Self::Transaction(accesses) = self else { return Coordinator::Running { attempt, called: 0 } };
         attempt.call(&peers(owners), accesses.iter().map(|access| access.call()).collect(), true);
+        // As the first span, a reader asks all nodes at once. As the second, it keeps the order.
+        attempt.share(span == 0);
         attempt.commit();
         Coordinator::Running { attempt, called: accesses.len() }
     }
@@ -580,6 +590,7 @@ mod tests {
         for spans in [
             model(2, &[TRANSFER, Transaction(&[Write(1), Write(0)])], 1),
             model(2, &[TRANSFER, Transaction(&[Read(0), Read(1)])], 1),
+            model(2, &[Transaction(&[Read(0), Read(1)]), TRANSFER], 1),
             model(2, &[Transaction(&[Read(0), Write(1)]), Transaction(&[Write(0), Read(1)])], 1),
             model(2, &[TRANSFER, Script(&[Write(1), Write(0)])], 1),
             model(2, &[Script(&[Read(0), Write(1)]), Script(&[Read(1), Write(0)])], 1),
