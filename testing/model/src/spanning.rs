@@ -295,7 +295,7 @@ impl State {
                 let Span { coordinator, links } = &mut self.spans[span];
                 match (coordinator, links[node].answers.pop_front().flatten()) {
                     (Coordinator::Running { attempt, .. }, Some(answer)) => {
-                        attempt.receive(peer(node), answer)
+                        attempt.receive(peer(node), answer);
                     }
                     (Coordinator::Running { attempt, .. }, None) => attempt.lose(peer(node)),
                     _ => {}
