@@ -69,6 +69,12 @@ impl Leader {
         self.lease_until
     }
 
+    /// The end of the lease that a majority has granted. It also holds if the others forget an absent leader.
+    pub fn majority_lease_until(seat: &Seat, facts: Facts, reports: &[Report]) -> Monotonic {
+        let granted = |id| granted(seat, facts, reports, id);
+        lease_end(seat.members().and_then(|members| members.reached_by_majority(granted)))
+    }
+
     /// Whether a node has voted in a later epoch. It acknowledges nothing until the next election.
     pub fn is_outvoted(seat: &Seat, reports: &[Report]) -> bool {
         let is_later = |report: &Report| report.promised > seat.saved().promised;
@@ -94,13 +100,8 @@ impl Leader {
         self.confirmed = self.confirmed.max(members.reached_by_majority(|id| ack(id).filter(is_in_stream)));
         assert!(self.confirmed.as_ref().is_none_or(is_in_stream), "a leader has all that it has confirmed");
         assert_eq!(members.epoch, seat.saved().promised, "a leader has promised no later epoch");
-        let granted = |id| {
-            let of_report = || report(id).filter(|report| report.accepted(members).is_some())?.granted;
-            if id == seat.id() { Some(u64::MAX) } else { of_report().filter(|beat| *beat <= facts.now.0) }
-        };
         // A lease of earlier members does not bind the present ones.
-        let beat = members.reached_by_blocking(granted);
-        self.lease_until = Monotonic(beat.map_or(0, |beat| beat.saturating_add(LEASE_MS * 1000)));
+        self.lease_until = lease_end(members.reached_by_blocking(|id| granted(seat, facts, reports, id)));
         let version = |id| report(id)?.accepted(members).map(|accepted| accepted.version);
         if self.slots_version > 0
             && members.is_majority(|id| id == seat.id() || version(id) >= Some(self.slots_version))
@@ -154,6 +155,19 @@ impl Leader {
         }
         is_accepted
     }
+}
+
+/// The last beat that a member has answered with a grant to the leader of `seat`.
+fn granted(seat: &Seat, facts: Facts, reports: &[Report], id: MemberId) -> Option<u64> {
+    if id == seat.id() {
+        return Some(u64::MAX);
+    }
+    let report = reports.iter().find(|report| report.id == id)?;
+    report.accepted(seat.members()?).and(report.granted).filter(|beat| *beat <= facts.now.0)
+}
+
+fn lease_end(beat: Option<u64>) -> Monotonic {
+    Monotonic(beat.map_or(0, |beat| beat.saturating_add(LEASE_MS * 1000)))
 }
 
 /// The nodes of a shard, as its leader sees them.

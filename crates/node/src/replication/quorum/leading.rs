@@ -24,6 +24,8 @@ pub(crate) struct Leading {
     /// The time since which commands have been stopped.
     stopped_since: Option<Monotonic>,
     has_majority: bool,
+    /// The end of the lease for replies.
+    replies_until: Monotonic,
     last_turn: Need,
     /// The last time at which more changes, or all of them, were confirmed.
     progress_at: Monotonic,
@@ -52,6 +54,7 @@ impl Leading {
             began_at: now,
             stopped_since: None,
             has_majority: false,
+            replies_until: Monotonic(0),
             last_turn: Need { offset: 0, at: now },
             excused_until: now,
             progress_at: now,
@@ -122,6 +125,7 @@ impl Leading {
 
     /// Continues with the only member of a new shard. Held replies are confirmed there.
     pub fn continue_with(&mut self, leader: Leader) {
+        self.replies_until = leader.lease_until();
         self.leader = leader;
     }
 
@@ -138,6 +142,11 @@ impl Leading {
         let confirmed = self.confirmed();
         let had_saved_slots = self.has_saved_slots();
         self.has_slots = self.leader.observe(&own.seat, facts, peers.reports()) && self.is_accepted(own);
+        self.replies_until = if reads_need_majority(below) {
+            Leader::majority_lease_until(&own.seat, facts, peers.reports())
+        } else {
+            self.leader.lease_until()
+        };
         if below.is_cluster() && confirmed != self.confirmed() {
             below.raise(Event::Acknowledged);
         }
@@ -222,8 +231,7 @@ impl Leading {
     }
 
     fn sort_output(&mut self, below: &mut Below<'_>, now: Monotonic, ran_at: Monotonic) {
-        let (confirmed, lease_until) =
-            (self.confirmed().filter(|_| self.has_slots), self.leader.lease_until());
+        let (confirmed, lease_until) = (self.confirmed().filter(|_| self.has_slots), self.replies_until);
         let is_met =
             |need: Need| confirmed >= Some(need.offset) && (need.at < lease_until || !Rule::Lease.applies());
         self.held.release(below, is_met);
@@ -293,14 +301,19 @@ impl Leading {
             self.stopped_since = None;
             return below.set_gate(None);
         }
-        let can_read =
-            !is_full && unconfirmed_bytes == Some(0) && self.has_slots && members.is_blocking(is_in_step);
+        let is_unrivalled = members.is_blocking(is_in_step) && !reads_need_majority(below);
+        let can_read = !is_full && unconfirmed_bytes == Some(0) && self.has_slots && is_unrivalled;
         let patience_ms =
             if self.has_majority { below.core.config.durability_timeout_ms.into() } else { PATIENCE_MS };
         let refuses =
             now.ms_since(self.excused_until.max(*self.stopped_since.get_or_insert(now))) >= patience_ms;
         below.set_gate(Some(Gate { stops: if can_read { Hold::Writes } else { Hold::All }, refuses }));
     }
+}
+
+/// A cluster that heals forgets an absent leader without an operator. Half of the members can then confirm new writes.
+fn reads_need_majority(below: &Below<'_>) -> bool {
+    below.core.config.joins_cluster()
 }
 
 /// Whether another member answers, and acknowledges the stream.

@@ -280,6 +280,12 @@ mod tests {
     }
 
     #[test]
+    fn the_forgotten_leader_of_a_pair_serves_no_old_value() {
+        Simulation::Healing
+            .passes(389..390, Options { promise: Promise::Linearizable, ..Options::default() });
+    }
+
+    #[test]
     fn a_seed_always_gives_the_same_events() {
         assert!(Simulation::Healing.repeats(1).contains("founds the cluster"));
     }
