@@ -139,6 +139,9 @@ impl Forwarding {
         command: &'static Command,
     ) -> Option<RequestStatus> {
         let Call { now, client, route, request, .. } = *call;
+        if command.has(Properties::SCRIPT) {
+            self.claim_watched_script(base, client, command, &request);
+        }
         let is_watch = command.id == CommandId::Watch;
         if !is_watch && !matches!(route, Route::Keys | Route::Waiting | Route::Split(_)) {
             return None;
@@ -194,11 +197,26 @@ impl Forwarding {
         }
     }
 
+    /// A primary cannot give back a transaction after WATCH, because EXEC ends the watch. So its scripts get no trial.
+    fn claim_watched_script(
+        &mut self,
+        base: &mut Base,
+        client: Handle,
+        command: &Command,
+        request: &Request<'_>,
+    ) {
+        let context = self.context(&mut base.core);
+        let is_watched = context.watched_home(client).is_some() && context.is_collecting(client);
+        if is_watched && can_return(base, command, request) && !has_older_nodes(base) {
+            self.context(&mut base.core).keep_for_owner(client);
+        }
+    }
+
     /// Whether MGET and similar commands are split without locks.
     fn splits(&self, base: &Base, client: Handle) -> bool {
         base.core.config.cluster_forwarding_split
             || self.upstream.is_tracking(client)
-            || base.view().is_some_and(|view| view.nodes.iter().any(|node| node.lacks_spans))
+            || has_older_nodes(base)
     }
 
     fn order_request(
@@ -240,6 +258,10 @@ impl Forwarding {
             expected,
         }
     }
+}
+
+fn has_older_nodes(base: &Base) -> bool {
+    base.view().is_some_and(|view| view.nodes.iter().any(|node| node.lacks_spans))
 }
 
 /// Whether a node can give a request back. Later requests of its client must not overtake it then.

@@ -27,6 +27,8 @@ const CASES: &[&str] = &[
     "MULTI; RPUSH a 1 2; LMOVE a b LEFT LEFT; RENAME b c; LRANGE c 0 -1; BLPOP d e 0; DBSIZE; FLUSHDB; SET f 1; KEYS *; EXEC",
     "WATCH a b; WATCH c; SET b 1; MULTI; SET d 1; EXEC; WATCH a; WATCH b c; MULTI; SET d 2; EXEC; WATCH a; SET a 1; \
      MULTI; SET b 2; SET c 2; EXEC; WATCH a b; SET a 2; UNWATCH; MULTI; GET a; GET d; EXEC",
+    "WATCH a; MULTI; EVAL return~redis.call('incr','c') 1 a; EXEC; WATCH a; MULTI; EVAL return~redis.call('incr','c') 0; EXEC; \
+     WATCH a; SET a 1; MULTI; EVAL return~redis.call('incr','c') 1 a; EXEC; GET c",
     "EVAL redis.call('set',KEYS[1],1)~return~redis.call('incrby',KEYS[2],redis.call('get',KEYS[1])+1) 2 a b; MGET a b; \
      EVAL redis.call('incr',KEYS[1])~for~i=1,9~do~redis.call('incr','n'..i)~end~return~redis.call('dbsize') 1 a; GET a; \
      EVAL for~_,key~in~ipairs(redis.call('keys','n*'))~do~redis.call('del',key)~end~return~#redis.call('keys','*') 0; \
