@@ -61,12 +61,10 @@ fn twemproxy_pool(kind: Kind) {
     assert_eq!(client.text(&["SET", "hello", "bbb"]), "OK");
     assert_eq!([servers[0].call(&["GET", "k1"]), servers[1].call(&["GET", "hello"])], ["aaa", "bbb"]);
     signal(process, "TERM");
-    wait_for("the end", SOON, || !fs::exists(path("pid")).unwrap());
-    let log = fs::read_to_string(path("log")).unwrap();
-    assert!(
-        log.contains("Pool alpha listens on 127.0.0.1:") && log.contains("The proxy has stopped"),
-        "{log}"
-    );
+    let log = || fs::read_to_string(path("log")).unwrap();
+    wait_for("the end", SOON, || log().contains("The proxy has stopped"));
+    assert!(!fs::exists(path("pid")).unwrap());
+    assert!(log().contains("Pool alpha listens on 127.0.0.1:"), "{}", log());
 }
 
 /// What twemproxy refuses gets an error that names the reason, and the connection stays open.
