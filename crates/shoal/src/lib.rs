@@ -1,14 +1,8 @@
-//! The programs of the `shoal` binary, such as the server and the proxy, and the names that start them.
+//! The names and command lines that start the programs of the `shoal` binary, and the server process.
 
-pub mod allocator;
-pub mod certificates;
-pub mod check;
 pub mod links;
-pub mod logging;
-pub mod metrics;
-pub mod process;
-pub mod program;
-pub mod proxy;
-pub mod sentinel;
+mod sentinel;
 pub mod server;
 mod slabs;
+
+pub use shoal_process::allocator::Jemalloc;

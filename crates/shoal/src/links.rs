@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use crate::check::aof::check_aof_main;
-use crate::check::rdb::check_rdb_main;
-use crate::proxy::{predixy_main, proxy_main};
 use crate::sentinel::sentinel_main;
 use crate::server::startup::server_main;
+use shoal_check::aof::check_aof_main;
+use shoal_check::rdb::check_rdb_main;
+use shoal_proxy_shell::{predixy_main, proxy_main};
 
 /// A program that the binary contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The `shoal` binary, which contains several programs.
 
 #[global_allocator]
-static ALLOCATOR: shoal_server::allocator::Jemalloc = shoal_server::allocator::Jemalloc;
+static ALLOCATOR: shoal_server::Jemalloc = shoal_server::Jemalloc;
 
 fn main() {
     std::process::exit(shoal_server::links::run(std::env::args_os().collect()));

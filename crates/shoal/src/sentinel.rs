@@ -1,11 +1,7 @@
-//! The Sentinel process around its state machine.
+//! The command line of `shoal sentinel`.
 
-mod check;
-pub mod run;
-mod scripts;
-pub mod state;
-
-use crate::server::startup::server_main;
+use crate::server::startup::{load, server_main};
+use shoal_sentinel_shell::check;
 use std::ffi::OsString;
 use std::io::Write as _;
 
@@ -41,7 +37,7 @@ pub fn sentinel_main(program: &str, mut arguments: Vec<OsString>) -> i32 {
     arguments.push("--sentinel".into());
     if let Some(index) = arguments.iter().position(|argument| argument == "--check") {
         arguments.remove(index);
-        return check::check_main(program, arguments);
+        return load(program, arguments).map_or_else(|code| code, |config| check::run(&config));
     }
     server_main(program, arguments)
 }

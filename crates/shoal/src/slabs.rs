@@ -41,7 +41,7 @@ pub(crate) fn heap() -> Option<&'static dyn Heap> {
     let name = c"experimental.utilization.query";
     // SAFETY: the name ends with a zero byte, and the array has the stated length.
     let status = unsafe { jemalloc::mallctlnametomib(name.as_ptr(), control.as_mut_ptr(), &raw mut length) };
-    (status == 0 && crate::allocator::used_bytes() > 0)
+    (status == 0 && shoal_process::allocator::used_bytes() > 0)
         .then(|| SLABS.get_or_init(|| Slabs(control)) as &dyn Heap)
 }
 

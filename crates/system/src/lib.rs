@@ -6,12 +6,14 @@ mod calls;
 pub mod cgroup;
 pub mod disk;
 pub mod facts;
+pub mod fatal;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(not(target_os = "linux"))]
 mod portable;
 pub mod processors;
 pub mod signals;
+pub mod syslog;
 pub mod title;
 
 pub use calls::*;

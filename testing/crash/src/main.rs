@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 #[global_allocator]
-static ALLOCATOR: shoal_server::allocator::Jemalloc = shoal_server::allocator::Jemalloc;
+static ALLOCATOR: shoal_server::Jemalloc = shoal_server::Jemalloc;
 
 fn main() -> ExitCode {
     let mut arguments: Vec<_> = std::env::args_os().skip(1).collect();

@@ -5,7 +5,7 @@ use serde_json::Value;
 use shoal_harness::workspace;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A crate of this project. `may_use` lists the other crates of this project that it may use.
+/// A crate of this project. It may use the crates in `may_use`, and all that these may use.
 struct Layer {
     name: &'static str,
     is_pure: bool,
@@ -21,214 +21,54 @@ const fn shell(name: &'static str, may_use: &'static [&'static str]) -> Layer {
 }
 
 /// The crates for tools that run the server as a process. They link none of its own crates.
-const TOOLS: &[&str] = &["state-machine", "protocol", "client", "tls", "harness", "linearizability", "bank"];
+const TOOLS: &[&str] = &["harness", "bank"];
 
 /// All crates of this project. A new crate needs a line here.
 const LAYERS: &[Layer] = &[
     pure("state-machine", &[]),
     pure("protocol", &[]),
     pure("acl", &["protocol"]),
-    pure("config", &["protocol", "acl"]),
+    pure("config", &["acl"]),
     pure("formats", &["protocol"]),
-    pure("store", &["state-machine", "protocol", "formats"]),
-    pure("server-core", &["state-machine", "protocol", "acl", "config"]),
+    pure("store", &["state-machine", "formats"]),
+    pure("server-core", &["state-machine", "config"]),
     pure("script", &["protocol"]),
-    pure("replication", &["state-machine", "protocol", "formats"]),
+    pure("replication", &["state-machine", "formats"]),
     pure("planner", &["protocol"]),
     pure("spanning", &["state-machine", "protocol"]),
-    pure("cluster", &["state-machine", "protocol", "formats", "replication", "planner"]),
-    pure(
-        "sentinel",
-        &["state-machine", "protocol", "acl", "config", "server-core", "replication", "formats"],
-    ),
-    pure("upstream", &["state-machine", "protocol", "acl", "config", "server-core"]),
-    pure("proxy", &["state-machine", "protocol", "acl", "config", "server-core", "upstream"]),
-    pure(
-        "node",
-        &[
-            "state-machine",
-            "protocol",
-            "acl",
-            "config",
-            "formats",
-            "store",
-            "server-core",
-            "script",
-            "replication",
-            "planner",
-            "cluster",
-            "upstream",
-            "spanning",
-        ],
-    ),
+    pure("cluster", &["replication", "planner"]),
+    pure("sentinel", &["server-core", "replication"]),
+    pure("upstream", &["server-core"]),
+    pure("proxy", &["upstream"]),
+    pure("node", &["store", "script", "cluster", "upstream", "spanning"]),
     shell("tls", &[]),
     shell("system", &[]),
-    shell("event-loop", &["state-machine", "protocol", "acl", "config", "server-core", "tls", "system"]),
-    shell(
-        "transport",
-        &[
-            "event-loop",
-            "system",
-            "tls",
-            "state-machine",
-            "protocol",
-            "acl",
-            "config",
-            "formats",
-            "store",
-            "server-core",
-            "script",
-            "replication",
-            "planner",
-            "cluster",
-            "upstream",
-            "spanning",
-            "node",
-        ],
-    ),
-    shell(
-        "fuzz",
-        &[
-            "state-machine",
-            "protocol",
-            "acl",
-            "config",
-            "formats",
-            "store",
-            "server-core",
-            "script",
-            "replication",
-            "planner",
-            "cluster",
-            "sentinel",
-            "upstream",
-            "spanning",
-            "proxy",
-            "node",
-            "simulator",
-            "linearizability",
-            "bank",
-            "tls",
-        ],
-    ),
-    shell("manager", &["protocol", "planner", "client", "formats", "tls"]),
-    shell("cli", &["protocol", "planner", "client", "formats", "tls", "manager"]),
-    shell("console", &["protocol", "planner", "formats", "tls", "client", "manager", "cli"]),
-    // Of `cluster`, it uses only the reader of nodes.conf.
-    shell(
-        "launcher",
-        &[
-            "state-machine",
-            "protocol",
-            "formats",
-            "planner",
-            "cluster",
-            "system",
-            "tls",
-            "client",
-            "manager",
-            "cli",
-            "replication",
-        ],
-    ),
-    shell(
-        "model",
-        &["state-machine", "protocol", "formats", "replication", "cluster", "planner", "spanning"],
-    ),
-    shell(
-        "simulator",
-        &[
-            "state-machine",
-            "protocol",
-            "acl",
-            "config",
-            "formats",
-            "store",
-            "server-core",
-            "script",
-            "replication",
-            "planner",
-            "cluster",
-            "sentinel",
-            "upstream",
-            "spanning",
-            "proxy",
-            "node",
-            "linearizability",
-            "bank",
-        ],
-    ),
-    shell(
-        "shoal",
-        &[
-            "event-loop",
-            "system",
-            "tls",
-            "state-machine",
-            "protocol",
-            "acl",
-            "config",
-            "formats",
-            "store",
-            "server-core",
-            "script",
-            "replication",
-            "planner",
-            "cluster",
-            "sentinel",
-            "upstream",
-            "spanning",
-            "proxy",
-            "node",
-            "transport",
-            "client",
-            "manager",
-            "cli",
-            "console",
-            "launcher",
-        ],
-    ),
     shell("client", &["protocol", "tls"]),
-    shell("harness", TOOLS),
+    shell("event-loop", &["server-core", "tls", "system"]),
+    shell("transport", &["event-loop", "node"]),
+    shell("process", &["event-loop"]),
+    shell("metrics", &["process"]),
+    shell("check", &["event-loop", "store"]),
+    shell("sentinel-shell", &["sentinel", "metrics", "client", "planner"]),
+    shell("proxy-shell", &["proxy", "metrics", "transport"]),
+    shell("manager", &["planner", "client", "formats"]),
+    shell("cli", &["manager"]),
+    shell("console", &["cli"]),
+    // Of `cluster`, it uses only the reader of nodes.conf.
+    shell("launcher", &["cli", "cluster", "system"]),
+    shell("shoal", &["check", "sentinel-shell", "proxy-shell", "console", "launcher"]),
+    shell("harness", &["state-machine", "client"]),
     shell("linearizability", &[]),
     shell("bank", &["state-machine", "protocol", "linearizability"]),
+    shell("model", &["cluster", "spanning"]),
+    shell("simulator", &["node", "sentinel", "proxy", "bank"]),
+    shell("fuzz", &["simulator", "tls"]),
     shell("bench", TOOLS),
     shell("chaos", TOOLS),
     shell("conformance", TOOLS),
     shell("diff", TOOLS),
-    // It runs the server on a simulated disk, so it links the same crates as the server.
-    shell(
-        "crash",
-        &[
-            "event-loop",
-            "system",
-            "tls",
-            "state-machine",
-            "protocol",
-            "acl",
-            "client",
-            "config",
-            "formats",
-            "store",
-            "server-core",
-            "script",
-            "replication",
-            "planner",
-            "cluster",
-            "sentinel",
-            "upstream",
-            "spanning",
-            "proxy",
-            "node",
-            "transport",
-            "manager",
-            "cli",
-            "console",
-            "launcher",
-            "shoal",
-            "harness",
-        ],
-    ),
+    // It runs the server on a simulated disk.
+    shell("crash", &["shoal", "harness"]),
 ];
 
 /// The libraries that pure crates may link. They do not use clocks, sockets, files or threads. Lua is an exception, but
@@ -270,7 +110,7 @@ pub fn check(metadata: &Value) -> Vec<Finding> {
             continue;
         };
         for used in graph.reachable(name) {
-            if !layer.may_use.contains(&used.as_str()) {
+            if !may_use(layer, &used) {
                 findings.push(Finding::new(&place, format!("{name} may not use {used}")));
             }
         }
@@ -282,6 +122,11 @@ pub fn check(metadata: &Value) -> Vec<Finding> {
         }
     }
     findings
+}
+
+fn may_use(layer: &Layer, used: &str) -> bool {
+    let mut lower = LAYERS.iter().filter(|lower| layer.may_use.contains(&lower.name));
+    lower.any(|lower| lower.name == used || may_use(lower, used))
 }
 
 fn check_clippy(name: &str) -> Option<Finding> {

@@ -4,10 +4,10 @@
 //! running processes stay. If another server uses the directory, all files stay, because it can run in another container, where
 //! processes have other numbers.
 
-use crate::log_line;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use shoal_config::Config;
+use shoal_process::log_line;
 use shoal_system::facts;
 use shoal_transport::SharedDisk;
 use std::fs;

@@ -1,21 +1,21 @@
 //! The run of a configured server, from the start to a clean end.
 
-use crate::certificates::Certificates;
-use crate::check;
-use crate::log_line;
-use crate::logging;
-use crate::metrics;
-use crate::process::{title, warnings};
-use crate::program::{ProcessLog, Seeds, identity, listen};
 use crate::server::data_lock::DataLocks;
 use crate::server::leftovers;
-use crate::server::startup::{self, Prepared};
 use crate::server::unused_data;
+use shoal_check as check;
 use shoal_cluster::nodes_conf::NodesConf;
 use shoal_config::{Config, Mode, Reconfigure, Reconfigured, ShutdownOptions};
 use shoal_event_loop::error_text;
 use shoal_event_loop::{Clock, Listeners, SignalRequests, TakeSignals, describe_crash};
+use shoal_metrics as metrics;
 use shoal_node::{Node, NodeSettings, ShutdownRequest};
+use shoal_process::certificates::Certificates;
+use shoal_process::log_line;
+use shoal_process::logging;
+use shoal_process::prepared::{self, Prepared};
+use shoal_process::program::{ProcessLog, Seeds, identity, listen};
+use shoal_process::{title, warnings};
 use shoal_system::signals::{Signals, StopSignal};
 use shoal_transport::nodes_file;
 use shoal_transport::{BusSettings, LoadFailure, Server, ServerSettings, SharedDisk, ThreadMemory};
@@ -28,8 +28,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 const TERMINATING: &str = "Terminating server after rdb file reading failure.";
 
 /// How the allocator counts the memory of the reading thread apart from the data.
-const THREAD_MEMORY: ThreadMemory =
-    ThreadMemory { count: crate::allocator::count_apart, bytes: crate::allocator::apart_bytes };
+const THREAD_MEMORY: ThreadMemory = ThreadMemory {
+    count: shoal_process::allocator::count_apart,
+    bytes: shoal_process::allocator::apart_bytes,
+};
 
 /// Runs the server until it stops. The error is the text for the log.
 pub fn serve(prepared: &mut Prepared, disk: &SharedDisk) -> Result<(), String> {
@@ -79,8 +81,8 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Server, String> {
     let config = prepared.config.clone();
     let seeds = Seeds::draw().map_err(|error| format!("Cannot read random numbers: {error}"))?;
     let clock = Clock::new();
-    crate::process::crash::set_describe(describe_crash);
-    let (signals, wakes) = Signals::install(crate::logging::write_from_signal)
+    shoal_process::crash::set_describe(describe_crash);
+    let (signals, wakes) = Signals::install(shoal_process::logging::write_from_signal)
         .map_err(|error| format!("Can't take over the signals: {error}"))?;
     let certificates = Certificates::load(&config).map_err(|reason| {
         log_line!(Warning, "{reason}");
@@ -121,7 +123,7 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Server, String> {
             let signals = signals.clone();
             move || signals.stop_was_aborted()
         }),
-        used_memory: crate::allocator::used_bytes,
+        used_memory: shoal_process::allocator::used_bytes,
         thread_memory: THREAD_MEMORY,
         heap: crate::slabs::heap(),
         signals: Some((wakes, take_signals(signals, Arc::clone(&stop_options)))),
@@ -325,7 +327,7 @@ fn role_changed(score: Arc<Mutex<Config>>) -> Box<dyn FnMut(bool)> {
         logging::set_role(if is_replica { logging::Role::Replica } else { logging::Role::Primary });
         let mut config = score.lock().unwrap_or_else(PoisonError::into_inner);
         config.replica_of.0 = is_replica.then(|| (String::new(), 0));
-        startup::set_oom_score(&config);
+        prepared::set_oom_score(&config);
     })
 }
 
@@ -345,7 +347,7 @@ impl Reconfigure for Program {
     }
 
     fn file_limit(&mut self, config: &Config) -> Reconfigured {
-        let possible = crate::process::limits::raise_file_limit(config.maxclients).unwrap_or(0);
+        let possible = shoal_process::limits::raise_file_limit(config.maxclients).unwrap_or(0);
         if possible < config.maxclients {
             return Err(format!(
                 "The operating system is not able to handle the specified number of clients, try with {possible}"
@@ -389,8 +391,8 @@ impl Reconfigure for Program {
     }
 
     fn crash_reports(&mut self, config: &Config) -> Reconfigured {
-        crate::process::crash::set_exit_on_panic(config.use_exit_on_panic);
-        crate::process::crash::set_signals_reported(config.crash_log_enabled);
+        shoal_process::crash::set_exit_on_panic(config.use_exit_on_panic);
+        shoal_process::crash::set_signals_reported(config.crash_log_enabled);
         Ok(())
     }
 
@@ -399,7 +401,7 @@ impl Reconfigure for Program {
         let mut known = self.score.lock().unwrap_or_else(PoisonError::into_inner);
         known.oom_score_adj = config.oom_score_adj;
         known.oom_score_adj_values = config.oom_score_adj_values;
-        startup::set_oom_score(&known);
+        prepared::set_oom_score(&known);
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The check of a single append-only file, which may begin with a snapshot.
 
 use super::{Aborted, Finding, Repair, Report};
-use crate::check::rdb;
+use crate::rdb;
 use serde_json::json;
 use shoal_event_loop::error_text;
 use shoal_formats::aof::BlockHead;

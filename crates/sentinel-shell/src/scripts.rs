@@ -1,8 +1,8 @@
 //! Runs the scripts of the operator, without a shell.
 
-use crate::log_line;
 use rustix::process::{Pid, Signal, kill_process};
 use shoal_event_loop::error_text;
+use shoal_process::log_line;
 use shoal_sentinel::ScriptEnd;
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;

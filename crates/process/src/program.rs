@@ -2,7 +2,7 @@
 
 use crate::log_line;
 use crate::logging;
-use crate::server::startup::Prepared;
+use crate::prepared::Prepared;
 use shoal_config::{Config, LogLevel};
 use shoal_event_loop::{ListenError, Listeners, Log, error_text};
 use shoal_server_core::ServerIdentity;

@@ -4,22 +4,16 @@
 //! the version, the cause, a backtrace and the state of the server. Then the same signal ends the process, or SIGABRT after
 //! a panic. So supervisors and core dumps see the real cause. The report itself can fail if the memory is damaged. An alarm
 //! ends the process in this case.
-#![allow(unsafe_code, reason = "handlers of fatal signals")]
 
 use std::backtrace::Backtrace;
-use std::fmt::Write;
 use std::panic::PanicHookInfo;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use shoal_config::REDIS_VERSION;
+use shoal_system::fatal::{self, FatalSignal, Origin};
 
 use crate::logging;
-
-/// The time limit for the report. After it, an alarm ends the process.
-const REPORT_TIMEOUT_SECONDS: u32 = 10;
-/// The signals that cause a report.
-const FATAL: [libc::c_int; 5] = [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGABRT];
 
 /// Writes the state of the server, section by section. The function runs on any thread of a crashing process. It must not
 /// wait for locks, and it may fail at any point.
@@ -51,44 +45,16 @@ pub fn install(reports_signals: bool) {
 
 /// Applies the directive `crash-log-enabled`.
 pub fn set_signals_reported(is_enabled: bool) {
-    for signal in FATAL {
-        // SAFETY: `sigaction` is plain data for which zero is valid, and the pointers are to live locals. The handler has the
-        // signature that SA_SIGINFO requires. The handler allocates and tries to take locks, which signal handlers should not
-        // do. In the worst case this blocks a process that is ending anyway, and the alarm ends it. The first signal resets the
-        // handler, so it never runs twice on a thread. As in Redis, the handler runs on the normal stack of the thread, because
-        // a backtrace does not fit on the small signal stacks of the runtime. So a stack overflow ends the process without a
-        // report.
-        unsafe {
-            let mut action: libc::sigaction = std::mem::zeroed();
-            libc::sigemptyset(&mut action.sa_mask);
-            if is_enabled {
-                let handler: extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void) = on_signal;
-                action.sa_sigaction = handler as libc::sighandler_t;
-                action.sa_flags = libc::SA_NODEFER | libc::SA_RESETHAND | libc::SA_SIGINFO;
-            } else {
-                action.sa_sigaction = libc::SIG_DFL;
-            }
-            libc::sigaction(signal, &action, std::ptr::null_mut());
-        }
-    }
+    fatal::set_handler(is_enabled.then_some(report_signal));
 }
 
-extern "C" fn on_signal(signal: libc::c_int, info: *mut libc::siginfo_t, _context: *mut libc::c_void) {
-    // SAFETY: SA_SIGINFO guarantees a valid `info`, and `alarm` takes an integer. The signal and its code determine the valid
-    // member of the union.
-    let cause = unsafe {
-        libc::alarm(REPORT_TIMEOUT_SECONDS);
-        let code = (*info).si_code;
-        let mut cause = format!("Redis {REDIS_VERSION} crashed by signal: {signal}, si_code: {code}");
-        if code == libc::SI_USER {
-            let _ = write!(cause, "\nKilled by PID: {}, UID: {}", (*info).si_pid(), (*info).si_uid());
-        } else if signal == libc::SIGSEGV || signal == libc::SIGBUS {
-            let _ = write!(cause, "\nAccessing address: {:p}", (*info).si_addr());
-        }
-        cause
+fn report_signal(FatalSignal { number, code, origin }: FatalSignal) {
+    let origin = match origin {
+        Origin::Process { id, user } => format!("\nKilled by PID: {id}, UID: {user}"),
+        Origin::Access { address } => format!("\nAccessing address: {address:#x}"),
+        Origin::Other => String::new(),
     };
-    report(&cause);
-    die_by(signal);
+    report(&format!("Redis {REDIS_VERSION} crashed by signal: {number}, si_code: {code}{origin}"));
 }
 
 fn report_panic(info: &PanicHookInfo<'_>) {
@@ -102,7 +68,7 @@ fn report_panic(info: &PanicHookInfo<'_>) {
     if EXITS_ON_PANIC.load(Ordering::Relaxed) {
         shoal_system::exit_immediately(1);
     }
-    die_by(libc::SIGABRT);
+    fatal::die_by(libc::SIGABRT);
 }
 
 /// Writes the report. Only the first crashing thread does this.
@@ -127,23 +93,8 @@ fn report(cause: &str) {
     logging::write_emergency("\n=== REDIS BUG REPORT END. Make sure to include from START to END. ===\n\n");
 }
 
-/// Ends the process with the default action of a signal.
-fn die_by(signal: libc::c_int) -> ! {
-    // SAFETY: the calls use only integers and a live local. They unblock the signal for this thread and send it to the process.
-    unsafe {
-        libc::signal(signal, libc::SIG_DFL);
-        let mut set: libc::sigset_t = std::mem::zeroed();
-        libc::sigemptyset(&mut set);
-        libc::sigaddset(&mut set, signal);
-        libc::pthread_sigmask(libc::SIG_UNBLOCK, &set, std::ptr::null_mut());
-        libc::kill(libc::getpid(), signal);
-        // Another thread may receive the signal. The signal ends the whole process in any case.
-        libc::pause();
-    }
-    shoal_system::exit_immediately(1)
-}
-
 #[cfg(test)]
+#[allow(unsafe_code, reason = "the test crashes on purpose")]
 mod tests {
     use super::*;
     use std::os::unix::process::ExitStatusExt;
@@ -180,7 +131,7 @@ mod tests {
         ];
         for (way, signal, code, text) in cases {
             let output = Command::new(std::env::current_exe().unwrap())
-                .args(["process::crash::tests::crash_on_purpose", "--exact", "--nocapture"])
+                .args(["crash::tests::crash_on_purpose", "--exact", "--nocapture"])
                 .env("SHOAL_TEST_CRASH", way)
                 .output()
                 .unwrap();

@@ -1,9 +1,9 @@
 //! A thread of a pool: its sockets and its event loop.
 
-use crate::allocator::used_bytes;
-use crate::log_line;
-use crate::program::{ProcessLog, Seeds};
 use shoal_event_loop::{Clock, Listeners, Log, Sockets, WAKER, error_text};
+use shoal_process::allocator::used_bytes;
+use shoal_process::log_line;
+use shoal_process::program::{ProcessLog, Seeds};
 use shoal_proxy::config::{Address, Layout, Listen, PoolConfig, ServersConfig};
 use shoal_proxy::server::{Action, LinkId, PoolReport, ProcessReport, ProxyServer};
 use shoal_server_core::{Committed, CoreHost, Io, LogLevel, ServerIdentity, Turn, run_turn};

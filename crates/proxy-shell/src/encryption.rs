@@ -1,6 +1,6 @@
 //! The certificates of a pool.
 
-use crate::certificates::client_certificates;
+use shoal_process::certificates::client_certificates;
 use shoal_proxy::config::PoolConfig;
 use shoal_tls::{Identity, Settings, Trust};
 

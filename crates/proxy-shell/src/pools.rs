@@ -2,8 +2,8 @@
 
 use super::encryption;
 use super::worker::{Order, Orders, Worker};
-use crate::certificates::Certificates;
-use crate::log_line;
+use shoal_process::certificates::Certificates;
+use shoal_process::log_line;
 use shoal_proxy::config::{PoolConfig, ProxyConfig};
 use shoal_state_machine::Now;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -2,7 +2,6 @@
 //! failover.
 
 use super::state;
-use crate::server::startup::load;
 use rustix::fs::Access;
 use shoal_client::{Client, ClientError, Timeouts};
 use shoal_config::Config;
@@ -10,7 +9,6 @@ use shoal_event_loop::error_text;
 use shoal_planner::Durability;
 use shoal_sentinel::{Address, CHANNEL, GroupState, Hello, Report, Role, Settings, State};
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -91,14 +89,10 @@ impl Findings {
 }
 
 /// Checks a configuration file and what it describes. Returns the exit code, which is 1 if there is a problem.
-pub fn check_main(program: &str, arguments: Vec<OsString>) -> i32 {
-    let config = match load(program, arguments) {
-        Ok(config) => config,
-        Err(code) => return code,
-    };
-    // `load` has already reported an error in these lines.
-    let Ok((state, warnings)) = state::read(&config) else { return 1 };
-    let mut findings = vec![check_file(&config, &state, &warnings)];
+pub fn run(config: &Config) -> i32 {
+    // The reader of the configuration has already reported an error in these lines.
+    let Ok((state, warnings)) = state::read(config) else { return 1 };
+    let mut findings = vec![check_file(config, &state, &warnings)];
     let groups: Vec<_> = state.groups.iter().collect();
     for groups in groups.chunks(GROUPS_MAX) {
         std::thread::scope(|scope| {

@@ -14,16 +14,16 @@ mod predixy_options;
 mod statistics;
 mod worker;
 
-use crate::log_line;
-use crate::logging::{self, LogSettings};
-use crate::process::daemon::{self, PidFile};
-use crate::process::supervisor::Supervisor;
-use crate::process::{crash, limits};
 use log_rotation::LogRotation;
 use options::{Invocation, Options};
 use pools::Pools;
 use shoal_config::{LogLevel, Supervised};
 use shoal_event_loop::{Clock, error_text};
+use shoal_process::daemon::{self, PidFile};
+use shoal_process::log_line;
+use shoal_process::logging::{self, LogSettings};
+use shoal_process::supervisor::Supervisor;
+use shoal_process::{crash, limits};
 use shoal_proxy::config::predixy::LogConfig;
 use shoal_proxy::config::{self, ProxyConfig};
 use shoal_system::signals::Signals;
@@ -136,7 +136,7 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
     crash::install(true);
     shoal_system::keep_files_from_children();
     let files = limits::raise_file_limit_to_highest();
-    let (signals, wakes) = Signals::install(crate::logging::write_from_signal)
+    let (signals, wakes) = Signals::install(shoal_process::logging::write_from_signal)
         .map_err(|error| format!("Can't take over the signals: {error}"))?;
     let pid_file = options.pid_file.as_ref().map(PidFile::create);
     log_warnings(&config);

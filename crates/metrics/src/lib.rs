@@ -12,11 +12,11 @@ mod readiness;
 
 pub use convert::label;
 
-use crate::log_line;
 use http::{Answer, FORBIDDEN, OK, Pages, UNAVAILABLE};
 use readiness::Readiness;
 use shoal_config::Config;
 use shoal_event_loop::{Asker, Listeners, ServerState};
+use shoal_process::log_line;
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

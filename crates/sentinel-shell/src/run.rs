@@ -2,17 +2,17 @@
 
 use super::scripts::Scripts;
 use super::state::{self, Save, Saved, Saver, StateFile};
-use crate::certificates::Certificates;
-use crate::log_line;
-use crate::logging;
-use crate::metrics;
-use crate::program::{ProcessLog, Seeds, fill_random, identity, listen};
-use crate::server::startup::Prepared;
 use shoal_event_loop::error_text;
 use shoal_event_loop::{
     Clock, CrashView, Describe, Log, Questions, Resolver, ServerState, SignalRequests, Signals, Sockets,
     describe_crash, questions,
 };
+use shoal_metrics as metrics;
+use shoal_process::certificates::Certificates;
+use shoal_process::log_line;
+use shoal_process::logging;
+use shoal_process::prepared::Prepared;
+use shoal_process::program::{ProcessLog, Seeds, fill_random, identity, listen};
 use shoal_sentinel::{Action, ConnectionId, ScriptEnd, SentinelHost, SentinelServer};
 use shoal_server_core::ClientService;
 use shoal_server_core::{AclHost, Committed, CoreHost, Io, LogLevel, ShutdownRequest, Turn, run_turn};
@@ -54,9 +54,9 @@ fn build(prepared: &mut Prepared, disk: &SharedDisk) -> Result<Process, String> 
     let certificates = Certificates::load(&config)?;
     let listeners = listen(&config, certificates.security())?;
     let clock = Clock::new();
-    crate::process::crash::set_describe(describe_crash);
+    shoal_process::crash::set_describe(describe_crash);
     shoal_system::keep_files_from_children();
-    let (signals, wakes) = ProcessSignals::install(crate::logging::write_from_signal)
+    let (signals, wakes) = ProcessSignals::install(shoal_process::logging::write_from_signal)
         .map_err(|error| format!("Can't take over the signals: {error}"))?;
     let identity = identity(&config, prepared, &listeners, seeds.number(4));
     prepared.announce();

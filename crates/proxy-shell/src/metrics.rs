@@ -2,10 +2,10 @@
 
 use super::pools::SharedOrders;
 use super::statistics::reports;
-use crate::log_line;
-use crate::metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
-use crate::metrics::{label, of_info, port};
 use shoal_event_loop::error_text;
+use shoal_metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
+use shoal_metrics::{label, of_info, port};
+use shoal_process::log_line;
 use shoal_proxy::config::Listen;
 use shoal_proxy::server::{PoolReport, ServerReport};
 use shoal_server_core::Histogram;

@@ -2,6 +2,7 @@
 //! threads use it. Commands do not log, because this would slow them down.
 
 mod line;
+mod syslog;
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -16,7 +17,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use shoal_config::LogLevel;
 use shoal_config::{LogFormat, LogTimestampFormat, SyslogFacility};
 
-use crate::process::syslog;
 use line::Line;
 
 /// The kind of process that writes the lines.
@@ -102,7 +102,7 @@ pub fn is_enabled(level: LogLevel) -> bool {
 /// Logs one line. Callers normally use [`log_line!`](crate::log_line).
 pub fn write(level: LogLevel, message: fmt::Arguments<'_>) {
     if level == LogLevel::Warning {
-        crate::process::daemon::report_warning(message);
+        crate::daemon::report_warning(message);
     }
     if !is_enabled(level) {
         return;

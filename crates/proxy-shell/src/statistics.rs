@@ -3,9 +3,9 @@
 use super::options::VERSION;
 use super::pools::SharedOrders;
 use super::worker::{Order, Orders};
-use crate::metrics::port;
 use serde_json::{Value, json};
 use shoal_event_loop::error_text;
+use shoal_metrics::port;
 use shoal_proxy::server::{PoolReport, ServerReport};
 use std::io;
 use std::sync::PoisonError;
