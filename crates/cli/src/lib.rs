@@ -32,6 +32,7 @@ mod tls;
 mod uri;
 
 pub use access::AccessOptions;
+pub use cluster::with_progress;
 pub use text::command_of;
 
 use crate::console::out;

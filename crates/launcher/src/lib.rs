@@ -10,13 +10,12 @@
 //! it prints the nodes and runs until Ctrl-C, which stops all nodes. Every command finds the nodes through their process
 //! ids. So one terminal can stop or show nodes that another terminal started.
 //!
-//! The module [`plan`] interprets the options and assigns slots and replicas. It has no side effects.
+//! The planner chooses slots and roles, and the cluster manager forms the cluster and moves slots.
 
 mod added;
 mod console;
 mod create_cluster;
 mod directory;
-mod form;
 mod group;
 mod health;
 mod identity;
@@ -90,11 +89,24 @@ fn connect(port: u16) -> Result<Client, ClientError> {
 
 fn connect_to(address: &Address) -> Result<Client, ClientError> {
     let mut client = Client::connect(address, Timeouts::all(NODE_TIMEOUT))?;
-    if let Some(password) = std::env::var_os("REDISCLI_AUTH") {
+    if let Some(password) = password() {
         // A new node refuses the password until it has the shared settings.
-        client.call(&[b"AUTH", password.as_encoded_bytes()])?;
+        client.call(&[b"AUTH", password.as_slice()])?;
     }
     Ok(client)
+}
+
+fn password() -> Option<Vec<u8>> {
+    std::env::var_os("REDISCLI_AUTH").map(OsString::into_encoded_bytes)
+}
+
+fn needs_password(port: u16) -> bool {
+    is_locked(Client::connect(&Address::local(port), Timeouts::all(NODE_TIMEOUT)).map_err(Into::into))
+}
+
+fn is_locked(client: Result<Client, ClientError>) -> bool {
+    let reply = client.and_then(|mut client| client.run(&["PING"]));
+    reply.is_err_and(|error| error.to_string().contains("NOAUTH"))
 }
 
 fn say(text: &str) {
@@ -240,7 +252,8 @@ fn bring_up(
         return Err(failures.swap_remove(0));
     }
     if !is_formed && plan.is_cluster() {
-        form::form(plan, progress, interrupt)?;
+        progress.show("Forming the cluster", "");
+        manager::form(plan, interrupt)?;
     }
     // Services are saved only after the nodes have accepted them.
     if saved != Some(plan) {

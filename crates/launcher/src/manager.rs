@@ -1,17 +1,46 @@
-//! Moves slots with the cluster manager, and leaves no move half done.
+//! Forms the cluster and moves slots with the cluster manager, and leaves no move half done.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs;
 use std::time::{Duration, Instant};
 
 use super::directory::DataDirectory;
-use super::plan::Plan;
+use super::plan::{BUS_PORT_OFFSET, Plan};
+use super::progress::Interrupt;
 use super::repair::POLL_INTERVAL;
-use super::{Failure, connect};
+use super::{Failure, connect, needs_password, password};
+use shoal_manager::{ErrorKind, Options, Step, create, fix};
+use shoal_planner::plans::create::plan_in_order;
 use shoal_protocol::value::Value;
 
+/// On a busy machine, a handshake can expire, and a node can refuse a command while its bus starts.
+const FORM_ATTEMPTS_MAX: u32 = 8;
+const FORM_ATTEMPT_MS: i64 = 4000;
 /// The time limit for the end of cancelled migrations. A migration that was already granted completes instead.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Assigns slots to the primaries, connects all nodes, and attaches the replicas.
+pub(super) fn form(plan: &Plan, interrupt: &mut Interrupt) -> Result<(), Failure> {
+    let addresses: Vec<Vec<u8>> = plan.ports().map(address).collect();
+    let roles = plan_in_order(plan.nodes.into(), plan.primaries().into());
+    let options = Options { wait_timeout_ms: FORM_ATTEMPT_MS, ..options(plan) };
+    let mut attempts = 1;
+    while let Err(error) = create::carry_out(&addresses, &roles, &options) {
+        if attempts == FORM_ATTEMPTS_MAX {
+            let first = plan.port + BUS_PORT_OFFSET;
+            return Err(match error.kind {
+                ErrorKind::Timeout => format!(
+                    "the nodes did not get to know each other: 127.0.0.1 must let through the ports {first} \
+                     to {}. Then run `shoal up --fresh`.",
+                    first + plan.nodes - 1
+                ),
+                _ => format!("the nodes do not form a cluster: {error}"),
+            });
+        }
+        interrupt.pause(POLL_INTERVAL * attempts * attempts)?;
+        attempts += 1;
+    }
+    Ok(())
+}
 
 /// Gives all primaries equal shares of the slots, and none to those on the ports in `drained`.
 pub(super) fn rebalance(
@@ -20,23 +49,22 @@ pub(super) fn rebalance(
     drained: &[u16],
     has_empty_target: bool,
 ) -> Result<(), Failure> {
-    let mut options = Vec::new();
-    if has_empty_target {
-        options.push("--cluster-use-empty-masters".to_owned());
-    }
-    if !drained.is_empty() {
-        options.push("--cluster-weight".to_owned());
-        options.extend(drained.iter().map(|port| format!("127.0.0.1:{port}=0")));
-    }
+    let options = Options {
+        use_empty_primaries: has_empty_target,
+        weights: drained.iter().map(|port| format!("127.0.0.1:{port}=0")).collect(),
+        ..options(plan)
+    };
     // After Ctrl-C, the nodes must not stop in the middle of a migration.
-    run(directory, plan, "rebalance", options).inspect_err(|_| drop(end_migrations(plan)))
+    run(directory, "rebalance", || shoal_manager::rebalance::run(&[address(plan.port)], &options))
+        .inspect_err(|_| drop(end_migrations(plan)))
 }
 
-/// Completes the slots that an interrupted move with MIGRATE has left open. With `--json`, the manager asks no question and
-/// so makes no guess about data.
+/// Completes the slots that an interrupted move with MIGRATE has left open. For a program, the manager asks
+/// no question and so makes no guess about data.
 pub(super) fn close_slots(directory: &DataDirectory, plan: &Plan) -> Result<(), Failure> {
-    let saved_keys = directory.node_path(plan.port).to_string_lossy().into_owned();
-    run(directory, plan, "fix", vec!["--json".to_owned(), "--cluster-save-dir".to_owned(), saved_keys])
+    let options =
+        Options { is_json: true, save_directory: Some(directory.node_path(plan.port)), ..options(plan) };
+    run(directory, "fix", || fix::run(&[address(plan.port)], &options))
 }
 
 /// Cancels atomic migrations and waits for their end. They outlive a launcher that was killed.
@@ -65,22 +93,23 @@ fn is_migrating(port: u16) -> bool {
     jobs.is_ok_and(|jobs| jobs.as_elements().unwrap_or_default().iter().any(is_running))
 }
 
-/// Runs the manager in this process, so that it cannot outlive the launcher. Its standard output goes to a file, and its
-/// progress bar stays on the terminal.
-fn run(directory: &DataDirectory, plan: &Plan, command: &str, options: Vec<String>) -> Result<(), Failure> {
-    let words = ["--cluster".to_owned(), command.to_owned(), format!("127.0.0.1:{}", plan.port)];
+fn address(port: u16) -> Vec<u8> {
+    format!("127.0.0.1:{port}").into_bytes()
+}
+
+fn options(plan: &Plan) -> Options {
+    Options { password: password().filter(|_| needs_password(plan.port)), ..Options::new() }
+}
+
+/// Runs a command of the manager. Its messages go to a file, and its progress bar to the terminal.
+fn run(directory: &DataDirectory, name: &str, command: impl FnOnce() -> Step<i32>) -> Result<(), Failure> {
     let log = directory.manager_log_path();
-    let redirected = || -> io::Result<i32> {
-        let original = rustix::io::fcntl_dupfd_cloexec(io::stdout(), 0)?;
-        rustix::stdio::dup2_stdout(File::create(&log)?)?;
-        let code = shoal_cli::cli_main(words.into_iter().chain(options).map(Into::into).collect());
-        rustix::stdio::dup2_stdout(original)?;
-        Ok(code)
+    let (outcome, text) = shoal_cli::with_progress(command);
+    fs::write(&log, &text).map_err(|error| format!("cannot write {}: {error}", log.display()))?;
+    let reason = match outcome {
+        Ok(0) => return Ok(()),
+        Ok(code) => format!("exit code {code}"),
+        Err(error) => error.to_string(),
     };
-    if redirected().map_err(|error| format!("cannot write {}: {error}", log.display()))? == 0 {
-        return Ok(());
-    }
-    let text = fs::read_to_string(&log).unwrap_or_default();
-    let last = text.lines().rfind(|line| line.contains(' ')).unwrap_or_default().trim_end_matches('.');
-    Err(format!("`--cluster {command}` has failed (see {}): {last}", log.display()))
+    Err(format!("`--cluster {name}` has failed (see {}): {}", log.display(), reason.trim_end_matches('.')))
 }

@@ -1,9 +1,8 @@
-//! The layout of a cluster, which assigns roles and slots to nodes. This module has no side effects.
+//! The size and the ports of a cluster. This module has no side effects.
 
 pub(super) use shoal_cluster::config::BUS_PORT_OFFSET;
 use std::fmt;
 
-pub(super) const SLOT_COUNT: u32 = shoal_protocol::slot::SLOT_COUNT as u32;
 /// The difference between the port for plain clients and the client port of a node.
 const FORWARDING_PORT_OFFSET: u16 = 1000;
 /// The minimum number of primaries. With fewer primaries, only durable shards can elect a replica after the
@@ -167,20 +166,6 @@ impl Plan {
     pub(super) fn ports(&self) -> impl Iterator<Item = u16> + use<> {
         self.port..=self.port.saturating_add(self.nodes + self.sentinels - 1)
     }
-
-    /// The ports of the primaries, each with its first and last slot.
-    pub(super) fn primary_slots(&self) -> Vec<(u16, u32, u32)> {
-        let count = u32::from(self.primaries());
-        let first_of = |index: u32| (index * SLOT_COUNT + count / 2) / count;
-        let ports = self.ports().zip(0..count);
-        ports.map(|(port, index)| (port, first_of(index), first_of(index + 1) - 1)).collect()
-    }
-
-    /// The ports of the replicas, each with the port of its primary. Extra replicas go to the primaries in turn.
-    pub(super) fn replica_pairs(&self) -> Vec<(u16, u16)> {
-        let primaries: Vec<u16> = self.ports().take(usize::from(self.primaries())).collect();
-        self.ports().skip(primaries.len()).zip(primaries.iter().copied().cycle()).collect()
-    }
 }
 
 impl fmt::Display for Plan {
@@ -202,32 +187,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_slot_has_one_owner() {
-        for (nodes, replicas) in [(6, 1), (3, 0), (7, 0), (9, 2), (100, 1), (1000, 0)] {
-            let plan = Plan::new(1000, nodes, replicas).unwrap();
-            let mut next = 0;
-            for (_, first, last) in plan.primary_slots() {
-                assert_eq!(first, next);
-                assert!(last >= first);
-                next = last + 1;
-            }
-            assert_eq!(next, SLOT_COUNT, "{nodes} {replicas}");
-        }
-    }
-
-    #[test]
-    fn three_primaries_are_split_as_redis_splits_them() {
-        let plan = Plan::new(30001, 6, 1).unwrap();
-        assert_eq!(plan.primary_slots(), [(30001, 0, 5460), (30002, 5461, 10922), (30003, 10923, 16383)]);
-        assert_eq!(plan.replica_pairs(), [(30004, 30001), (30005, 30002), (30006, 30003)]);
-    }
-
-    #[test]
     fn nodes_left_over_are_replicas() {
-        let plan = Plan::new(1, 8, 1).unwrap();
-        assert_eq!(plan.primaries(), 4);
-        let plan = Plan::new(1, 7, 1).unwrap();
-        assert_eq!(plan.replica_pairs(), [(4, 1), (5, 2), (6, 3), (7, 1)]);
+        assert_eq!([7, 8].map(|nodes| Plan::new(1, nodes, 1).unwrap().primaries()), [3, 4]);
     }
 
     #[test]

@@ -9,14 +9,16 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::plan::{Plan, SLOT_COUNT};
+use super::plan::Plan;
 use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
-use super::{Failure, connect};
+use super::steps::{self, Member};
+use super::{Failure, connect, is_locked};
 use shoal_client::ClientError;
 use shoal_planner::Durability;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
 use shoal_protocol::info::info_field;
+use shoal_protocol::slot::SLOT_COUNT;
 
 /// The time limit for each step of a repair.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,13 +66,8 @@ pub(super) fn repair(
     let mut done = Vec::new();
     // During a change of size, empty nodes are new, and the change gives them their roles.
     let is_changing = plan.wanted_nodes.is_some();
-    let is_locked = |port| {
-        connect(port)
-            .and_then(|mut client| client.run(&["PING"]))
-            .is_err_and(|error| error.to_string().contains("NOAUTH"))
-    };
     // The new nodes would otherwise form a cluster of their own.
-    if is_changing && plan.ports().any(is_locked) {
+    if is_changing && plan.ports().map(connect).any(is_locked) {
         return Err("the nodes need a password. Give it in REDISCLI_AUTH".into());
     }
     announce_bus_ports(&views(plan));
@@ -115,6 +112,15 @@ pub(super) fn views(plan: &Plan) -> Vec<View> {
 
 pub(super) fn view_of(port: u16) -> Option<View> {
     View::read(port, &super::survey::nodes_when_loaded(&mut connect(port).ok()?).ok()?)
+}
+
+pub(super) fn members(views: &[View]) -> Vec<Member> {
+    let member = |view: &View| {
+        let primary_id = view.own().and_then(|own| own.primary_id.as_ref());
+        let primary = views.iter().find(|other| Some(&other.id) == primary_id).map(|primary| primary.port);
+        Member { port: view.port, primary, has_slots: view.has_slots() }
+    };
+    views.iter().map(member).collect()
 }
 
 /// The node that knows the most others. If several do, one with slots.
@@ -219,7 +225,7 @@ pub(super) fn missing_slots(plan: &Plan) -> Option<String> {
     let hub = hub(&all)?;
     let is_running =
         |node: &Node| u16::try_from(node.port).ok().and_then(view_of).is_some_and(|view| view.id == node.id);
-    let owned: u32 = hub.nodes.iter().map(|node| node.slots.len() as u32).sum();
+    let owned: usize = hub.nodes.iter().map(|node| node.slots.len()).sum();
     let mut parts: Vec<String> = hub
         .nodes
         .iter()
@@ -237,8 +243,8 @@ pub(super) fn missing_slots(plan: &Plan) -> Option<String> {
             format!("the slots {} belong to {owner}", range_texts(&node.slots).join(" "))
         })
         .collect();
-    if owned < SLOT_COUNT {
-        parts.push(format!("{} slots have no owner", SLOT_COUNT - owned));
+    if owned < SLOT_COUNT.into() {
+        parts.push(format!("{} slots have no owner", usize::from(SLOT_COUNT) - owned));
     }
     (!parts.is_empty()).then(|| {
         format!(
@@ -249,15 +255,11 @@ pub(super) fn missing_slots(plan: &Plan) -> Option<String> {
     })
 }
 
-/// Makes an empty node the replica of the primary with the fewest replicas. Returns a sentence about it.
+/// Makes an empty node a replica. Returns a sentence about it.
 fn make_replica(plan: &Plan, port: u16, interrupt: &mut Interrupt) -> Result<Option<String>, Failure> {
     let views = views(plan);
-    let Some(hub) = hub(&views) else { return Ok(None) };
-    let primaries = hub.nodes.iter().filter(|node| node.has_flag("master") && !node.slots.is_empty());
-    let replicas_of = |primary: &&Node| {
-        hub.nodes.iter().filter(|node| node.primary_id.as_deref() == Some(primary.id.as_str())).count()
-    };
-    let Some(primary) = primaries.min_by_key(replicas_of) else { return Ok(None) };
+    let primary = steps::primary_for(port, &members(&views));
+    let Some(primary) = views.iter().find(|view| Some(view.port) == primary) else { return Ok(None) };
     let mut answer = Ok(());
     wait(interrupt, || {
         answer = call(port, &["CLUSTER", "REPLICATE", &primary.id]);

@@ -17,7 +17,7 @@ use super::options::UpOptions;
 use super::plan::Plan;
 use super::progress::{Interrupt, Progress};
 use super::repair::{self, View};
-use super::steps::{self, Member, Step};
+use super::steps::{self, Step};
 use super::{Failure, added, connect, manager, survey};
 use shoal_client::ClientError;
 use shoal_protocol::info::info_field;
@@ -117,7 +117,7 @@ impl Change<'_, '_> {
     /// Carries out the next step, and returns it.
     fn advance(&mut self, is_balanced: bool) -> Result<Option<Step>, Failure> {
         let views = self.settle()?;
-        let Some(step) = steps::next(&self.plan.goal(), &members(&views), is_balanced)? else {
+        let Some(step) = steps::next(&self.plan.goal(), &repair::members(&views), is_balanced)? else {
             return Ok(None);
         };
         match step {
@@ -268,15 +268,6 @@ fn agree(views: &[View]) -> bool {
                 known.is_some_and(|known| known.primary_id == own.primary_id && known.slots == own.slots)
             })
     })
-}
-
-fn members(views: &[View]) -> Vec<Member> {
-    let member = |view: &View| {
-        let primary_id = view.own().and_then(|own| own.primary_id.as_ref());
-        let primary = views.iter().find(|other| Some(&other.id) == primary_id).map(|primary| primary.port);
-        Member { port: view.port, primary, has_slots: view.has_slots() }
-    };
-    views.iter().map(member).collect()
 }
 
 fn call(port: u16, words: &[&str]) -> Result<String, Failure> {

@@ -78,6 +78,18 @@ pub(super) fn next(plan: &Plan, members: &[Member], is_balanced: bool) -> Result
     }))
 }
 
+/// The primary that a further node follows.
+pub(super) fn primary_for(port: u16, members: &[Member]) -> Option<u16> {
+    let owns_slots = |port| members.iter().any(|member| member.port == port && member.has_slots);
+    let counts = |member: &Member| member.port == port || owns_slots(member.primary.unwrap_or(member.port));
+    let layout = layout(&members.iter().copied().filter(counts).collect::<Vec<_>>());
+    let goal = Goal { shards: layout.owners().count(), uses_all_nodes: true, ..Goal::default() };
+    match planner::next(&goal, &layout) {
+        Next::Step(planner::Step::Replicate { primary, .. }, _) => Some(port_of(primary)),
+        _ => None,
+    }
+}
+
 /// The id of a node is its port. Each owner gets an equal share, so a move does not change the choice of
 /// shards.
 fn layout(members: &[Member]) -> Layout {
@@ -209,6 +221,12 @@ mod tests {
     fn a_leaving_primary_hands_over_if_its_shard_stays() {
         let steps = walk(members("P P 7 8 1 2 P P"), 6, 1);
         assert_eq!(steps[..2], [Step::Promote(3), balance(&[8], false)]);
+    }
+
+    #[test]
+    fn a_further_node_follows_the_smallest_shard() {
+        assert_eq!(primary_for(6, &members("P P P 1 3 - - 7")), Some(2));
+        assert_eq!(primary_for(2, &members("- -")), None);
     }
 
     #[test]

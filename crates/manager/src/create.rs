@@ -46,21 +46,7 @@ pub fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
         // If a person answers no, the exit code is 0. With JSON output, a missing `--cluster-yes` is an error.
         return Ok(i32::from(options.is_json));
     }
-    assign_slots(&mut members, &plan)?;
-    log!(Information, ">>> Nodes configuration updated\n");
-    log!(Information, ">>> Assign a different config epoch to each node\n");
-    for (index, member) in members.iter_mut().enumerate() {
-        // A node that already has an epoch refuses the command. The nodes then resolve equal epochs among themselves.
-        let _ = member.call(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
-    }
-    log!(Information, ">>> Sending CLUSTER MEET messages to join the cluster\n");
-    meet(&mut members)?;
-    wait_for_join(&mut members, options)?;
-    let followers = followers(&members, &plan);
-    for &(replica, primary) in &followers {
-        let primary_id = members[primary].node.id.clone();
-        members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &primary_id])?;
-    }
+    let followers = form(&mut members, &plan, options)?;
     let is_replica = |index: usize| followers.iter().any(|(replica, _)| *replica == index);
     let replicas = members.iter_mut().enumerate().filter(|(index, _)| is_replica(*index));
     let are_linked = links::wait(replicas.map(|(_, member)| member), options);
@@ -70,6 +56,32 @@ pub fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
     drop(members);
     check::check(&mut Cluster::load(&host, port, options)?, false)?;
     Ok(i32::from(!are_linked))
+}
+
+/// Makes a cluster of these nodes with the caller's plan. A second call continues after an error.
+pub fn carry_out(addresses: &[Vec<u8>], plan: &CreatePlan, options: &Options) -> Step {
+    let (mut members, _) = gather(addresses, &Options { if_needed: true, ..options.clone() })?;
+    form(&mut members, plan, options).map(drop)
+}
+
+/// Assigns the slots, joins the nodes, and attaches the replicas. Returns each new replica with its primary.
+fn form(members: &mut [Member], plan: &CreatePlan, options: &Options) -> Step<Vec<(usize, usize)>> {
+    assign_slots(members, plan)?;
+    log!(Information, ">>> Nodes configuration updated\n");
+    log!(Information, ">>> Assign a different config epoch to each node\n");
+    for (index, member) in members.iter_mut().enumerate() {
+        // A node that already has an epoch refuses the command. The nodes then resolve equal epochs among themselves.
+        let _ = member.call(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
+    }
+    log!(Information, ">>> Sending CLUSTER MEET messages to join the cluster\n");
+    meet(members)?;
+    wait_for_join(members, options)?;
+    let followers = followers(members, plan);
+    for &(replica, primary) in &followers {
+        let primary_id = members[primary].node.id.clone();
+        members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &primary_id])?;
+    }
+    Ok(followers)
 }
 
 /// The steps that would create a cluster of these nodes.

@@ -8,6 +8,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use shoal_manager::operator::{self, Bar, Level, Operator, Unit};
 use shoal_manager::{Control, Error};
 use std::any::Any;
+use std::cell::RefCell;
 use std::fmt::Arguments;
 use std::rc::Rc;
 use std::time::Duration;
@@ -21,10 +22,21 @@ const BYTES_WITHOUT_END: &str = "{prefix} {spinner} {bytes}, {bytes_per_sec}{msg
 
 /// Runs code of the manager in the terminal, and prints its error.
 pub(crate) fn attend<T>(body: impl FnOnce() -> Result<T, Error>) -> Step<T> {
-    operator::attend(Rc::new(Terminal), || body().inspect_err(Error::report).map_err(|_| Exit(1)))
+    operator::attend(Rc::new(Terminal::default()), || body().inspect_err(Error::report).map_err(|_| Exit(1)))
 }
 
-struct Terminal;
+/// Runs code of the manager, and shows only its progress bars and hints. Also returns its other messages.
+pub fn with_progress<T>(body: impl FnOnce() -> Result<T, Error>) -> (Result<T, Error>, String) {
+    let terminal = Rc::new(Terminal { kept: Some(RefCell::default()) });
+    let outcome = operator::attend(Rc::<Terminal>::clone(&terminal), || body().inspect_err(Error::report));
+    (outcome, terminal.kept.as_ref().map(RefCell::take).unwrap_or_default())
+}
+
+#[derive(Default)]
+struct Terminal {
+    /// The messages, if they are not printed.
+    kept: Option<RefCell<String>>,
+}
 
 impl Operator for Terminal {
     fn say(&self, level: Level, text: Arguments<'_>) {
@@ -36,6 +48,9 @@ impl Operator for Terminal {
             Level::Error => Some("31;1m"),
             Level::Success => Some("32;1m"),
         };
+        if let Some(kept) = &self.kept {
+            return kept.borrow_mut().push_str(&text.to_string());
+        }
         match color.filter(|_| console::has_colors()) {
             Some(color) => out!("\x1b[{color}{text}\x1b[0m"),
             None => out!("{text}"),

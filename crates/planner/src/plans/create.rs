@@ -88,6 +88,21 @@ pub fn plan_create(
     Ok(CreatePlan { primaries, assigned, regular_count, primary_of, affinity })
 }
 
+/// Plans a cluster on one machine. The first nodes are the primaries, and the others follow them in turn.
+pub fn plan_in_order(nodes: usize, primaries: usize) -> CreatePlan {
+    let primary_of: Vec<Option<usize>> =
+        (0..nodes).map(|node| node.checked_sub(primaries)?.checked_rem(primaries)).collect();
+    let assigned: Vec<(usize, usize)> =
+        primary_of.iter().enumerate().filter_map(|(node, primary)| Some((node, (*primary)?))).collect();
+    CreatePlan {
+        primaries: allocate_slots(&Vec::from_iter(0..primaries)),
+        regular_count: assigned.len(),
+        assigned,
+        primary_of,
+        affinity: Affinity::Unchanged,
+    }
+}
+
 /// Sorts the nodes so that the zones alternate, and in each zone the hosts.
 fn interleave(places: &[Place]) -> Vec<usize> {
     let by_host = alternate(0..places.len(), |node| &places[node].machine);
@@ -304,5 +319,26 @@ mod tests {
     fn too_few_nodes_are_refused() {
         assert_eq!(plan_create(&places(&["a"; 5]), 1, &mut fastrand::Rng::with_seed(1)), Err(6));
         assert_eq!(plan_create(&places(&["a"; 2]), 0, &mut fastrand::Rng::with_seed(1)), Err(3));
+    }
+
+    #[test]
+    fn nodes_in_order_follow_the_primaries_in_turn() {
+        let plan = plan_in_order(7, 3);
+        let slots: Vec<_> =
+            plan.primaries.iter().map(|own| (own.node, own.first_slot, own.last_slot)).collect();
+        assert_eq!(slots, [(0, 0, 5460), (1, 5461, 10922), (2, 10923, 16383)]);
+        assert_eq!(plan.assigned, [(3, 0), (4, 1), (5, 2), (6, 0)]);
+    }
+
+    #[test]
+    fn every_slot_has_one_owner() {
+        for primaries in [3, 7, 50, 1000] {
+            let mut next = 0;
+            for primary in plan_in_order(primaries, primaries).primaries {
+                assert!(primary.first_slot == next && primary.last_slot >= next, "{primaries}");
+                next = primary.last_slot + 1;
+            }
+            assert_eq!(next, SLOT_COUNT, "{primaries}");
+        }
     }
 }
