@@ -183,7 +183,8 @@ impl JoinOptions {
         lines.extend(self.zone.as_deref().map(|zone| format!("availability-zone {}\n", text(zone))));
         lines.extend(self.maxmemory.as_deref().map(|size| format!("maxmemory {}\n", text(size))));
         lines.extend(self.durable.then_some("durability disk\n"));
-        lines.extend(self.forwarding.then_some("cluster-forwarding yes\ncluster-shared-settings yes\n"));
+        let forwarding = "cluster-forwarding yes\ncluster-shared-settings yes\ncluster-databases 16\n";
+        lines.extend(self.forwarding.then_some(forwarding));
         lines
     }
 
