@@ -22,6 +22,7 @@ pub mod scanner;
 pub mod secrets;
 mod size_class;
 pub mod slot;
+mod slot_cursor;
 pub mod value;
 
 pub use arguments::Arguments;
@@ -30,3 +31,4 @@ pub use library::Library;
 pub use reply::{ErrorReply, Outcome, OutputBuffer, Reply};
 pub use request::{OwnedRequest, Request, RequestReader, SharedBytes};
 pub use size_class::{block_bytes, size_class};
+pub use slot_cursor::SlotCursor;

@@ -126,6 +126,8 @@ pub struct WaitingClients {
     /// The connections of the cluster bus.
     pub cluster_connections: usize,
     pub tracking_clients: usize,
+    /// Clients that wait for the data of other servers.
+    pub blocked_elsewhere: usize,
     /// Clients whose commands wait with a time limit.
     pub with_deadline: usize,
     /// The keys that clients wait for.
@@ -199,7 +201,7 @@ impl ClientCore {
         lines.field("client_recent_max_input_buffer", all().map(input_bytes).max().unwrap_or(0));
         let output = all().map(|client| client.output.capacity_bytes()).max();
         lines.field("client_recent_max_output_buffer", output.unwrap_or(0));
-        lines.field("blocked_clients", blocked);
+        lines.field("blocked_clients", blocked + waiting.blocked_elsewhere);
         lines.field("tracking_clients", waiting.tracking_clients);
         lines.field("clients_in_timeout_table", waiting.with_deadline);
         lines.field("total_blocking_keys", waiting.keys);

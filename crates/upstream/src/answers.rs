@@ -184,8 +184,11 @@ impl Upstream {
         {
             self.take_replica_check(server, reply);
         } else if is_refused && self.links[index].purpose == Purpose::Aside {
-            self.fail_open_link(core, now, index, BAD_REPLY);
-            return None;
+            // A server that runs a script must still get SCRIPT KILL.
+            if !reply.starts_with(b"-BUSY ") {
+                self.fail_open_link(core, now, index, BAD_REPLY);
+                return None;
+            }
         } else if let Some(server) = self.links[index].server.filter(|_| is_refused) {
             let text = String::from_utf8_lossy(&reply[1..]);
             let text = format!("refuses a request of {}: {}", self.settings.dialect.owner, text.trim_end());

@@ -30,7 +30,7 @@ use shoal_protocol::command::Properties;
 use shoal_protocol::keys;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
+use shoal_protocol::{Command, CommandId, ErrorReply, Request, SlotCursor, errors};
 use shoal_server_core::Session;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::{Database, Keyspace};
@@ -224,10 +224,15 @@ impl<'a> RequestKeys<'a> {
 }
 
 impl Presence {
-    /// Expired keys count as missing. Shard channels and cursors do not count, because the owner of a slot serves them until
-    /// the whole slot has moved.
+    /// Expired keys count as missing. Shard channels and cursors do not count, because the owner of a slot
+    /// serves them until the whole slot has moved. Only a cursor for the target of the move is missing.
     fn add(&mut self, keyspace: &Keyspace, index: usize, now: Now, command: &Command, request: &Request<'_>) {
-        if command.has(Properties::SHARD_CHANNELS) || command.id == CommandId::Clusterscan {
+        if command.id == CommandId::Clusterscan {
+            let cursor = SlotCursor::in_word(request.argument(1));
+            self.missing += usize::from(cursor.is_some_and(|cursor| cursor.is_at_target));
+            return;
+        }
+        if command.has(Properties::SHARD_CHANNELS) {
             return;
         }
         let is_other =
@@ -275,8 +280,9 @@ fn check_route(
     let summary = keys.summary(base, session);
     let Some(slot) = summary.slot else {
         // DBSIZE and similar commands concern all shards there.
-        let is_for_all =
-            session.identity.is_forwarding && matches!(Route::of(command), Some(Route::All(_) | Route::Scan));
+        let is_for_all = session.identity.is_forwarding
+            && matches!(Route::of(command), Some(Route::All(_) | Route::Scan))
+            && command.id != CommandId::ScriptFlush;
         return if is_for_all { Err(Misroute::Split) } else { Ok(()) };
     };
     let route = view.route(slot);

@@ -14,6 +14,7 @@ use shoal_cluster::{
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
+use shoal_store::commands::{ServedSlots, cluster_scan};
 use shoal_store::table::Item;
 use std::sync::Arc;
 
@@ -354,10 +355,16 @@ pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Argumen
 pub(super) fn scan(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let view = context.view()?;
     // The order of keys depends on the key of the hash, which is new at each start unless `hash-seed` is set.
-    let origin = format!("{:010x}", context.keys().hasher().hash(b"origin") >> 24);
+    let origin = context.keys().hasher().hash(b"origin") >> 24;
     let shard = view.my_facts().and_then(|myself| view.node(myself.primary.unwrap_or(myself.key)));
-    let next_foreign = |slot| shard.map_or(slot, |primary| primary.slots.next_gap(slot));
-    context.with_store(|store| shoal_store::commands::cluster_scan(store, arguments, &origin, next_foreign))
+    let served = ServedSlots {
+        origin,
+        next_foreign: &|slot| shard.map_or(slot, |primary| primary.slots.next_gap(slot)),
+        next_leaving: &|first| {
+            view.migrating.range(first..).map(|(&slot, _)| slot).find(|&slot| view.owns(slot))
+        },
+    };
+    context.with_store(|store| cluster_scan(store, arguments, &served))
 }
 
 /// Writes a node for CLUSTER SLOTS: its address, its port, its name, and its alternative addresses. Without alternative

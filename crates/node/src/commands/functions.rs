@@ -101,9 +101,7 @@ pub(super) fn restore(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
 }
 
 pub(super) fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.node.scripts.kill(true)?;
-    context.reply().ok();
-    Ok(())
+    super::scripting::kill_running(context, true)
 }
 
 pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

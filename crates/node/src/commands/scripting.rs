@@ -68,7 +68,19 @@ pub(super) fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
 }
 
 pub(super) fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.node.scripts.kill(false)?;
+    kill_running(context, false)
+}
+
+/// Ends the suspended script, or the slow scripts across shards that this node coordinates.
+pub(super) fn kill_running(context: &mut NodeContext<'_>, is_function: bool) -> Outcome {
+    let node = &mut *context.node;
+    let threshold_ms = node.config().busy_reply_threshold_ms;
+    let now = context.now.monotonic;
+    let killed =
+        node.spanning.as_mut().map_or(0, |spanning| spanning.kill_scripts(now, threshold_ms, is_function));
+    if killed == 0 {
+        node.scripts.kill(is_function)?;
+    }
     context.reply().ok();
     Ok(())
 }

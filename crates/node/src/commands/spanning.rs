@@ -229,7 +229,7 @@ fn run(context: &mut NodeContext<'_>, id: SpanId, step: Step) -> Result<Vec<u8>,
     let (reply, effects) = match shared_reply {
         None => work.run(keys, conditions, command, step),
         Some(reply) if command.id == CommandId::Spublish => (reply, vec![step]),
-        Some(reply) if uses_all_keys(command) => {
+        Some(reply) if uses_all_keys(command) || command.id == CommandId::Clusterscan => {
             (work.correct(keys, conditions, command, &step, reply), Vec::new())
         }
         Some(reply) => (reply, Vec::new()),
@@ -277,8 +277,8 @@ fn check_step(
     let locked = node.base.dataset.spans.branch(context.handle.0, id)?.slots();
     let mut slots = Slots::default();
     keys::for_each(command, &request, |key| slots.insert(key_slot(key)));
-    let is_for_data =
-        shoal_store::commands::handler(command.id).is_some() || command.id == CommandId::MemoryUsage;
+    let is_for_data = shoal_store::commands::handler(command.id).is_some()
+        || matches!(command.id, CommandId::MemoryUsage | CommandId::Clusterscan);
     let has_its_slot = slots.len() == 1 && locked.intersects(&slots) || uses_all_keys(command);
     if !(is_for_data && has_its_slot || command.id == CommandId::Spublish) {
         return Err(UNSUITABLE);

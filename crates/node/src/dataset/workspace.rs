@@ -2,8 +2,9 @@
 
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{
-    Arguments, Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, errors, keys,
+    Arguments, Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, SlotCursor, errors, keys,
 };
 use shoal_spanning::Step;
 use shoal_spanning::plans::{array_reply, integer, integer_reply};
@@ -99,32 +100,22 @@ impl Workspace {
         reply: Vec<u8>,
     ) -> Vec<u8> {
         let Some(copies) = self.copies.as_mut().filter(|_| !reply.starts_with(b"-")) else { return reply };
-        let mut whole = step.clone();
-        if command.id == CommandId::Scan {
-            whole.words[1] = b"0".to_vec();
-            whole.words.extend([b"COUNT".to_vec(), u32::MAX.to_string().into_bytes()]);
+        if command.id == CommandId::Clusterscan {
+            return copies.correct_page(conditions, step, &reply).unwrap_or(reply);
         }
-        let own = run_privately(&mut copies.keys, conditions, &mut Effects::default(), command, &whole);
+        let own = run_privately(&mut copies.keys, conditions, &mut Effects::default(), command, step);
         let (names, is_flushed) = (&copies.names[step.database], copies.is_flushed[step.database]);
         let is_hidden = |key: &[u8]| is_flushed || bulk(key).is_none_or(|key| names.contains(key));
-        let merge = |keys: &[u8], own: &[u8]| {
-            let kept = elements(keys).into_iter().flatten().filter(|key| !is_hidden(key));
-            array_reply(&kept.chain(elements(own).into_iter().flatten()).collect::<Vec<_>>())
-        };
         match command.id {
             CommandId::Dbsize if is_flushed => own,
             CommandId::Dbsize => {
                 let copied = names.iter().filter(|key| source.database(step.database).find(key).is_some());
                 integer_reply(integer(&reply) - copied.count() as i64 + integer(&own))
             }
-            CommandId::Keys => merge(&reply, &own),
-            // The copies follow with the last page.
-            CommandId::Scan => match (elements(&reply).as_deref(), elements(&own).as_deref()) {
-                (Some(&[cursor, keys]), Some(&[_, own])) => {
-                    array_reply(&[cursor, &merge(keys, if bulk(cursor) == Some(b"0") { own } else { b"" })])
-                }
-                _ => reply,
-            },
+            CommandId::Keys => {
+                let kept = elements(&reply).into_iter().flatten().filter(|key| !is_hidden(key));
+                array_reply(&kept.chain(elements(&own).into_iter().flatten()).collect::<Vec<_>>())
+            }
             _ if is_hidden(&reply) => own,
             _ => reply,
         }
@@ -132,6 +123,28 @@ impl Workspace {
 }
 
 impl Copies {
+    /// Removes the deleted keys from a page of SCAN, and adds the copies of the slots that end with it.
+    fn correct_page(&mut self, conditions: Conditions<'_>, step: &Step, reply: &[u8]) -> Option<Vec<u8>> {
+        let [cursor, keys] = elements(reply)?.try_into().ok()?;
+        let next = SlotCursor::parse(bulk(cursor)?)?;
+        let end = if next == SlotCursor::default() { SLOT_COUNT } else { next.slot };
+        let slots = SlotCursor::in_word(step.words.get(1)?)?.slot..end;
+        let mut whole = step.clone();
+        whole.words[1] = b"0".to_vec();
+        whole.words.extend([b"COUNT".to_vec(), u32::MAX.to_string().into_bytes()]);
+        let own =
+            run_privately(&mut self.keys, conditions, &mut Effects::default(), CommandId::Scan.row(), &whole);
+        let own: BTreeSet<&[u8]> = elements(elements(&own)?.get(1)?)?.into_iter().collect();
+        let is_copied = |key: &[u8]| {
+            self.is_flushed[step.database]
+                || bulk(key).is_none_or(|key| self.names[step.database].contains(key))
+        };
+        let mut page: BTreeSet<&[u8]> = elements(keys)?.into_iter().collect();
+        page.retain(|key| !is_copied(key) || own.contains(key));
+        page.extend(own.iter().filter(|key| bulk(key).is_some_and(|key| slots.contains(&key_slot(key)))));
+        Some(array_reply(&[cursor, &array_reply(&Vec::from_iter(page))]))
+    }
+
     fn new(source: &Keyspace) -> Self {
         let count = source.database_count();
         Self {

@@ -33,7 +33,19 @@ pub(crate) enum ScriptName {
     Function(Vec<u8>),
 }
 
+pub(crate) fn killed_error(is_function: bool) -> &'static str {
+    if is_function {
+        "ERR Script killed by user with FUNCTION KILL."
+    } else {
+        "ERR Script killed by user with SCRIPT KILL."
+    }
+}
+
 impl ScriptName {
+    pub fn is_function(&self) -> bool {
+        matches!(self, Self::Function(_))
+    }
+
     /// The name in error messages and in FUNCTION STATS.
     pub fn text(&self) -> String {
         match self {
@@ -193,13 +205,10 @@ impl Scripts {
                  script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.",
             ));
         }
-        if is_function != matches!(suspended.run.name, ScriptName::Function(_)) {
+        if is_function != suspended.run.name.is_function() {
             return Err(suspended.run.name.busy_error());
         }
-        suspended.run.stop = Some(match is_function {
-            false => "ERR Script killed by user with SCRIPT KILL.",
-            true => "ERR Script killed by user with FUNCTION KILL.",
-        });
+        suspended.run.stop = Some(killed_error(is_function));
         Ok(())
     }
 

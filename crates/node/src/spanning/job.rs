@@ -88,8 +88,15 @@ impl Job {
 
     /// Returns whether the reply on the relay's connection of WATCH is for this job.
     pub fn take_watch_reply(&mut self, client: Handle, reply: &[u8]) -> bool {
-        let State::Running(run) = &mut self.state else { return false };
-        self.order.client == client && run.take_watch_reply(None, reply)
+        self.order.client == client && self.running().is_some_and(|run| run.take_watch_reply(None, reply))
+    }
+
+    pub fn running(&mut self) -> Option<&mut Run> {
+        if let State::Running(run) = &mut self.state { Some(run) } else { None }
+    }
+
+    pub fn has_waited(&self) -> bool {
+        self.order.has_waited
     }
 
     /// Returns false at the end of the job.
@@ -284,6 +291,7 @@ impl Job {
             {
                 request.1 = words;
             }
+            self.order.has_waited = true;
             self.wake_at = now.plus_ms(AWAIT_MS).min(self.ends_at.unwrap_or(Monotonic(u64::MAX)));
             if run.attempt.leaves_branches() || run.observers.is_empty() {
                 self.wake_at = now;

@@ -18,6 +18,7 @@ mod watches;
 
 use crate::base::{Base, Below};
 use crate::cluster::{Forwarding, Order, SpanInput};
+use crate::scripts::killed_error;
 use job::Job;
 use links::{Links, Owner};
 use recoveries::Recoveries;
@@ -26,7 +27,7 @@ use shoal_cluster::ClusterView;
 use shoal_protocol::{Command, ErrorReply, Request};
 use shoal_server_core::info::Lines;
 use shoal_server_core::{ClientCore, Handle, Identity};
-use shoal_spanning::{Peer, SpanId, Step};
+use shoal_spanning::{Failure, Peer, SpanId, Step};
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 use watches::Watches;
@@ -109,6 +110,20 @@ impl Spanning {
         }
         self.recoveries.tick(below, &mut self.tools.links);
         self.tools.links.tick(below);
+    }
+
+    /// Undoes the scripts, or the functions, that have run for this time. Returns their number.
+    pub fn kill_scripts(&mut self, now: Monotonic, threshold_ms: u64, is_function: bool) -> usize {
+        let runs = self.jobs.values_mut().filter_map(Job::running);
+        let slow = runs.filter(|run| now.ms_since(run.began_at) >= threshold_ms);
+        slow.filter(|run| run.program.script_name().is_some_and(|name| name.is_function() == is_function))
+            .map(|run| run.attempt.abort(Failure::Refused(killed_error(is_function).into())))
+            .count()
+    }
+
+    /// The number of clients that wait for data of several slots.
+    pub fn blocked_clients(&self) -> usize {
+        self.jobs.values().filter(|job| job.has_waited()).count()
     }
 
     pub fn link_opened(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Option<Handle> {

@@ -8,6 +8,7 @@ use super::{Surroundings, error_reply, find_command, first_slots};
 use crate::base::{Base, Below};
 use crate::cluster::{Order, OrderKind, selected_by};
 use crate::dataset::{Conditions, run_privately};
+use crate::scripts::ScriptName;
 use shoal_protocol::command::Properties;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, ErrorReply, OwnedRequest, keys};
@@ -87,7 +88,7 @@ impl Program {
             } else if let Some(plan) = Plan::new(command, step.clone()) {
                 slots.add(&plan.slots());
                 results.keys.extend(plan.keys().filter(|_| order.is_tracking).map(<[u8]>::to_vec));
-                Item::Data(Box::new(plan))
+                Item::Data(Box::new(plan.after_wait(order.has_waited)))
             } else {
                 Item::Here(command, step)
             });
@@ -178,6 +179,10 @@ impl Program {
         }
         let is_complete = !replies.iter().any(Vec::is_empty);
         is_complete.then(|| if order.is_transaction() { array_reply(&replies) } else { replies.concat() })
+    }
+
+    pub fn script_name(&self) -> Option<&ScriptName> {
+        self.script.as_ref().map(|script| script.name())
     }
 
     /// Ends a running script.

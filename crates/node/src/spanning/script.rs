@@ -110,6 +110,10 @@ impl Script {
         }
     }
 
+    pub fn name(&self) -> &ScriptName {
+        &self.name
+    }
+
     pub fn feed(&mut self, replies: Vec<Vec<u8>>) {
         // A script that has paused waits for no replies.
         if let Some(plan) = self.state.plan.as_mut().filter(|_| !replies.is_empty()) {

@@ -72,6 +72,7 @@ pub struct Plan {
     reply: Option<Vec<u8>>,
     /// The words for the next attempt of a blocking command, if they differ.
     retry: Option<Vec<Vec<u8>>>,
+    has_waited: bool,
 }
 
 /// The state of one run of a plan's function.
@@ -121,7 +122,13 @@ impl Plan {
             rounds: Vec::new(),
             reply: None,
             retry: None,
+            has_waited: false,
         })
+    }
+
+    /// A command that waits already ignores the keys that have got another type meanwhile.
+    pub fn after_wait(self, has_waited: bool) -> Self {
+        Self { has_waited, ..self }
     }
 
     /// The slots that the command names.
@@ -185,6 +192,10 @@ impl Plan {
 
     fn word(&self, index: usize) -> &[u8] {
         self.step.words.get(index).map_or(&[], Vec::as_slice)
+    }
+
+    fn ignores(&self, reply: &[u8]) -> bool {
+        self.has_waited && reply.starts_with(b"-WRONGTYPE ")
     }
 
     /// The same command with other words. Its reply has the client's protocol.

@@ -9,8 +9,11 @@ use shoal_protocol::slot::key_slot;
 pub(super) fn pop_first(course: &mut Course<'_, '_>) -> Planned {
     use CommandId as Id;
     let plan = course.plan;
-    let existing = course.ask(|| plan.keys().map(|key| plan.read(&[b"EXISTS", key])).collect())?;
-    let Some((key, _)) = plan.keys().zip(existing).find(|(_, reply)| integer(reply) > 0) else {
+    let is_sorted = matches!(plan.command.id, Id::Zmpop | Id::Bzmpop | Id::Bzpopmin | Id::Bzpopmax);
+    let measure: &[u8] = if is_sorted { b"ZCARD" } else { b"LLEN" };
+    let lengths = course.ask(|| plan.keys().map(|key| plan.read(&[measure, key])).collect())?;
+    let has_data = |reply: &[u8]| integer(reply) > 0 || reply.starts_with(b"-") && !plan.ignores(reply);
+    let Some((key, _)) = plan.keys().zip(lengths).find(|(_, reply)| has_data(reply)) else {
         return Ok(course.without_keys(&plan.step));
     };
     let first = plan.keys[0];
@@ -34,7 +37,7 @@ pub(super) fn element(course: &mut Course<'_, '_>) -> Planned {
     let target = plan.word(2);
     let index: &[u8] = if takes_left { b"0" } else { b"-1" };
     let found = course.ask(|| vec![plan.read(&[b"LINDEX", source, index]), plan.read(&[b"LLEN", target])])?;
-    check(found.first())?;
+    check(found.first().filter(|reply| !plan.ignores(reply)))?;
     let Some(element) = found.first().and_then(|reply| bulk(reply)) else { return Ok(nothing) };
     check(found)?;
     let pop = plan.write(&[if takes_left { b"LPOP" } else { b"RPOP" }, source]);

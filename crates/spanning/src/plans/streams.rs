@@ -15,11 +15,12 @@ pub(super) fn read(course: &mut Course<'_, '_>) -> Planned {
         return Ok(course.last(|| vec![of_stream(plan, wrong)])?.concat());
     }
     let replies = course.last(|| plan.keys.iter().map(|&index| of_stream(plan, index)).collect())?;
-    check(replies)?;
+    let replies = replies.iter().filter(|reply| !plan.ignores(reply));
+    check(replies.clone())?;
     // Each reply with entries is an array or a map with one stream.
-    let found: Vec<&[u8]> = replies.iter().filter(|reply| !is_null(reply)).map(Vec::as_slice).collect();
+    let found: Vec<&[u8]> = replies.filter(|reply| !is_null(reply)).map(Vec::as_slice).collect();
     let Some(&kind) = found.first().and_then(|reply| reply.first()) else {
-        return Ok(replies.first().cloned().unwrap_or_default());
+        return Ok(if plan.step.is_resp3 { b"_\r\n".to_vec() } else { b"*-1\r\n".to_vec() });
     };
     let mut reply = Vec::new();
     write_line(&mut reply, kind, found.len());

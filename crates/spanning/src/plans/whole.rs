@@ -1,18 +1,17 @@
 //! Commands on all keys of a database.
 
 use super::{Course, Planned, array_reply, check, integer, integer_reply, is_null};
-use crate::message::parse;
-use shoal_protocol::CommandId;
-use shoal_protocol::scanner::{CURSORS_PER_SERVER, elements, page};
+use shoal_protocol::scanner::elements;
+use shoal_protocol::{CommandId, SlotCursor};
 
 const INVALID_CURSOR: &[u8] = b"-ERR invalid cursor\r\n";
 
 pub(super) fn run(course: &mut Course<'_, '_>) -> Planned {
     let plan = course.plan;
-    let shards = (course.surroundings.shards)();
     if plan.command.id == CommandId::Scan {
-        return scan(course, &shards);
+        return scan(course);
     }
+    let shards = (course.surroundings.shards)();
     let replies =
         course.last(|| shards.iter().map(|&slot| plan.variant(slot, plan.step.words.clone())).collect())?;
     check(replies)?;
@@ -25,14 +24,9 @@ pub(super) fn run(course: &mut Course<'_, '_>) -> Planned {
     })
 }
 
-/// The cursor names the shard, as outside of a span.
-fn scan(course: &mut Course<'_, '_>, shards: &[u16]) -> Planned {
+fn scan(course: &mut Course<'_, '_>) -> Planned {
     let plan = course.plan;
-    let Some(cursor) = parse::<u64>(plan.word(1)) else { return Ok(INVALID_CURSOR.to_vec()) };
-    let shard = (cursor % CURSORS_PER_SERVER) as usize;
-    let Some(&slot) = shards.get(shard) else { return Ok(INVALID_CURSOR.to_vec()) };
-    let mut words = plan.step.words.clone();
-    words[1] = (cursor / CURSORS_PER_SERVER).to_string().into_bytes();
-    let reply = course.last(|| vec![plan.variant(slot, words)])?.concat();
-    Ok(page(&reply, shard as u32, shards.len() as u32).unwrap_or(reply))
+    let Some(cursor) = SlotCursor::parse(plan.word(1)) else { return Ok(INVALID_CURSOR.to_vec()) };
+    let words = cursor.request(plan.step.words.iter().skip(2));
+    Ok(course.last(|| vec![plan.variant(cursor.slot, words)])?.concat())
 }

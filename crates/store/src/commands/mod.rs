@@ -21,7 +21,7 @@ mod stream;
 mod string;
 pub mod timeout;
 
-pub use generic::cluster_scan::cluster_scan;
+pub use generic::cluster_scan::{ServedSlots, cluster_scan};
 pub use generic::restore::restore_within;
 pub use stream::idempotence::expire_records;
 

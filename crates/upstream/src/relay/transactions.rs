@@ -275,6 +275,13 @@ impl RelayContext<'_> {
             Route::Any => None,
             Route::Here if matches!(call.id(), Some(CommandId::Ping | CommandId::Echo)) => None,
             Route::All(_) | Route::Scan | Route::Channels if is_one || is_message => None,
+            _ if takes_handovers => {
+                let name = call.command.map_or("", |command| command.name);
+                return Err(format!(
+                    "ERR a cluster cannot run '{name}' in a transaction. Send it before MULTI"
+                )
+                .into());
+            }
             Route::All(_) | Route::Scan => return Err(self.cross_slot()),
             _ => return Err(UNSUITABLE),
         };

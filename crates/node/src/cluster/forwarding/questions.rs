@@ -12,6 +12,7 @@ use shoal_upstream::replies::{bulk, elements, error};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+const NOT_BUSY: &[u8] = b"-NOTBUSY ";
 const KEYSPACE_TITLE: &str = "# Keyspace\r\n";
 /// The fields of a database in INFO.
 const DATABASE_FIELDS: [&str; 5] = ["keys", "expires", "avg_ttl", "subexpiry", "keys_with_volatile_items"];
@@ -28,6 +29,8 @@ enum Subject {
     Keyspace,
     Clients,
     Directives,
+    Flush,
+    Kill,
 }
 
 pub(crate) struct Question {
@@ -77,6 +80,8 @@ impl Question {
                 Subject::Clients
             }
             CommandId::ConfigSet if !config.shares_settings() => Subject::Directives,
+            CommandId::ScriptFlush => Subject::Flush,
+            CommandId::ScriptKill | CommandId::FunctionKill => Subject::Kill,
             _ => return None,
         };
         let request = match subject {
@@ -90,6 +95,11 @@ impl Question {
 
     pub(super) fn request(&self) -> &[u8] {
         &self.request
+    }
+
+    /// Whether the reply of this node ends the command.
+    pub(super) fn is_answered_by(&self, own: &[u8]) -> bool {
+        if self.subject == Subject::Kill { !own.starts_with(NOT_BUSY) } else { own.starts_with(b"-") }
     }
 
     /// Whether a node is asked. This node answers through its ordinary port only for its patterns, because
@@ -114,7 +124,18 @@ impl Question {
             }
             Subject::Keyspace => with_text(&answers.own, |text| join_keyspace(text, answers)),
             Subject::Clients => with_text(&answers.own, |text| join_clients(text, answers)),
-            Subject::Directives => join_confirmations(answers),
+            Subject::Directives => unconfirmed(answers, |_| true).map_or(answers.own.clone(), |node| {
+                error(&format!(
+                    "CONFIG SET has changed only some nodes. {node}. Repeat the command, or use cluster-shared-settings"
+                ))
+            }),
+            Subject::Flush => unconfirmed(answers, |member| member.has_slots).map_or(answers.own.clone(), |node| {
+                error(&format!("SCRIPT FLUSH has reached only some nodes. {node}. Repeat the command"))
+            }),
+            Subject::Kill => {
+                let rank = |reply: &&[u8]| (reply.starts_with(NOT_BUSY), reply.starts_with(b"-"));
+                answers.all().min_by_key(rank).unwrap_or_default().to_vec()
+            }
         }
     }
 }
@@ -209,17 +230,11 @@ fn join_clients(own: &str, answers: &Answers) -> String {
     text
 }
 
-/// The reply to CONFIG SET without shared settings.
-fn join_confirmations(answers: &Answers) -> Vec<u8> {
+/// Names the first of the needed nodes that has not confirmed a change.
+fn unconfirmed(answers: &Answers, is_needed: fn(&Member) -> bool) -> Option<String> {
     let is_missing = |answer: &Option<Vec<u8>>| answer.as_ref().is_none_or(|reply| reply.starts_with(b"-"));
-    let Some((member, answer)) = answers.others.iter().find(|(_, answer)| is_missing(answer)) else {
-        return answers.own.clone();
-    };
+    let (member, answer) =
+        answers.others.iter().find(|(member, answer)| is_needed(member) && is_missing(answer))?;
     let reason = answer.as_ref().map_or("no answer".into(), |reply| String::from_utf8_lossy(&reply[1..]));
-    error(&format!(
-        "CONFIG SET has changed only some nodes. {} has not confirmed it ({}). Repeat the command, or use \
-         cluster-shared-settings",
-        member.address,
-        reason.replace(['\r', '\n'], "")
-    ))
+    Some(format!("{} has not confirmed it ({})", member.address, reason.replace(['\r', '\n'], "")))
 }

@@ -2,7 +2,7 @@
 
 use super::Forwarding;
 use super::pubsub::is_pubsub;
-use super::spans::can_return;
+use super::spans::{can_return, has_older_nodes};
 use crate::base::{Base, Below};
 use crate::cluster::RequestKeys;
 use crate::cluster::routing::{Router, has_one_key};
@@ -10,7 +10,7 @@ use shoal_cluster::command::CLUSTER_DISABLED;
 use shoal_config::Durability;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
 use shoal_protocol::value::encode_request;
-use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Request};
+use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, SlotCursor};
 use shoal_server_core::{ClientCore, Handle, RequestStatus, Session, check_subscriber};
 use shoal_state_machine::Now;
 use shoal_upstream::replies::JoinKind;
@@ -42,6 +42,8 @@ pub(super) fn routes() -> Routes {
             | Id::Span => None,
             // They would show only a part of the data.
             Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
+            // All nodes are asked, because replicas also coordinate scripts.
+            Id::ScriptFlush => Some(Route::Here),
             Id::Pfdebug => Some(Route::Keys),
             Id::Clusterscan => continue,
             Id::FunctionRestore => Some(Route::All(JoinKind::Status)),
@@ -218,18 +220,21 @@ impl Forwarding {
 
     /// Gives the relay a request outside of a transaction. `slot` is that of its only key.
     fn send(&mut self, base: &mut Base, call: Call<'_>, slot: Option<u16>) -> RequestStatus {
+        let is_by_slots = call.route == Route::Scan && !has_older_nodes(base);
+        let cursor = is_by_slots.then(|| SlotCursor::parse(call.request.argument(1))).flatten();
         let mut context = self.context(&mut base.core);
-        let status = match slot {
-            Some(slot) => context.run_at(call, slot.into()),
-            None => context.run_by_route(call),
+        let status = match (slot, cursor) {
+            (Some(slot), _) => context.run_at(call, slot.into()),
+            (None, Some(cursor)) => {
+                let words = OwnedRequest::new(cursor.request(call.request.iter().skip(2)));
+                let command = Some(CommandId::Clusterscan.row());
+                let call = Call { command, route: Route::Key(1), request: words.as_request(), ..call };
+                context.run_at(call, cursor.slot.into())
+            }
+            (None, None) => context.run_by_route(call),
         };
         if call.command.is_some_and(|command| can_return(base, command, &call.request)) {
             self.upstream.wait_for_replies(call.client);
-        }
-        // A replica keeps the scripts that it has coordinated, and gets no such request itself.
-        if call.id() == Some(CommandId::ScriptFlush) && base.is_replica() && !base.pauses.is_script_running()
-        {
-            base.dataset.scripts.flush();
         }
         status
     }

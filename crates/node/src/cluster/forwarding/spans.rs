@@ -36,6 +36,8 @@ pub(crate) struct Order {
     pub lacks_script: bool,
     /// The client caches the keys that it reads.
     pub is_tracking: bool,
+    /// A blocking command has found no data in an earlier attempt.
+    pub has_waited: bool,
     expected: Expected,
 }
 
@@ -255,12 +257,13 @@ impl Forwarding {
             watched_slot: None,
             lacks_script: false,
             is_tracking,
+            has_waited: false,
             expected,
         }
     }
 }
 
-fn has_older_nodes(base: &Base) -> bool {
+pub(super) fn has_older_nodes(base: &Base) -> bool {
     base.view().is_some_and(|view| view.nodes.iter().any(|node| node.lacks_spans))
 }
 

@@ -67,7 +67,7 @@ impl Surveys {
     ) {
         let (own, pushes) = split_pushes(output);
         // A deferred request has no reply yet.
-        if own.is_empty() || own.starts_with(b"-") {
+        if own.is_empty() || question.is_answered_by(own) {
             return upstream.enqueue(&mut below.core, client, output);
         }
         self.follow_view(below, upstream);

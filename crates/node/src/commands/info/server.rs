@@ -28,6 +28,7 @@ pub(super) fn clients(facts: &mut Facts<'_>, lines: &mut Lines) {
     let waiting = WaitingClients {
         cluster_connections: node.base.view().map_or(0, |view| view.nodes.iter().map(links).sum()),
         tracking_clients: node.base.observers.tracking.client_count(),
+        blocked_elsewhere: node.spanning.as_ref().map_or(0, |spanning| spanning.blocked_clients()),
         with_deadline: with_deadline + node.base.observers.blocking.deadline_count(),
         keys,
         keys_until_gone,

@@ -129,7 +129,10 @@ fn transactions_scripts_and_waiting_work_within_a_slot() {
         );
         check(&mut other, &[(&format!("EVALSHA {digest} 1 {key}"), "2")]);
         check(&mut client, &[("MULTI", "OK"), (&increment, "QUEUED"), ("EXEC", "")]);
-        check(&mut client, &[("MULTI", "OK"), (&increment, "QUEUED"), ("SCRIPT FLUSH", "CROSSSLOT")]);
+        check(
+            &mut client,
+            &[("MULTI", "OK"), (&increment, "QUEUED"), ("SCRIPT FLUSH", "ERR a cluster cannot run")],
+        );
         check(&mut client, &[("EXEC", "EXECABORT"), (&format!("EVALSHA {digest} 1 {key}"), "3")]);
     }
     let list = format!("{{{}}}list", keys[0]);

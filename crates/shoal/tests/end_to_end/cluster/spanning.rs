@@ -4,6 +4,7 @@ use super::forwarding::{Nodes, check, keys};
 use crate::support::connection::{text_of, words};
 use crate::support::{Cluster, Connection, Kind, LATER, Server, wait_for};
 use shoal_protocol::slot::key_slot;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Requests without hash tags. `;` separates them, and `~` is a space inside a word.
@@ -167,6 +168,94 @@ fn a_script_is_known_on_all_shards_after_its_first_eval() {
         assert_eq!(nodes.connect(0).text(&["EVALSHA", &digest, "1", key]), "1");
     }
     check(&mut nodes.connect(2), &[("SCRIPT FLUSH", "OK"), (&format!("EVALSHA {digest} 1 {a}"), "NOSCRIPT")]);
+}
+
+#[test]
+fn script_flush_reaches_a_replica_that_has_coordinated_a_script() {
+    let (nodes, [a, b, _]) = (Nodes::start(4, ""), keys());
+    let digest = Server::shoal("").call(&["SCRIPT", "LOAD", "return 1"]);
+    assert_eq!(nodes.connect(3).text(&["EVAL", "return 1", "2", &a, &b]), "1");
+    assert_eq!(nodes.connect(1).text(&["SCRIPT", "FLUSH"]), "OK");
+    check(&mut nodes.connect(3), &[(&format!("EVALSHA {digest} 2 {a} {b}"), "NOSCRIPT")]);
+}
+
+#[test]
+fn script_kill_reaches_the_scripts_of_other_nodes() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, "busy-reply-threshold 50"), keys());
+    let across = format!("EVAL redis.call('mset',KEYS[1],1,KEYS[2],1)~while~true~do~end 2 {a} {b}");
+    for line in [format!("EVAL while~true~do~end 1 {b}"), across] {
+        let mut client = nodes.connect(0);
+        client.send(&request(&line).iter().map(String::as_str).collect::<Vec<_>>());
+        wait_for("the script is killed", LATER, || nodes.connect(2).text(&["SCRIPT", "KILL"]) == "OK");
+        assert!(text_of(&client.read()).starts_with("ERR Script killed by user"), "{line}");
+        check(&mut client, &[(&format!("EXISTS {a} {b}"), "0"), ("SCRIPT KILL", "NOTBUSY")]);
+    }
+}
+
+/// The keys of a whole SCAN. `meanwhile` runs after the first page with keys.
+fn scan(client: &mut Connection, options: &str, meanwhile: impl FnOnce()) -> BTreeSet<String> {
+    let mut cursor = "0".to_owned();
+    let mut found = BTreeSet::new();
+    let mut meanwhile = Some(meanwhile);
+    wait_for("SCAN ends", LATER, || {
+        let page = call(client, &format!("SCAN {cursor} {options}"));
+        cursor = page.lines().next().unwrap().to_owned();
+        found.extend(page.lines().skip(1).filter(|key| !key.is_empty()).map(str::to_owned));
+        meanwhile.take_if(|_| !found.is_empty()).into_iter().for_each(|change| change());
+        cursor == "0"
+    });
+    found
+}
+
+#[test]
+fn scan_finds_all_keys_while_slots_move() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(0);
+    let of_tag = |tag| (0..20).map(move |number| format!("{{{tag}}}{number}"));
+    let names: BTreeSet<String> = [&a, &b, &c].into_iter().flat_map(of_tag).collect();
+    names.iter().for_each(|name| assert_eq!(client.text(&["SET", name, "1"]), "OK"));
+    // One slot moves in the middle of its search, and one to a node that has been searched.
+    let found = scan(&mut client, "COUNT 4", || {
+        nodes.move_slot(&a, 0, 2);
+        nodes.move_slot(&c, 2, 0);
+    });
+    assert_eq!(found, names);
+    let (source, target) = (&nodes.cluster.nodes[1], &nodes.cluster.nodes[0]);
+    let open = slot(&b).to_string();
+    assert_eq!(target.call(&["CLUSTER", "SETSLOT", &open, "IMPORTING", &nodes.cluster.id(1)]), "OK");
+    assert_eq!(source.call(&["CLUSTER", "SETSLOT", &open, "MIGRATING", &nodes.cluster.id(0)]), "OK");
+    for key in of_tag(&b).take(10) {
+        assert_eq!(
+            source.call(&["MIGRATE", "127.0.0.1", &target.port().to_string(), &key, "0", "10000"]),
+            "OK"
+        );
+    }
+    assert_eq!(scan(&mut client, "COUNT 4", || ()), names);
+    assert_eq!(scan(&mut client, &format!("MATCH {{{b}}}*"), || ()), of_tag(&b).collect());
+}
+
+#[test]
+fn a_blocked_client_is_counted_and_outlasts_a_key_of_another_type() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(1);
+    for (line, filling, end) in [
+        (format!("BLPOP {a} {b} 0"), format!("RPUSH {b} x"), "x"),
+        (format!("BLMOVE {a} {c} LEFT LEFT 0"), format!("RPUSH {a} y"), "y"),
+        (format!("XREAD BLOCK 0 STREAMS {a} {b} 0 0"), format!("XADD {b} * f z"), "z"),
+    ] {
+        let mut worker = nodes.connect(0);
+        worker.send(&line.split(' ').collect::<Vec<_>>());
+        nodes.cluster.nodes[0].wait_for_info("clients", "blocked_clients", "1");
+        let commands = || nodes.cluster.nodes[0].call(&["INFO", "commandstats"]);
+        let is_source = |line: &&str| ["llen", "lindex", "xread"].iter().any(|name| line.contains(name));
+        let looks = || commands().lines().filter(is_source).collect::<String>();
+        assert_eq!(client.text(&["SET", &a, "text"]), "OK");
+        let before = looks();
+        wait_for("the client has looked again", LATER, || looks() != before);
+        assert_eq!(client.text(&["DEL", &a]), "1");
+        call(&mut client, &filling);
+        assert!(text_of(&worker.read()).ends_with(end), "{line}");
+    }
 }
 
 #[test]
