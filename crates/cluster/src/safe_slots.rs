@@ -78,9 +78,7 @@ impl SafeSlots {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             let first: u16 = first.parse().ok().filter(|first| *first >= next)?;
             let last: u16 = last.parse().ok().filter(|last| (first..SLOT_COUNT).contains(last))?;
-            for slot in first..=last {
-                slots.insert(slot);
-            }
+            slots.insert_range(first, last);
             next = last + 1;
         }
         Some(Self { slots, claimed_in, reserved_epoch })

@@ -65,6 +65,18 @@ impl SlotSet {
         added
     }
 
+    /// Adds the slots from `first` to `last`, a word at a time. Ignores invalid slot numbers.
+    pub fn insert_range(&mut self, first: u16, last: u16) {
+        let words = (0..).zip(&mut self.words).take(usize::from(last / 64) + 1).skip(usize::from(first / 64));
+        for (index, word) in words {
+            let from_first = u64::MAX << first.saturating_sub(index * 64);
+            let until_last = u64::MAX >> (index * 64 + 63).saturating_sub(last);
+            let added = from_first & until_last & !*word;
+            *word |= added;
+            self.count += added.count_ones() as u16;
+        }
+    }
+
     pub fn remove(&mut self, slot: u16) -> bool {
         let Some(word) = self.words.get_mut(usize::from(slot / 64)) else { return false };
         let bit = 1 << (slot % 64);
@@ -201,7 +213,9 @@ impl SlotRanges {
     }
 
     pub fn to_set(&self) -> SlotSet {
-        self.iter().collect()
+        let mut set = SlotSet::empty();
+        self.0.iter().for_each(|&(first, last)| set.insert_range(first, last));
+        set
     }
 }
 
@@ -286,5 +300,15 @@ mod tests {
         of(&[(0, 0), (2, 63), (65, 127), (129, 191), (193, 16383)]);
         of(&[(1, 62), (64, 64), (66, 70), (72, 128), (16383, 16383)]);
         of(&[(0, 16383)]);
+    }
+
+    #[test]
+    fn a_range_adds_the_same_slots_as_single_inserts() {
+        let bounds = [0, 1, 62, 63, 64, 65, 127, 128, 5460, SLOT_COUNT - 1, SLOT_COUNT, u16::MAX];
+        for (first, last) in bounds.into_iter().flat_map(|first| bounds.map(|last| (first, last))) {
+            let mut set: SlotSet = [63, 200].into_iter().collect();
+            set.insert_range(first, last);
+            assert_eq!(set, (first..=last).chain([63, 200]).collect(), "{first} to {last}");
+        }
     }
 }
