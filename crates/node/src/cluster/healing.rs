@@ -15,7 +15,8 @@ use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{ErrorReply, errors};
 use shoal_state_machine::Monotonic;
 
-/// A durable primary without slots and keys waits this long for its members. Then it continues without them.
+/// A durable primary without slots waits this long for its members. Then it continues without them, unless its
+/// keys may be the only copy.
 const EMPTY_SHARD_WAIT_MS: u64 = 3000;
 /// A step fails if the shard still needs this member after this time.
 const RESIGNATION_MS: u64 = 5000;
@@ -133,12 +134,12 @@ impl Healing {
     /// Members that a spare had in an earlier shard must not keep it from its next one.
     fn review_empty_shard(&mut self, below: &Below<'_>, replication: &mut Replication, view: &ClusterView) {
         let now = below.now.monotonic;
-        let is_empty = view.role == ViewRole::Primary
+        let lacks_members = replication.quorum.lacks_majority()
+            && view.role == ViewRole::Primary
             && view.shard_slots().is_empty()
             && view.rivals().all(|rival| rival.slots.is_empty())
-            && below.dataset.keys().is_empty()
-            && !below.dataset.is_loading();
-        let lacks_members = is_empty && replication.quorum.lacks_majority();
+            && !below.dataset.is_loading()
+            && (below.dataset.keys().is_empty() || has_only_old_keys(below, view));
         self.lacks_members_since = lacks_members.then(|| self.lacks_members_since.unwrap_or(now));
         if self.lacks_members_since.take_if(|since| now.ms_since(*since) >= EMPTY_SHARD_WAIT_MS).is_some() {
             replication.quorum.start_again(now);
@@ -228,6 +229,17 @@ fn must_resign(action: &Action, replication: &Replication, view: &ClusterView) -
 
 fn primary_of(view: &ClusterView) -> Option<NodeKey> {
     view.my_facts()?.primary
+}
+
+/// Whether running shards own the slots of all keys of a node without slots. That happens to a primary that
+/// returns after its successor has given all slots away.
+fn has_only_old_keys(below: &Below<'_>, view: &ClusterView) -> bool {
+    let is_served = |slot| {
+        view.route(slot).owner.is_some_and(|owner| !owner.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED))
+    };
+    view.is_ok
+        && !has_open_slots(view)
+        && (0..SLOT_COUNT).all(|slot| below.dataset.keys().slot_len(slot) == 0 || is_served(slot))
 }
 
 fn has_open_slots(view: &ClusterView) -> bool {

@@ -286,6 +286,12 @@ mod tests {
     }
 
     #[test]
+    fn a_primary_that_returns_after_the_end_of_its_shard_becomes_a_spare() {
+        Simulation::Healing
+            .passes(1060..1061, Options { promise: Promise::Linearizable, ..Options::default() });
+    }
+
+    #[test]
     fn a_seed_always_gives_the_same_events() {
         assert!(Simulation::Healing.repeats(1).contains("founds the cluster"));
     }
