@@ -18,12 +18,13 @@
 //! counts as a write.
 //!
 //! While a slot migrates, a key can be on another node than its namesake in another database. So MOVE, and COPY into another
-//! database, get TRYAGAIN, as in Valkey 9.
+//! database, get TRYAGAIN, as in Valkey 9. With `durability`, and for forwarding nodes, a transaction gets ASK only
+//! at EXEC.
 
 use crate::base::Base;
 use shoal_cluster::view::{NodeFacts, NodeKey};
 use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
-use shoal_config::Config;
+use shoal_config::{Config, Durability};
 use shoal_protocol::address::host_of;
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
@@ -307,11 +308,11 @@ fn check_route(
     if let Some(target) = target
         && missing > 0
     {
-        return Err(if here > 0 {
-            Misroute::HalfMoved
-        } else {
-            Misroute::Elsewhere { slot, node: target.key, is_ask: true }
-        });
+        return match here {
+            0 if asks_only_at_exec(base, session, command) => Ok(()),
+            0 => Err(Misroute::Elsewhere { slot, node: target.key, is_ask: true }),
+            _ => Err(Misroute::HalfMoved),
+        };
     }
     if is_asked {
         let has_several = summary.has_several || selects && here + missing > 1;
@@ -322,6 +323,14 @@ fn check_route(
         return Ok(());
     }
     Err(Misroute::Elsewhere { slot, node: owner.key, is_ask: false })
+}
+
+/// Whether a queued command gets no ASK. The target can have an old copy of a key that a later command names,
+/// after a MIGRATE that has failed. A write to that copy would be lost.
+fn asks_only_at_exec(base: &Base, session: &Session, command: &Command) -> bool {
+    session.transaction.is_some()
+        && command.id != CommandId::Exec
+        && (session.takes_trials() || base.core.config.durability != Durability::Async)
 }
 
 /// The error for a client that waits for a key in a slot that this node no longer serves. Such a client also receives an

@@ -56,3 +56,8 @@ fn the_same_seed_gives_the_same_spans() {
 fn a_transaction_survives_a_crash_after_each_packet() {
     ambush_everywhere(Kind::SetMany, Fault::Kill);
 }
+
+#[test]
+fn no_transaction_writes_to_the_copy_that_a_replaced_primary_has_migrated() {
+    Simulation::Spanning.passes(200..201, Options { promise: Promise::Linearizable, ..Options::default() });
+}

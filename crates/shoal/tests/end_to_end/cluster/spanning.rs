@@ -207,6 +207,40 @@ fn scan(client: &mut Connection, options: &str, meanwhile: impl FnOnce()) -> BTr
     found
 }
 
+/// Begins to move a slot of the second primary to the first one, key by key.
+fn open_slot(nodes: &Nodes, key: &str) {
+    for (node, state, other) in [(0, "IMPORTING", 1), (1, "MIGRATING", 0)] {
+        let line = format!("CLUSTER SETSLOT {} {state} {}", slot(key), nodes.cluster.id(other));
+        assert_eq!(call(&mut nodes.cluster.nodes[node].connect(), &line), "OK");
+    }
+}
+
+fn migrate(nodes: &Nodes, key: &str, option: &str) {
+    let line = format!("MIGRATE 127.0.0.1 {} {key} 0 10000 {option}", nodes.cluster.nodes[0].port());
+    assert_eq!(call(&mut nodes.cluster.nodes[1].connect(), &line), "OK");
+}
+
+#[test]
+fn a_transaction_does_not_write_to_the_copy_of_a_failed_migrate() {
+    let (nodes, [_, tag, _]) = (Nodes::start(3, ""), keys());
+    let [moved, copied] = ["moved", "copied"].map(|name| format!("{{{tag}}}{name}"));
+    let mut client = nodes.connect(2);
+    assert_eq!(client.text(&["MSET", &moved, "0", &copied, "0"]), "OK");
+    open_slot(&nodes, &tag);
+    migrate(&nodes, &moved, "REPLACE");
+    migrate(&nodes, &copied, "COPY");
+    check(
+        &mut client,
+        &[("MULTI", "OK"), (&format!("INCR {moved}"), "QUEUED"), (&format!("INCR {copied}"), "QUEUED")],
+    );
+    client.send(&["EXEC"]);
+    let errors = || nodes.cluster.nodes[1].call(&["INFO", "errorstats"]);
+    wait_for("the source refuses the transaction", LATER, || errors().contains("TRYAGAIN"));
+    migrate(&nodes, &copied, "REPLACE");
+    assert_eq!(text_of(&client.read()), "1\n1");
+    assert_eq!(client.text(&["GET", &copied]), "1");
+}
+
 #[test]
 fn scan_finds_all_keys_while_slots_move() {
     let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
@@ -220,16 +254,8 @@ fn scan_finds_all_keys_while_slots_move() {
         nodes.move_slot(&c, 2, 0);
     });
     assert_eq!(found, names);
-    let (source, target) = (&nodes.cluster.nodes[1], &nodes.cluster.nodes[0]);
-    let open = slot(&b).to_string();
-    assert_eq!(target.call(&["CLUSTER", "SETSLOT", &open, "IMPORTING", &nodes.cluster.id(1)]), "OK");
-    assert_eq!(source.call(&["CLUSTER", "SETSLOT", &open, "MIGRATING", &nodes.cluster.id(0)]), "OK");
-    for key in of_tag(&b).take(10) {
-        assert_eq!(
-            source.call(&["MIGRATE", "127.0.0.1", &target.port().to_string(), &key, "0", "10000"]),
-            "OK"
-        );
-    }
+    open_slot(&nodes, &b);
+    of_tag(&b).take(10).for_each(|key| migrate(&nodes, &key, "REPLACE"));
     assert_eq!(scan(&mut client, "COUNT 4", || ()), names);
     assert_eq!(scan(&mut client, &format!("MATCH {{{b}}}*"), || ()), of_tag(&b).collect());
 }
