@@ -36,6 +36,10 @@ pub(super) struct Ratification {
     votes: BTreeSet<NodeKey>,
     attempts: u32,
     next_at: Monotonic,
+    /// The epoch of the last ratification that any node has begun, as far as this node has reacted to it.
+    seen: u64,
+    /// No attempt begins before this time.
+    waits_until: Monotonic,
 }
 
 /// The answers of another shard.
@@ -54,19 +58,20 @@ struct Tally {
 impl Ratification {
     /// Begins the attempts that are due, and asks the missing voters again.
     pub fn cron(&mut self, state: &mut State, rng: &mut Rng, has_outdated_claim: bool) -> Vec<Effect> {
+        self.give_way(state);
         let has_leftovers =
             || state.is_self_electing() && state.me().has_slots() && !leftovers(state).is_empty();
         let is_needed = state.me().is_provisional || has_outdated_claim || has_leftovers();
         if !is_needed || state.me().is_replica() {
-            *self = Self::default();
+            self.end();
             return Vec::new();
         }
-        if state.now() < self.next_at {
+        if state.now() < self.next_at.max(self.waits_until) {
             return self.ask(state);
         }
         let leftovers = Arc::new(leftovers(state));
         if !is_complete(state, &leftovers, |_, node| node.is_up() && node.is_link_open) {
-            *self = Self::default();
+            self.end();
             return Vec::new();
         }
         let known = state.current_epoch().max(state.last_vote_epoch());
@@ -74,6 +79,7 @@ impl Ratification {
         if epoch > known {
             state.record_vote(epoch);
             state.record_ratification(epoch);
+            self.seen = epoch;
             state.when_safe(Action::AskShards);
             let attempt_ms = ATTEMPT_MS << self.attempts.min(DOUBLINGS);
             self.next_at = state.now().plus_ms(attempt_ms + rng.below(attempt_ms));
@@ -127,6 +133,19 @@ impl Ratification {
         }
     }
 
+    /// Lets a deputy finish first. Its request outdates the unconfirmed claims of this node. A new attempt for
+    /// them would defeat it, and these claims need its vote.
+    fn give_way(&mut self, state: &State) {
+        let last = state.last_ratification();
+        if std::mem::replace(&mut self.seen, last) < last && !state.me().is_provisional {
+            self.waits_until = state.now().plus_ms(ATTEMPT_MS);
+        }
+    }
+
+    fn end(&mut self) {
+        *self = Self { seen: self.seen, waits_until: self.waits_until, ..Self::default() };
+    }
+
     fn count(&mut self, state: &mut State) {
         let Some(RatificationRequest { epoch, leftovers: asked }) = self.request.clone() else { return };
         // A later vote of this node may have given the leftovers to another shard. After a restart, the new
@@ -148,7 +167,7 @@ impl Ratification {
         state.change_slots(|table, nodes| table.inherit_slots(nodes, &slots));
         state.health_changed();
         state.when_safe(Action::BroadcastPong);
-        *self = Self::default();
+        self.end();
     }
 }
 

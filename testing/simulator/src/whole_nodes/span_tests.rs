@@ -61,3 +61,8 @@ fn a_transaction_survives_a_crash_after_each_packet() {
 fn no_transaction_writes_to_the_copy_that_a_replaced_primary_has_migrated() {
     Simulation::Spanning.passes(200..201, Options { promise: Promise::Linearizable, ..Options::default() });
 }
+
+#[test]
+fn a_primary_with_an_unconfirmed_slot_lets_deputies_be_ratified() {
+    Simulation::Spanning.passes(313..314, Options { promise: Promise::Linearizable, ..Options::default() });
+}
