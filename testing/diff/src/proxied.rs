@@ -21,8 +21,8 @@ use std::time::Instant;
 /// The beginnings of errors with which the proxy refuses a command.
 const REFUSALS: [&str; 2] = ["ERR unsupported command", "ERR invalid cursor"];
 /// The refusals for the places of keys. A forwarding node may give them only to commands without keys.
-const REFUSALS_FOR_KEYS: [&str; 3] =
-    ["CROSSSLOT", "ERR the keys of", "ERR a transaction can only have commands"];
+const REFUSALS_FOR_KEYS: [&str; 4] =
+    ["CROSSSLOT", "ERR the keys of", "ERR a transaction can only have commands", "ERR a cluster cannot run"];
 /// Commands whose effect is random, or which concern the whole server.
 const LEFT_OUT: [&str; 9] =
     ["spop", "client", "info", "hello", "reset", "swapdb", "quit", "function", "cluster"];
