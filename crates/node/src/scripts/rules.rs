@@ -11,11 +11,14 @@ use crate::replication::Replication;
 use crate::requests::may_use_fast_path;
 use shoal_acl::LogContext;
 use shoal_protocol::command::{Flags, Properties};
+use shoal_protocol::keys;
+use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, Command, ErrorReply, errors};
 use shoal_server_core::{ClientCore, Session};
 use shoal_spanning::plans::{reads_other_keys, uses_all_keys};
 use shoal_state_machine::Now;
 use shoal_upstream::CROSS_SHARD;
+use std::collections::BTreeSet;
 
 pub(crate) const NOT_IN_SCRIPTS: ErrorReply =
     ErrorReply::new("ERR This Redis command is not allowed from script");
@@ -39,6 +42,8 @@ pub(crate) struct Rules {
     slot: Option<u16>,
     /// That slot, or that of the first key that it has used.
     first_slot: Option<u16>,
+    /// Its declared keys, if ASK has led it to this node.
+    arrived_keys: Option<BTreeSet<Vec<u8>>>,
     /// The script has run a write command. From then on, the state of the server no longer prevents its commands.
     has_written: bool,
     may_call_all: bool,
@@ -91,6 +96,7 @@ impl Rules {
             allows_cross_slot: !has_declared || flags.contains(ScriptFlags::ALLOW_CROSS_SLOT),
             slot,
             first_slot: slot,
+            arrived_keys: session.is_asking.then(|| named_keys(keys)),
             has_written: false,
             may_call_all: scripts.may_call_all,
             caller_line: if below.core.is_unrestricted(session) {
@@ -176,7 +182,11 @@ impl Rules {
             ));
         }
         let is_trial = base.trial.is_some();
-        if is_trial && (uses_all_keys(command) || reads_other_keys(command, &keys.request)) {
+        if is_trial
+            && (uses_all_keys(command)
+                || reads_other_keys(command, &keys.request)
+                || self.may_miss(base, keys))
+        {
             return Err(misroute_error(Misroute::Split));
         }
         if base.has_locks() || is_trial && base.pauses.holds_slots() {
@@ -195,6 +205,18 @@ impl Rules {
         }
         Ok(())
     }
+
+    /// Whether a command uses an undeclared key that can still be at the source of a move.
+    fn may_miss(&self, base: &Base, keys: &RequestKeys<'_>) -> bool {
+        let Some((arrived, view)) = self.arrived_keys.as_ref().zip(base.view()) else { return false };
+        named_keys(keys).difference(arrived).any(|key| view.importing.contains_key(&key_slot(key)))
+    }
+}
+
+fn named_keys(request: &RequestKeys<'_>) -> BTreeSet<Vec<u8>> {
+    let mut named = BTreeSet::new();
+    keys::for_each(request.command, &request.request, |key| _ = named.insert(key.to_vec()));
+    named
 }
 
 /// Checks the rights of a script's user, and the script's promise to only read. `caller_line` is for the log.

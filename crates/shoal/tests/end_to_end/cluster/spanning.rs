@@ -2,7 +2,7 @@
 
 use super::forwarding::{Nodes, check, keys};
 use crate::support::connection::{text_of, words};
-use crate::support::{Cluster, Connection, Kind, LATER, Server, wait_for};
+use crate::support::{Cluster, Connection, Kind, LATER, Server, field, wait_for};
 use shoal_protocol::slot::key_slot;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -239,6 +239,25 @@ fn a_transaction_does_not_write_to_the_copy_of_a_failed_migrate() {
     migrate(&nodes, &copied, "REPLACE");
     assert_eq!(text_of(&client.read()), "1\n1");
     assert_eq!(client.text(&["GET", &copied]), "1");
+}
+
+#[test]
+fn a_script_waits_for_an_undeclared_key_that_has_not_moved_yet() {
+    let (nodes, [_, tag, _]) = (Nodes::start(3, ""), keys());
+    let [moved, left] = ["moved", "left"].map(|name| format!("{{{tag}}}{name}"));
+    let mut client = nodes.connect(2);
+    assert_eq!(client.text(&["MSET", &moved, "0", &left, "5"]), "OK");
+    open_slot(&nodes, &tag);
+    migrate(&nodes, &moved, "REPLACE");
+    let script = "return redis.call('incr', ARGV[1])";
+    assert_eq!(client.text(&["EVAL", script, "1", &moved, &moved]), "1");
+    client.send(&["EVAL", script, "1", &moved, &left]);
+    let retries = || nodes.cluster.nodes[2].call(&["INFO", "cluster"]);
+    wait_for("the script waits", LATER, || field(&retries(), "span_retries").unwrap() != "0");
+    migrate(&nodes, &left, "REPLACE");
+    let closing = format!("CLUSTER SETSLOT {} NODE {}", slot(&tag), nodes.cluster.id(0));
+    nodes.cluster.nodes.iter().for_each(|node| assert_eq!(call(&mut node.connect(), &closing), "OK"));
+    assert_eq!(text_of(&client.read()), "6");
 }
 
 #[test]
