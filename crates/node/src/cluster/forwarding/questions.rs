@@ -29,7 +29,6 @@ enum Subject {
     Keyspace,
     Clients,
     Directives,
-    Flush,
     Kill,
 }
 
@@ -80,7 +79,6 @@ impl Question {
                 Subject::Clients
             }
             CommandId::ConfigSet if !config.shares_settings() => Subject::Directives,
-            CommandId::ScriptFlush => Subject::Flush,
             CommandId::ScriptKill | CommandId::FunctionKill => Subject::Kill,
             _ => return None,
         };
@@ -124,14 +122,7 @@ impl Question {
             }
             Subject::Keyspace => with_text(&answers.own, |text| join_keyspace(text, answers)),
             Subject::Clients => with_text(&answers.own, |text| join_clients(text, answers)),
-            Subject::Directives => unconfirmed(answers, |_| true).map_or(answers.own.clone(), |node| {
-                error(&format!(
-                    "CONFIG SET has changed only some nodes. {node}. Repeat the command, or use cluster-shared-settings"
-                ))
-            }),
-            Subject::Flush => unconfirmed(answers, |member| member.has_slots).map_or(answers.own.clone(), |node| {
-                error(&format!("SCRIPT FLUSH has reached only some nodes. {node}. Repeat the command"))
-            }),
+            Subject::Directives => join_confirmations(answers),
             Subject::Kill => {
                 let rank = |reply: &&[u8]| (reply.starts_with(NOT_BUSY), reply.starts_with(b"-"));
                 answers.all().min_by_key(rank).unwrap_or_default().to_vec()
@@ -230,11 +221,17 @@ fn join_clients(own: &str, answers: &Answers) -> String {
     text
 }
 
-/// Names the first of the needed nodes that has not confirmed a change.
-fn unconfirmed(answers: &Answers, is_needed: fn(&Member) -> bool) -> Option<String> {
+/// The reply to CONFIG SET without shared settings.
+fn join_confirmations(answers: &Answers) -> Vec<u8> {
     let is_missing = |answer: &Option<Vec<u8>>| answer.as_ref().is_none_or(|reply| reply.starts_with(b"-"));
-    let (member, answer) =
-        answers.others.iter().find(|(member, answer)| is_needed(member) && is_missing(answer))?;
+    let Some((member, answer)) = answers.others.iter().find(|(_, answer)| is_missing(answer)) else {
+        return answers.own.clone();
+    };
     let reason = answer.as_ref().map_or("no answer".into(), |reply| String::from_utf8_lossy(&reply[1..]));
-    Some(format!("{} has not confirmed it ({})", member.address, reason.replace(['\r', '\n'], "")))
+    error(&format!(
+        "CONFIG SET has changed only some nodes. {} has not confirmed it ({}). Repeat the command, or use \
+         cluster-shared-settings",
+        member.address,
+        reason.replace(['\r', '\n'], "")
+    ))
 }

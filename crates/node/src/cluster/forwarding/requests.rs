@@ -4,6 +4,7 @@ use super::Forwarding;
 use super::pubsub::is_pubsub;
 use super::spans::{can_return, has_older_nodes};
 use crate::base::{Base, Below};
+use crate::change_log::encoded;
 use crate::cluster::RequestKeys;
 use crate::cluster::routing::{Router, has_one_key};
 use shoal_cluster::command::CLUSTER_DISABLED;
@@ -42,8 +43,6 @@ pub(super) fn routes() -> Routes {
             | Id::Span => None,
             // They would show only a part of the data.
             Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
-            // All nodes are asked, because replicas also coordinate scripts.
-            Id::ScriptFlush => Some(Route::Here),
             Id::Pfdebug => Some(Route::Keys),
             Id::Clusterscan => continue,
             Id::FunctionRestore => Some(Route::All(JoinKind::Status)),
@@ -215,7 +214,25 @@ impl Forwarding {
             self.send(below, call, slot.filter(|_| has_one_key(command, &request)))
         };
         below.stats.forwarded_requests += u64::from(status != RequestStatus::Deferred);
+        if command.id == CommandId::ScriptFlush && !is_for_transaction && status != RequestStatus::Deferred {
+            self.flush_other_scripts(below, &request);
+        }
         Place::Elsewhere(status)
+    }
+
+    /// Each node keeps the scripts that it has coordinated, but the relay sends SCRIPT FLUSH only to the owners
+    /// of slots.
+    fn flush_other_scripts(&mut self, below: &mut Below<'_>, request: &Request<'_>) {
+        if below.view().and_then(|view| view.my_facts()).is_some_and(|myself| myself.slots.is_empty())
+            && !below.pauses.is_script_running()
+        {
+            below.dataset.scripts.flush();
+        }
+        self.surveys.tell_nodes_without_slots(
+            below,
+            &mut self.upstream,
+            &encoded(&Vec::from_iter(request.iter())),
+        );
     }
 
     /// Gives the relay a request outside of a transaction. `slot` is that of its only key.

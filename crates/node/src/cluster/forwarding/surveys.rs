@@ -98,6 +98,29 @@ impl Surveys {
         }
     }
 
+    /// Sends a request whose answers no client waits for.
+    pub fn tell_nodes_without_slots(
+        &mut self,
+        below: &mut Below<'_>,
+        upstream: &mut Upstream,
+        request: &[u8],
+    ) {
+        self.follow_view(below, upstream);
+        self.last_number += 1;
+        let now = below.now.monotonic;
+        for (member, line) in self
+            .members
+            .iter()
+            .zip(&mut self.lines)
+            .filter(|(member, _)| !member.has_slots && !member.is_myself)
+        {
+            if let Some(link) = line.usable_link(&mut below.core, upstream, now, member) {
+                upstream.send_aside(&mut below.core, link, request);
+                line.asked.push_back((self.last_number, now));
+            }
+        }
+    }
+
     pub fn wake_at(&self) -> Option<Monotonic> {
         self.open.first_key_value().map(|(_, survey)| survey.deadline)
     }

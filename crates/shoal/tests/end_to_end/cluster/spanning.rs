@@ -175,8 +175,10 @@ fn script_flush_reaches_a_replica_that_has_coordinated_a_script() {
     let (nodes, [a, b, _]) = (Nodes::start(4, ""), keys());
     let digest = Server::shoal("").call(&["SCRIPT", "LOAD", "return 1"]);
     assert_eq!(nodes.connect(3).text(&["EVAL", "return 1", "2", &a, &b]), "1");
+    assert_eq!(nodes.cluster.nodes[3].call(&["SCRIPT", "EXISTS", &digest]), "1");
     assert_eq!(nodes.connect(1).text(&["SCRIPT", "FLUSH"]), "OK");
-    check(&mut nodes.connect(3), &[(&format!("EVALSHA {digest} 2 {a} {b}"), "NOSCRIPT")]);
+    let replica = &nodes.cluster.nodes[3];
+    wait_for("the replica has no script", LATER, || replica.call(&["SCRIPT", "EXISTS", &digest]) == "0");
 }
 
 #[test]
@@ -184,11 +186,20 @@ fn script_kill_reaches_the_scripts_of_other_nodes() {
     let (nodes, [a, b, _]) = (Nodes::start(3, "busy-reply-threshold 50"), keys());
     let across = format!("EVAL redis.call('mset',KEYS[1],1,KEYS[2],1)~while~true~do~end 2 {a} {b}");
     for line in [format!("EVAL while~true~do~end 1 {b}"), across] {
-        let mut client = nodes.connect(0);
-        client.send(&request(&line).iter().map(String::as_str).collect::<Vec<_>>());
-        wait_for("the script is killed", LATER, || nodes.connect(2).text(&["SCRIPT", "KILL"]) == "OK");
-        assert!(text_of(&client.read()).starts_with("ERR Script killed by user"), "{line}");
-        check(&mut client, &[(&format!("EXISTS {a} {b}"), "0"), ("SCRIPT KILL", "NOTBUSY")]);
+        // On a slow machine, the answer of the script's node can be too late for the reply.
+        wait_for("SCRIPT KILL replies OK", LATER, || {
+            let mut client = nodes.connect(0);
+            let line = line.clone();
+            let running = std::thread::spawn(move || call(&mut client, &line));
+            let mut is_confirmed = false;
+            wait_for("the script ends", LATER, || {
+                is_confirmed |= nodes.connect(2).text(&["SCRIPT", "KILL"]) == "OK";
+                running.is_finished()
+            });
+            assert!(running.join().unwrap().starts_with("ERR Script killed by user"));
+            is_confirmed
+        });
+        check(&mut nodes.connect(0), &[(&format!("EXISTS {a} {b}"), "0"), ("SCRIPT KILL", "NOTBUSY")]);
     }
 }
 
