@@ -27,6 +27,11 @@ pub fn parse_wrapping_u64(text: &[u8]) -> Option<u64> {
     }
 }
 
+/// Reads a cursor as `strtoul` does. An empty cursor is zero. A sign and leading spaces are allowed.
+pub fn parse_cursor(text: &[u8]) -> Option<u64> {
+    if text.is_empty() { Some(0) } else { parse_wrapping_u64(text.trim_ascii_start()) }
+}
+
 /// The number at the beginning of `text`, as C's `atoi` and `strtoll` read it, saturating.
 pub fn leading_integer(text: &[u8]) -> i64 {
     let text = text.trim_ascii_start();

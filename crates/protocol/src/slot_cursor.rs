@@ -3,6 +3,7 @@
 //! Programs for one Redis expect a number. Between nodes, that number travels in a cursor of CLUSTERSCAN,
 //! whose hash tag leads it to the owner of the slot. The reply then has a number too.
 
+use crate::number::parse_cursor;
 use crate::slot::{SLOT_COUNT, tag_of_slot};
 
 const SLOT_BITS: u32 = SLOT_COUNT.ilog2();
@@ -35,7 +36,7 @@ impl SlotCursor {
 
     /// Reads the number of a client. Any number is a cursor.
     pub fn parse(digits: &[u8]) -> Option<Self> {
-        let number: u64 = str::from_utf8(digits).ok()?.parse().ok()?;
+        let number = parse_cursor(digits)?;
         Some(Self {
             slot: (number % (1 << SLOT_BITS)) as u16,
             is_at_target: number >> SLOT_BITS & 1 == 1,

@@ -46,9 +46,16 @@ pub(super) struct Program {
     /// The items whose calls have no replies yet, with the number of these calls.
     open: Vec<(usize, usize)>,
     script: Option<Box<Script>>,
-    /// A copy of the client's session, for the checks of rights.
-    session: Box<Session>,
+    client: Client,
     pub results: Results,
+}
+
+/// The client, as the commands of one attempt see it.
+pub(super) struct Client {
+    /// A copy, for the checks of rights.
+    pub session: Box<Session>,
+    /// The beginning of the attempt. A key that a participant has shown must not expire on this node afterwards.
+    pub now: Now,
 }
 
 /// The things that commands and scripts leave for the end.
@@ -93,7 +100,8 @@ impl Program {
                 Item::Here(command, step)
             });
         }
-        Ok((Self { items, next: 0, open: Vec::new(), script: None, session, results }, slots))
+        let client = Client { session, now: below.now };
+        Ok((Self { items, next: 0, open: Vec::new(), script: None, client, results }, slots))
     }
 
     /// The wait of a blocking command outside of a transaction.
@@ -193,7 +201,7 @@ impl Program {
     /// Returns the next calls of an item, and whether they are its last ones.
     fn follow_plan(&mut self, below: &mut Below<'_>, index: usize) -> Option<(Vec<Call>, bool)> {
         let Item::Data(plan) = &mut self.items[index] else { return None };
-        let next = next_of(below, &self.session, plan);
+        let next = next_of(below, &self.client, plan);
         self.results.retry = plan.take_retry();
         match next {
             Next::Calls { calls, is_last } => Some((calls, is_last)),
@@ -218,9 +226,8 @@ impl Program {
             None if interpreters.are_taken() => return Some(Want::Pause),
             None => Script::begin(&mut node.below(), interpreters, command, step, self.next),
         };
-        let turned = script.map(|script| {
-            script.run(node, interpreters, order, &mut self.session, locked, &mut self.results)
-        });
+        let turned = script
+            .map(|script| script.run(node, interpreters, order, &mut self.client, locked, &mut self.results));
         self.items[self.next] = Item::Done(match turned {
             Ok(Turned::Waits(script, want)) => {
                 self.script = Some(script);
@@ -233,10 +240,9 @@ impl Program {
     }
 }
 
-/// Continues a plan for the user of this session.
-pub(super) fn next_of(below: &mut Below<'_>, session: &Session, plan: &mut Plan) -> Next {
+pub(super) fn next_of(below: &mut Below<'_>, client: &Client, plan: &mut Plan) -> Next {
     let view = below.view().cloned();
-    let mut scratch = EmptyKeys { now: below.now, base: below.base, session, keys: None };
+    let mut scratch = EmptyKeys { now: client.now, base: below.base, session: &client.session, keys: None };
     plan.next(&mut plans::Surroundings { shards: &|| first_slots(view.as_deref()), scratch: &mut scratch })
 }
 

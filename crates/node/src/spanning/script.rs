@@ -1,6 +1,6 @@
 //! A script that the coordinator runs. It waits on its own stack for each command, so each has an interpreter of its own.
 
-use super::program::{Results, Want, next_of};
+use super::program::{Client, Results, Want, next_of};
 use super::{Surroundings, error_reply};
 use crate::base::Below;
 use crate::cluster::{Order, RequestKeys, selected_by};
@@ -13,7 +13,6 @@ use shoal_protocol::{
     Arguments, Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, errors,
 };
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
-use shoal_server_core::Session;
 use shoal_spanning::plans::{Next, Plan, integer_reply, uses_all_keys};
 use shoal_spanning::{Slots, Step};
 
@@ -121,20 +120,20 @@ impl Script {
         }
     }
 
-    /// Runs the script until it needs something. `session` has the user of the client.
+    /// Runs the script until it needs something.
     pub fn run(
         mut self: Box<Self>,
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
         order: &Order,
-        session: &mut Session,
+        client: &mut Client,
         locked: &Slots,
         results: &mut Results,
     ) -> Turned {
         let deadline_us = node.below().host.stopwatch_us() + SLICE_US;
         let state = &mut self.state;
         let mut server =
-            Serving { node, order, session, locked, results, state, deadline_us, want: Want::Pause };
+            Serving { node, order, client, locked, results, state, deadline_us, want: Want::Pause };
         if self.interpreter.run(&mut server) == Progress::Waits {
             let want = server.want;
             return Turned::Waits(self, want);
@@ -229,7 +228,7 @@ impl Compiler {
 struct Serving<'a> {
     node: &'a mut dyn Surroundings,
     order: &'a Order,
-    session: &'a mut Session,
+    client: &'a mut Client,
     locked: &'a Slots,
     results: &'a mut Results,
     state: &'a mut State,
@@ -249,14 +248,14 @@ impl Serving<'_> {
         if command.flags.contains(Flags::NOSCRIPT) || is_for_node {
             return Err(NOT_IN_SCRIPTS);
         }
-        self.session.database = self.state.database;
-        let line = if base.core.is_unrestricted(self.session) {
+        self.client.session.database = self.state.database;
+        let line = if base.core.is_unrestricted(&self.client.session) {
             Vec::new()
         } else {
-            base.core.line_for_log(now, self.session)
+            base.core.line_for_log(now, &self.client.session)
         };
         let keys = RequestKeys::new(command, request);
-        check_permission(&mut base.core, now, self.session, &keys, self.state.is_read_only, &line)?;
+        check_permission(&mut base.core, now, &self.client.session, &keys, self.state.is_read_only, &line)?;
         let ignores_memory = self.state.ignores_memory;
         let step = Step { is_resp3, ignores_memory, ..Step::new(self.state.database, request.iter()) };
         if let Some(database) = selected_by(base.dataset.keys(), command, &request) {
@@ -283,7 +282,7 @@ impl Serving<'_> {
             self.want = Want::AllSlots;
             return None;
         }
-        match next_of(&mut self.node.below(), self.session, plan) {
+        match next_of(&mut self.node.below(), self.client, plan) {
             Next::Calls { calls, .. } => {
                 self.want = Want::Calls { calls, is_last: false };
                 None
@@ -312,7 +311,7 @@ impl Server for Serving<'_> {
     fn may_run(&mut self, request: &Request<'_>) -> Option<bool> {
         let below = self.node.below();
         let command = below.core.names.find(request).map_or_else(|(command, _)| command, Some)?;
-        Some(below.core.find_denial(self.session, command, request).is_none())
+        Some(below.core.find_denial(&self.client.session, command, request).is_none())
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {

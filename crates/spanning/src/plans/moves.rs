@@ -9,12 +9,14 @@ use shoal_protocol::slot::key_slot;
 pub(super) fn pop_first(course: &mut Course<'_, '_>) -> Planned {
     use CommandId as Id;
     let plan = course.plan;
+    let nothing = course.without_keys(&plan.step);
+    check([&nothing])?;
     let is_sorted = matches!(plan.command.id, Id::Zmpop | Id::Bzmpop | Id::Bzpopmin | Id::Bzpopmax);
     let measure: &[u8] = if is_sorted { b"ZCARD" } else { b"LLEN" };
     let lengths = course.ask(|| plan.keys().map(|key| plan.read(&[measure, key])).collect())?;
     let has_data = |reply: &[u8]| integer(reply) > 0 || reply.starts_with(b"-") && !plan.ignores(reply);
     let Some((key, _)) = plan.keys().zip(lengths).find(|(_, reply)| has_data(reply)) else {
-        return Ok(course.without_keys(&plan.step));
+        return Ok(nothing);
     };
     let first = plan.keys[0];
     let mut words = plan.step.words.clone();

@@ -14,7 +14,7 @@ const CASES: &[&str] = &[
     "SET a 1 EX 100; RENAME a b; TTL b; GET a; RENAME a b; SET c 2; RENAMENX b c; COPY b d; COPY b c DB 3; SELECT 3; GET c",
     "RPUSH a 1 2 3; LMOVE a b LEFT RIGHT; RPOPLPUSH a b; LRANGE b 0 -1; SET c x; LMOVE a c LEFT LEFT; LMOVE c a LEFT LEFT; \
      LMOVE d c LEFT LEFT; LMOVE a b UP LEFT; BLMOVE a b RIGHT RIGHT 0; BRPOPLPUSH a b 0.01; BLMOVE a b LEFT LEFT -1",
-    "RPUSH b 1 2; RPUSH c 3; BLPOP a b c 0; LMPOP 3 a c b RIGHT COUNT 5; BLMPOP 0 2 a b LEFT; BRPOP a b c 0.01; LMPOP 2 a b LEFT; \
+    "RPUSH b 1 2; RPUSH c 3; BLPOP a b c 0; LMPOP 2 a b; LMPOP 3 a c b RIGHT COUNT 5; BLMPOP 0 2 a b LEFT; BRPOP a b c 0.01; LMPOP 2 a b LEFT; \
      SET a x; BLPOP b a 0; BLPOP b c x; ZADD c 1 m 2 n; BZPOPMAX b c 0; ZMPOP 2 b c MIN",
     "SADD a 1 2 3; SADD b 2 3 4; SINTER a b; SDIFF a b; SUNIONSTORE c a b; SMEMBERS c; SINTERCARD 2 a b; SMOVE a b 1; \
      SMOVE a b 1; SET d x; SMOVE a d 2; SMOVE e d 2; SINTERSTORE d a e; EXISTS d; SUNION a b",
@@ -25,6 +25,7 @@ const CASES: &[&str] = &[
      XREADGROUP GROUP g me STREAMS a b > >; XGROUP CREATE b g 0; XREADGROUP GROUP g me STREAMS a b > x; \
      XREADGROUP GROUP g me BLOCK 10 STREAMS a b > >; XREADGROUP GROUP g you BLOCK 10 STREAMS a b > >; XPENDING b g",
     "MULTI; SET a 1; INCR b; SELECT 2; SET c x; INCR c; MGET a c; PUBLISH news x; PING; DBSIZE; EXEC; GET c; SELECT 0; GET a",
+    "MULTI; SET a x PX 1; EVAL local~t=os.clock()~while~os.clock()-t<0.02~do~end 0; SUNION a b; SCAN -0 COUNT 0; EXEC",
     "MULTI; RPUSH a 1 2; LMOVE a b LEFT LEFT; RENAME b c; LRANGE c 0 -1; BLPOP d e 0; DBSIZE; FLUSHDB; SET f 1; KEYS *; EXEC",
     "WATCH a b; WATCH c; SET b 1; MULTI; SET d 1; EXEC; WATCH a; WATCH b c; MULTI; SET d 2; EXEC; WATCH a; SET a 1; \
      MULTI; SET b 2; SET c 2; EXEC; WATCH a b; SET a 2; UNWATCH; MULTI; GET a; GET d; EXEC",

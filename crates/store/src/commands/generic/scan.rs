@@ -184,12 +184,7 @@ pub(super) fn reply_with_cursor(context: &mut KeyContext<'_, '_>, next: &str, fo
 
 /// Reads the next word as a cursor.
 pub(in crate::commands) fn take_cursor(arguments: &mut Arguments<'_>) -> Result<u64, ErrorReply> {
-    parse_cursor(arguments.take()?).ok_or(INVALID_CURSOR)
-}
-
-/// Reads a cursor as `strtoul` does. An empty cursor is zero. A sign and leading spaces are allowed.
-fn parse_cursor(text: &[u8]) -> Option<u64> {
-    if text.is_empty() { Some(0) } else { number::parse_wrapping_u64(text.trim_ascii_start()) }
+    number::parse_cursor(arguments.take()?).ok_or(INVALID_CURSOR)
 }
 
 /// Copies of strings in one buffer.
