@@ -302,8 +302,11 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     if let Some(shard_id) = shard_id.filter(|&shard_id| shard_id != node.shard_id) {
         let earlier = std::mem::replace(&mut node.shard_id, shard_id);
         has_changed = true;
-        // A failed primary cannot tell that it belongs to the shard of the replica that has replaced it.
-        let is_replaced = |node: &Node| node.shard_id == earlier && node.is_failed() && !node.has_slots();
+        // A failed primary cannot tell that it belongs to the shard of the replica that has replaced it. A
+        // sender without slots has only left that shard.
+        let is_replaced = |node: &Node| {
+            node.shard_id == earlier && node.is_failed() && !node.has_slots() && !header.slots.is_empty()
+        };
         let members = state.nodes_mut().iter_mut();
         for (_, member) in members.filter(|(_, node)| node.primary == Some(sender) || is_replaced(node)) {
             member.shard_id = shard_id;
