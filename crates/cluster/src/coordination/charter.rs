@@ -32,6 +32,7 @@ pub struct Charter {
     pub(super) is_paused: bool,
     /// The number of shards has changed, and their shares are not equal yet.
     pub(super) balances: bool,
+    /// Also those that the cluster has forgotten, because they can return.
     pub leaving: BTreeSet<NodeId>,
 }
 

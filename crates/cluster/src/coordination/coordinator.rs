@@ -190,11 +190,13 @@ impl Coordinator {
                 Change { shards: Some(line.shards), replicas: Some(line.replicas), ..Change::default() };
             return Some(Charter { line, ..old.changed(change) });
         }
-        let mut new = Charter { revision: old.revision.saturating_add(1), ..old.clone() };
-        new.balances =
+        let balances =
             !is_reached && (old.balances || layout.owners().count() != usize::from(old.size.shards));
-        new.leaving.retain(|id| !is_reached || turn.view.node_by_name(id.as_bytes()).is_some());
-        (new.balances != old.balances || new.leaving != old.leaving).then_some(new)
+        (balances != old.balances).then(|| Charter {
+            revision: old.revision.saturating_add(1),
+            balances,
+            ..old.clone()
+        })
     }
 
     fn order(&mut self, turn: &mut Turn<'_>, step: &Step<'_>, cause: Cause) -> Verdict {

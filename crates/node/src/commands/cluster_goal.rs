@@ -34,7 +34,10 @@ fn show(context: &mut NodeContext<'_>) -> Outcome {
     let healing = context.node.cluster.healing.as_ref().ok_or(NO_GOAL)?;
     let size = healing.size(context.node.config());
     let (state, detail) = healing.coordination.state(context.now.monotonic);
-    let leaving = healing.coordination.charter().map(|charter| charter.leaving.clone()).unwrap_or_default();
+    let mut leaving =
+        healing.coordination.charter().map(|charter| charter.leaving.clone()).unwrap_or_default();
+    leaving
+        .retain(|id| context.node.base.view().is_some_and(|view| view.node_by_name(id.as_bytes()).is_some()));
     let mut reply = context.reply();
     reply.map(5);
     for (name, number) in [("shards", size.shards), ("replicas", size.replicas)] {

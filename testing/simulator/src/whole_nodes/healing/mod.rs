@@ -138,7 +138,7 @@ impl World {
 
     fn record_states(&mut self) {
         for node in self.fleet.nodes() {
-            for line in ["CLUSTER NODES", "INFO replication"] {
+            for line in ["CLUSTER NODES", "CLUSTER SHARDS", "CLUSTER INFO", "INFO replication"] {
                 let _ = self.operator.order(&mut self.cluster, node, line);
             }
         }
@@ -289,6 +289,18 @@ mod tests {
     fn a_primary_that_returns_after_the_end_of_its_shard_becomes_a_spare() {
         Simulation::Healing
             .passes(1060..1061, Options { promise: Promise::Linearizable, ..Options::default() });
+    }
+
+    #[test]
+    fn a_lost_primary_stays_in_its_shard_when_another_node_names_a_new_one() {
+        Simulation::Healing
+            .passes(1752..1753, Options { promise: Promise::Linearizable, ..Options::default() });
+    }
+
+    #[test]
+    fn a_leaving_node_that_was_forgotten_returns_as_a_spare() {
+        Simulation::Healing
+            .passes(1787..1788, Options { promise: Promise::Linearizable, ..Options::default() });
     }
 
     #[test]
