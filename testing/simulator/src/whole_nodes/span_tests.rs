@@ -66,3 +66,8 @@ fn no_transaction_writes_to_the_copy_that_a_replaced_primary_has_migrated() {
 fn a_primary_with_an_unconfirmed_slot_lets_deputies_be_ratified() {
     Simulation::Spanning.passes(313..314, Options { promise: Promise::Linearizable, ..Options::default() });
 }
+
+#[test]
+fn a_member_with_damaged_files_survives_bgrewriteaof() {
+    Simulation::Spanning.passes(862..863, Options { promise: Promise::Linearizable, ..Options::default() });
+}

@@ -296,6 +296,10 @@ impl Aof {
         if self.rewrites.is_running() {
             return RewriteAnswer::InProgress;
         }
+        // `restart` rewrites the files when the data are back. An earlier rewrite would leave them closed.
+        if self.is_damaged {
+            return RewriteAnswer::Scheduled;
+        }
         if below.snapshots().running().is_some() || below.changes.is_collecting() {
             self.rewrites.schedule(true);
             self.rewrites.forget_failures();
