@@ -47,6 +47,17 @@ pub(super) struct DataDirectory {
     root: PathBuf,
 }
 
+/// A locked file. A child process has the file too until it starts its program, so closing it would not end the lock.
+#[derive(Debug)]
+pub(super) struct Lock(pub File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing the file is the second way.
+        _ = self.0.unlock();
+    }
+}
+
 /// The contents of the state file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct State {
@@ -181,7 +192,7 @@ impl DataDirectory {
     }
 
     /// Creates the directory and locks it against other launchers until the result is dropped.
-    pub(super) fn lock(&self) -> Result<File, Failure> {
+    pub(super) fn lock(&self) -> Result<Lock, Failure> {
         let open = || -> io::Result<File> {
             fs::create_dir_all(&self.root)?;
             File::create(self.root.join(LOCK_FILE))
@@ -190,7 +201,7 @@ impl DataDirectory {
             format!("cannot write to {}: {error}. Choose another directory with --dir.", self.shown())
         })?;
         match file.try_lock() {
-            Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
+            Ok(()) | Err(TryLockError::Error(_)) => Ok(Lock(file)),
             Err(TryLockError::WouldBlock) => Err(format!(
                 "another `shoal up` is at work in {}. Wait for it, or choose another directory with --dir.",
                 self.shown()
@@ -581,7 +592,9 @@ mod tests {
         let directory = DataDirectory::new(scratch.path()).unwrap();
         let lock = directory.lock().unwrap();
         assert!(directory.lock().unwrap_err().contains("another `shoal up`"));
+        let inherited = lock.0.try_clone().unwrap();
         drop(lock);
         directory.lock().unwrap();
+        drop(inherited);
     }
 }

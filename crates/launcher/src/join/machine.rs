@@ -13,6 +13,7 @@ use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::options::JoinOptions;
 use crate::Failure;
+use crate::directory::Lock;
 
 const MARK_FILE: &str = "shoal.join";
 const MARK_VERSION: u64 = 1;
@@ -72,7 +73,7 @@ impl Machine {
     }
 
     /// Makes this process the only supervisor, until the result is dropped.
-    pub(super) fn lock(&self) -> Result<File, Failure> {
+    pub(super) fn lock(&self) -> Result<Lock, Failure> {
         let failed = |error| self.cannot_write(SUPERVISOR_FILE, &error);
         let mut file = File::options().create(true).append(true).open(SUPERVISOR_FILE).map_err(failed)?;
         // `shoal status` takes the lock for a moment.
@@ -84,7 +85,7 @@ impl Machine {
             ));
         }
         file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(failed)?;
-        Ok(file)
+        Ok(Lock(file))
     }
 
     /// Writes the files that the nodes need. Returns the ports of all nodes.
