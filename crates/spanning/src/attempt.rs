@@ -7,10 +7,11 @@
 //!
 //! Each phase sends messages, and waits for all their answers. A failure before `deciding` aborts all branches.
 
-use crate::message::{Answer, Message, SpanId, Step, Verb};
+use crate::message::{Answer, Claim, Message, SpanId, Step, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
 use crate::slots::Slots;
+use crate::waiters::Need;
 use shoal_protocol::ErrorReply;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -72,15 +73,6 @@ enum Phase {
     Ended(Option<Failure>),
 }
 
-/// The way in which an attempt takes its first locks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Locking {
-    Alone,
-    Shared,
-    /// All nodes are asked at once. Without an order, none of them may wait.
-    SharedAtOnce,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     New,
@@ -120,7 +112,9 @@ pub struct Attempt {
     id: SpanId,
     phase: Phase,
     branches: Vec<Branch>,
-    locking: Locking,
+    /// The kind of the first locks.
+    need: Need,
+    waits: bool,
     /// No calls follow the unsent ones, so these can be queued.
     has_all_calls: bool,
     /// [`Attempt::commit`] was called.
@@ -142,7 +136,8 @@ impl Attempt {
             id,
             phase: if failure.is_some() { Phase::Ended(failure) } else { Phase::Locking },
             branches: branches.collect(),
-            locking: Locking::Alone,
+            need: Need::Lock,
+            waits: true,
             has_all_calls: false,
             is_committing: false,
             is_incomplete: false,
@@ -190,19 +185,20 @@ impl Attempt {
             self.branches[index].slots.add(&slots);
             if !matches!(self.phase, Phase::Ended(_)) {
                 self.branches[index].stage = Stage::Locked;
-                self.send(index, Verb::Try(slots), Awaited::Lock);
+                self.send(index, Verb::Lock(Claim { need: Need::Lock, slots, waits: false }), Awaited::Lock);
             }
         }
     }
 
-    /// Lets other readers have the slots too, if the attempt has all its calls and none can write. With `at_once`, it saves
-    /// round trips, but can end with [`Failure::Conflict`]. It must precede [`Attempt::proceed`].
-    pub fn share(&mut self, at_once: bool) {
+    /// Chooses the first locks. They are shared if the attempt has all its calls, and none can write. An attempt that never
+    /// `waits` needs no order and blocks no connection, but can end with [`Failure::Conflict`]. It must precede
+    /// [`Attempt::proceed`].
+    pub fn choose_locks(&mut self, waits: bool) {
         let mut calls = self.branches.iter().flat_map(|branch| &branch.unsent);
         if self.has_all_calls && calls.all(|(_, call)| !call.may_write) {
-            self.locking =
-                if at_once && self.branches.len() > 1 { Locking::SharedAtOnce } else { Locking::Shared };
+            self.need = Need::Share;
         }
+        self.waits = waits;
     }
 
     /// Commits after all calls.
@@ -300,7 +296,7 @@ impl Attempt {
         self.phase == Phase::Locking && self.branches.get(1).is_some_and(|branch| branch.stage != Stage::New)
     }
 
-    /// Whether a participant may keep its branch after the end. The owner must then close its connections.
+    /// Whether a participant may keep its branch after the end. The owner must then send LEAVE, or close its connections.
     pub fn leaves_branches(&self) -> bool {
         self.is_incomplete || self.phase == Phase::Ended(Some(Failure::Unknown))
     }
@@ -314,28 +310,24 @@ impl Attempt {
     }
 
     fn lock_next(&mut self) {
-        let Some(index) = self.branches.iter().position(|branch| branch.stage == Stage::New) else {
+        let count = self.branches.len();
+        let Some(first) = self.branches.iter().position(|branch| branch.stage == Stage::New) else {
             self.phase = Phase::Running;
             return;
         };
-        if self.locking == Locking::SharedAtOnce {
-            return (0..self.branches.len()).for_each(|index| self.lock(index));
-        }
-        self.lock(index);
-        // The last lock completes the set, so its branch need not wait for another round.
-        if self.is_committing && index + 1 == self.branches.len() && self.home() != Some(index) {
-            self.prepare_branch(index);
+        // The last lock completes the set, so its branch can prepare in the same round. The home must have its branch by then.
+        let kept_back = usize::from(self.is_committing && self.need == Need::Lock);
+        let end = if self.waits { first + 1 } else { (count - kept_back).max(first + 1) };
+        (first..end).for_each(|index| self.lock(index));
+        if self.is_committing && first + 1 == count && self.home() != Some(first) {
+            self.prepare_branch(first);
         }
     }
 
     fn lock(&mut self, index: usize) {
-        let slots = self.branches[index].slots.clone();
-        let verb = match self.locking {
-            Locking::Alone => Verb::Lock(slots),
-            locking => Verb::Share { slots, waits: locking == Locking::Shared },
-        };
+        let claim = Claim { need: self.need, slots: self.branches[index].slots.clone(), waits: self.waits };
         self.branches[index].stage = Stage::Locked;
-        self.send(index, verb, Awaited::Lock);
+        self.send(index, Verb::Lock(claim), Awaited::Lock);
         self.send_calls(index);
     }
 

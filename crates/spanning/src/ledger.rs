@@ -1,8 +1,10 @@
 //! The part of a participant's state that belongs to its shard: prepared branches and decisions.
 
-use crate::message::{Reader, SpanId, Step, Words};
+use crate::message::{SpanId, Step};
 use crate::slots::Slots;
+use crate::words::{Reader, Writer};
 use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::{OutputBuffer, OwnedRequest};
 use std::collections::BTreeMap;
 
 /// The beginning of each record. It tells records from other arguments of ECHO.
@@ -48,24 +50,27 @@ impl Record {
 
     /// [`MARK`], and an array of strings.
     pub fn encode(&self) -> Vec<u8> {
-        let mut words = Words::default();
+        let mut output = OutputBuffer::new();
+        output.extend(MARK);
         match self {
             Self::Prepared { id, home, slots, changes } => {
-                words.push(b"prepared").text(id).text(home).text(slots);
-                words.text(changes.is_queued).steps(&changes.steps)
+                let mut words = Writer::begin(&mut output, 5, &changes.steps);
+                words.push(b"prepared").id(*id).number(*home).slots(slots);
+                words.flag(changes.is_queued).steps(&changes.steps);
             }
-            Self::Decided { id, home, others } => words.push(b"decided").text(id).text(home).text(others),
-            Self::Ended(id) => words.push(b"ended").text(id),
-        };
-        let mut bytes = MARK.to_vec();
-        words.finish(&mut bytes);
-        bytes
+            Self::Decided { id, home, others } => {
+                Writer::begin(&mut output, 4, &[]).push(b"decided").id(*id).number(*home).slots(others);
+            }
+            Self::Ended(id) => _ = Writer::begin(&mut output, 2, &[]).push(b"ended").id(*id),
+        }
+        output.to_vec()
     }
 
     /// Returns `None` if the bytes are not a record.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let words: Option<Vec<&[u8]>> = elements(bytes.strip_prefix(MARK)?)?.into_iter().map(bulk).collect();
-        let mut words = Reader(words?.into_iter());
+        let owned = OwnedRequest::new(words?);
+        let mut words = Reader::new(owned.as_request(), 0);
         let kind = words.next()?;
         let id = words.id()?;
         Some(match kind {
@@ -125,13 +130,12 @@ impl Ledger {
 
     /// The value for a snapshot: the encoded records as an array of strings. It has no bytes if there are none.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
+        let mut output = OutputBuffer::new();
         if !self.is_empty() {
-            let mut words = Words::default();
+            let mut words = Writer::begin(&mut output, self.len(), &[]);
             self.iter().for_each(|record| _ = words.push(&record.encode()));
-            words.finish(&mut bytes);
         }
-        bytes
+        output.to_vec()
     }
 
     /// Reads the result of [`Ledger::encode`].

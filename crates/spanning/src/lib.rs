@@ -20,12 +20,14 @@ mod slots;
 #[cfg(test)]
 mod tests;
 mod waiters;
+mod words;
 
 pub use attempt::{Attempt, Call, Failure, Owners, Peer, Progress};
 pub use ledger::{Changes, Ledger, Record};
-pub use message::{Answer, Message, SpanId, Step, Verb};
+pub use message::{Answer, Claim, Message, SpanId, Step, Verb};
 pub use participant::{ALIVE_MS, Branch, Commit, Connection, Participant, Refusal};
 pub use recovery::{Recovery, Target};
 pub use rule::Rule;
 pub use slots::Slots;
 pub use waiters::Need;
+pub use words::Words;

@@ -2,11 +2,10 @@
 
 use crate::slots::Slots;
 use crate::waiters::Need;
+use crate::words::{Reader, Words, Writer};
 use shoal_protocol::scanner::elements;
-use shoal_protocol::slot::SLOT_COUNT;
-use shoal_protocol::{Reply, Request};
+use shoal_protocol::{OutputBuffer, Reply, Request};
 use std::fmt;
-use std::str::FromStr;
 
 /// The name of one attempt to run a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,7 +22,7 @@ pub struct Step {
     pub is_resp3: bool,
     /// The command runs also above `maxmemory`, as those of a script do after its first write.
     pub ignores_memory: bool,
-    pub words: Vec<Vec<u8>>,
+    pub words: Words,
 }
 
 /// `SPAN verb id …`
@@ -35,15 +34,8 @@ pub struct Message {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Verb {
-    /// Begins a branch as soon as its slots are free.
-    Lock(Slots),
-    /// Begins or extends a branch. It ends the branch if one of the slots is locked.
-    Try(Slots),
-    /// Begins a branch that only reads, and shares its slots with other readers. Unless it `waits`, it fails at once.
-    Share {
-        slots: Slots,
-        waits: bool,
-    },
+    /// LOCK, TRY or SHARE. It begins or extends a branch, and ends it if another span has one of the slots.
+    Lock(Claim),
     /// Runs commands on private copies.
     Run(Vec<Step>),
     /// Stores commands for the commit.
@@ -62,6 +54,8 @@ pub enum Verb {
     Commit(u16),
     Abort,
     Forget,
+    /// Ends the branch as the end of its connection would. Its record stays.
+    Leave,
     /// Asks the owner of this slot for the decision.
     Ask(u16),
     Alive,
@@ -76,6 +70,16 @@ pub enum Verb {
     },
     /// The reply follows after that change, or before that of the next message.
     Await,
+}
+
+/// The wish for slots.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Claim {
+    /// [`Need::Lock`], or [`Need::Share`] for a branch that only reads.
+    pub need: Need,
+    pub slots: Slots,
+    /// The message waits until the slots are free. Otherwise it fails, also if other requests wait for them.
+    pub waits: bool,
 }
 
 /// The reply to a [`Message`].
@@ -96,36 +100,42 @@ pub enum Answer {
 impl Message {
     /// Whether the coordinator waits for the reply.
     pub fn needs_answer(&self) -> bool {
-        !matches!(self.verb, Verb::Abort | Verb::Forget | Verb::Alive | Verb::Observe { .. })
+        !matches!(self.verb, Verb::Abort | Verb::Forget | Verb::Leave | Verb::Alive | Verb::Observe { .. })
     }
 
-    pub fn encode(&self, bytes: &mut Vec<u8>) {
-        let mut words = Words::default();
-        words.push(b"SPAN").push(self.verb.name().as_bytes()).text(self.id);
-        match &self.verb {
-            Verb::Lock(slots) | Verb::Try(slots) => words.text(slots),
-            Verb::Share { slots, waits } => words.text(slots).text(waits),
-            Verb::Run(steps) | Verb::Queue(steps) => words.steps(steps),
-            Verb::Prepare { steps, home } => words.text(steps).text(home),
-            Verb::Decide { steps, others } => words.text(steps).text(others),
-            Verb::Commit(slot) | Verb::Ask(slot) => words.text(slot),
-            Verb::Observe { database, takes, keys } => {
-                keys.iter().fold(words.text(database).text(takes), |words, key| words.push(key))
-            }
-            Verb::Abort | Verb::Forget | Verb::Alive | Verb::Watched | Verb::Await => &mut words,
+    pub fn encode(&self, output: &mut OutputBuffer) {
+        let (count, steps): (usize, &[Step]) = match &self.verb {
+            Verb::Run(steps) | Verb::Queue(steps) => (0, steps),
+            Verb::Lock(Claim { need: Need::Lock, .. }) | Verb::Commit(_) | Verb::Ask(_) => (1, &[]),
+            Verb::Lock(_) | Verb::Prepare { .. } | Verb::Decide { .. } => (2, &[]),
+            Verb::Observe { keys, .. } => (2 + keys.len(), &[]),
+            Verb::Abort | Verb::Forget | Verb::Leave | Verb::Alive | Verb::Watched | Verb::Await => (0, &[]),
         };
-        words.finish(bytes);
+        let mut words = Writer::begin(output, 3 + count, steps);
+        words.push(b"SPAN").push(self.verb.name().as_bytes()).id(self.id);
+        match &self.verb {
+            Verb::Lock(Claim { need: Need::Lock, slots, .. }) => words.slots(slots),
+            Verb::Lock(Claim { slots, waits, .. }) => words.slots(slots).flag(*waits),
+            Verb::Prepare { steps, home } => words.number(*steps).number(*home),
+            Verb::Decide { steps, others } => words.number(*steps).slots(others),
+            Verb::Commit(slot) | Verb::Ask(slot) => words.number(*slot),
+            Verb::Observe { database, takes, keys } => {
+                keys.iter().fold(words.number(*database).flag(*takes), |words, key| words.push(key))
+            }
+            _ => words.steps(steps),
+        };
     }
 
     /// Returns `None` if the words are not a message.
     pub fn parse(request: &Request<'_>) -> Option<Self> {
-        let mut words = Reader(request.iter().skip(1));
+        let mut words = Reader::new(*request, 1);
         let name = words.next()?;
         let id = words.id()?;
         let verb = match name {
-            b"LOCK" => Verb::Lock(words.slots()?),
-            b"TRY" => Verb::Try(words.slots()?),
-            b"SHARE" => Verb::Share { slots: words.slots()?, waits: words.value()? },
+            b"LOCK" | b"TRY" => {
+                Verb::Lock(Claim { need: Need::Lock, slots: words.slots()?, waits: name == b"LOCK" })
+            }
+            b"SHARE" => Verb::Lock(Claim { need: Need::Share, slots: words.slots()?, waits: words.value()? }),
             b"RUN" => Verb::Run(words.steps()?),
             b"QUEUE" => Verb::Queue(words.steps()?),
             b"PREPARE" => Verb::Prepare { steps: words.value()?, home: words.slot()? },
@@ -133,13 +143,14 @@ impl Message {
             b"COMMIT" => Verb::Commit(words.slot()?),
             b"ABORT" => Verb::Abort,
             b"FORGET" => Verb::Forget,
+            b"LEAVE" => Verb::Leave,
             b"ASK" => Verb::Ask(words.slot()?),
             b"ALIVE" => Verb::Alive,
             b"WATCHED" => Verb::Watched,
             b"OBSERVE" => Verb::Observe {
                 database: words.value()?,
                 takes: words.value()?,
-                keys: words.0.by_ref().map(<[u8]>::to_vec).collect(),
+                keys: std::iter::from_fn(|| words.next()).map(<[u8]>::to_vec).collect(),
             },
             b"AWAIT" => Verb::Await,
             _ => return None,
@@ -161,9 +172,9 @@ impl Message {
 impl Verb {
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Lock(_) => "LOCK",
-            Self::Try(_) => "TRY",
-            Self::Share { .. } => "SHARE",
+            Self::Lock(Claim { need: Need::Lock, waits: true, .. }) => "LOCK",
+            Self::Lock(Claim { need: Need::Lock, .. }) => "TRY",
+            Self::Lock(_) => "SHARE",
             Self::Run(_) => "RUN",
             Self::Queue(_) => "QUEUE",
             Self::Prepare { .. } => "PREPARE",
@@ -171,6 +182,7 @@ impl Verb {
             Self::Commit(_) => "COMMIT",
             Self::Abort => "ABORT",
             Self::Forget => "FORGET",
+            Self::Leave => "LEAVE",
             Self::Ask(_) => "ASK",
             Self::Alive => "ALIVE",
             Self::Watched => "WATCHED",
@@ -216,12 +228,16 @@ impl Answer {
 impl Step {
     /// A command whose reply has RESP2.
     pub fn new(database: usize, words: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
-        let words = words.into_iter().map(|word| word.as_ref().to_vec()).collect();
-        Self { database, words, ..Self::default() }
+        Self::of(database, Words::new(words))
+    }
+
+    /// As [`Step::new`], without a copy.
+    pub fn of(database: usize, words: impl Into<Words>) -> Self {
+        Self { database, is_resp3: false, ignores_memory: false, words: words.into() }
     }
 
     pub fn size_bytes(&self) -> usize {
-        self.words.iter().map(|word| word.len() + size_of::<Vec<u8>>()).sum()
+        self.words.size_bytes()
     }
 }
 
@@ -229,98 +245,4 @@ impl fmt::Display for SpanId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{:x}-{}", self.process, self.number)
     }
-}
-
-/// An array of strings that is being encoded.
-#[derive(Default)]
-pub(crate) struct Words {
-    count: usize,
-    bytes: Vec<u8>,
-    text: String,
-}
-
-impl Words {
-    pub fn push(&mut self, word: &[u8]) -> &mut Self {
-        self.count += 1;
-        write_line(&mut self.bytes, b'$', word.len());
-        self.bytes.extend_from_slice(word);
-        self.bytes.extend_from_slice(b"\r\n");
-        self
-    }
-
-    pub fn text(&mut self, value: impl fmt::Display) -> &mut Self {
-        let mut text = std::mem::take(&mut self.text);
-        text.clear();
-        // Writing to a string does not fail.
-        _ = fmt::Write::write_fmt(&mut text, format_args!("{value}"));
-        self.push(text.as_bytes());
-        self.text = text;
-        self
-    }
-
-    /// Each step has its database, its flags, the number of its words, and these words.
-    pub fn steps(&mut self, steps: &[Step]) -> &mut Self {
-        for step in steps {
-            let flags = u8::from(step.is_resp3) | u8::from(step.ignores_memory) << 1;
-            self.text(step.database).text(flags).text(step.words.len());
-            step.words.iter().for_each(|word| _ = self.push(word));
-        }
-        self
-    }
-
-    pub fn finish(self, bytes: &mut Vec<u8>) {
-        write_line(bytes, b'*', self.count);
-        bytes.extend_from_slice(&self.bytes);
-    }
-}
-
-/// Appends the first line of a string or of an aggregate.
-pub(crate) fn write_line(bytes: &mut Vec<u8>, kind: u8, length: usize) {
-    bytes.push(kind);
-    bytes.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
-    bytes.extend_from_slice(b"\r\n");
-}
-
-/// Reads what [`Words`] has written.
-pub(crate) struct Reader<I>(pub I);
-
-impl<'a, I: Iterator<Item = &'a [u8]>> Reader<I> {
-    pub fn next(&mut self) -> Option<&'a [u8]> {
-        self.0.next()
-    }
-
-    pub fn value<T: FromStr>(&mut self) -> Option<T> {
-        parse(self.next()?)
-    }
-
-    pub fn slot(&mut self) -> Option<u16> {
-        self.value().filter(|slot| *slot < SLOT_COUNT)
-    }
-
-    pub fn slots(&mut self) -> Option<Slots> {
-        Slots::parse(self.next()?)
-    }
-
-    pub fn id(&mut self) -> Option<SpanId> {
-        let (process, number) = str::from_utf8(self.next()?).ok()?.split_once('-')?;
-        Some(SpanId { process: u64::from_str_radix(process, 16).ok()?, number: number.parse().ok()? })
-    }
-
-    /// Takes all remaining words.
-    pub fn steps(&mut self) -> Option<Vec<Step>> {
-        let mut steps = Vec::new();
-        while let Some(database) = self.next() {
-            let flags: u8 = self.value()?;
-            let count: usize = self.value()?;
-            let words: Vec<Vec<u8>> = self.0.by_ref().take(count).map(<[u8]>::to_vec).collect();
-            (count > 0 && words.len() == count).then_some(())?;
-            let database = parse(database)?;
-            steps.push(Step { database, is_resp3: flags & 1 != 0, ignores_memory: flags & 2 != 0, words });
-        }
-        Some(steps)
-    }
-}
-
-pub(crate) fn parse<T: FromStr>(word: &[u8]) -> Option<T> {
-    str::from_utf8(word).ok()?.parse().ok()
 }

@@ -3,13 +3,13 @@
 //! ```text
 //!  LOCK ─▶ working ─┬─ PREPARE ─▶ prepared ── COMMIT, ABORT ─▶ ended
 //!                   ├─ DECIDE ──▶ decided ─── FORGET ────────▶ ended
-//!                   └─ ABORT, ASK, silence ──────────────────▶ ended
+//!                   └─ ABORT, ASK, LEAVE, silence ───────────▶ ended
 //! ```
 //!
 //! A method that returns a [`Record`] has applied it. The caller must write it to the shard's stream before it replies.
 
 use crate::ledger::{Changes, Ledger, Record};
-use crate::message::{SpanId, Step};
+use crate::message::{Claim, SpanId, Step};
 use crate::recovery::Recovery;
 use crate::rule::Rule;
 use crate::slots::Slots;
@@ -27,7 +27,7 @@ const SPANS_MAX: usize = 4096;
 /// The maximum size of the changes of a branch. Its record is one argument, and replicas accept 512 MiB.
 pub(crate) const CHANGES_MAX_BYTES: usize = 384 * 1024 * 1024;
 
-/// The number of a coordinator's connection.
+/// The number of a coordinator's connection. It can carry many spans, if none of them waits.
 pub type Connection = u32;
 
 /// The reason why a message has no effect.
@@ -52,7 +52,7 @@ pub struct Commit<W> {
 /// The part of a span at this node. `W` has the owner's data for it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Branch<W> {
-    id: SpanId,
+    connection: Connection,
     slots: Slots,
     /// It only reads, so other readers can have its slots too.
     is_shared: bool,
@@ -70,7 +70,7 @@ pub struct Branch<W> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Participant<W> {
     ledger: Ledger,
-    branches: BTreeMap<Connection, Branch<W>>,
+    branches: BTreeMap<SpanId, Branch<W>>,
     waiters: Waiters,
     /// Slots or places have become free since the last [`Participant::wake`].
     has_room: bool,
@@ -135,7 +135,7 @@ impl<W> Branch<W> {
 
 /// The messages.
 impl<W> Participant<W> {
-    /// Handles LOCK and TRY. `begin` creates the data of a new branch.
+    /// Handles LOCK, TRY and SHARE. `begin` creates the data of a new branch.
     ///
     /// # Errors
     /// Another span has one of the slots, or the node has too many spans. The branch has ended then.
@@ -144,29 +144,36 @@ impl<W> Participant<W> {
         now: Monotonic,
         connection: Connection,
         id: SpanId,
-        slots: &Slots,
+        claim: &Claim,
         begin: impl FnOnce() -> W,
     ) -> Result<(), Refusal> {
-        self.take_slots(now, connection, id, Need::Lock, slots, begin)
-    }
-
-    /// Handles SHARE. If it has not waited, it lets all waiting writers go first.
-    ///
-    /// # Errors
-    /// As for [`Participant::lock`].
-    pub fn share(
-        &mut self,
-        now: Monotonic,
-        connection: Connection,
-        id: SpanId,
-        slots: &Slots,
-        has_waited: bool,
-        begin: impl FnOnce() -> W,
-    ) -> Result<(), Refusal> {
-        if !has_waited && self.waiters.is_behind(self.waiters.len(), Need::Share, slots) {
+        let Claim { need, slots, waits } = claim;
+        let old = self.branches.remove(&id);
+        self.has_room |= old.is_some();
+        let would_pass = !waits && old.is_none() && self.waiters.is_behind(self.waiters.len(), *need, slots);
+        if would_pass || self.is_held(*need, slots) {
             return Err(Refusal::Locked);
         }
-        self.take_slots(now, connection, id, Need::Share, slots, begin)
+        if self.branches.len() + self.ledger.len() >= SPANS_MAX || self.ledger.find(id).is_some() {
+            return Err(Refusal::Full);
+        }
+        let is_shared = *need == Need::Share;
+        let old = old.filter(|old| old.connection == connection && old.is_shared == is_shared);
+        let mut branch = old.unwrap_or_else(|| Branch {
+            connection,
+            slots: Slots::default(),
+            is_shared,
+            steps: 0,
+            changes: Changes::default(),
+            changes_bytes: 0,
+            work: Some(begin()),
+            kept: None,
+            heard_at: now,
+        });
+        branch.slots.add(slots);
+        branch.steps += 1;
+        self.branches.insert(id, branch);
+        Ok(())
     }
 
     /// The branch for RUN and QUEUE.
@@ -174,8 +181,8 @@ impl<W> Participant<W> {
     /// # Errors
     /// The connection has no such branch, or it is prepared.
     pub fn branch(&mut self, connection: Connection, id: SpanId) -> Result<&mut Branch<W>, Refusal> {
-        let branch = self.branches.get_mut(&connection);
-        branch.filter(|branch| branch.id == id && branch.work.is_some()).ok_or(Refusal::Lost)
+        let branch = self.branches.get_mut(&id);
+        branch.filter(|branch| branch.connection == connection && branch.work.is_some()).ok_or(Refusal::Lost)
     }
 
     /// Returns `None` if the branch had no changes, and has ended.
@@ -191,7 +198,7 @@ impl<W> Participant<W> {
     ) -> Result<Option<&Record>, Refusal> {
         let branch = self.complete_branch(connection, id, steps)?;
         if !branch.has_changes() {
-            self.end_connection(connection);
+            self.end_branch(id);
             return Ok(None);
         }
         branch.kept = branch.work.take();
@@ -219,7 +226,7 @@ impl<W> Participant<W> {
             Commit { changes: std::mem::take(&mut branch.changes), record, work: branch.work.take() };
         match &commit.record {
             Some(record) => drop(self.ledger.apply(record.clone())),
-            None => drop(self.branches.remove(&connection)),
+            None => drop(self.branches.remove(&id)),
         }
         self.has_room = true;
         Ok(commit)
@@ -257,48 +264,13 @@ impl<W> Participant<W> {
 
     /// The slots that the branch of a span has locked here.
     pub fn slots_of(&self, id: SpanId) -> Option<&Slots> {
-        self.branches.values().find(|branch| branch.id == id).map(Branch::slots)
+        self.branches.get(&id).map(Branch::slots)
     }
 
     /// Must follow each message.
-    pub fn heard(&mut self, now: Monotonic, connection: Connection) {
-        self.branches.get_mut(&connection).into_iter().for_each(|branch| branch.heard_at = now);
-    }
-
-    fn take_slots(
-        &mut self,
-        now: Monotonic,
-        connection: Connection,
-        id: SpanId,
-        need: Need,
-        slots: &Slots,
-        begin: impl FnOnce() -> W,
-    ) -> Result<(), Refusal> {
-        let old = self.branches.remove(&connection);
-        self.has_room |= old.is_some();
-        if self.is_held(need, slots) {
-            return Err(Refusal::Locked);
-        }
-        if self.branches.len() + self.ledger.len() >= SPANS_MAX || self.ledger.find(id).is_some() {
-            return Err(Refusal::Full);
-        }
-        let is_shared = need == Need::Share;
-        let mut branch =
-            old.filter(|old| old.id == id && old.is_shared == is_shared).unwrap_or_else(|| Branch {
-                id,
-                slots: Slots::default(),
-                is_shared,
-                steps: 0,
-                changes: Changes::default(),
-                changes_bytes: 0,
-                work: Some(begin()),
-                kept: None,
-                heard_at: now,
-            });
-        branch.slots.add(slots);
-        branch.steps += 1;
-        self.branches.insert(connection, branch);
-        Ok(())
+    pub fn heard(&mut self, now: Monotonic, connection: Connection, id: SpanId) {
+        let branch = self.branches.get_mut(&id).filter(|branch| branch.connection == connection);
+        branch.into_iter().for_each(|branch| branch.heard_at = now);
     }
 
     fn complete_branch(
@@ -308,14 +280,14 @@ impl<W> Participant<W> {
         steps: usize,
     ) -> Result<&mut Branch<W>, Refusal> {
         if self.branch(connection, id)?.steps != steps {
-            self.end_connection(connection);
+            self.end_branch(id);
         }
         self.branch(connection, id)
     }
 
     fn end_branch(&mut self, id: SpanId) -> Option<Branch<W>> {
         self.has_room = true;
-        self.branches.extract_if(.., |_, branch| branch.id == id).next().map(|(_, branch)| branch)
+        self.branches.remove(&id)
     }
 }
 
@@ -346,10 +318,6 @@ impl<W> Participant<W> {
 
     /// Returns true if a request must wait. [`Participant::wake`] then names its connection later.
     pub fn must_wait(&mut self, connection: Connection, need: Need, slots: Slots) -> bool {
-        // The connection has given up its earlier span.
-        if need.is_lock() && self.branches.remove(&connection).is_some() {
-            self.has_room = true;
-        }
         let is_held = self.is_held(need, &slots);
         let count = self.waiters.len();
         let must_wait = self.waiters.enter(connection, need, slots, is_held);
@@ -396,7 +364,16 @@ impl<W> Participant<W> {
 /// Failures.
 impl<W> Participant<W> {
     pub fn end_connection(&mut self, connection: Connection) {
-        self.branches.remove(&connection);
+        self.branches.retain(|_, branch| branch.connection != connection);
+        self.waiters.leave(connection);
+        self.has_room = true;
+    }
+
+    /// Handles LEAVE, and must follow each refusal. Other spans of the connection continue.
+    pub fn leave(&mut self, connection: Connection, id: SpanId) {
+        if self.branches.get(&id).is_some_and(|branch| branch.connection == connection) {
+            self.branches.remove(&id);
+        }
         self.waiters.leave(connection);
         self.has_room = true;
     }

@@ -6,6 +6,7 @@ use shoal_state_machine::Monotonic;
 
 const ID: SpanId = SpanId { process: 0xabc, number: 7 };
 const OTHER: SpanId = SpanId { process: 0xabc, number: 8 };
+const THIRD: SpanId = SpanId { process: 0, number: u64::MAX };
 
 /// Node 1 has the slots from 100 to 199, and so on. The order of the IDs is the reverse.
 fn owner(slot: u16) -> Option<Peer> {
@@ -14,6 +15,10 @@ fn owner(slot: u16) -> Option<Peer> {
 
 fn call(slot: u16, may_write: bool) -> Call {
     Call { slot, may_write, step: Step::new(0, ["PING"]) }
+}
+
+fn claim(need: Need, slot: u16, waits: bool) -> Claim {
+    Claim { need, slots: Slots::one(slot), waits }
 }
 
 /// The messages since the last call, as the number of the node and the verb.
@@ -49,7 +54,7 @@ fn deciding() -> Attempt {
 
 fn prepared() -> Participant<()> {
     let mut participant = Participant::default();
-    participant.lock(Monotonic(0), 1, ID, &Slots::one(5), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
     participant.branch(1, ID).unwrap().add_queued(vec![Step::new(3, ["SET", "a", ""])]).unwrap();
     assert!(participant.prepare(1, ID, 2, 105).unwrap().is_some());
     participant
@@ -109,7 +114,7 @@ fn a_slot_on_the_way_is_only_tried() {
 fn reads_of_three_shards_need_two_rounds() {
     let mut attempt = Attempt::new(ID, &owner, &[5, 105, 205].into_iter().collect());
     attempt.call(&owner, [5, 105, 205].map(|slot| call(slot, false)).into(), true);
-    attempt.share(true);
+    attempt.choose_locks(false);
     attempt.commit();
     assert_eq!(sent(&mut attempt), "2SHARE 2RUN 1SHARE 1RUN 0SHARE 0RUN");
     (0..3).for_each(|node| answer(&mut attempt, node, &[Answer::Done, replies(":1")]));
@@ -122,12 +127,15 @@ fn reads_of_three_shards_need_two_rounds() {
 fn readers_share_a_slot_until_a_writer_waits() {
     let mut participant = Participant::default();
     let slot = Slots::one(5);
-    assert_eq!(participant.share(Monotonic(0), 1, ID, &slot, false, || ()), Ok(()));
-    assert_eq!(participant.share(Monotonic(0), 2, OTHER, &slot, false, || ()), Ok(()));
+    assert_eq!(participant.lock(Monotonic(0), 1, ID, &claim(Need::Share, 5, false), || ()), Ok(()));
+    assert_eq!(participant.lock(Monotonic(0), 2, OTHER, &claim(Need::Share, 5, false), || ()), Ok(()));
     assert!(participant.must_wait(3, Need::Use, slot.clone()));
     assert!(!participant.must_wait(4, Need::Read, slot.clone()));
     assert!(participant.must_wait(4, Need::Share, slot.clone()));
-    assert_eq!(participant.share(Monotonic(0), 5, OTHER, &slot, false, || ()), Err(Refusal::Locked));
+    assert_eq!(
+        participant.lock(Monotonic(0), 5, THIRD, &claim(Need::Share, 5, false), || ()),
+        Err(Refusal::Locked)
+    );
     assert_eq!(
         participant.branch(1, ID).unwrap().add_run(vec![Step::new(0, ["DEL", "a"])]),
         Err(Refusal::Lost)
@@ -137,11 +145,47 @@ fn readers_share_a_slot_until_a_writer_waits() {
 }
 
 #[test]
+fn a_writer_that_never_waits_prepares_only_after_its_home_has_a_branch() {
+    let mut attempt = Attempt::new(ID, &owner, &[5, 105, 205].into_iter().collect());
+    attempt.call(&owner, [5, 105, 205].map(|slot| call(slot, true)).into(), true);
+    attempt.choose_locks(false);
+    attempt.commit();
+    assert_eq!(sent(&mut attempt), "2TRY 2QUEUE 1TRY 1QUEUE");
+    (1..3).for_each(|node| answer(&mut attempt, node, &[Answer::Done, Answer::Done]));
+    assert_eq!(sent(&mut attempt), "0TRY 0QUEUE 0PREPARE");
+}
+
+#[test]
+fn spans_of_one_connection_end_singly_and_pass_no_waiting_request() {
+    let mut participant = prepared();
+    let mut attempt =
+        |id, slot| participant.lock(Monotonic(0), 1, id, &claim(Need::Lock, slot, false), || ());
+    assert_eq!((attempt(OTHER, 6), attempt(THIRD, 6)), (Ok(()), Err(Refusal::Locked)));
+    assert!(participant.must_wait(2, Need::Use, Slots::one(6)));
+    participant.leave(1, OTHER);
+    let late = participant.lock(Monotonic(0), 1, THIRD, &claim(Need::Lock, 6, false), || ());
+    assert_eq!((late, participant.wake()), (Err(Refusal::Locked), vec![2]));
+    participant.leave(2, ID);
+    assert_eq!(participant.orphans().count(), 0);
+    participant.leave(1, ID);
+    assert_eq!(participant.orphans().count(), 1);
+}
+
+#[test]
+fn an_id_has_one_text() {
+    for id in [ID, THIRD, SpanId { process: u64::MAX, number: u64::MAX }] {
+        let record = Record::Ended(id).encode();
+        assert!(record.ends_with(format!("\n{id}\r\n").as_bytes()));
+        assert_eq!(Record::parse(&record), Some(Record::Ended(id)));
+    }
+}
+
+#[test]
 fn a_branch_that_has_missed_a_message_does_not_prepare() {
     let mut participant = Participant::default();
-    participant.lock(Monotonic(0), 1, ID, &Slots::one(5), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
     participant.tick(Monotonic(0).plus_ms(2000));
-    participant.lock(Monotonic(0), 1, ID, &Slots::one(6), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 6, true), || ()).unwrap();
     assert_eq!(participant.prepare(1, ID, 2, 105), Err(Refusal::Lost));
     assert!(participant.is_idle());
 }
@@ -154,7 +198,10 @@ fn a_promoted_replica_keeps_the_locks_and_asks_the_home() {
         .into_iter()
         .for_each(|record| replica.apply(record));
     assert_eq!(replica.ledger(), prepared().ledger());
-    assert_eq!(replica.lock(Monotonic(0), 2, OTHER, &Slots::one(5), || ()), Err(Refusal::Locked));
+    assert_eq!(
+        replica.lock(Monotonic(0), 2, OTHER, &claim(Need::Lock, 5, true), || ()),
+        Err(Refusal::Locked)
+    );
     let mut recovery = replica.orphans().next().unwrap();
     assert_eq!(recovery.next(), Some((Target::OwnerOf(105), Message { id: ID, verb: Verb::Ask(105) })));
     recovery.receive(&Answer::Committed);
@@ -180,22 +227,24 @@ fn waiting_requests_keep_their_order() {
 
 #[test]
 fn messages_survive_their_encoding() {
-    let step =
-        Step { database: 2, is_resp3: true, ignores_memory: true, words: vec![b"GET".to_vec(), Vec::new()] };
+    let step = Step { database: 2, is_resp3: true, ignores_memory: true, words: Words::new(["GET", ""]) };
     for verb in [
-        Verb::Lock(Slots::all()),
+        Verb::Lock(Claim { need: Need::Lock, slots: Slots::all(), waits: true }),
         Verb::Run(vec![step.clone(), step]),
         Verb::Prepare { steps: 3, home: 16383 },
         Verb::Decide { steps: 1, others: Slots::default() },
         Verb::Observe { database: 1, takes: true, keys: vec![b"a".to_vec()] },
-        Verb::Share { slots: Slots::one(1), waits: false },
+        Verb::Lock(claim(Need::Share, 1, false)),
         Verb::Await,
+        Verb::Leave,
+        Verb::Lock(claim(Need::Lock, 7, false)),
+        Verb::Commit(7),
     ] {
         let message = Message { id: ID, verb };
-        let mut bytes = Vec::new();
-        message.encode(&mut bytes);
+        let mut output = shoal_protocol::OutputBuffer::new();
+        message.encode(&mut output);
         let mut reader = RequestReader::new();
-        reader.feed(&bytes);
+        reader.feed(&output.to_vec());
         assert_eq!(Message::parse(&reader.next(&Default::default()).unwrap().unwrap()), Some(message));
     }
     for line in [

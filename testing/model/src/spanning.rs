@@ -5,7 +5,7 @@
 //! whose reply can have left. Silence is a fault, so no timeout can hide a deadlock.
 
 use shoal_spanning::{
-    Answer, Attempt, Call, Changes, Connection, Failure, Ledger, Message, Need, Participant, Peer, Progress,
+    Answer, Attempt, Call, Changes, Claim, Connection, Failure, Ledger, Message, Participant, Peer, Progress,
     Recovery, Refusal, Rule, Slots, SpanId, Step, Target, Verb,
 };
 use shoal_state_machine::Monotonic;
@@ -28,6 +28,8 @@ pub enum Access {
 pub enum Work {
     /// All commands are known at the start.
     Transaction(&'static [Access]),
+    /// A transaction that waits for no lock.
+    Hasty(&'static [Access]),
     /// Only the first slot is declared. Each command waits for the reply to the one before.
     Script(&'static [Access]),
 }
@@ -383,13 +385,8 @@ impl State {
         let Some(message) = link.requests.pop_front().flatten() else {
             return participant.end_connection(span as Connection);
         };
-        let awaited = match &message.verb {
-            Verb::Lock(slots) => Some((Need::Lock, slots.clone())),
-            Verb::Share { slots, waits: true } => Some((Need::Share, slots.clone())),
-            _ => None,
-        };
-        if let Some((need, slots)) = awaited
-            && participant.must_wait(span as Connection, need, slots)
+        if let Verb::Lock(Claim { need, slots, waits: true }) = &message.verb
+            && participant.must_wait(span as Connection, *need, slots.clone())
         {
             link.is_waiting = true;
             return link.requests.push_front(Some(message));
@@ -423,15 +420,12 @@ impl State {
         let participant = &mut self.nodes[node].participant;
         let (id, connection) = (*id, id.number as Connection);
         match verb {
-            Verb::Lock(slots) | Verb::Try(slots) if slots.iter().all(owns) => {
-                participant.lock(NOW, connection, id, slots, || ())?;
-            }
-            Verb::Share { slots, waits } if slots.iter().all(owns) => {
-                participant.share(NOW, connection, id, slots, *waits, || ())?;
+            Verb::Lock(claim) if claim.slots.iter().all(owns) => {
+                participant.lock(NOW, connection, id, claim, || ())?;
             }
             Verb::Run(steps) => {
                 for step in steps {
-                    let effects = (step.words[0] == WRITE).then(|| step.clone());
+                    let effects = (step.words.get(0) == WRITE).then(|| step.clone());
                     participant.branch(connection, id)?.add_run(effects.into_iter().collect())?;
                 }
                 steps.iter().for_each(|step| self.read(id, step));
@@ -470,7 +464,7 @@ impl State {
             if changes.is_queued {
                 self.read(id, step);
             }
-            if step.words[0] == WRITE && self.owners[step.database] == node {
+            if step.words.get(0) == WRITE && self.owners[step.database] == node {
                 self.values[step.database].push(id.number as usize);
             }
         }
@@ -528,21 +522,22 @@ impl Link {
 
 impl Work {
     fn accesses(self) -> &'static [Access] {
-        let (Self::Transaction(accesses) | Self::Script(accesses)) = self;
+        let (Self::Transaction(accesses) | Self::Hasty(accesses) | Self::Script(accesses)) = self;
         accesses
     }
 
     fn begin(self, span: usize, owners: &[usize]) -> Coordinator {
         let declared = match self {
-            Self::Transaction(accesses) => accesses,
+            Self::Transaction(accesses) | Self::Hasty(accesses) => accesses,
             Self::Script(accesses) => &accesses[..1],
         };
         let slots: Slots = declared.iter().map(|access| access.slot()).collect();
         let mut attempt = Attempt::new(SpanId { process: 0, number: span as u64 }, &peers(owners), &slots);
-        let Self::Transaction(accesses) = self else { return Coordinator::Running { attempt, called: 0 } };
+        let (Self::Transaction(accesses) | Self::Hasty(accesses)) = self else {
+            return Coordinator::Running { attempt, called: 0 };
+        };
         attempt.call(&peers(owners), accesses.iter().map(|access| access.call()).collect(), true);
-        // As the first span, a reader asks all nodes at once. As the second, it keeps the order.
-        attempt.share(span == 0);
+        attempt.choose_locks(matches!(self, Self::Transaction(_)));
         attempt.commit();
         Coordinator::Running { attempt, called: accesses.len() }
     }
@@ -576,7 +571,7 @@ fn peers(owners: &[usize]) -> impl Fn(u16) -> Option<Peer> {
 #[cfg(test)]
 mod tests {
     use super::Access::{Read, Write};
-    use super::Work::{Script, Transaction};
+    use super::Work::{Hasty, Script, Transaction};
     use super::*;
 
     const TRANSFER: Work = Transaction(&[Write(0), Write(1)]);
@@ -590,7 +585,10 @@ mod tests {
         for spans in [
             model(2, &[TRANSFER, Transaction(&[Write(1), Write(0)])], 1),
             model(2, &[TRANSFER, Transaction(&[Read(0), Read(1)])], 1),
-            model(2, &[Transaction(&[Read(0), Read(1)]), TRANSFER], 1),
+            model(2, &[Hasty(&[Read(0), Read(1)]), TRANSFER], 1),
+            model(2, &[Hasty(&[Write(0), Write(1)]), TRANSFER], 1),
+            model(3, &[Hasty(&[Read(0), Write(1), Write(2)])], 2),
+            model(3, &[Hasty(&[Write(0), Read(1), Read(2)]), Hasty(&[Read(0), Write(2)])], 0),
             model(2, &[Transaction(&[Read(0), Write(1)]), Transaction(&[Write(0), Read(1)])], 1),
             model(2, &[TRANSFER, Script(&[Write(1), Write(0)])], 1),
             model(2, &[Script(&[Read(0), Write(1)]), Script(&[Read(1), Write(0)])], 1),

@@ -7,7 +7,7 @@ use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
 use crate::spanning::Surroundings;
-use shoal_protocol::{Command, OwnedRequest};
+use shoal_protocol::Command;
 use shoal_server_core::{Identity, Session};
 use shoal_spanning::Step;
 use shoal_state_machine::Now;
@@ -65,7 +65,7 @@ impl Surroundings for Coordinating<'_> {
         let closes_transaction = node.base.changes.open_transaction();
         node.requests.interrupt();
         let caller = Caller { handle, session: &mut session, source: Source::Transaction(command) };
-        node.dispatch(*now, *host, caller, OwnedRequest::new(&step.words).as_request());
+        node.dispatch(*now, *host, caller, step.words.request());
         if closes_transaction {
             node.base.changes.close_transaction();
         }

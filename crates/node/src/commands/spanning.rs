@@ -9,7 +9,7 @@ use crate::spanning::{error_reply, find_command};
 use shoal_cluster::view::ViewRole;
 use shoal_protocol::command::Flags;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, errors, keys};
+use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, errors, keys};
 use shoal_server_core::ClientKind;
 use shoal_spanning::plans::uses_all_keys;
 use shoal_spanning::{Answer, Commit, Message, Record, Refusal, Slots, SpanId, Step, Verb};
@@ -35,8 +35,8 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     }
     let Message { id, verb } = Message::parse(&arguments.request()).ok_or(errors::SYNTAX)?;
     let sentries = &mut context.node.base.observers.sentries;
-    let ends_sentry = sentries.is_awaited(context.handle)
-        || matches!(verb, Verb::Observe { .. } | Verb::Lock(_) | Verb::Try(_) | Verb::Share { .. });
+    let ends_sentry =
+        sentries.is_awaited(context.handle) || matches!(verb, Verb::Observe { .. } | Verb::Lock(_));
     if ends_sentry && sentries.remove(context.handle) {
         context.session.reply().ok();
     }
@@ -49,8 +49,8 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     let answered = if context.node.base.is_replica() { Err(NOT_SERVED) } else { answer(context, id, verb) };
     let spans = &mut context.node.base.dataset.spans;
     match &answered {
-        Ok(_) => spans.heard(context.host.now().monotonic, context.handle.0),
-        Err(_) => spans.end_connection(context.handle.0),
+        Ok(_) => spans.heard(context.host.now().monotonic, context.handle.0, id),
+        Err(_) => spans.leave(context.handle.0, id),
     }
     answered?.write(&mut context.reply());
     Ok(())
@@ -76,23 +76,10 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
     let now = context.now;
     let base = &mut context.node.base;
     match verb {
-        Verb::Lock(slots) | Verb::Try(slots) => {
-            check_new_slots(context.node, now, &slots)?;
-            context
-                .node
-                .base
-                .dataset
-                .spans
-                .lock(now.monotonic, connection, id, &slots, || Workspace::new(now))?;
-        }
-        Verb::Share { slots, waits } => {
-            check_new_slots(context.node, now, &slots)?;
-            context
-                .node
-                .base
-                .dataset
-                .spans
-                .share(now.monotonic, connection, id, &slots, waits, || Workspace::new(now))?;
+        Verb::Lock(claim) => {
+            check_new_slots(context.node, now, &claim.slots)?;
+            let spans = &mut context.node.base.dataset.spans;
+            spans.lock(now.monotonic, connection, id, &claim, || Workspace::new(now))?;
         }
         Verb::Run(steps) => {
             let replies = steps.into_iter().map(|step| run(context, id, step));
@@ -105,7 +92,7 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
         Verb::Prepare { steps, home } => {
             check_branch(context, id, false)?;
             let base = &mut context.node.base;
-            let record = base.dataset.spans.prepare(connection, id, steps, home)?.map(Record::encode);
+            let record = base.dataset.spans.prepare(connection, id, steps, home)?.cloned();
             let Some(record) = record else { return Ok(Answer::Released) };
             write_record(base, &record);
             return Ok(Answer::Prepared);
@@ -120,11 +107,12 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
         }
         Verb::Commit(slot) => return commit(context, id, slot),
         Verb::Abort => {
-            base.dataset.spans.abort(id).into_iter().for_each(|end| write_record(base, &end.encode()));
+            base.dataset.spans.abort(id).into_iter().for_each(|end| write_record(base, &end));
         }
         Verb::Forget => {
-            base.dataset.spans.forget(id).into_iter().for_each(|end| write_record(base, &end.encode()));
+            base.dataset.spans.forget(id).into_iter().for_each(|end| write_record(base, &end));
         }
+        Verb::Leave => base.dataset.spans.leave(connection, id),
         Verb::Ask(slot) => {
             check_owner(base, context.now, slot)?;
             return Ok(if base.dataset.spans.ask(id) { Answer::Committed } else { Answer::Aborted });
@@ -165,7 +153,7 @@ fn commit(context: &mut NodeContext<'_>, id: SpanId, slot: u16) -> Answered {
         view.route(slot).owner.is_some_and(|owner| Some(owner.shard_id) != own_shard)
     });
     if is_lost && let Some(end) = base.dataset.spans.abort(id) {
-        write_record(base, &end.encode());
+        write_record(base, &end);
     }
     if let Some(commit) = base.dataset.spans.commit(id) {
         return Ok(apply(context, commit));
@@ -183,13 +171,12 @@ fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) -> Answer {
     let kind = if is_queued { ClientKind::Normal } else { ClientKind::Import };
     let mut replies = Vec::new();
     for step in &commit.changes.steps {
-        let request = OwnedRequest::new(&step.words);
         let is_valid = step.database < context.keys().database_count();
-        let command = find_command(&context.node.base.core, &request.as_request()).filter(|_| is_valid);
+        let command = find_command(&context.node.base.core, &step.words.request()).filter(|_| is_valid);
         let reply = command.map(|command| run_here(context, now, kind, command, step));
         replies.extend(is_queued.then(|| reply.unwrap_or_else(|| error_reply(&errors::DB_OUT_OF_RANGE))));
     }
-    commit.record.iter().for_each(|record| write_record(&mut context.node.base, &record.encode()));
+    commit.record.iter().for_each(|record| write_record(&mut context.node.base, record));
     if closes_transaction {
         context.node.base.changes.close_transaction();
     }
@@ -206,8 +193,7 @@ fn run(context: &mut NodeContext<'_>, id: SpanId, step: Step) -> Result<Vec<u8>,
     let is_private = is_valid
         && shoal_store::commands::handler(command.id).is_some()
         && (may_write(command, command.flags)
-            || !uses_all_keys(command)
-                && work.concerns(command, step.database, &OwnedRequest::new(&step.words).as_request()));
+            || !uses_all_keys(command) && work.concerns(command, step.database, &step.words.request()));
     let shared_reply = match command.id {
         _ if is_private => None,
         _ if !is_valid => Some(error_reply(&errors::DB_OUT_OF_RANGE)),
@@ -253,14 +239,16 @@ fn run_here(
     let mark = session.output.mark();
     let outer = node.base.begin_nested();
     let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
-    dispatch(node, now, *host, caller, OwnedRequest::new(&step.words).as_request());
+    dispatch(node, now, *host, caller, step.words.request());
     node.base.end_nested(outer);
     (session.kind, session.database, session.is_resp3, session.is_in_exec) = own;
     session.output.split_off(mark)
 }
 
-fn write_record(base: &mut Base, record: &[u8]) {
-    base.changes.add_own(0, [b"ECHO".as_slice(), record]);
+fn write_record(base: &mut Base, record: &Record) {
+    if base.changes.has_consumers() {
+        base.changes.add_own(0, [b"ECHO".as_slice(), &record.encode()]);
+    }
     base.dataset.count_changes(1);
 }
 
@@ -271,8 +259,7 @@ fn check_step(
     step: &Step,
 ) -> Result<&'static Command, ErrorReply> {
     let node = &mut *context.node;
-    let owned = OwnedRequest::new(&step.words);
-    let request = owned.as_request();
+    let request = step.words.request();
     let command = find_command(&node.base.core, &request).ok_or(UNSUITABLE)?;
     let locked = node.base.dataset.spans.branch(context.handle.0, id)?.slots();
     let mut slots = Slots::default();

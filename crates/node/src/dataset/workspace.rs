@@ -3,11 +3,9 @@
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_protocol::{
-    Arguments, Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, SlotCursor, errors, keys,
-};
-use shoal_spanning::Step;
+use shoal_protocol::{Arguments, Command, CommandId, OutputBuffer, Reply, Request, SlotCursor, errors, keys};
 use shoal_spanning::plans::{array_reply, integer, integer_reply};
+use shoal_spanning::{Step, Words};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::context::Propagation;
 use shoal_store::{Access, Effects, KeyContext, Keyspace, Layout, StoreOptions};
@@ -59,8 +57,7 @@ impl Workspace {
         step: Step,
     ) -> (Vec<u8>, Vec<Step>) {
         let copies = self.copies.get_or_insert_with(|| Box::new(Copies::new(source)));
-        let owned = OwnedRequest::new(&step.words);
-        let request = owned.as_request();
+        let request = step.words.request();
         let targets =
             keys::target_databases(command, &request).filter_map(|at| parse_i64(request.argument(at)));
         let targets = targets.filter_map(|index| usize::try_from(index).ok());
@@ -70,8 +67,7 @@ impl Workspace {
         let mut effects = Effects::default();
         let reply = run_privately(&mut copies.keys, conditions, &mut effects, command, &step);
         let deletions = std::mem::take(&mut effects.expired_deletions).into_iter();
-        let mut steps: Vec<Step> =
-            deletions.map(|(database, request)| Step::new(database, request.as_request().iter())).collect();
+        let mut steps: Vec<Step> = deletions.map(|(database, request)| Step::of(database, request)).collect();
         if effects.dirty > 0 {
             match command.id {
                 CommandId::Flushall => copies.is_flushed.fill(true),
@@ -81,9 +77,7 @@ impl Workspace {
             match effects.propagation {
                 Propagation::Verbatim => steps.push(step),
                 Propagation::Instead(requests) => {
-                    steps.extend(
-                        requests.iter().map(|request| Step::new(step.database, request.as_request().iter())),
-                    );
+                    steps.extend(requests.into_iter().map(|request| Step::of(step.database, request)));
                 }
             }
         }
@@ -128,10 +122,11 @@ impl Copies {
         let [cursor, keys] = elements(reply)?.try_into().ok()?;
         let next = SlotCursor::parse(bulk(cursor)?)?;
         let end = if next == SlotCursor::default() { SLOT_COUNT } else { next.slot };
-        let slots = SlotCursor::in_word(step.words.get(1)?)?.slot..end;
-        let mut whole = step.clone();
-        whole.words[1] = b"0".to_vec();
-        whole.words.extend([b"COUNT".to_vec(), u32::MAX.to_string().into_bytes()]);
+        let slots = SlotCursor::in_word(step.words.get(1))?.slot..end;
+        let count = u32::MAX.to_string();
+        let options = step.words.iter().skip(2).chain([b"COUNT", count.as_bytes()]);
+        let words = Words::new([step.words.get(0), b"0"].into_iter().chain(options));
+        let whole = Step { words, ..*step };
         let own =
             run_privately(&mut self.keys, conditions, &mut Effects::default(), CommandId::Scan.row(), &whole);
         let own: BTreeSet<&[u8]> = elements(elements(&own)?.get(1)?)?.into_iter().collect();
@@ -172,7 +167,7 @@ pub(crate) fn run_privately(
 ) -> Vec<u8> {
     let mut output = OutputBuffer::new();
     let mut reply = Reply::new(&mut output, step.is_resp3);
-    let request = OwnedRequest::new(&step.words);
+    let request = step.words.request();
     let handler =
         shoal_store::commands::handler(command.id).filter(|_| step.database < keys.database_count());
     let outcome = handler.ok_or(errors::DB_OUT_OF_RANGE).and_then(|handler| {
@@ -186,10 +181,7 @@ pub(crate) fn run_privately(
             options: conditions.options,
             rng: conditions.rng,
         };
-        handler(
-            &mut context,
-            Arguments::new(request.as_request(), if command.parent.is_some() { 2 } else { 1 }),
-        )
+        handler(&mut context, Arguments::new(request, if command.parent.is_some() { 2 } else { 1 }))
     });
     if let Err(error) = outcome {
         reply.error(&error);

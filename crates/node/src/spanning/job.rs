@@ -26,8 +26,10 @@ use std::ops::RangeInclusive;
 
 /// The time between two attempts after a temporary failure. It grows with the duration of the failures.
 const RETRY_MS: RangeInclusive<u64> = 2..=100;
-/// The number of conflicts after which a job locks all slots.
-const CONFLICTS_MAX: u32 = 4;
+/// The number of conflicts after which a job locks all slots. The first attempt waits for no lock, so it often has one.
+const CONFLICTS_MAX: u32 = 5;
+/// The maximum size of an order whose messages share their connections. Larger ones would delay the others.
+const SHARING_MAX_BYTES: usize = 1024 * 1024;
 /// The time for the replies to WATCH and SCRIPT SHOW.
 const QUESTION_MS: u64 = 2000;
 /// The time after which a blocking command looks again, although no node has reported a change. Its slots may have moved.
@@ -139,7 +141,7 @@ impl Job {
                 &mut tools.links,
                 self.owner,
                 self.order.client,
-                &words[1..],
+                words.iter().skip(1),
             ));
         }
         let calls = self
@@ -147,7 +149,8 @@ impl Job {
             .requests
             .iter()
             .filter(|(command, _)| matches!(command.id, CommandId::Evalsha | CommandId::EvalshaRo));
-        let mut digests: BTreeSet<Digest> = calls.filter_map(|(_, words)| parse_digest(&words[1])).collect();
+        let mut digests: BTreeSet<Digest> =
+            calls.filter_map(|(_, words)| parse_digest(words.get(1))).collect();
         digests.retain(|digest| self.order.lacks_script || below.dataset.scripts.text(digest).is_none());
         if digests.is_empty() {
             return State::Due;
@@ -241,7 +244,9 @@ impl Job {
             slots.add(&watch.slots);
         }
         let mut run = Run::begin(node, tools, self.owner, &self.order, program, slots);
-        run.attempt.share(self.conflicts == 0);
+        let size_bytes: usize = self.order.requests.iter().map(|(_, words)| words.size_bytes()).sum();
+        let is_first = self.conflicts == 0 && self.failing_since.is_none();
+        run.choose_links(is_first && run.wait.is_none() && size_bytes <= SHARING_MAX_BYTES);
         State::Running(Box::new(run))
     }
 
@@ -255,7 +260,6 @@ impl Job {
         if is_gone {
             run.attempt.abort(Failure::Refused(Vec::new()));
         }
-        let now = node.below().now.monotonic;
         let limit_ms = node.below().core.config.cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS);
         let Some(result) = run.advance(node, tools, &self.order, limit_ms) else {
             self.wake_at = run.wake_at;
@@ -269,13 +273,7 @@ impl Job {
             Ok(()) | Err(Failure::RepliesLost) => self.commit(node, tools, &mut run),
             Err(failure) => self.fail(node, &mut run, failure, limit_ms),
         };
-        for link in std::mem::take(&mut run.links).into_values() {
-            if run.attempt.leaves_branches() {
-                tools.links.close(&mut node.below(), link);
-            } else {
-                tools.links.release(now, link);
-            }
-        }
+        run.end_links(&mut node.below(), &mut tools.links);
         (state, false)
     }
 
@@ -381,11 +379,13 @@ impl Job {
             .is_ok_and(|limit| duration_us >= limit);
         let (command, mut words) = match self.order.requests.as_slice() {
             _ if !is_slow => return,
-            [(command, words)] if !self.order.is_transaction() => (*command, words.clone()),
+            [(command, words)] if !self.order.is_transaction() => {
+                (*command, words.iter().take(LOGGED_KEYS_MAX).map(<[u8]>::to_vec).collect())
+            }
             requests => {
                 let mut words = vec![b"EXEC".to_vec()];
                 for (command, own) in requests {
-                    keys::for_each(command, &OwnedRequest::new(own).as_request(), |key| {
+                    keys::for_each(command, &own.request(), |key| {
                         words.push(key.to_vec());
                     });
                 }

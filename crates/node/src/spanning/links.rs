@@ -1,9 +1,11 @@
-//! The connections of the coordinator. Each belongs to one job, watch or recovery at a time, and is then used again.
+//! The connections of the coordinator. One for each node is shared by the spans that never wait, so their messages leave together.
+//! Each other one belongs to one job, watch or recovery at a time, and is then used again.
 
 use crate::base::Below;
 use crate::change_log::encoded;
 use crate::cluster::{address_of, login};
 use crate::host::Action;
+use shoal_protocol::OutputBuffer;
 use shoal_protocol::scanner::ReplyScanner;
 use shoal_server_core::{ClientKind, Handle, Identity, LINK_NAME};
 use shoal_spanning::{Message, Peer, SpanId, Verb};
@@ -14,8 +16,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const SPARE_MAX: usize = 256;
 /// The time after which an unused connection is closed.
 const SPARE_MS: u64 = 30_000;
-/// The time in which a released connection must get its last replies.
+/// The time in which a released connection must get its last replies, and a shared one its next.
 const DRAIN_MS: u64 = 1000;
+/// The memory that a connection keeps for replies.
+const INPUT_KEPT_BYTES: usize = 4096;
 /// The time between two lines in the log about a refused login.
 const NOTICE_MS: u64 = 10_000;
 
@@ -38,14 +42,22 @@ struct Link {
     handle: Option<Handle>,
     is_lost: bool,
     /// The requests for a connection that is not open yet, or those that leave with the next one.
-    unsent: Vec<u8>,
-    /// For each reply that will follow, whether the owner wants it. Those of `unsent` are included.
-    expected: VecDeque<bool>,
+    unsent: OutputBuffer,
+    /// For each reply that will follow, the owner that wants it. Those of `unsent` are included.
+    expected: VecDeque<Option<Owner>>,
     input: Vec<u8>,
     scanner: ReplyScanner,
-    replies: VecDeque<Vec<u8>>,
-    owner: Option<Owner>,
-    released_at: Option<Monotonic>,
+    /// The owners, with the replies that they have not taken yet.
+    owners: BTreeMap<Owner, VecDeque<Vec<u8>>>,
+    usage: Usage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Usage {
+    Alone,
+    Released(Monotonic),
+    /// The time is that of the last reply, or of the last request if none was open before it.
+    Shared(Monotonic),
 }
 
 #[derive(Default)]
@@ -53,6 +65,8 @@ pub(super) struct Links {
     links: BTreeMap<LinkId, Link>,
     /// The released connections of each node that wait for no reply, the newest last.
     spare: BTreeMap<Peer, Vec<LinkId>>,
+    /// The connection of each node that further spans can share.
+    shared: BTreeMap<Peer, LinkId>,
     /// The owners with new replies or lost connections.
     news: BTreeSet<Owner>,
     noticed_at: Option<Monotonic>,
@@ -72,10 +86,29 @@ impl Links {
     pub fn take(&mut self, below: &mut Below<'_>, peer: Peer) -> LinkId {
         while let Some(id) = self.spare.get_mut(&peer).and_then(Vec::pop) {
             if let Some(link) = self.links.get_mut(&id).filter(|link| !link.is_lost) {
-                link.released_at = None;
+                link.usage = Usage::Alone;
                 return id;
             }
         }
+        self.open(below, peer, Usage::Alone)
+    }
+
+    /// The connection that spans share. Each must call [`Links::leave`] at its end.
+    pub fn join(&mut self, below: &mut Below<'_>, peer: Peer) -> LinkId {
+        let is_usable = |id: &LinkId| self.links.get(id).is_some_and(|link| !link.is_lost);
+        self.shared.get(&peer).copied().filter(is_usable).unwrap_or_else(|| {
+            let id = self.open(below, peer, Usage::Shared(below.now.monotonic));
+            self.shared.insert(peer, id);
+            id
+        })
+    }
+
+    /// Drops the replies of an owner, also those that will follow. An owner joins a connection only once.
+    pub fn leave(&mut self, id: LinkId, owner: Owner) {
+        self.links.get_mut(&id).into_iter().for_each(|link| drop(link.owners.remove(&owner)));
+    }
+
+    fn open(&mut self, below: &mut Below<'_>, peer: Peer, usage: Usage) -> LinkId {
         let ticket = below.new_ticket();
         let config = &below.core.config;
         let address =
@@ -83,17 +116,18 @@ impl Links {
         let greeting =
             login(config).into_iter().chain([vec![b"CLIENT".as_slice(), b"SETNAME", LINK_NAME.as_bytes()]]);
         let greeting: Vec<Vec<u8>> = greeting.map(|words: Vec<&[u8]>| encoded(&words)).collect();
+        let mut unsent = OutputBuffer::new();
+        unsent.extend(&greeting.concat());
         let link = Link {
             peer,
             handle: None,
             is_lost: address.is_none(),
-            unsent: greeting.concat(),
-            expected: vec![false; greeting.len()].into(),
+            unsent,
+            expected: vec![None; greeting.len()].into(),
             input: Vec::new(),
             scanner: ReplyScanner::default(),
-            replies: VecDeque::new(),
-            owner: None,
-            released_at: None,
+            owners: BTreeMap::new(),
+            usage,
         };
         self.links.insert(ticket, link);
         if let Some((host, port)) = address {
@@ -104,7 +138,7 @@ impl Links {
 
     /// FORGET is not urgent, so it leaves with the next message or tick.
     pub fn send(&mut self, below: &mut Below<'_>, id: LinkId, owner: Owner, message: &Message) {
-        self.add(id, owner, message.needs_answer(), |bytes| message.encode(bytes));
+        self.add(below, id, Some(owner), message.needs_answer(), |output| message.encode(output));
         if message.verb != Verb::Forget {
             self.flush(below, id);
         }
@@ -112,7 +146,7 @@ impl Links {
 
     /// Sends a message at once, and gives the owner its reply in any case.
     pub fn ask(&mut self, below: &mut Below<'_>, id: LinkId, owner: Owner, message: &Message) {
-        self.add(id, owner, true, |bytes| message.encode(bytes));
+        self.add(below, id, Some(owner), true, |output| message.encode(output));
         self.flush(below, id);
     }
 
@@ -124,19 +158,14 @@ impl Links {
         owner: Option<Owner>,
         words: &[impl AsRef<[u8]>],
     ) {
-        if let Some(link) = self.links.get_mut(&id) {
-            link.unsent.extend(encoded(words));
-            link.expected.push_back(owner.is_some());
-            link.owner = owner.or(link.owner);
-            self.news.extend(owner.filter(|_| link.is_lost));
-        }
+        self.add(below, id, owner, true, |output| output.extend(&encoded(words)));
         self.flush(below, id);
     }
 
     /// The next reply that the owner wants, if it has arrived.
     pub fn receive(&mut self, id: LinkId, owner: Owner) -> Result<Option<Vec<u8>>, Lost> {
-        let link = self.links.get_mut(&id).filter(|link| link.owner == Some(owner)).ok_or(Lost)?;
-        match link.replies.pop_front() {
+        let link = self.links.get_mut(&id).ok_or(Lost)?;
+        match link.owners.get_mut(&owner).ok_or(Lost)?.pop_front() {
             None if link.is_lost => Err(Lost),
             reply => Ok(reply),
         }
@@ -145,8 +174,8 @@ impl Links {
     /// Drops the replies to all requests so far.
     pub fn ignore_replies(&mut self, id: LinkId) {
         if let Some(link) = self.links.get_mut(&id) {
-            link.replies.clear();
-            link.expected.iter_mut().for_each(|is_wanted| *is_wanted = false);
+            link.owners.values_mut().for_each(VecDeque::clear);
+            link.expected.iter_mut().for_each(|owner| *owner = None);
         }
     }
 
@@ -154,8 +183,8 @@ impl Links {
     pub fn release(&mut self, now: Monotonic, id: LinkId) {
         self.ignore_replies(id);
         let Some(link) = self.links.get_mut(&id) else { return };
-        link.owner = None;
-        link.released_at = Some(now);
+        link.owners.clear();
+        link.usage = Usage::Released(now);
         // FORGET does not keep it from being used.
         if link.expected.len() <= usize::from(!link.unsent.is_empty()) && link.handle.is_some() {
             self.spare.entry(link.peer).or_default().push(id);
@@ -165,6 +194,7 @@ impl Links {
     pub fn close(&mut self, below: &mut Below<'_>, id: LinkId) {
         let Some(link) = self.links.remove(&id) else { return };
         self.spare.get_mut(&link.peer).into_iter().for_each(|spare| spare.retain(|other| *other != id));
+        self.shared.retain(|_, other| *other != id);
         if !link.is_lost {
             below.ask(Action::DisconnectSpan(id));
         }
@@ -173,18 +203,25 @@ impl Links {
     /// Sends what has waited, and closes the connections that are not needed.
     pub fn tick(&mut self, below: &mut Below<'_>) {
         let now = below.now.monotonic;
-        let released =
-            self.links.iter().filter_map(|(id, link)| Some((*id, now.ms_since(link.released_at?))));
-        for (id, unused_ms) in released.collect::<Vec<_>>() {
-            let link = &self.links[&id];
+        for id in self.links.keys().copied().collect::<Vec<_>>() {
+            let Some(link) = self.links.get_mut(&id) else { continue };
+            link.unsent.shrink();
             let limit_ms = if link.expected.is_empty() { SPARE_MS } else { DRAIN_MS };
-            let is_surplus = link.expected.is_empty()
-                && self.spare.get(&link.peer).is_some_and(|spare| spare.len() > SPARE_MAX);
-            if link.is_lost || is_surplus || unused_ms > limit_ms {
-                self.close(below, id);
-            } else {
-                self.flush(below, id);
-            }
+            let is_useless = match link.usage {
+                Usage::Alone => continue,
+                Usage::Released(at) => {
+                    let is_surplus = link.expected.is_empty()
+                        && self.spare.get(&link.peer).is_some_and(|spare| spare.len() > SPARE_MAX);
+                    link.is_lost || is_surplus || now.ms_since(at) > limit_ms
+                }
+                Usage::Shared(at) => {
+                    if link.is_lost || now.ms_since(at) > limit_ms {
+                        self.shared.retain(|_, other| *other != id);
+                    }
+                    link.owners.is_empty() && self.shared.get(&link.peer) != Some(&id)
+                }
+            };
+            if is_useless { self.close(below, id) } else { self.flush(below, id) }
         }
     }
 
@@ -201,7 +238,10 @@ impl Links {
     pub fn input(&mut self, below: &mut Below<'_>, id: LinkId, bytes: &[u8]) {
         let Some(link) = self.links.get_mut(&id).filter(|link| !link.is_lost) else { return };
         let was_busy = !link.expected.is_empty();
-        if let Err(problem) = link.read(bytes) {
+        if let Usage::Shared(heard_at) = &mut link.usage {
+            *heard_at = below.now.monotonic;
+        }
+        if let Err(problem) = link.read(bytes, &mut self.news) {
             let now = below.now.monotonic;
             if self.noticed_at.is_none_or(|at| now.ms_since(at) > NOTICE_MS) {
                 self.noticed_at = Some(now);
@@ -211,8 +251,7 @@ impl Links {
             below.ask(Action::DisconnectSpan(id));
             return self.lose(id);
         }
-        self.news.extend(link.owner.filter(|_| !link.replies.is_empty()));
-        if was_busy && link.expected.is_empty() && link.released_at.is_some() {
+        if was_busy && link.expected.is_empty() && matches!(link.usage, Usage::Released(_)) {
             let spare = self.spare.entry(link.peer).or_default();
             spare.retain(|other| *other != id);
             spare.push(id);
@@ -228,15 +267,28 @@ impl Links {
         if let Some(link) = self.links.get_mut(&id) {
             link.is_lost = true;
             link.handle = None;
-            self.news.extend(link.owner);
+            self.news.extend(link.owners.keys());
         }
     }
 
-    fn add(&mut self, id: LinkId, owner: Owner, is_wanted: bool, write: impl FnOnce(&mut Vec<u8>)) {
-        if let Some(link) = self.links.get_mut(&id) {
-            write(&mut link.unsent);
-            link.expected.push_back(is_wanted);
-            link.owner = Some(owner);
+    fn add(
+        &mut self,
+        below: &Below<'_>,
+        id: LinkId,
+        owner: Option<Owner>,
+        is_wanted: bool,
+        write: impl FnOnce(&mut OutputBuffer),
+    ) {
+        let Some(link) = self.links.get_mut(&id) else { return };
+        match &mut link.usage {
+            Usage::Shared(at) if link.expected.is_empty() => *at = below.now.monotonic,
+            Usage::Shared(_) => {}
+            _ => link.owners.retain(|other, _| owner.is_none_or(|owner| owner == *other)),
+        }
+        write(&mut link.unsent);
+        link.expected.push_back(owner.filter(|_| is_wanted));
+        if let Some(owner) = owner {
+            link.owners.entry(owner).or_default();
             self.news.extend(link.is_lost.then_some(owner));
         }
     }
@@ -245,14 +297,20 @@ impl Links {
         if let Some(link) = self.links.get_mut(&id).filter(|link| !link.unsent.is_empty())
             && let Some(handle) = link.handle
         {
-            below.write_to(handle, &mut None, &std::mem::take(&mut link.unsent));
+            below
+                .core
+                .clients
+                .session_mut(handle)
+                .into_iter()
+                .for_each(|session| session.output.append(&mut link.unsent));
+            below.core.clients.mark_pending(handle);
         }
     }
 }
 
 impl Link {
     /// Takes received bytes. The error is the reason why the connection is useless.
-    fn read(&mut self, bytes: &[u8]) -> Result<(), &'static str> {
+    fn read(&mut self, bytes: &[u8], news: &mut BTreeSet<Owner>) -> Result<(), &'static str> {
         const NOT_REDIS: &str = "It does not speak the protocol of Redis.";
         self.input.extend_from_slice(bytes);
         let mut start = 0;
@@ -263,13 +321,17 @@ impl Link {
                     "It refuses the login. Set cluster-secret, or primaryauth for a user with all rights.",
                 );
             }
-            if self.expected.pop_front().ok_or(NOT_REDIS)? {
-                self.replies.push_back(reply.to_vec());
+            if let Some(owner) = self.expected.pop_front().ok_or(NOT_REDIS)?
+                && let Some(replies) = self.owners.get_mut(&owner)
+            {
+                replies.push_back(reply.to_vec());
+                news.insert(owner);
             }
             start += length;
         }
-        if start > 0 {
-            self.input = self.input.split_off(start);
+        self.input.drain(..start);
+        if self.input.is_empty() {
+            self.input.shrink_to(INPUT_KEPT_BYTES);
         }
         Ok(())
     }

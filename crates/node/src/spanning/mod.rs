@@ -110,6 +110,7 @@ impl Spanning {
         }
         self.recoveries.tick(below, &mut self.tools.links);
         self.tools.links.tick(below);
+        self.tools.interpreters.tick();
     }
 
     /// Undoes the scripts, or the functions, that have run for this time. Returns their number.

@@ -11,10 +11,10 @@ use crate::dataset::{Conditions, run_privately};
 use crate::scripts::ScriptName;
 use shoal_protocol::command::Properties;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, ErrorReply, OwnedRequest, keys};
+use shoal_protocol::{Command, ErrorReply, keys};
 use shoal_server_core::Session;
 use shoal_spanning::plans::{self, Next, Plan, Scratch, Scratched, Wait, array_reply};
-use shoal_spanning::{Call, Slots, Step};
+use shoal_spanning::{Call, Slots, Step, Words};
 use shoal_state_machine::Now;
 use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Keyspace, Layout};
@@ -66,7 +66,7 @@ pub(super) struct Results {
     /// The keys, if the client caches them.
     pub keys: Vec<Vec<u8>>,
     /// The words for the next attempt of a blocking command.
-    pub retry: Option<Vec<Vec<u8>>>,
+    pub retry: Option<Words>,
 }
 
 impl Program {
@@ -83,10 +83,9 @@ impl Program {
         let mut results = Results::default();
         let mut items = Vec::new();
         for (command, words) in &order.requests {
-            let owned = OwnedRequest::new(words);
-            let request = owned.as_request();
+            let request = words.request();
             below.base.core.check_rights(below.now, &session, command, &request)?;
-            let step = Step { is_resp3: session.is_resp3, ..Step::new(session.database, words) };
+            let step = Step { is_resp3: session.is_resp3, ..Step::of(session.database, words.clone()) };
             session.database =
                 selected_by(below.dataset.keys(), command, &request).unwrap_or(session.database);
             items.push(if command.has(Properties::SCRIPT) {
@@ -260,15 +259,14 @@ impl Scratch for EmptyKeys<'_> {
 
     fn run(&mut self, step: &Step) -> Scratched {
         let Base { core, dataset, rng, .. } = self.base;
-        let request = OwnedRequest::new(&step.words);
-        let Some(command) = find_command(core, &request.as_request()) else { return Scratched::default() };
+        let request = step.words.request();
+        let Some(command) = find_command(core, &request) else { return Scratched::default() };
         let own = dataset.keys();
         let keys = self
             .keys
             .get_or_insert_with(|| Keyspace::new(own.database_count(), Layout::Single, own.hasher()));
-        let reads_other_keys = plans::reads_other_keys(command, &request.as_request());
-        let denies_other_keys =
-            reads_other_keys && !core.allows_every_key(self.session, command, &request.as_request());
+        let reads_other_keys = plans::reads_other_keys(command, &request);
+        let denies_other_keys = reads_other_keys && !core.allows_every_key(self.session, command, &request);
         let access = Access { denies_other_keys, in_script: self.session.is_script, ..Access::default() };
         let mut effects = Effects::default();
         effects.skip_propagation = true;

@@ -5,6 +5,7 @@ use super::program::{Program, Want};
 use super::{Surroundings, Tools, owner_of};
 use crate::base::Below;
 use crate::cluster::Order;
+use shoal_protocol::OutputBuffer;
 use shoal_protocol::slot::key_slot;
 use shoal_spanning::plans::{Wait, is_null};
 use shoal_spanning::{ALIVE_MS, Answer, Attempt, Failure, Message, Peer, Progress, Slots, SpanId, Verb};
@@ -50,6 +51,7 @@ pub(super) struct Run {
     pub wake_at: Monotonic,
     owner: Owner,
     stage: Stage,
+    shares_links: bool,
     heard_at: Monotonic,
     alive_at: Monotonic,
 }
@@ -81,6 +83,7 @@ impl Run {
             wake_at: now,
             owner,
             stage: Stage::Running,
+            shares_links: false,
             heard_at: now,
             alive_at: now.plus_ms(ALIVE_MS),
         };
@@ -91,6 +94,28 @@ impl Run {
             run.attempt.commit();
         }
         run
+    }
+
+    /// Spans that share their connections cost less, but none of them may wait for a lock. It must precede [`Run::advance`].
+    pub fn choose_links(&mut self, are_shared: bool) {
+        self.shares_links = are_shared;
+        self.attempt.choose_locks(!are_shared);
+    }
+
+    /// Gives up the connections at the end of the attempt.
+    pub fn end_links(&mut self, below: &mut Below<'_>, links: &mut Links) {
+        for link in std::mem::take(&mut self.links).into_values() {
+            match (self.shares_links, self.attempt.leaves_branches()) {
+                (true, leaves_branches) => {
+                    if leaves_branches {
+                        links.send(below, link, self.owner, &Message { id: self.id(), verb: Verb::Leave });
+                    }
+                    links.leave(link, self.owner);
+                }
+                (false, true) => links.close(below, link),
+                (false, false) => links.release(below.now.monotonic, link),
+            }
+        }
     }
 
     /// Returns the result at the end. `limit_ms` is the time for which a participant can be silent.
@@ -182,9 +207,10 @@ impl Run {
             }
         }
         if let Some((forwarding, mut below)) = node.forwarding().filter(|_| order.watched_slot.is_some()) {
-            let mut request = Vec::new();
+            let mut request = OutputBuffer::new();
             message.encode(&mut request);
-            is_broken |= forwarding.check_watch(&mut below, order.client, &request) == WatchCheck::Lost;
+            is_broken |=
+                forwarding.check_watch(&mut below, order.client, &request.to_vec()) == WatchCheck::Lost;
             open.push(None);
         }
         self.stage = Stage::Checking(open);
@@ -231,7 +257,9 @@ impl Run {
 
     fn send(&mut self, below: &mut Below<'_>, links: &mut Links) {
         for (peer, message) in self.attempt.take_messages() {
-            let link = *self.links.entry(peer).or_insert_with(|| links.take(below, peer));
+            let link = *self.links.entry(peer).or_insert_with(|| {
+                if self.shares_links { links.join(below, peer) } else { links.take(below, peer) }
+            });
             links.send(below, link, self.owner, &message);
         }
     }

@@ -9,16 +9,14 @@ use crate::dataset::{
 };
 use crate::scripts::{NOT_IN_SCRIPTS, ScriptName, check_permission, take_key_count, unknown_call};
 use shoal_protocol::command::Flags;
-use shoal_protocol::{
-    Arguments, Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, errors,
-};
+use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, errors};
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
 use shoal_spanning::plans::{Next, Plan, integer_reply, uses_all_keys};
 use shoal_spanning::{Slots, Step};
 
 /// The maximum number of scripts that run at a time. Further ones wait.
 const RUNNING_MAX: usize = 64;
-/// The number of unused interpreters that are kept.
+/// The number of interpreters that are kept while no script runs.
 const SPARE_MAX: usize = 16;
 /// The time for which a script runs before other clients have their turn.
 const SLICE_US: u64 = 2000;
@@ -67,11 +65,16 @@ impl Interpreters {
         self.running >= RUNNING_MAX
     }
 
+    /// Drops one unused interpreter, if there are many. A steady load soon needs them again.
+    pub fn tick(&mut self) {
+        if self.running == 0 && self.spare.len() > SPARE_MAX {
+            self.spare.pop();
+        }
+    }
+
     fn put_back(&mut self, compiler: Compiler) {
         self.running -= 1;
-        if self.spare.len() < SPARE_MAX {
-            self.spare.push(compiler);
-        }
+        self.spare.push(compiler);
     }
 }
 
@@ -168,8 +171,7 @@ impl Compiler {
         command: &Command,
         step: &Step,
     ) -> Result<(Box<Interpreter>, ScriptName, ScriptFlags), ErrorReply> {
-        let request = OwnedRequest::new(&step.words);
-        let mut arguments = Arguments::new(request.as_request(), 1);
+        let mut arguments = Arguments::new(step.words.request(), 1);
         let (name, flags) = self.compile(below, command, arguments.take()?)?;
         let key_count = take_key_count(&name, &mut arguments)?;
         let writes = !flags.contains(ScriptFlags::UNDECLARED) && !flags.contains(ScriptFlags::NO_WRITES);
@@ -257,7 +259,7 @@ impl Serving<'_> {
         let keys = RequestKeys::new(command, request);
         check_permission(&mut base.core, now, &self.client.session, &keys, self.state.is_read_only, &line)?;
         let ignores_memory = self.state.ignores_memory;
-        let step = Step { is_resp3, ignores_memory, ..Step::new(self.state.database, request.iter()) };
+        let step = Step { is_resp3, ignores_memory, ..Step::of(self.state.database, request) };
         if let Some(database) = selected_by(base.dataset.keys(), command, &request) {
             self.state.database = database;
             return Ok(Some(b"+OK\r\n".to_vec()));

@@ -25,13 +25,13 @@ impl Watches {
     }
 
     /// Sends WATCH for these keys. Returns the connection of each reply, which must be OK.
-    pub fn add(
+    pub fn add<'a>(
         &mut self,
         below: &mut Below<'_>,
         links: &mut Links,
         owner: Owner,
         client: Handle,
-        keys: &[Vec<u8>],
+        keys: impl Iterator<Item = &'a [u8]>,
     ) -> Vec<LinkId> {
         let watch = self.0.entry(client).or_default();
         let database = below.core.clients.session(client).map_or(0, |session| session.database).to_string();

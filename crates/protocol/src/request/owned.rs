@@ -22,6 +22,12 @@ impl OwnedRequest {
         owned
     }
 
+    /// No words, and room for this number of them with this size in all.
+    pub fn with_capacity(words: usize, bytes: usize) -> Self {
+        let words = Words { places: Vec::with_capacity(words), blocks: Vec::new() };
+        Self { buffer: Vec::with_capacity(bytes), words }
+    }
+
     /// Copies a request. Large arguments are shared.
     pub fn copy(request: &Request<'_>) -> Self {
         let places = Vec::with_capacity(request.len());

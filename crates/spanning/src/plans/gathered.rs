@@ -3,9 +3,10 @@
 
 use super::{Course, Plan, Planned, Scratch, Stop, check, integer};
 use crate::attempt::Call;
-use crate::message::{Step, parse};
+use crate::message::Step;
+use crate::words::parse;
 use shoal_protocol::scanner::bulk;
-use shoal_protocol::{CommandId, OwnedRequest, keys};
+use shoal_protocol::{CommandId, keys};
 use std::collections::BTreeSet;
 
 /// A database and a key.
@@ -39,8 +40,7 @@ pub(super) fn run(course: &mut Course<'_, '_>) -> Planned {
 }
 
 fn named_places(plan: &Plan) -> BTreeSet<Place> {
-    let request = OwnedRequest::new(&plan.step.words);
-    let target = keys::target_databases(plan.command, &request.as_request()).last();
+    let target = keys::target_databases(plan.command, &plan.step.words.request()).last();
     let target = target.and_then(|index| parse(plan.word(index))).unwrap_or(plan.step.database);
     let databases = [plan.step.database].into_iter().chain(std::iter::repeat(target));
     databases.zip(plan.keys().map(<[u8]>::to_vec)).collect()

@@ -10,11 +10,12 @@ mod streams;
 mod whole;
 
 use crate::attempt::Call;
-use crate::message::{Step, parse};
+use crate::message::Step;
 use crate::slots::Slots;
+use crate::words::{Words, parse};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, OwnedRequest, Request, keys};
+use shoal_protocol::{Command, CommandId, Request, keys};
 
 /// An empty keyspace of the coordinator, with the usual handlers.
 pub trait Scratch {
@@ -71,7 +72,7 @@ pub struct Plan {
     /// The reply, if the last calls do not change it. It holds after they have run.
     reply: Option<Vec<u8>>,
     /// The words for the next attempt of a blocking command, if they differ.
-    retry: Option<Vec<Vec<u8>>>,
+    retry: Option<Words>,
     has_waited: bool,
 }
 
@@ -80,7 +81,7 @@ struct Course<'a, 's> {
     plan: &'a Plan,
     rounds: std::slice::Iter<'a, Vec<Vec<u8>>>,
     surroundings: &'a mut Surroundings<'s>,
-    retry: Option<Vec<Vec<u8>>>,
+    retry: Option<Words>,
 }
 
 /// The reason why a plan's function has no reply yet.
@@ -112,7 +113,7 @@ impl Plan {
     /// Returns `None` if the request uses no data, or if its arguments do not show its keys.
     pub fn new(command: &'static Command, step: Step) -> Option<Self> {
         let mut positions = Vec::new();
-        let is_valid = keys::find(command, &OwnedRequest::new(&step.words).as_request(), &mut positions);
+        let is_valid = keys::find(command, &step.words.request(), &mut positions);
         let mut keys: Vec<usize> = positions.iter().filter(|_| is_valid).map(|key| key.index).collect();
         keys.extend((command.id == CommandId::Spublish).then_some(1));
         (!keys.is_empty() || uses_all_keys(command)).then_some(Self {
@@ -168,14 +169,14 @@ impl Plan {
     }
 
     /// The words for the next attempt of a blocking command, if they differ from the present ones.
-    pub fn take_retry(&mut self) -> Option<Vec<Vec<u8>>> {
+    pub fn take_retry(&mut self) -> Option<Words> {
         self.retry.take()
     }
 
     /// The way in which the command waits outside of a transaction, if it does.
     pub fn wait(&self) -> Option<Wait> {
         use CommandId as Id;
-        let last = self.step.words.len() - 1;
+        let last = self.step.words.count() - 1;
         let (index, unit_ms, key_count) = match self.command.id {
             Id::Xread | Id::Xreadgroup => (streams::block_index(self)?, 1.0, self.keys.len()),
             Id::Blmpop | Id::Bzmpop => (1, 1000.0, self.keys.len()),
@@ -191,7 +192,7 @@ impl Plan {
     }
 
     fn word(&self, index: usize) -> &[u8] {
-        self.step.words.get(index).map_or(&[], Vec::as_slice)
+        self.step.words.get(index)
     }
 
     fn ignores(&self, reply: &[u8]) -> bool {
@@ -199,12 +200,17 @@ impl Plan {
     }
 
     /// The same command with other words. Its reply has the client's protocol.
-    fn variant(&self, slot: u16, words: Vec<Vec<u8>>) -> Call {
+    fn variant(&self, slot: u16, words: Words) -> Call {
         let may_write = self.command.flags.contains(Flags::WRITE)
             || self.command.has(Properties::PROPAGATES)
             || self.command.has(Properties::SHARD_CHANNELS);
         let Step { database, is_resp3, ignores_memory, .. } = self.step;
         Call { slot, may_write, step: Step { database, is_resp3, ignores_memory, words } }
+    }
+
+    /// The same command with only the words at these indexes.
+    fn part(&self, slot: u16, indexes: impl Iterator<Item = usize> + Clone) -> Call {
+        self.variant(slot, Words::chosen(self.step.words.request(), indexes))
     }
 
     /// A command that reads the key in its second word.
@@ -226,7 +232,7 @@ impl<'a> Course<'a, '_> {
         let plan = self.plan;
         let slots = plan.slots();
         let is_sort = matches!(plan.command.id, Id::Sort | Id::SortRo);
-        if is_sort && reads_other_keys(plan.command, &OwnedRequest::new(&plan.step.words).as_request()) {
+        if is_sort && reads_other_keys(plan.command, &plan.step.words.request()) {
             return gathered::run(self);
         }
         if let Some(slot) = slots.first().filter(|_| slots.len() == 1) {
@@ -293,7 +299,14 @@ pub fn integer_reply(value: i64) -> Vec<u8> {
 /// An array of encoded elements.
 pub fn array_reply(elements: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut reply = Vec::new();
-    crate::message::write_line(&mut reply, b'*', elements.len());
+    write_line(&mut reply, b'*', elements.len());
     elements.iter().for_each(|element| reply.extend_from_slice(element.as_ref()));
     reply
+}
+
+/// Appends the first line of an aggregate.
+fn write_line(bytes: &mut Vec<u8>, kind: u8, length: usize) {
+    bytes.push(kind);
+    bytes.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
+    bytes.extend_from_slice(b"\r\n");
 }

@@ -1,6 +1,7 @@
 //! Commands that take one element, from the first key that has one or for another key. No collection travels.
 
 use super::{Course, Planned, Stop, check, integer, integer_reply};
+use crate::words::Words;
 use shoal_protocol::CommandId;
 use shoal_protocol::scanner::bulk;
 use shoal_protocol::slot::key_slot;
@@ -19,12 +20,12 @@ pub(super) fn pop_first(course: &mut Course<'_, '_>) -> Planned {
         return Ok(nothing);
     };
     let first = plan.keys[0];
-    let mut words = plan.step.words.clone();
-    words.splice(first..first + plan.keys.len(), [key.to_vec()]);
+    let mut words: Vec<&[u8]> = plan.step.words.iter().collect();
+    words.splice(first..first + plan.keys.len(), [key]);
     if matches!(plan.command.id, Id::Lmpop | Id::Blmpop | Id::Zmpop | Id::Bzmpop) {
-        words[first - 1] = b"1".to_vec();
+        words[first - 1] = b"1";
     }
-    Ok(course.last(|| vec![plan.variant(key_slot(key), words)])?.concat())
+    Ok(course.last(|| vec![plan.variant(key_slot(key), Words::new(words))])?.concat())
 }
 
 /// LMOVE, RPOPLPUSH and their blocking forms.

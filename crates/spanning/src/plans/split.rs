@@ -33,7 +33,7 @@ pub(super) fn sum(course: &mut Course<'_, '_>) -> Planned {
 pub(super) fn set(course: &mut Course<'_, '_>) -> Planned {
     let plan = course.plan;
     let id = plan.command.id;
-    if id != CommandId::Msetex && plan.step.words.len().is_multiple_of(2) {
+    if id != CommandId::Msetex && plan.step.words.count().is_multiple_of(2) {
         return Ok([b"-", errors::wrong_arity(plan.command.name).as_bytes(), b"\r\n"].concat());
     }
     if id == CommandId::Mset {
@@ -43,7 +43,7 @@ pub(super) fn set(course: &mut Course<'_, '_>) -> Planned {
         check([&course.without_keys(&plan.step)])?;
     }
     let options = plan.step.words.iter().skip(plan.keys.last().map_or(0, |last| last + 2));
-    let (conditions, options): (Vec<&Vec<u8>>, Vec<&Vec<u8>>) =
+    let (conditions, options): (Vec<&[u8]>, Vec<&[u8]>) =
         options.partition(|word| word.eq_ignore_ascii_case(b"nx") || word.eq_ignore_ascii_case(b"xx"));
     if id == CommandId::Msetnx || !conditions.is_empty() {
         let wanted = i64::from(conditions.iter().any(|word| word.eq_ignore_ascii_case(b"xx")));
@@ -54,7 +54,7 @@ pub(super) fn set(course: &mut Course<'_, '_>) -> Planned {
     }
     let set = |&index: &usize| {
         let mut words = vec![b"SET", plan.word(index), plan.word(index + 1)];
-        words.extend(options.iter().map(|word| word.as_slice()));
+        words.extend(&options);
         plan.write(&words)
     };
     Err(Stop::Write(plan.keys.iter().map(set).collect(), integer_reply(1)))
@@ -64,7 +64,7 @@ pub(super) fn set(course: &mut Course<'_, '_>) -> Planned {
 fn parts(plan: &Plan, width: usize) -> Vec<Call> {
     let part = |(slot, indexes): (u16, Vec<usize>)| {
         let indexes = indexes.into_iter().flat_map(|index| index..index + width);
-        plan.variant(slot, [0].into_iter().chain(indexes).map(|index| plan.word(index).to_vec()).collect())
+        plan.part(slot, [0].into_iter().chain(indexes))
     };
     by_slot(plan).into_iter().map(part).collect()
 }

@@ -1,8 +1,9 @@
 //! XREAD and XREADGROUP. Each stream gets the command for itself.
 
-use super::{Course, Plan, Planned, check, is_null};
+use super::{Course, Plan, Planned, check, is_null, write_line};
 use crate::attempt::Call;
-use crate::message::{Step, write_line};
+use crate::message::Step;
+use crate::words::Words;
 use shoal_protocol::CommandId;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
@@ -49,7 +50,7 @@ fn option_index(plan: &Plan, name: &[u8]) -> Option<usize> {
 /// The command for the key at this index.
 fn of_stream(plan: &Plan, index: usize) -> Call {
     let indexes = (0..plan.keys[0]).chain([index, index + plan.keys.len()]);
-    plan.variant(key_slot(plan.word(index)), indexes.map(|index| plan.word(index).to_vec()).collect())
+    plan.part(key_slot(plan.word(index)), indexes)
 }
 
 /// Replaces `$` and `+` for the next attempt, so that it finds the entries of the meantime.
@@ -62,12 +63,12 @@ fn fix_ends(course: &mut Course<'_, '_>) -> Result<(), super::Stop> {
     }
     let question = |&index: &usize| plan.read(&[b"XREVRANGE", plan.word(index), b"+", b"-", b"COUNT", b"1"]);
     let ends = course.ask(|| open.iter().map(question).collect())?;
-    let mut words = plan.step.words.clone();
+    let mut words: Vec<&[u8]> = plan.step.words.iter().collect();
     for (index, end) in open.iter().zip(ends) {
         let id = elements(end).and_then(|entries| bulk(elements(entries.first()?)?.first()?));
-        words[index + plan.keys.len()] = id.unwrap_or(b"0-0").to_vec();
+        words[index + plan.keys.len()] = id.unwrap_or(b"0-0");
     }
-    course.retry = Some(words);
+    course.retry = Some(Words::new(words));
     Ok(())
 }
 

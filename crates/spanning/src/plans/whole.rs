@@ -1,6 +1,7 @@
 //! Commands on all keys of a database.
 
 use super::{Course, Planned, array_reply, check, integer, integer_reply, is_null};
+use crate::words::Words;
 use shoal_protocol::scanner::elements;
 use shoal_protocol::{CommandId, SlotCursor};
 
@@ -28,5 +29,5 @@ fn scan(course: &mut Course<'_, '_>) -> Planned {
     let plan = course.plan;
     let Some(cursor) = SlotCursor::parse(plan.word(1)) else { return Ok(INVALID_CURSOR.to_vec()) };
     let words = cursor.request(plan.step.words.iter().skip(2));
-    Ok(course.last(|| vec![plan.variant(cursor.slot, words)])?.concat())
+    Ok(course.last(|| vec![plan.variant(cursor.slot, Words::new(words))])?.concat())
 }

@@ -10,6 +10,7 @@ use shoal_protocol::request::Limits;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, OutputBuffer, Reply, Request, RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle, RequestStatus};
+use shoal_spanning::Words;
 use shoal_spanning::plans::reads_other_keys;
 use shoal_state_machine::Now;
 use shoal_upstream::replies::Answer;
@@ -29,7 +30,7 @@ pub(crate) struct Order {
     pub client: Handle,
     pub client_id: u64,
     pub kind: OrderKind,
-    pub requests: Vec<(&'static Command, Vec<Vec<u8>>)>,
+    pub requests: Vec<(&'static Command, Words)>,
     /// The slot of the keys that the relay watches for the transaction.
     pub watched_slot: Option<u16>,
     /// A node did not know one of the scripts.
@@ -181,7 +182,7 @@ impl Forwarding {
                 matches!(command.id, CommandId::Multi | CommandId::Restrict | CommandId::Exec)
             };
             let command = core.names.find(&request).ok().filter(|command| !is_frame(command));
-            requests.extend(command.map(|command| (command, words_of(&request))));
+            requests.extend(command.map(|command| (command, request.into())));
         }
         let kind = if is_transaction { OrderKind::Transaction } else { OrderKind::Command };
         let watched_slot =
@@ -235,7 +236,7 @@ impl Forwarding {
         if self.routes.find(command, request) == Some(Route::Waiting) {
             self.upstream.block(now, client, Some(command.id), request);
         }
-        let order = self.new_order(core, client, kind, expected, vec![(command, words_of(request))]);
+        let order = self.new_order(core, client, kind, expected, vec![(command, (*request).into())]);
         self.spans.waiting.push(order);
     }
 
@@ -245,7 +246,7 @@ impl Forwarding {
         client: Handle,
         kind: OrderKind,
         expected: Expected,
-        requests: Vec<(&'static Command, Vec<Vec<u8>>)>,
+        requests: Vec<(&'static Command, Words)>,
     ) -> Order {
         let client_id = core.clients.session(client).map_or(0, |session| session.id);
         let is_tracking = self.upstream.is_tracking(client);
@@ -279,8 +280,4 @@ pub(super) fn can_return(base: &Base, command: &Command, request: &Request<'_>) 
         _ => false,
     };
     !is_simple
-}
-
-fn words_of(request: &Request<'_>) -> Vec<Vec<u8>> {
-    request.iter().map(<[u8]>::to_vec).collect()
 }

@@ -1,0 +1,193 @@
+//! The words of commands, messages and records. Large words are shared, and not copied.
+
+use crate::message::{SpanId, Step};
+use crate::slots::Slots;
+use shoal_protocol::slot::SLOT_COUNT;
+use shoal_protocol::{OutputBuffer, OwnedRequest, Request};
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::str::FromStr;
+use std::sync::Arc;
+
+/// The words of a command. A clone shares them.
+#[derive(Clone, Default)]
+pub struct Words(Arc<OwnedRequest>);
+
+impl Words {
+    pub fn new(words: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
+        OwnedRequest::new(words).into()
+    }
+
+    /// The words at these indexes of a request.
+    pub fn chosen(request: Request<'_>, indexes: impl Iterator<Item = usize> + Clone) -> Self {
+        let own = indexes.clone().filter(|&index| request.shared(index).is_none());
+        let bytes = own.map(|index| request.argument(index).len()).sum();
+        let mut owned = OwnedRequest::with_capacity(indexes.size_hint().0, bytes);
+        indexes.for_each(|index| owned.push_from(request, index));
+        owned.into()
+    }
+
+    pub fn request(&self) -> Request<'_> {
+        self.0.as_request()
+    }
+
+    /// The word at `index`, or an empty slice if there is none.
+    pub fn get(&self, index: usize) -> &[u8] {
+        self.request().argument(index)
+    }
+
+    pub fn count(&self) -> usize {
+        self.request().len()
+    }
+
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.request().iter()
+    }
+
+    /// About the size of their memory.
+    pub fn size_bytes(&self) -> usize {
+        self.iter().map(|word| word.len() + size_of::<Vec<u8>>()).sum()
+    }
+}
+
+impl From<OwnedRequest> for Words {
+    fn from(request: OwnedRequest) -> Self {
+        Self(Arc::new(request))
+    }
+}
+
+impl From<Request<'_>> for Words {
+    fn from(request: Request<'_>) -> Self {
+        Self::chosen(request, 0..request.len())
+    }
+}
+
+impl PartialEq for Words {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Words {}
+
+impl Hash for Words {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.iter().for_each(|word| word.hash(state));
+    }
+}
+
+impl fmt::Debug for Words {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_list().entries(self.iter().map(String::from_utf8_lossy)).finish()
+    }
+}
+
+/// Writes an array of strings.
+pub(crate) struct Writer<'a>(&'a mut OutputBuffer);
+
+impl<'a> Writer<'a> {
+    /// Begins an array for `count` single words and these steps.
+    pub fn begin(output: &'a mut OutputBuffer, count: usize, steps: &[Step]) -> Self {
+        let count = count + steps.iter().map(|step| 3 + step.words.count()).sum::<usize>();
+        shoal_protocol::Reply::new(output, false).array(count);
+        Self(output)
+    }
+
+    pub fn push(&mut self, word: &[u8]) -> &mut Self {
+        shoal_protocol::Reply::new(self.0, false).bulk(word);
+        self
+    }
+
+    pub fn number(&mut self, number: impl itoa::Integer) -> &mut Self {
+        self.push(itoa::Buffer::new().format(number).as_bytes())
+    }
+
+    pub fn flag(&mut self, flag: bool) -> &mut Self {
+        self.push(if flag { b"true" } else { b"false" })
+    }
+
+    pub fn slots(&mut self, slots: &Slots) -> &mut Self {
+        match slots.first() {
+            Some(slot) if slots.len() == 1 => self.number(slot),
+            _ => self.push(slots.to_string().as_bytes()),
+        }
+    }
+
+    /// Writes the text of [`SpanId`], without the cost of formatting.
+    pub fn id(&mut self, id: SpanId) -> &mut Self {
+        let mut text = [b'-'; 40];
+        let digits = id.process.checked_ilog(16).unwrap_or(0) as usize + 1;
+        for (place, byte) in text[..digits].iter_mut().rev().enumerate() {
+            *byte = b"0123456789abcdef"[(id.process >> (4 * place)) as usize % 16];
+        }
+        let mut number = itoa::Buffer::new();
+        let number = number.format(id.number).as_bytes();
+        let end = digits + 1 + number.len();
+        text[digits + 1..end].copy_from_slice(number);
+        self.push(&text[..end])
+    }
+
+    /// Each step has its database, its flags, the number of its words, and these words.
+    pub fn steps(&mut self, steps: &[Step]) -> &mut Self {
+        for step in steps {
+            let flags = u8::from(step.is_resp3) | u8::from(step.ignores_memory) << 1;
+            let request = step.words.request();
+            self.number(step.database).number(flags).number(request.len());
+            (0..request.len()).for_each(|index| request.write_word_to(index, self.0));
+        }
+        self
+    }
+}
+
+/// Reads what a [`Writer`] has written.
+pub(crate) struct Reader<'a> {
+    request: Request<'a>,
+    rest: Range<usize>,
+}
+
+impl<'a> Reader<'a> {
+    /// Begins at the word with the index `first`.
+    pub fn new(request: Request<'a>, first: usize) -> Self {
+        Self { request, rest: first..request.len() }
+    }
+
+    pub fn next(&mut self) -> Option<&'a [u8]> {
+        self.rest.next().map(|index| self.request.argument(index))
+    }
+
+    pub fn value<T: FromStr>(&mut self) -> Option<T> {
+        parse(self.next()?)
+    }
+
+    pub fn slot(&mut self) -> Option<u16> {
+        self.value().filter(|slot| *slot < SLOT_COUNT)
+    }
+
+    pub fn slots(&mut self) -> Option<Slots> {
+        Slots::parse(self.next()?)
+    }
+
+    pub fn id(&mut self) -> Option<SpanId> {
+        let (process, number) = str::from_utf8(self.next()?).ok()?.split_once('-')?;
+        Some(SpanId { process: u64::from_str_radix(process, 16).ok()?, number: number.parse().ok()? })
+    }
+
+    /// Takes all remaining words.
+    pub fn steps(&mut self) -> Option<Vec<Step>> {
+        let mut steps = Vec::new();
+        while let Some(database) = self.next() {
+            let flags: u8 = self.value()?;
+            let count = self.value().filter(|count| (1..=self.rest.len()).contains(count))?;
+            let words = Words::chosen(self.request, self.rest.start..self.rest.start + count);
+            self.rest.start += count;
+            let database = parse(database)?;
+            steps.push(Step { database, is_resp3: flags & 1 != 0, ignores_memory: flags & 2 != 0, words });
+        }
+        Some(steps)
+    }
+}
+
+pub(crate) fn parse<T: FromStr>(word: &[u8]) -> Option<T> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
