@@ -243,10 +243,15 @@ impl Job {
         if let Some(watch) = tools.watches.of(self.order.client).filter(|_| self.order.is_transaction()) {
             slots.add(&watch.slots);
         }
-        let mut run = Run::begin(node, tools, self.owner, &self.order, program, slots);
-        let size_bytes: usize = self.order.requests.iter().map(|(_, words)| words.size_bytes()).sum();
         let is_first = self.conflicts == 0 && self.failing_since.is_none();
-        run.choose_links(is_first && run.wait.is_none() && size_bytes <= SHARING_MAX_BYTES);
+        let size_bytes: usize = self.order.requests.iter().map(|(_, words)| words.size_bytes()).sum();
+        let shares_links = is_first && program.wait(&self.order).is_none() && size_bytes <= SHARING_MAX_BYTES;
+        if shares_links && !self.order.is_transaction() && program.is_one_script() {
+            // Its locks do not wait anyway, so they can travel with its commands.
+            slots = Slots::default();
+        }
+        let mut run = Run::begin(node, tools, self.owner, &self.order, program, slots);
+        run.choose_links(shares_links);
         State::Running(Box::new(run))
     }
 

@@ -111,6 +111,10 @@ impl Program {
         }
     }
 
+    pub fn is_one_script(&self) -> bool {
+        matches!(self.items.as_slice(), [Item::Script(..)])
+    }
+
     /// The reply of the only command, if it is known.
     pub fn only_reply(&self) -> Option<&[u8]> {
         if let [Item::Done(reply)] = self.items.as_slice() { Some(reply) } else { None }
