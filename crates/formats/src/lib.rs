@@ -8,6 +8,7 @@ pub mod function_payload;
 pub mod intset;
 pub mod listpack;
 pub mod lzf;
+pub mod mark;
 pub mod rdb;
 mod replication_place;
 pub mod stream_id;

@@ -111,7 +111,7 @@ impl Node {
 
     /// The parts of a snapshot that wait for replicas, and the part of the primary's stream that waits here.
     pub(crate) fn synchronisation_bytes(&self) -> u64 {
-        let replicas = self.replication.primary.replicas().iter();
+        let replicas = self.replication.primary.replicas().readers();
         let sent: u64 = replicas.map(|(handle, _)| self.base.link_bytes(handle)).sum();
         sent + self.replication.upstream().map_or(0, Upstream::unapplied_bytes)
     }

@@ -566,7 +566,7 @@ impl Node {
         if self.base.pauses.expire(now.monotonic) {
             self.base.resume_deferred();
         }
-        self.base.changes.aof.set_time(&self.base.core.config, now);
+        self.base.changes.set_time(&self.base.core.config, now);
         self.apply_stream(now, host);
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| {
             cluster.migrations.tick(below, |offset| replication.has_spread(offset));

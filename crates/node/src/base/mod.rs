@@ -215,6 +215,7 @@ impl Base {
 
     /// Returns the previous view.
     pub fn set_view(&mut self, view: Arc<ClusterView>) -> Option<Arc<ClusterView>> {
+        self.changes.stream.marks.see_view(&view);
         self.view.replace(view)
     }
 
@@ -288,7 +289,20 @@ impl Base {
         self.core.clients.session(handle).map(|session| session.output.len())
     }
 
-    /// The memory that is kept for slow replicas beyond the backlog.
+    /// The size of the stream that is kept without a reader. A backup gets more, so that it can continue after its restart.
+    pub fn backlog_bytes(&self) -> u64 {
+        /// The part of `maxmemory` that a backup can get.
+        const SHARE: u64 = 10;
+        let config = &self.core.config;
+        let for_backup = match config.maxmemory_bytes {
+            _ if !self.changes.stream.marks.are_on() => 0,
+            0 => config.backup_backlog_size_bytes,
+            limit => config.backup_backlog_size_bytes.min(limit / SHARE),
+        };
+        config.repl_backlog_size_bytes.max(for_backup)
+    }
+
+    /// The memory that is kept for slow replicas and backups beyond the backlog.
     pub fn replica_output_bytes(&self) -> u64 {
         (self.changes.stream.bytes().size_bytes() as u64)
             .saturating_sub(self.core.config.repl_backlog_size_bytes)

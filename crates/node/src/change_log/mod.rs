@@ -9,15 +9,18 @@
 mod aof_buffer;
 mod exported;
 mod failed_effect;
+mod marks;
 mod stream;
 
 pub(crate) use failed_effect::FailedEffect;
 
 use aof_buffer::AofBuffer;
 use exported::ExportedChanges;
+use shoal_config::Config;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, OwnedRequest, Request};
 use shoal_replication::ReplicationId;
+use shoal_state_machine::Now;
 use shoal_store::Effects;
 use shoal_store::context::Propagation;
 use stream::StreamLog;
@@ -79,6 +82,13 @@ impl ChangeLog {
     #[inline]
     pub fn has_consumers(&self) -> bool {
         self.stream.takes_effects() || self.aof.is_open() || self.exported.takes_effects()
+    }
+
+    /// Sets the time of the commands that follow.
+    #[inline]
+    pub fn set_time(&mut self, config: &Config, now: Now) {
+        self.aof.set_time(config, now);
+        self.stream.marks.set_time(now);
     }
 
     /// The offset of the stream and the position of the append-only file after the last change.

@@ -18,12 +18,14 @@
 //! | no replicas for `repl-backlog-ttl` seconds | new | none |
 
 use super::encoded;
+use super::marks::Marks;
 use shoal_formats::ReplicationPlace;
 use shoal_replication::{ReplicationId, Resume, Stream};
 use shoal_state_machine::Rng;
 
 #[derive(Debug)]
 pub(crate) struct StreamLog {
+    pub marks: Marks,
     bytes: Stream,
     id: ReplicationId,
     /// The previous replication ID, and the first offset for which it is not valid.
@@ -51,6 +53,7 @@ pub(crate) struct StreamLog {
 impl StreamLog {
     pub(super) fn new(id: ReplicationId, is_following: bool) -> Self {
         Self {
+            marks: Marks::default(),
             bytes: Stream::new(1),
             id,
             second_id: None,
@@ -160,6 +163,10 @@ impl StreamLog {
 
     /// Appends a command, after SELECT if it needs another database. `is_change` is false for a message.
     pub(super) fn append(&mut self, database: Option<usize>, command: &[u8], is_change: bool) {
+        // The time is the same for all commands of a transaction, so no mark gets between them.
+        if self.marks.is_due() {
+            self.append_mark();
+        }
         if let Some(database) = database
             && self.selected_database.replace(database) != Some(database)
         {
@@ -169,6 +176,12 @@ impl StreamLog {
         if is_change {
             self.changed_until = self.offset();
         }
+    }
+
+    #[cold]
+    pub fn append_mark(&mut self) {
+        let mark = self.marks.take();
+        self.append_words(&["ECHO", &mark]);
     }
 
     /// Appends a command that does not touch keys. No database is selected for it.
@@ -265,6 +278,7 @@ impl StreamLog {
     /// Makes a replica a primary. The old ID stays valid up to now, so other replicas of the old primary can continue here.
     pub fn promote(&mut self, rng: &mut Rng) {
         (self.is_following, self.can_resume, self.selected_database) = (false, false, None);
+        self.marks.repeat_slots();
         self.rename(ReplicationId::random(rng).descending_from(self.id));
     }
 

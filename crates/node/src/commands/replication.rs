@@ -241,6 +241,12 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
                 return Ok(());
             }
             b"getack" => return Ok(()),
+            b"backup" => {
+                let lease_s = parse_i64(value).and_then(|lease_s| u64::try_from(lease_s).ok());
+                let lease_s =
+                    *greeting(context).backup_lease_s.insert(lease_s.ok_or(errors::NOT_AN_INTEGER)?);
+                context.node.base.changes.stream.marks.extend(context.now.monotonic, lease_s);
+            }
             b"forget-member" => forget_member(context, value)?,
             b"member" => return report(context, value),
             b"member-ack" => return member_ack(context, value),

@@ -7,6 +7,7 @@ use crate::dataset::{Conditions, Workspace};
 use crate::node::Node;
 use crate::spanning::{error_reply, find_command};
 use shoal_cluster::view::ViewRole;
+use shoal_formats::mark::Mark;
 use shoal_protocol::command::Flags;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, errors, keys};
@@ -56,11 +57,14 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     Ok(())
 }
 
-/// Applies a record from the primary or from a file. Other arguments have their usual reply.
+/// Applies a record or a mark from the primary or from a file. Other arguments have their usual reply.
 pub(super) fn echo(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let text = arguments.take()?;
     let base = &mut context.node.base;
     let is_of_stream = context.session.kind == ClientKind::Primary || context.session.is_internal;
+    if let Some(mark) = Mark::parse(text).filter(|_| is_of_stream) {
+        base.changes.stream.marks.follow(context.now.monotonic, &mark);
+    }
     match (is_of_stream && base.is_cluster()).then(|| Record::parse(text)).flatten() {
         Some(record) => {
             base.dataset.spans.apply(record);

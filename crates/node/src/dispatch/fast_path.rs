@@ -169,7 +169,7 @@ impl Node {
         let Some(handler) = shoal_store::commands::handler(command.id) else { return };
         let (began_us, base) = (self.requests.begin_command(host), &mut self.base);
         let before = base.changes.has_consumers().then(|| {
-            base.changes.aof.set_time(&base.core.config, now);
+            base.changes.set_time(&base.core.config, now);
             base.changes.positions()
         });
         base.effects.reset();

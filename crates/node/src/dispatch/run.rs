@@ -31,7 +31,7 @@ impl Node {
         let (handle, session): (Handle, &mut Session) = (caller.handle, caller.session);
         let began_us = self.requests.begin_command(host);
         let (is_outermost, before) = (!self.base.changes.is_collecting(), self.base.changes.positions());
-        self.base.changes.aof.set_time(&self.base.core.config, now);
+        self.base.changes.set_time(&self.base.core.config, now);
         self.base.effects.reset();
         self.base.effects.track_changed_keys = self.base.needs_changed_keys(session);
         let watch_changes = (!self.base.observers.watchers.is_empty()).then(|| {

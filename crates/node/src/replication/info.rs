@@ -9,6 +9,10 @@ use std::fmt::Write as _;
 
 pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut String) {
     let _ = write!(text, "connected_slaves:{}\r\n", primary.replicas().count());
+    let backups = primary.replicas().readers().count() - primary.replicas().count();
+    if backups > 0 {
+        let _ = write!(text, "connected_backups:{backups}\r\n");
+    }
     if wants_good_replicas(&below.core.config) {
         let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.good_replicas());
     }

@@ -131,7 +131,7 @@ impl Replication {
             .has_confirmed(offset)
             .map(|is_confirmed| is_confirmed || !Rule::ConfirmImports.applies());
         confirmed.unwrap_or_else(|| {
-            !self.quorum.is_candidate() && replicas.acknowledged(offset) >= replicas.online().len()
+            !self.quorum.is_candidate() && replicas.acknowledged(offset) >= replicas.streaming_count()
         })
     }
 
@@ -296,6 +296,9 @@ impl Replication {
         let (quorum, wiring) = self.wiring(&mut persistence.aof);
         quorum.review_outage(below.now.monotonic, &wiring, has_disk);
         self.primary.close_replicas_over_soft_limit(below);
+        let is_durable = below.core.config.durability != Durability::Async;
+        let confirmed = is_durable.then(|| self.quorum.leading().and_then(Leading::confirmed).unwrap_or(0));
+        primary::mark_stream(below, self.primary.replicas(), confirmed);
         if below.now.monotonic < self.next_cron_at {
             return;
         }
@@ -477,7 +480,8 @@ impl Replication {
 
     /// Follows a primary, or switches to another one. Waiting clients get an error, and their connections are closed.
     fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
-        let (was_primary, has_replicas) = (!self.is_replica(), self.primary.replicas().count() > 0);
+        let (was_primary, has_replicas) =
+            (!self.is_replica(), self.primary.replicas().readers().next().is_some());
         self.upstream.take().into_iter().for_each(|mut upstream| upstream.drop_link(below));
         let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers.blocking.iter().map(|(handle, ..)| handle).collect();

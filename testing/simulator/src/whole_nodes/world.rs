@@ -124,6 +124,10 @@ impl World {
             *cluster.clients.history.outcome_mut(number) =
                 Outcome::Confirmed { node, end_us, is_replicated: false };
         }
+        // The streams of these seeds have the marks of a backup.
+        for shard in (0..layout.shards.len()).filter(|_| self.seed % 8 == 5) {
+            operator.order(cluster, layout.primary(shard), "REPLCONF backup 3600")?;
+        }
         let shard = self.plan.episodes.first().map_or(0, |episode| episode.shard);
         let key = Key::all(layout.shards.len()).into_iter().find(|key| layout.owners[&key.slot] == shard);
         self.ballast = Ballast::write(operator, cluster, layout.primary(shard), key.ok_or("no keys")?)?;

@@ -64,7 +64,8 @@ fn divide_memory(
     let ((startup_bytes, peak_bytes), base) =
         (node.cron.record_memory(now, process.used_memory_bytes), &node.base);
     // Without replicas, the memory beyond the backlog is freed soon, so it does not count.
-    let has_replicas = !node.replication.primary.replicas().online().is_empty();
+    let has_replicas =
+        !node.replication.primary.replicas().online().is_empty() || base.changes.stream.marks.are_on();
     let replica_output_bytes = if has_replicas { base.replica_output_bytes() } else { 0 };
     let mut found = MemoryUse {
         peak_bytes,

@@ -14,12 +14,14 @@
 //! The stream of a replica begins at the offset where its snapshot was started. A replica has no buffer of its own, only a
 //! position in the shared stream. The stream is not trimmed beyond the oldest position.
 
+mod backups;
 mod limits;
 mod refusal;
 mod refused_snapshots;
 mod replicas;
 mod sharing;
 
+pub(super) use backups::mark_stream;
 pub(crate) use replicas::{Replica, WithoutKeys};
 
 use crate::base::{Base, Below, Event, PauseReason};
@@ -448,8 +450,7 @@ impl Primary {
 
     /// The first offset that the backlog or a replica needs.
     fn first_needed(&self, base: &Base) -> u64 {
-        let backlog_start =
-            base.changes.stream.end().saturating_sub(base.core.config.repl_backlog_size_bytes);
+        let backlog_start = base.changes.stream.end().saturating_sub(base.backlog_bytes());
         self.replicas.oldest_position().map_or(backlog_start, |oldest| oldest.min(backlog_start))
     }
 
@@ -490,6 +491,7 @@ impl Primary {
             || below.is_replica()
             || below.core.config.durability != Durability::Async
             || self.replicas.count() > 0
+            || below.changes.stream.marks.are_on()
             || below.now.monotonic.ms_since(self.no_replicas_since) <= limit_seconds.saturating_mul(1000)
         {
             return;
@@ -603,7 +605,7 @@ impl Primary {
             _ => None,
         };
         let replicas = &self.replicas;
-        let Some(longest_ms) = replicas.iter().filter_map(|(_, replica)| waited_ms(replica.stage)).max()
+        let Some(longest_ms) = replicas.readers().filter_map(|(_, replica)| waited_ms(replica.stage)).max()
         else {
             return;
         };
@@ -679,6 +681,10 @@ impl Primary {
         let client_id = session_of(&mut below.core, own, handle).map_or(0, |session| session.id);
         let Some(replica) = self.replicas.get_mut(handle) else { return };
         replica.position = origin + 1;
+        if let Some(lease_s) = replica.backup_lease_s {
+            below.base.changes.stream.marks.extend(below.now.monotonic, lease_s);
+            below.changes.stream.marks.repeat_slots();
+        }
         let mut bytes = Vec::new();
         if replica.is_snapshot_channel {
             let end = SnapshotEnd { id, offset: origin, database, client_id };

@@ -72,6 +72,8 @@ pub(crate) struct Replica {
     /// The replica requests a snapshot without keys (`REPLCONF rdb-filter-only`). The value selects whether it includes
     /// functions.
     pub without_keys: Option<WithoutKeys>,
+    /// The client is a backup (`REPLCONF backup`). The stream keeps its marks for this time after the connection has ended.
+    pub backup_lease_s: Option<u64>,
     /// The replica uses SYNC, and sends no acknowledgements.
     pub(super) is_pre_psync: bool,
     pub(in crate::replication) ack_offset: u64,
@@ -200,10 +202,15 @@ pub(crate) struct ReplicaTable {
 }
 
 impl ReplicaTable {
-    /// The replicas that receive the stream.
+    /// The replicas and backups that receive the stream.
     #[inline]
     pub fn online(&self) -> &[Handle] {
         &self.online
+    }
+
+    /// The number of replicas that receive the stream.
+    pub fn streaming_count(&self) -> usize {
+        self.iter().filter(|(handle, _)| self.online.contains(handle)).count()
     }
 
     /// The offset of the next byte for a replica that receives the stream.
@@ -269,14 +276,20 @@ impl ReplicaTable {
 
     /// All replicas, in the order of their handles.
     pub fn iter(&self) -> impl Iterator<Item = (Handle, &Replica)> {
+        self.readers().filter(|(_, reader)| reader.backup_lease_s.is_none())
+    }
+
+    /// All replicas and backups, in the order of their handles.
+    pub fn readers(&self) -> impl Iterator<Item = (Handle, &Replica)> {
         self.all
             .iter()
             .filter(|(_, replica)| replica.is_replica())
             .map(|(&handle, replica)| (handle, replica))
     }
 
+    /// Backups are included.
     pub fn in_stage(&self, wanted: impl Fn(&Replica) -> bool) -> Vec<Handle> {
-        self.iter().filter(|(_, replica)| wanted(replica)).map(|(handle, _)| handle).collect()
+        self.readers().filter(|(_, replica)| wanted(replica)).map(|(handle, _)| handle).collect()
     }
 
     /// Whether a replica waits for the snapshot file or is receiving it.

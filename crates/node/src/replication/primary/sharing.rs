@@ -32,11 +32,14 @@ pub(super) fn joinable_origin(replicas: &ReplicaTable, base: &Base, handle: Hand
 /// Whether no further replicas are expected, so that the snapshot need not wait for `repl-diskless-sync-delay`.
 pub(super) fn is_enough_for_snapshot(replicas: &ReplicaTable, base: &Base) -> bool {
     let wanted = base.core.config.repl_diskless_sync_max_replicas as usize;
-    let waiting = replicas.in_stage(|replica| matches!(replica.stage, Stage::AwaitSnapshot { .. }));
+    let waiting =
+        replicas.iter().filter(|(_, replica)| matches!(replica.stage, Stage::AwaitSnapshot { .. })).count();
     let connected = replicas.count();
     // A shard with `durability` is weaker while a replica waits.
     base.core.config.durability != shoal_config::Durability::Async
-        || wanted > 0 && waiting.len() >= wanted
+        || wanted > 0 && waiting >= wanted
+        // Only a backup waits.
+        || waiting == 0
         || replicas_in_cluster(base).is_some_and(|expected| connected >= expected)
 }
 
