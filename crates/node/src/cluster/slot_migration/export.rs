@@ -356,7 +356,9 @@ impl ExportJob {
                 }
                 ExportOutput::Revoke { epoch_max } => {
                     below.warn("A granted slot migration is revoked.");
-                    self.reclaim(below, Some(epoch_max));
+                    // A grant that still waits for the members has given nothing away, so it needs no votes.
+                    let was_made = !std::mem::take(&mut self.wants_grant);
+                    self.reclaim(below, was_made.then_some(epoch_max));
                 }
                 ExportOutput::Close => {
                     self.handle.take().into_iter().for_each(|handle| below.core.close(handle, Close::Now));
