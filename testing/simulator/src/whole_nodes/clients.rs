@@ -100,7 +100,9 @@ enum Form {
 enum Awaited {
     /// The question to a Sentinel.
     Address,
-    /// ASKING or MULTI.
+    /// A node that loads its data refuses it, and then redirects the command.
+    Asking,
+    /// MULTI.
     Accepted,
     Queued,
     /// The first write of a pipeline.
@@ -287,7 +289,7 @@ impl Clients {
                 journal.fail(format!("an unexpected reply: {}", text()));
             }
             Awaited::Queued if reply.is_error() => request.kept = Some(reply.clone()),
-            Awaited::Accepted | Awaited::Queued => {}
+            Awaited::Asking | Awaited::Accepted | Awaited::Queued => {}
             Awaited::Write(number) => {
                 *self.history.outcome_mut(number) = match reply.as_error() {
                     Some(error) => refusal(&error, request, journal),
@@ -400,7 +402,7 @@ impl Client {
         self.caller.select(network, request.node, request.key.database(self.databases));
         if is_asking {
             self.caller.send(network, request.node, "ASKING");
-            request.awaited.push_back(Awaited::Accepted);
+            request.awaited.push_back(Awaited::Asking);
         }
         let mut lines = vec![(Awaited::Command, request.line())];
         if self.has_sentinels && request.number.is_none() {
